@@ -141,4 +141,6 @@ pub enum LastingKind {
     Fatal,
     /// The subscription has ended by itself.
     Ended,
+    /// A batch is corrupt, or this build lacks its compression codec. Its partition stops there; the others continue.
+    Undecodable,
 }

@@ -99,6 +99,7 @@ fn lasting(kind: FailureKind, lasts: Duration) -> Option<LastingKind> {
     match kind {
         FailureKind::Denied => Some(LastingKind::Denied),
         FailureKind::Unsuited => Some(LastingKind::Unsuited),
+        FailureKind::Undecodable => Some(LastingKind::Undecodable),
         FailureKind::UnknownTopic if lasts >= UNKNOWN => Some(LastingKind::UnknownTopic),
         _ => None,
     }

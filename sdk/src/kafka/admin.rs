@@ -3,26 +3,15 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    future::Future,
     ops::Range,
-    pin::pin,
     sync::{Arc, Mutex, PoisonError},
-    task::{Context, Poll, Wake, Waker},
-    thread::{self, Thread},
+    thread,
     time::{Duration, Instant},
 };
 
 use rdkafka::{
     ClientContext, TopicPartitionList,
-    admin::{
-        AdminClient, AdminOptions, ConfigResourceResult, NewTopic as NativeTopic, ResourceSpecifier,
-        TopicReplication,
-    },
     client::{Client, DefaultClientContext},
-    consumer::{BaseConsumer, Consumer, DefaultConsumerContext},
-    error::{KafkaError, KafkaResult, RDKafkaErrorCode},
-    groups::GroupInfo,
-    metadata::{MetadataPartition, MetadataTopic},
 };
 use zms_core::{
     migration::Access,
@@ -32,12 +21,15 @@ use zms_core::{
 
 use super::{
     config::Settings,
+    connection::ConnectionMonitor,
     control,
-    error::{coded, deadline, failure, timeout, translated},
+    error::{coded, deadline, failure, reported},
     log_range::log_ranges,
-    members::partitions_of,
     moving::has_messages,
-    native::{group_positions, may_describe_cluster, set_group_positions, topic_acls},
+    native::{
+        self, AdminClient, ConfigEntry, Consumer, ErrorCode, PartitionMetadata, Resource, describe_configs,
+        group_positions, may_describe_cluster, set_group_positions, topic_acls,
+    },
     tokens::{Tokens, Wallet, are_wanted},
 };
 use crate::engine::port::{
@@ -49,6 +41,7 @@ use crate::engine::port::{
 pub(super) struct KafkaAdmin {
     cluster: ClusterSpec,
     native: Native,
+    monitor: ConnectionMonitor,
     /// Opened at the first question about a group.
     asker: Mutex<Option<Asker>>,
     /// Where the cluster wants tokens: nobody polls these clients for their wishes, so each gets one with each question.
@@ -58,16 +51,17 @@ pub(super) struct KafkaAdmin {
 
 /// Asks about groups. The library looks for its own group when a coordinator has moved, and crashes in a client that has
 /// none, as an administrator's has not.
-type Asker = Arc<BaseConsumer<DefaultConsumerContext>>;
+type Asker = Arc<Consumer<DefaultClientContext>>;
 
 impl KafkaAdmin {
     pub(super) fn open(cluster: &ClusterSpec, tokens: &Tokens) -> Result<Self, OpenError> {
-        let native: AdminClient<DefaultClientContext> =
-            Settings::questions(cluster)?.open(DefaultClientContext)?;
+        let settings = Settings::questions(cluster)?;
+        let native: AdminClient = settings.open(DefaultClientContext)?;
         let wallet = are_wanted(cluster).then(|| tokens.of(&cluster.name));
         Ok(Self {
             cluster: cluster.clone(),
             native: Native(Some(native)),
+            monitor: settings.monitor(),
             asker: Mutex::default(),
             wallet,
             tokens: tokens.clone(),
@@ -81,7 +75,7 @@ impl KafkaAdmin {
             Arc::clone(asker)
         } else {
             let opened = Settings::questions(&self.cluster)
-                .and_then(|settings| settings.for_group("zms-admin").open(DefaultConsumerContext))
+                .and_then(|settings| settings.for_group("zms-admin").open(DefaultClientContext))
                 .map_err(|error| failure(FailureKind::Other, error.to_string()))?;
             Arc::clone(open.insert(Arc::new(opened)))
         };
@@ -92,16 +86,26 @@ impl KafkaAdmin {
         Ok(asker)
     }
 
-    pub(super) fn native(&self) -> &AdminClient<DefaultClientContext> {
-        let native = self.native.get();
+    pub(super) fn client(&self) -> &Client {
+        let client = self.native.get().client();
         if let Some(wallet) = &self.wallet {
-            wallet.provide(native.inner());
+            wallet.provide(client);
         }
-        native
+        client
     }
 
-    pub(super) fn client(&self) -> &Client<DefaultClientContext> {
-        self.native().inner()
+    /// Runs a request with the time that is left after connecting. Fails early when authentication fails, and adds the
+    /// last connection error to a timeout.
+    pub(super) fn request<T>(
+        &self,
+        timeout: Duration,
+        send: impl FnOnce(&Client, Duration) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        let poll = || self.native.get().errors().for_each(|error| drop(self.monitor.record(&error)));
+        let client = self.client();
+        let result = self.monitor.await_handshake(client, timeout, poll).and_then(|left| send(client, left));
+        poll();
+        result.map_err(|error| self.monitor.explain(error))
     }
 
     pub(super) fn known(&self, topic: &TopicName, limit: Duration) -> Result<TopicInfo, EngineError> {
@@ -114,30 +118,25 @@ impl KafkaAdmin {
 
 impl ClusterAdmin for KafkaAdmin {
     fn cluster_id(&self, limit: Duration) -> Result<String, EngineError> {
-        self.client().fetch_cluster_id(timeout(limit)).ok_or_else(|| {
-            let reason = format!("cluster {} did not tell its id in time", self.cluster.name);
-            failure(FailureKind::Unreachable, reason)
+        self.request(limit, |client, left| {
+            native::cluster_id(client, left).ok_or_else(|| {
+                let reason = format!("cluster {} did not tell its id in time", self.cluster.name);
+                failure(FailureKind::Unreachable, reason)
+            })
         })
     }
 
     fn topic(&self, topic: &TopicName, limit: Duration) -> Result<Option<TopicInfo>, EngineError> {
-        topic_info(self.client(), topic.as_str(), limit)
+        self.request(limit, |client, left| topic_info(client, topic.as_str(), left))
     }
 
     fn create_topic(&self, topic: &NewTopic, limit: Duration) -> Result<(), EngineError> {
-        let replication = TopicReplication::Fixed(topic.replication.unwrap_or(-1));
-        let mut wanted = NativeTopic::new(topic.topic.as_str(), topic.partitions, replication);
-        for (setting, value) in &topic.settings {
-            wanted = wanted.set(setting, value);
-        }
-        let answers = wait(self.native().create_topics([&wanted], &options(limit)), limit)?;
-        match answers.into_iter().next() {
-            Some(Ok(_)) => Ok(()),
-            Some(Err((name, code))) => {
-                Err(EngineError { reason: format!("topic {name}: {code}"), ..coded(code) })
-            }
-            None => Err(failure(FailureKind::Other, "no answer for the topic")),
-        }
+        self.request(limit, |client, left| {
+            native::create_topic(client, topic, left).map_err(|error| {
+                let error = reported(&error);
+                failure(error.kind, format!("topic {}: {error}", topic.topic))
+            })
+        })
     }
 
     fn has_messages(
@@ -154,24 +153,23 @@ impl ClusterAdmin for KafkaAdmin {
         topic: &TopicName,
         limit: Duration,
     ) -> Result<BTreeMap<String, String>, EngineError> {
-        let asked = ResourceSpecifier::Topic(topic.as_str());
-        described(wait(self.native().describe_configs([&asked], &options(limit)), limit)?)
+        self.request(limit, |client, left| {
+            let pending =
+                describe_configs(client, Resource::Topic(topic.as_str()), None, left).map_err(coded)?;
+            described(pending.answer())
+        })
     }
 
     fn broker_settings(&self, limit: Duration) -> Result<Vec<BrokerSettings>, EngineError> {
         let deadline = deadline(limit);
-        let metadata =
-            self.client().fetch_metadata(None, timeout(limit)).map_err(|error| translated(&error))?;
+        let brokers = self.request(limit, |client, left| native::broker_ids(client, left).map_err(coded))?;
         // All are asked before the first is waited for: each answers for itself.
-        let brokers: Vec<_> =
-            metadata.brokers().iter().map(|it| (it.id(), ResourceSpecifier::Broker(it.id()))).collect();
-        let left = options(deadline.saturating_duration_since(Instant::now()));
-        let ask = |(id, broker)| (id, self.native().describe_configs([broker], &left));
-        let answers: Vec<_> = brokers.iter().map(|(id, broker)| ask((*id, broker))).collect();
+        let left = deadline.saturating_duration_since(Instant::now());
+        let ask = |id| (id, describe_configs(self.client(), Resource::Broker(id), None, left));
+        let answers: Vec<_> = brokers.into_iter().map(ask).collect();
         let (mut told, mut refused) = (Vec::new(), None);
-        for (broker, answer) in answers {
-            let left = deadline.saturating_duration_since(Instant::now());
-            match wait(answer, left).and_then(described) {
+        for (broker, pending) in answers {
+            match described(pending.map_err(coded)?.answer()) {
                 Ok(settings) => told.push(BrokerSettings { broker, settings }),
                 Err(error) => refused = Some(error),
             }
@@ -185,7 +183,8 @@ impl ClusterAdmin for KafkaAdmin {
     fn access(&self, topic: &TopicName, limit: Duration) -> Result<Access, EngineError> {
         let deadline = deadline(limit);
         let left = || deadline.saturating_duration_since(Instant::now());
-        let acls = topic_acls(self.client(), topic.as_str(), limit).map_err(coded)?;
+        let acls =
+            self.request(limit, |client, left| topic_acls(client, topic.as_str(), left).map_err(coded))?;
         if !acls.is_empty() {
             return Ok(Access::Acls(acls));
         }
@@ -195,7 +194,7 @@ impl ClusterAdmin for KafkaAdmin {
         match authorizer.map(String::as_str) {
             Some("") => Ok(Access::Unchecked),
             Some(_) if may_describe_cluster(self.client(), left()).map_err(coded)? => Ok(Access::Acls(acls)),
-            _ => Err(coded(RDKafkaErrorCode::ClusterAuthorizationFailed)),
+            _ => Err(coded(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)),
         }
     }
 
@@ -243,10 +242,12 @@ impl ClusterAdmin for KafkaAdmin {
         limit: Duration,
     ) -> Result<(), EngineError> {
         let list = control::positions_list(topic.as_str(), positions)?;
-        control::ended(
-            topic.as_str(),
-            set_group_positions(self.asker()?.client(), group.as_str(), &list, limit),
-        )
+        self.request(limit, |_, left| {
+            control::ended(
+                topic.as_str(),
+                set_group_positions(self.asker()?.client(), group.as_str(), &list, left),
+            )
+        })
     }
 
     fn members(
@@ -255,17 +256,9 @@ impl ClusterAdmin for KafkaAdmin {
         topic: &TopicName,
         limit: Duration,
     ) -> Result<Vec<GroupMember>, EngineError> {
-        let groups = self.client().fetch_group_list(Some(group.as_str()), timeout(limit));
-        let groups = groups.map_err(|error| translated(&error))?;
-        let found = groups.groups().iter().filter(|found| found.name() == group.as_str());
-        let members = found.flat_map(GroupInfo::members).map(|member| GroupMember {
-            id: member.id().to_owned(),
-            client_id: member.client_id().to_owned(),
-            host: member.client_host().to_owned(),
-            partitions: partitions_of(member.assignment().unwrap_or_default(), topic.as_str())
-                .unwrap_or_default(),
-        });
-        Ok(members.collect())
+        self.request(limit, |client, left| {
+            native::describe_group(client, group.as_str(), Some(topic.as_str()), left).map_err(coded)
+        })
     }
 }
 
@@ -276,18 +269,10 @@ impl fmt::Debug for KafkaAdmin {
 }
 
 /// The settings in an answer about one resource, but for secrets.
-fn described(answers: Vec<ConfigResourceResult>) -> Result<BTreeMap<String, String>, EngineError> {
-    let described = match answers.into_iter().next() {
-        Some(Ok(described)) => described,
-        Some(Err(code)) => return Err(coded(code)),
-        None => return Err(failure(FailureKind::Other, "no answer about the settings")),
-    };
-    let shown = described.entries.into_iter().filter(|entry| !entry.is_sensitive);
-    Ok(shown.filter_map(|entry| Some((entry.name, entry.value?))).collect())
-}
-
-pub(super) fn options(limit: Duration) -> AdminOptions {
-    AdminOptions::new().request_timeout(Some(timeout(limit))).operation_timeout(Some(timeout(limit)))
+fn described(answer: Result<Vec<ConfigEntry>, ErrorCode>) -> Result<BTreeMap<String, String>, EngineError> {
+    let entries =
+        answer.map_err(|code| EngineError { reason: format!("DescribeConfigs: {code}"), ..coded(code) })?;
+    Ok(entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect())
 }
 
 /// What a cluster knows of a topic; `None` when it does not exist.
@@ -296,32 +281,26 @@ pub(super) fn topic_info<C: ClientContext>(
     topic: &str,
     limit: Duration,
 ) -> Result<Option<TopicInfo>, EngineError> {
-    let metadata = client.fetch_metadata(Some(topic), timeout(limit)).map_err(|error| translated(&error))?;
-    let Some(found) = metadata.topics().iter().find(|found| found.name() == topic) else {
-        return Ok(None);
-    };
-    match found.error().map(RDKafkaErrorCode::from) {
-        None => Ok(Some(info(found))),
-        Some(RDKafkaErrorCode::UnknownTopicOrPartition | RDKafkaErrorCode::UnknownTopic) => Ok(None),
-        Some(code) => Err(EngineError { reason: format!("topic {topic}: {code}"), ..coded(code) }),
+    match native::topic_partitions(client, topic, limit) {
+        Ok(partitions) => Ok(Some(info(&partitions))),
+        Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC) => Ok(None),
+        Err(code) => Err(EngineError { reason: format!("topic {topic}: {code}"), ..coded(code) }),
     }
 }
 
-fn info(topic: &MetadataTopic) -> TopicInfo {
-    let partitions = topic.partitions();
-    let replicas = partitions.iter().map(|it| i32::try_from(it.replicas().len()).unwrap_or(i32::MAX));
+fn info(partitions: &[PartitionMetadata]) -> TopicInfo {
     TopicInfo {
         partitions: i32::try_from(partitions.len()).unwrap_or(i32::MAX),
-        leaderless: partitions.iter().filter(|it| it.leader() < 0).map(MetadataPartition::id).collect(),
-        replication: replicas.min().unwrap_or(0),
+        leaderless: partitions.iter().filter(|it| it.leader < 0).map(|it| it.id).collect(),
+        replication: partitions.iter().map(|it| it.replicas).min().unwrap_or(0),
     }
 }
 
 /// The native client. Its destructor joins threads, so it is destroyed on a thread of its own.
-struct Native(Option<AdminClient<DefaultClientContext>>);
+struct Native(Option<AdminClient>);
 
 impl Native {
-    fn get(&self) -> &AdminClient<DefaultClientContext> {
+    fn get(&self) -> &AdminClient {
         self.0.as_ref().expect("taken only by the destructor")
     }
 }
@@ -333,35 +312,5 @@ impl Drop for KafkaAdmin {
         let asker = self.asker.get_mut().unwrap_or_else(PoisonError::into_inner).take();
         // Without a thread they are destroyed here, which takes longer and does no harm.
         let _ = thread::Builder::new().name("zms-admin-drop".to_owned()).spawn(move || drop((native, asker)));
-    }
-}
-
-/// Drives one request on this thread. The client enforces the limit and is given some time to say so.
-pub(super) fn wait<T>(
-    request: impl Future<Output = KafkaResult<T>>,
-    limit: Duration,
-) -> Result<T, EngineError> {
-    const GRACE: Duration = Duration::from_secs(1);
-    let deadline = deadline(limit.saturating_add(GRACE));
-    let waker = Waker::from(Arc::new(Unpark(thread::current())));
-    let mut context = Context::from_waker(&waker);
-    let mut request = pin!(request);
-    loop {
-        if let Poll::Ready(answer) = request.as_mut().poll(&mut context) {
-            return answer.map_err(|error: KafkaError| translated(&error));
-        }
-        let left = deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            return Err(failure(FailureKind::Unreachable, "no answer within the limit"));
-        }
-        thread::park_timeout(left);
-    }
-}
-
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
     }
 }

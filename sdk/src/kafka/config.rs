@@ -10,6 +10,7 @@ use rdkafka::{
 };
 use zms_core::route::ClusterSpec;
 
+use super::connection::ConnectionMonitor;
 use crate::{
     engine::port::{ConsumerSpec, OpenError, ProducerSpec},
     secret,
@@ -131,8 +132,13 @@ impl Settings {
         self.config.create_native_config().ok()?.get(property).ok()?.parse().ok()
     }
 
+    /// A monitor for the connections of a client with these settings.
+    pub(super) fn monitor(&self) -> ConnectionMonitor {
+        ConnectionMonitor::new(self.config.get("security.protocol"), self.config.get("sasl.password"))
+    }
+
     /// Why librdkafka refused.
-    pub(super) fn refused(&self, error: &KafkaError) -> OpenError {
+    fn refused(&self, error: &KafkaError) -> OpenError {
         OpenError::Config { cluster: self.cluster.clone(), reason: self.reason(error) }
     }
 

@@ -12,24 +12,19 @@ use std::{
     time::Duration,
 };
 
-use rdkafka::{
-    ClientContext, TopicPartitionList,
-    client::OAuthToken,
-    config::RDKafkaLogLevel,
-    consumer::{BaseConsumer, Consumer, ConsumerContext, RebalanceProtocol},
-    error::{KafkaError, KafkaResult},
-    types::RDKafkaRespErr,
-};
+use rdkafka::{ClientContext, TopicPartitionList, client::OAuthToken, config::RDKafkaLogLevel};
 
 use super::{
     admin::topic_info,
     config::Settings,
+    connection::ConnectionMonitor,
     control::{Control, offset_of},
-    error::{deadline, fatal, translated},
+    error::{coded, deadline, fatal, reported},
+    fetch_error::FetchError,
     intake::{Doorbell, Intake},
     leaving::leave,
     logging::ClientLog,
-    native::{self, MessageRef, WatchedQueue},
+    native::{self, ClientError, Consumer, ErrorCode, Rebalance, RebalanceHandler, WatchedQueue},
     record::next_records,
     tokens::{Tokens, Wallet},
 };
@@ -48,6 +43,7 @@ pub(super) struct KafkaConsumer {
     commit: Option<native::Commit>,
     native: Native,
     topic: String,
+    monitor: ConnectionMonitor,
     /// The partition that the last records came from.
     last: i32,
     /// Came after records; it must not take them with it.
@@ -80,22 +76,32 @@ impl KafkaConsumer {
                 }),
             wallet: tokens.of(&spec.cluster.name),
         };
-        let native: BaseConsumer<Membership> = settings.open(membership)?;
+        let native: Consumer<Membership> = settings.open(membership)?;
         let events = WatchedQueue::of_events(native.client(), bell)
             .ok_or_else(|| settings.unusable("the client has no group"))?;
         if spec.membership == port::Membership::Group {
-            native.subscribe(&[&topic]).map_err(|error| settings.refused(&error))?;
+            native
+                .subscribe(&topic)
+                .map_err(|code| settings.unusable(&format!("cannot subscribe: {code}")))?;
         }
-        Ok(Self { events, commit: None, native: Native(Some(native)), topic, last: -1, pending: None })
+        Ok(Self {
+            events,
+            commit: None,
+            native: Native(Some(native)),
+            topic,
+            monitor: settings.monitor(),
+            last: -1,
+            pending: None,
+        })
     }
 
     /// Serves the client's events, rebalances among them; whether there was none.
     fn serve(&self, into: &mut Vec<Records>) -> Result<bool, EngineError> {
-        match self.native.poll(Duration::ZERO) {
+        match self.native.poll(Duration::ZERO, |message| next_records(&mut std::iter::once(message))) {
             Some(Err(error)) => Err(self.told(&error)),
             // Of a partition that has no queue of its own.
-            Some(Ok(message)) => {
-                into.extend(next_records(&mut std::iter::once(MessageRef::of(&message))));
+            Some(Ok(records)) => {
+                into.extend(records);
                 Ok(false)
             }
             None => {
@@ -106,10 +112,28 @@ impl KafkaConsumer {
     }
 
     /// An error in the port's words. Of one that is for good the client knows the cause.
-    fn told(&self, error: &KafkaError) -> EngineError {
-        let told = translated(error);
-        let cause = self.native.client().fatal_error().filter(|_| told.kind == FailureKind::Fatal);
+    fn told(&self, error: &ClientError) -> EngineError {
+        self.native.context().log.error(error);
+        let told = self.monitor.record(error).unwrap_or_else(|| reported(error));
+        let cause = native::fatal_error(self.native.client()).filter(|_| told.kind == FailureKind::Fatal);
         cause.map_or(told, |(code, words)| fatal(code, &words))
+    }
+
+    /// Reports a partition's error. Seeks back if librdkafka has skipped a batch that it could not decode.
+    fn fetch_failed(&self, error: &FetchError) -> EngineError {
+        let failure = error.describe(&self.topic);
+        if error.skips_batch()
+            && let Err(code) = self.native.seek(
+                &self.topic,
+                error.partition,
+                offset_of(Start::At(error.offset)),
+                Duration::ZERO,
+            )
+        {
+            // A new client starts at the committed offset, which is before the batch.
+            return fatal(code, &failure.reason);
+        }
+        failure
     }
 
     /// Messages fetched ahead of a partition.
@@ -140,7 +164,7 @@ impl ConsumerClient for KafkaConsumer {
                 return Ok(());
             }
             let intake = &self.native.context().intake;
-            let taken = intake.take(max, &mut self.last, into);
+            let taken = intake.take(max, &mut self.last, into).map_err(|error| self.fetch_failed(&error));
             if !into.is_empty() {
                 self.pending = taken.err();
                 return Ok(());
@@ -161,7 +185,7 @@ impl ConsumerClient for KafkaConsumer {
         }
         let membership = self.native.context();
         membership.begin(&self.native, &mut list, partitions);
-        self.native.incremental_assign(&list).map_err(|error| translated(&error))
+        self.native.incremental_assign(&list).map_err(coded)
     }
 
     fn partitions(&self, limit: Duration) -> Result<i32, EngineError> {
@@ -195,10 +219,10 @@ impl ConsumerClient for KafkaConsumer {
 
 /// The native consumer. Its destructor leaves the group and waits for the broker, so one that was not closed is
 /// destroyed on a thread of its own.
-struct Native(Option<BaseConsumer<Membership>>);
+struct Native(Option<Consumer<Membership>>);
 
 impl Deref for Native {
-    type Target = BaseConsumer<Membership>;
+    type Target = Consumer<Membership>;
 
     fn deref(&self) -> &Self::Target {
         self.0.as_ref().expect("taken only by the calls that consume the consumer")
@@ -218,7 +242,7 @@ impl Drop for Native {
 }
 
 /// What comes before a client is destroyed: leaves the group, unless that is to remember the member.
-fn take_leave(native: &BaseConsumer<Membership>) {
+fn take_leave(native: &Consumer<Membership>) {
     let membership = native.context();
     membership.intake.clear();
     membership.closing.store(true, Ordering::Relaxed);
@@ -252,19 +276,15 @@ impl ClientContext for Membership {
         self.log.line(level, facility, text);
     }
 
-    fn error(&self, error: KafkaError, text: &str) {
-        self.log.error(&error, text);
-    }
-
     fn generate_oauth_token(&self, _: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
         self.wallet.token()
     }
 }
 
-impl ConsumerContext for Membership {
-    fn rebalance(&self, consumer: &BaseConsumer<Self>, event: RDKafkaRespErr, list: &mut TopicPartitionList) {
+impl RebalanceHandler for Membership {
+    fn rebalance(&self, consumer: &Consumer<Self>, event: Rebalance, list: &mut TopicPartitionList) {
         let partitions: Vec<i32> = native::entries(list).iter().map(|entry| entry.partition).collect();
-        let done = if event == RDKafkaRespErr::RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS {
+        let done = if event == Rebalance::Assign {
             self.assign(consumer, list, &partitions)
         } else {
             self.revoke(consumer, list, &partitions)
@@ -279,19 +299,16 @@ impl ConsumerContext for Membership {
 impl Membership {
     fn assign(
         &self,
-        consumer: &BaseConsumer<Self>,
+        consumer: &Consumer<Self>,
         list: &mut TopicPartitionList,
         partitions: &[i32],
-    ) -> KafkaResult<()> {
+    ) -> Result<(), ErrorCode> {
         self.begin(consumer, list, partitions);
-        match consumer.rebalance_protocol() {
-            RebalanceProtocol::Cooperative => consumer.incremental_assign(list),
-            RebalanceProtocol::Eager | RebalanceProtocol::None => consumer.assign(list),
-        }
+        if consumer.is_cooperative() { consumer.incremental_assign(list) } else { consumer.assign(list) }
     }
 
     /// Asks the listener where partitions start that are about to be assigned, and notes it in their list.
-    fn begin(&self, consumer: &BaseConsumer<Self>, list: &mut TopicPartitionList, partitions: &[i32]) {
+    fn begin(&self, consumer: &Consumer<Self>, list: &mut TopicPartitionList, partitions: &[i32]) {
         let control = Control::new(consumer, &self.topic);
         control.release(partitions);
         self.intake.add(consumer.client(), &self.topic, partitions);
@@ -318,19 +335,20 @@ impl Membership {
 
     fn revoke(
         &self,
-        consumer: &BaseConsumer<Self>,
+        consumer: &Consumer<Self>,
         taken: &TopicPartitionList,
         partitions: &[i32],
-    ) -> KafkaResult<()> {
+    ) -> Result<(), ErrorCode> {
         let control = Control::new(consumer, &self.topic);
         let lost = consumer.assignment_lost();
         if !partitions.is_empty() {
             self.asked(|| self.listener.revoked(&control, partitions, lost));
         }
         control.release(partitions);
-        let unassigned = match consumer.rebalance_protocol() {
-            RebalanceProtocol::Cooperative => consumer.incremental_unassign(taken),
-            RebalanceProtocol::Eager | RebalanceProtocol::None => consumer.unassign(),
+        let unassigned = if consumer.is_cooperative() {
+            consumer.incremental_unassign(taken)
+        } else {
+            consumer.unassign()
         };
         self.intake.remove(partitions);
         unassigned

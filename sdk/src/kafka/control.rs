@@ -2,20 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use rdkafka::{
-    Offset, TopicPartitionList,
-    consumer::{BaseConsumer, Consumer, ConsumerContext},
-    error::{KafkaResult, RDKafkaErrorCode},
-};
+use rdkafka::{Offset, TopicPartitionList};
 
 use super::{
     consumer::Membership,
-    error::{coded, timeout, translated},
+    error::{coded, failure, translated},
     intake::Unparked,
     log_range::known_log_ranges,
-    native::{self, ListEntry},
+    native::{self, Consumer, ErrorCode, ListEntry, RebalanceHandler},
 };
-use crate::engine::port::{ConsumerControl, EngineError, LogRange, Position, Start};
+use crate::engine::port::{ConsumerControl, EngineError, FailureKind, LogRange, Position, Start};
 
 /// How long a commit waits for the broker's answer. It may still succeed after that. Short, as the client is not polled
 /// meanwhile: a coordinator that is down must not keep messages of other brokers, nor news of a move, waiting.
@@ -23,12 +19,12 @@ const COMMIT_LIMIT: Duration = Duration::from_secs(3);
 
 /// A consumer as its listener and its owner see it.
 pub(super) struct Control<'a> {
-    consumer: &'a BaseConsumer<Membership>,
+    consumer: &'a Consumer<Membership>,
     topic: &'a str,
 }
 
 impl<'a> Control<'a> {
-    pub(super) fn new(consumer: &'a BaseConsumer<Membership>, topic: &'a str) -> Self {
+    pub(super) fn new(consumer: &'a Consumer<Membership>, topic: &'a str) -> Self {
         Self { consumer, topic }
     }
 
@@ -71,7 +67,7 @@ impl<'a> Control<'a> {
         self.answered("resume", self.consumer.resume(&self.list(&partitions)));
     }
 
-    fn answered(&self, order: &str, result: KafkaResult<()>) {
+    fn answered(&self, order: &str, result: Result<(), ErrorCode>) {
         if let Err(error) = result {
             self.consumer
                 .context()
@@ -93,7 +89,7 @@ impl<'a> Control<'a> {
     }
 
     /// How a commit ended, by its answer.
-    pub(super) fn ended(&self, answer: Result<Vec<ListEntry>, RDKafkaErrorCode>) -> Result<(), EngineError> {
+    pub(super) fn ended(&self, answer: Result<Vec<ListEntry>, ErrorCode>) -> Result<(), EngineError> {
         ended(self.topic, answer)
     }
 }
@@ -108,9 +104,9 @@ impl ConsumerControl for Control<'_> {
     }
 
     fn seek(&self, partition: i32, start: Start, limit: Duration) -> Result<(), EngineError> {
-        self.consumer
-            .seek(self.topic, partition, offset_of(start), timeout(limit))
-            .map_err(|error| translated(&error))?;
+        self.consumer.seek(self.topic, partition, offset_of(start), limit).map_err(|code| {
+            failure(FailureKind::Other, format!("cannot seek {}/{partition}: {code}", self.topic))
+        })?;
         self.consumer.context().intake.moved(partition, start);
         Ok(())
     }
@@ -120,12 +116,11 @@ impl ConsumerControl for Control<'_> {
             return Ok(());
         }
         let answer = self.begin_commit(positions)?.answer(COMMIT_LIMIT);
-        self.ended(answer.unwrap_or(Err(RDKafkaErrorCode::OperationTimedOut)))
+        self.ended(answer.unwrap_or(Err(ErrorCode::OPERATION_TIMED_OUT)))
     }
 
     fn committed(&self, partitions: &[i32], limit: Duration) -> Result<Vec<Position>, EngineError> {
-        let list = self.consumer.committed_offsets(self.list(partitions), timeout(limit));
-        committed(native::entries(&list.map_err(|error| translated(&error))?))
+        committed(self.consumer.committed(&mut self.list(partitions), limit).map_err(coded)?)
     }
 
     fn log_ranges(&self, partitions: &[i32], limit: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
@@ -168,12 +163,9 @@ pub(super) fn positions_list(topic: &str, positions: &[Position]) -> Result<Topi
 }
 
 /// How a commit ended, by its answer.
-pub(super) fn ended(
-    topic: &str,
-    answer: Result<Vec<ListEntry>, RDKafkaErrorCode>,
-) -> Result<(), EngineError> {
+pub(super) fn ended(topic: &str, answer: Result<Vec<ListEntry>, ErrorCode>) -> Result<(), EngineError> {
     let entries = answer.map_err(coded)?;
-    match entries.into_iter().find(|entry| entry.error != RDKafkaErrorCode::NoError) {
+    match entries.into_iter().find(|entry| entry.error != ErrorCode::NO_ERROR) {
         Some(entry) => Err(EngineError {
             reason: format!("commit of {topic}/{} at {}: {}", entry.partition, entry.offset, entry.error),
             ..coded(entry.error)
@@ -183,18 +175,17 @@ pub(super) fn ended(
 }
 
 /// The first offset of each partition whose message is not older than a time; `None` behind the last message.
-pub(super) fn offsets_for_times<C: ConsumerContext>(
-    consumer: &BaseConsumer<C>,
+pub(super) fn offsets_for_times<C: RebalanceHandler>(
+    consumer: &Consumer<C>,
     mut list: TopicPartitionList,
     timestamp_ms: i64,
     limit: Duration,
 ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
     // Nothing is older than the epoch, and a negative number would mean something else.
     list.set_all_offsets(Offset::Offset(timestamp_ms.max(0))).map_err(|error| translated(&error))?;
-    let found = consumer.offsets_for_times(list, timeout(limit)).map_err(|error| translated(&error))?;
-    let entries = native::entries(&found);
-    let failed = entries.iter().find(|entry| entry.error != RDKafkaErrorCode::NoError);
-    let answered = entries.iter().filter(|entry| entry.error == RDKafkaErrorCode::NoError);
+    let entries = consumer.offsets_for_times(&mut list, limit).map_err(coded)?;
+    let failed = entries.iter().find(|entry| entry.error != ErrorCode::NO_ERROR);
+    let answered = entries.iter().filter(|entry| entry.error == ErrorCode::NO_ERROR);
     // Behind the last message the library answers with its number for the end, which is negative.
     let found: Vec<_> =
         answered.map(|entry| (entry.partition, Some(entry.offset).filter(|offset| *offset >= 0))).collect();
@@ -208,7 +199,7 @@ pub(super) fn offsets_for_times<C: ConsumerContext>(
 pub(super) fn committed(entries: Vec<ListEntry>) -> Result<Vec<Position>, EngineError> {
     let mut positions = Vec::with_capacity(entries.len());
     for entry in entries {
-        if entry.error != RDKafkaErrorCode::NoError {
+        if entry.error != ErrorCode::NO_ERROR {
             return Err(coded(entry.error));
         }
         if entry.offset >= 0 {

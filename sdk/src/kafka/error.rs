@@ -2,16 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use rdkafka::{
-    error::{KafkaError, RDKafkaErrorCode},
-    util::Timeout,
-};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
+use super::native::{ClientError, ErrorCode};
 use crate::engine::port::{EngineError, FailureKind};
 
 /// The kind of a failure, as far as decisions depend on it.
-pub(super) fn kind_of(code: RDKafkaErrorCode) -> FailureKind {
+pub(super) fn kind_of(code: ErrorCode) -> FailureKind {
     use RDKafkaErrorCode as Code;
+    let Some(code) = code.known() else { return FailureKind::Other };
     match code {
         Code::BrokerTransportFailure
         | Code::AllBrokersDown
@@ -67,24 +66,30 @@ pub(super) fn kind_of(code: RDKafkaErrorCode) -> FailureKind {
 }
 
 /// A failure with librdkafka's words and code.
-pub(super) fn coded(code: RDKafkaErrorCode) -> EngineError {
+pub(super) fn coded(code: ErrorCode) -> EngineError {
     EngineError { kind: kind_of(code), reason: code.to_string() }
 }
 
 /// A failure for good, of which the client has told the cause.
-pub(super) fn fatal(code: RDKafkaErrorCode, words: &str) -> EngineError {
+pub(super) fn fatal(code: ErrorCode, words: &str) -> EngineError {
     let kind = if kind_of(code) == FailureKind::Fenced { FailureKind::Fenced } else { FailureKind::Fatal };
     EngineError { kind, reason: format!("{code}: {words}") }
 }
 
-/// Any error of the client library.
-pub(super) fn translated(error: &KafkaError) -> EngineError {
-    let kind = match error {
-        KafkaError::MessageConsumptionFatal(_) => FailureKind::Fatal,
-        KafkaError::AdminOp(code) => kind_of(*code),
-        other => other.rdkafka_error_code().map_or(FailureKind::Other, kind_of),
+/// An error event or a failed request, with librdkafka's description.
+pub(super) fn reported(error: &ClientError) -> EngineError {
+    let kind = if error.is_fatal { FailureKind::Fatal } else { kind_of(error.code) };
+    let reason = if error.text.is_empty() {
+        error.code.to_string()
+    } else {
+        format!("{}: {}", error.code, error.text)
     };
-    EngineError { kind, reason: error.to_string() }
+    EngineError { kind, reason }
+}
+
+/// A local error of rdkafka, such as an invalid offset in a partition list.
+pub(super) fn translated(error: &KafkaError) -> EngineError {
+    failure(FailureKind::Other, error.to_string())
 }
 
 /// A failure in our own words.
@@ -94,11 +99,6 @@ pub(super) fn failure(kind: FailureKind, reason: impl Into<String>) -> EngineErr
 
 /// No limit is longer: librdkafka counts milliseconds in 32 bits and reads a negative number as "for ever".
 const LONGEST: Duration = Duration::from_secs(24 * 3600);
-
-/// A limit that librdkafka can take.
-pub(super) fn timeout(limit: Duration) -> Timeout {
-    Timeout::After(limit.min(LONGEST))
-}
 
 /// When a limit that begins now ends.
 pub(super) fn deadline(limit: Duration) -> Instant {
@@ -111,8 +111,7 @@ mod tests {
 
     #[test]
     fn a_limit_beyond_32_bits_of_milliseconds_stays_a_limit() {
-        assert_eq!(timeout(Duration::MAX), Timeout::After(LONGEST));
-        assert_eq!(timeout(Duration::from_millis(7)), Timeout::After(Duration::from_millis(7)));
+        assert!(deadline(Duration::MAX) <= Instant::now() + LONGEST);
     }
 
     #[test]
@@ -131,7 +130,7 @@ mod tests {
             Code::FencedInstanceId,
             Code::Fatal,
         ] {
-            assert!(kind_of(lasting).is_lasting(), "{lasting:?}");
+            assert!(kind_of(ErrorCode(lasting as i32)).is_lasting(), "{lasting:?}");
         }
         for passing in [
             Code::AllBrokersDown,
@@ -145,13 +144,13 @@ mod tests {
             Code::PollExceeded,
             Code::RequestTimedOut,
         ] {
-            assert!(!kind_of(passing).is_lasting(), "{passing:?}");
+            assert!(!kind_of(ErrorCode(passing as i32)).is_lasting(), "{passing:?}");
         }
     }
 
     #[test]
     fn a_fatal_consumer_error_is_fatal_whatever_its_code() {
-        let error = KafkaError::MessageConsumptionFatal(RDKafkaErrorCode::UnknownMemberId);
-        assert_eq!(translated(&error).kind, FailureKind::Fatal);
+        let error = ClientError { is_fatal: true, ..ErrorCode::UNKNOWN_GROUP.into() };
+        assert_eq!(reported(&error).kind, FailureKind::Fatal);
     }
 }

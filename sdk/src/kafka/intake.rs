@@ -19,11 +19,11 @@ use std::{
 use rdkafka::client::{Client, ClientContext};
 
 use super::{
-    error::coded,
-    native::{MessageRef, Messages, Wake, WatchedQueue},
+    fetch_error::FetchError,
+    native::{Messages, Wake, WatchedQueue},
     record::next_records,
 };
-use crate::engine::port::{EngineError, Records, Start};
+use crate::engine::port::{Records, Start};
 
 /// How long a partition keeps what was fetched ahead although it must not flow. Longer than fast handlers need to make
 /// room, and short against the time in which slow ones use up what is fetched again.
@@ -219,12 +219,7 @@ impl Intake {
 
     /// Takes what is there, up to `max`, beginning with the partitions after `last`, the one that came last the time
     /// before. An error comes alone, or with the records before it.
-    pub(super) fn take(
-        &self,
-        max: usize,
-        last: &mut i32,
-        into: &mut Vec<Records>,
-    ) -> Result<(), EngineError> {
+    pub(super) fn take(&self, max: usize, last: &mut i32, into: &mut Vec<Records>) -> Result<(), FetchError> {
         let held = self.partitions();
         let after = last.saturating_add(1);
         let mut left = max;
@@ -247,22 +242,32 @@ impl Partition {
     }
 
     /// How many were taken.
-    fn take(&self, max: usize, into: &mut Vec<Records>) -> Result<usize, EngineError> {
+    fn take(&self, max: usize, into: &mut Vec<Records>) -> Result<usize, FetchError> {
         let wanted = max.min(Messages::MOST);
         let messages = self.queue.take(wanted);
         // A queue that was emptied knocks at the next message; one that was not does not.
         if messages.len() == wanted {
             self.knock.waiting.store(true, Ordering::Release);
         }
-        let mut good = messages.iter().filter(|message| !message.is_error());
-        into.extend(std::iter::from_fn(|| next_records(&mut good)));
-        if let Some(last) = messages.iter().filter(|message| !message.is_error()).last() {
+        let errors = messages.iter().enumerate().filter_map(|(index, it)| Some((index, FetchError::of(it)?)));
+        // The first error that skips a batch, or else the first of any kind.
+        let error = errors.min_by_key(|(_, error)| !error.skips_batch());
+        // Delivering the messages after a skipped batch would commit past it.
+        let end = error
+            .as_ref()
+            .filter(|(_, error)| error.skips_batch())
+            .map_or(messages.len(), |(index, _)| *index);
+        let mut good = messages.iter().take(end).filter(|message| !message.is_error());
+        if let Some(last) = good.clone().last() {
             self.next.set(Some(last.offset() + 1));
         }
-        match messages.iter().find(|message| message.is_error()).and_then(MessageRef::error) {
-            Some(code) => Err(coded(code)),
-            None => Ok(messages.len()),
+        into.extend(std::iter::from_fn(|| next_records(&mut good)));
+        let Some((_, mut error)) = error else { return Ok(messages.len()) };
+        if error.skips_batch() {
+            // Reading may have started inside the batch.
+            error.offset = self.next.get().unwrap_or(error.offset);
         }
+        Err(error)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Leaving a group so that it waits for nobody.
 //!
 //! The coordinator keeps a member that does not say that it leaves, and with it the whole group from its next rebalance, until
-//! the member's session ends: 45 seconds by default. librdkafka (2.12) says it when it closes a client, except when
+//! the member's session ends: 45 seconds by default. librdkafka says it when it closes a client, except when
 //!
 //! - the first answer to its wish to join is on its way: the coordinator knows the member by an id that the client does not
 //!   know yet (KIP-394);
@@ -13,9 +13,11 @@
 
 use std::time::{Duration, Instant};
 
-use rdkafka::consumer::{BaseConsumer, Consumer};
-
-use super::{admin::topic_info, consumer::Membership, native};
+use super::{
+    admin::topic_info,
+    consumer::Membership,
+    native::{self, Consumer},
+};
 
 /// How long the client is served before it is looked at again.
 const STEP: Duration = Duration::from_millis(10);
@@ -26,11 +28,11 @@ const BRIEF: Duration = Duration::from_secs(2);
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Leaves the group and serves the client until it has. Gives up when the cluster is not there.
-pub(super) fn leave(consumer: &BaseConsumer<Membership>, topic: &str) {
+pub(super) fn leave(consumer: &Consumer<Membership>, topic: &str) {
     let begun = Instant::now();
     let mut has_asked = false;
     let mut next_look = begun + BRIEF;
-    while begun.elapsed() < LIMIT && consumer.client().fatal_error().is_none() {
+    while begun.elapsed() < LIMIT && native::fatal_error(consumer.client()).is_none() {
         match (native::is_member(consumer.client()), has_asked) {
             (true, false) => {
                 consumer.unsubscribe();
@@ -46,6 +48,6 @@ pub(super) fn leave(consumer: &BaseConsumer<Membership>, topic: &str) {
             next_look = Instant::now() + BRIEF;
         }
         // What it has to say concerns nobody any more.
-        drop(consumer.poll(STEP));
+        drop(consumer.poll(STEP, |_| ()));
     }
 }

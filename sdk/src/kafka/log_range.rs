@@ -5,12 +5,11 @@ use std::{collections::BTreeMap, time::Duration};
 use rdkafka::{
     TopicPartitionList,
     client::{Client, ClientContext},
-    error::RDKafkaErrorCode,
 };
 
 use super::{
     error::{coded, failure},
-    native::{self, End, LogEnds},
+    native::{self, End, ErrorCode, LogEnds},
 };
 use crate::engine::port::{EngineError, FailureKind, LogRange};
 
@@ -93,13 +92,13 @@ fn ends(
     let mut found = BTreeMap::new();
     for entry in asked.answer().map_err(|code| named(topic, None, code))? {
         match entry.error {
-            RDKafkaErrorCode::NoError if entry.offset >= 0 => {
+            ErrorCode::NO_ERROR if entry.offset >= 0 => {
                 found.insert(entry.partition, entry.offset);
             }
             // So the library shows a partition whose leader did not answer: without an error, and with a number that is
             // no offset.
-            RDKafkaErrorCode::NoError => {
-                *failure = Some(named(topic, Some(entry.partition), RDKafkaErrorCode::OperationTimedOut));
+            ErrorCode::NO_ERROR => {
+                *failure = Some(named(topic, Some(entry.partition), ErrorCode::OPERATION_TIMED_OUT));
             }
             code => *failure = Some(named(topic, Some(entry.partition), code)),
         }
@@ -107,7 +106,14 @@ fn ends(
     Ok(found)
 }
 
-fn named(topic: &str, partition: Option<i32>, code: RDKafkaErrorCode) -> EngineError {
+fn named(topic: &str, partition: Option<i32>, code: ErrorCode) -> EngineError {
     let place = partition.map_or_else(|| topic.to_owned(), |partition| format!("{topic}/{partition}"));
+    // librdkafka forgets the leaders when all brokers are down.
+    if code == ErrorCode::NO_ENT {
+        return failure(
+            FailureKind::Unreachable,
+            format!("ends of the log of {place}: no leader is available"),
+        );
+    }
     EngineError { reason: format!("ends of the log of {place}: {code}"), ..coded(code) }
 }

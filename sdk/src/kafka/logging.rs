@@ -7,7 +7,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rdkafka::{config::RDKafkaLogLevel, error::KafkaError};
+use rdkafka::config::RDKafkaLogLevel;
+
+use super::native::ClientError;
 
 const WINDOW: Duration = Duration::from_secs(60);
 /// Kinds are librdkafka's facilities and error codes, a few dozen; more than this share one entry.
@@ -76,12 +78,9 @@ impl ClientLog {
     }
 
     /// An error that librdkafka reports outside any call. It goes on by itself, so this is a warning.
-    pub(super) fn error(&self, error: &KafkaError, text: &str) {
-        let kind = error.rdkafka_error_code().map_or_else(|| error.to_string(), |code| format!("{code:?}"));
-        let (cluster, client) = (self.cluster.as_str(), self.client.as_str());
-        if let Some(left_out) = self.admit(&kind) {
-            tracing::warn!(target: "zms_sdk::kafka", cluster, client, kind, left_out, "{text}");
-        }
+    pub(super) fn error(&self, error: &ClientError) {
+        let kind = error.code.known().map_or_else(|| error.code.to_string(), |code| format!("{code:?}"));
+        self.note(&kind, &error.text);
     }
 
     /// Something that this adapter has to say, under the same limit.

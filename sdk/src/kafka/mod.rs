@@ -9,15 +9,16 @@
 
 mod admin;
 mod config;
+mod connection;
 mod consumer;
 mod control;
 mod error;
+mod fetch_error;
 mod identity;
 mod intake;
 mod leaving;
 mod log_range;
 mod logging;
-mod members;
 mod moving;
 pub(crate) mod native;
 mod producer;

@@ -2,9 +2,9 @@
 
 use std::{fmt, time::Duration};
 
-use rdkafka::{error::RDKafkaErrorCode, types::RDKafkaRespErr};
+use rdkafka::types::RDKafkaRespErr;
 
-use crate::kafka::native::MockHandle;
+use crate::kafka::native::{ErrorCode, MockHandle};
 
 /// Consumer properties under which groups of the classic protocol form at once on a [`MockCluster`], and change within
 /// seconds: for that it waits for a session but one second.
@@ -99,7 +99,7 @@ pub enum Api {
 }
 
 impl Api {
-    fn key(self) -> i16 {
+    pub(crate) fn key(self) -> i16 {
         match self {
             Self::Produce => 0,
             Self::Fetch => 1,
@@ -199,6 +199,12 @@ impl MockCluster {
         Ok(Self { native, bootstrap, brokers })
     }
 
+    /// For tests that inject error codes by number.
+    #[cfg(test)]
+    pub(crate) fn native(&self) -> &MockHandle {
+        &self.native
+    }
+
     /// Bootstrap servers.
     pub fn bootstrap(&self) -> &str {
         &self.bootstrap
@@ -276,7 +282,7 @@ impl MockCluster {
     /// Lets the next requests of a kind fail, each with the next of these errors. librdkafka retries some of them by
     /// itself, so that the application never sees them.
     pub fn fail_requests(&self, api: Api, errors: &[BrokerError]) {
-        let errors: Vec<_> = errors.iter().map(|error| error.native()).collect();
+        let errors: Vec<_> = errors.iter().map(|error| error.native().into()).collect();
         self.native.push_errors(api.key(), &errors);
     }
 
@@ -291,7 +297,7 @@ impl MockCluster {
     /// When the name is no topic name.
     pub fn hide_topic(&self, topic: &str) -> Result<(), MockClusterError> {
         self.native
-            .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART)
+            .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART.into())
             .map_err(|code| MockClusterError::new(&format!("hide topic {topic}"), code))
     }
 
@@ -301,7 +307,7 @@ impl MockCluster {
     /// When the name is no topic name.
     pub fn deny_topic(&self, topic: &str) -> Result<(), MockClusterError> {
         self.native
-            .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED)
+            .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED.into())
             .map_err(|code| MockClusterError::new(&format!("deny topic {topic}"), code))
     }
 
@@ -311,13 +317,13 @@ impl MockCluster {
     /// When the name is no topic name.
     pub fn show_topic(&self, topic: &str) -> Result<(), MockClusterError> {
         self.native
-            .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR)
+            .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR.into())
             .map_err(|code| MockClusterError::new(&format!("show topic {topic}"), code))
     }
 }
 
 impl MockClusterError {
-    fn new(action: &str, code: RDKafkaErrorCode) -> Self {
+    fn new(action: &str, code: ErrorCode) -> Self {
         Self { action: action.to_owned(), reason: code.to_string() }
     }
 }

@@ -112,7 +112,7 @@ impl Question {
         let none = BTreeMap::new();
         // What no producer can be opened with was said when the entry was looked at.
         let message = producer::limits(&none, &self.meta.properties).map(|limits| limits.message);
-        match (client.broker_settings(limit).and_then(told), message) {
+        match (client.broker_settings(limit), message) {
             (Ok(brokers), Ok(message)) => {
                 let mut findings = limits::cluster(&self.name, &brokers, message);
                 findings.extend(self.topics(client, &brokers, limit));
@@ -163,22 +163,18 @@ impl Question {
     }
 }
 
-/// Whom a cluster does not let describe its brokers' settings gets none, and no error.
-fn told(brokers: Vec<BrokerSettings>) -> Result<Vec<BrokerSettings>, EngineError> {
-    if brokers.iter().all(|broker| broker.settings.is_empty()) {
-        let reason = "the cluster does not tell them".to_owned();
-        return Err(EngineError { kind: FailureKind::Denied, reason });
-    }
-    Ok(brokers)
-}
-
 fn facts(
     client: &Arc<dyn ClusterAdmin>,
     name: &TopicName,
     limit: Duration,
 ) -> Result<Option<Facts>, EngineError> {
     let Some(info) = client.topic(name, limit)? else { return Ok(None) };
-    Ok(Some(Facts { info, settings: client.topic_settings(name, limit)? }))
+    let settings = match client.topic_settings(name, limit) {
+        // The leaders can still be checked, and the missing settings are a finding of their own.
+        Err(error) if error.kind == FailureKind::Denied => BTreeMap::new(),
+        settings => settings?,
+    };
+    Ok(Some(Facts { info, settings }))
 }
 
 fn unreachable(subject: &str, question: &Question, error: &EngineError, limit: Duration) -> Finding {

@@ -123,8 +123,7 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
         Ok(true)
     }
 
-    /// The members of a group, with what they have of a topic; empty where the engine cannot tell, as for groups whose
-    /// assignment is the broker's (`group.protocol=consumer`).
+    /// The members of a group, with what they have of a topic; empty where the engine cannot tell.
     ///
     /// # Errors
     /// [`EngineError`] when no broker answers.

@@ -30,12 +30,14 @@ pub enum FailureKind {
     Fatal,
     /// Anything else; may pass.
     Other,
+    /// A fetched batch is corrupt, or this build lacks its compression codec. Its partition stops there.
+    Undecodable,
 }
 
 impl FailureKind {
     /// Whether it stays until somebody mends its cause; the client goes on trying where it can.
     pub fn is_lasting(self) -> bool {
-        matches!(self, Self::Denied | Self::Unsuited | Self::Fenced | Self::Fatal)
+        matches!(self, Self::Denied | Self::Unsuited | Self::Fenced | Self::Fatal | Self::Undecodable)
     }
 }
 

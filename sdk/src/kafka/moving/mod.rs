@@ -8,7 +8,7 @@ pub(super) use remainder::has_messages;
 
 use std::{fmt, time::Duration};
 
-use rdkafka::{TopicPartitionList, consumer::Consumer, error::RDKafkaErrorCode};
+use rdkafka::TopicPartitionList;
 use zms_core::{
     migration::{Answer, BrokerAction, Commit, Fact, Members, PartitionEnds, TopicFacts},
     name::{GroupName, TopicName},
@@ -20,7 +20,7 @@ use super::{
     admin::KafkaAdmin,
     error::{coded, deadline, failure},
     log_range::log_ends,
-    native::{self, End},
+    native::{self, End, ErrorCode},
     tokens::Tokens,
 };
 use crate::engine::{
@@ -80,7 +80,7 @@ impl KafkaMoves {
         let found = native::group_positions(self.admin.asker()?.client(), group.as_str(), &asked, limit);
         let mut commits = vec![None; count(&info)];
         for entry in found.map_err(coded)? {
-            if entry.error != RDKafkaErrorCode::NoError {
+            if entry.error != ErrorCode::NO_ERROR {
                 return Err(coded(entry.error));
             }
             let place = usize::try_from(entry.partition).ok().and_then(|at| commits.get_mut(at));
@@ -93,8 +93,11 @@ impl KafkaMoves {
     }
 
     fn members(&self, group: &GroupName, limit: Duration) -> Result<Members, EngineError> {
-        let found = native::describe_group(self.admin.client(), group.as_str(), limit).map_err(coded)?;
-        Ok(Members { count: found.names.len(), names: found.names })
+        let found = self.admin.request(limit, |client, left| {
+            native::describe_group(client, group.as_str(), None, left).map_err(coded)
+        })?;
+        let names = found.iter().map(|member| format!("{} at {}", member.client_id, member.host));
+        Ok(Members { count: found.len(), names: names.collect() })
     }
 
     /// One that is there already is fine, also when it came just now.

@@ -6,17 +6,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rdkafka::{
-    Message, Offset, TopicPartitionList,
-    consumer::{BaseConsumer, Consumer, DefaultConsumerContext},
-    error::KafkaError,
-};
+use rdkafka::{Offset, TopicPartitionList, client::DefaultClientContext};
 use zms_core::{name::TopicName, route::ClusterSpec};
 
 use super::{
     super::{
         config::Settings,
-        error::{deadline, failure, translated},
+        error::{coded, deadline, failure, reported, translated},
+        native::{Consumer, ErrorCode},
         tokens::{Tokens, are_wanted},
     },
     KafkaMoves,
@@ -55,20 +52,21 @@ impl KafkaMoves {
         let reader = self.reader(topic).map_err(|error| failure(FailureKind::Other, error.to_string()))?;
         let mut place = TopicPartitionList::new();
         let placed = place.add_partition_offset(topic.as_str(), partition, Offset::Offset(from));
-        placed.and_then(|()| reader.assign(&place)).map_err(|error| translated(&error))?;
+        placed.map_err(|error| translated(&error))?;
+        reader.assign(&place).map_err(coded)?;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 let reason = format!("{topic}/{partition} was not read from {from} to {to} in time");
                 return Err(failure(FailureKind::Unreachable, reason));
             }
-            match reader.poll(left) {
-                Some(Ok(message)) => return Ok(message.offset() < to),
+            match reader.poll(left, |message| message.offset() < to) {
+                Some(Ok(is_inside)) => return Ok(is_inside),
                 // At the end of what transactions let be read; one that is open may yet add to what is asked about.
-                Some(Err(KafkaError::PartitionEOF(_))) => {
+                Some(Err(error)) if error.code == ErrorCode::PARTITION_EOF => {
                     return self.end_is_final(topic, (partition, to), left);
                 }
-                Some(Err(error)) => return Err(translated(&error)),
+                Some(Err(error)) => return Err(reported(&error)),
                 None => {}
             }
         }
@@ -90,10 +88,10 @@ impl KafkaMoves {
         Err(failure(FailureKind::Other, reason))
     }
 
-    fn reader(&self, topic: &TopicName) -> Result<BaseConsumer<DefaultConsumerContext>, OpenError> {
+    fn reader(&self, topic: &TopicName) -> Result<Consumer<DefaultClientContext>, OpenError> {
         // Never joined: the client library wants a name.
         let settings = Settings::questions(&self.cluster)?.for_group(&format!("zms-remainder-{topic}"));
-        let reader: BaseConsumer<_> = settings.for_remainders().open(DefaultConsumerContext)?;
+        let reader: Consumer<_> = settings.for_remainders().open(DefaultClientContext)?;
         if are_wanted(&self.cluster) {
             self.tokens.of(&self.cluster.name).provide(reader.client());
         }

@@ -5,17 +5,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use rdkafka::{
-    admin::{ConfigResource, ConfigSource, ResourceSpecifier},
-    error::RDKafkaErrorCode,
-};
 use zms_core::{migration::Writes, name::TopicName};
 
 use super::{
     super::{
-        admin::{options, wait},
-        error::{coded, failure, timeout, translated},
-        native,
+        error::{coded, failure},
+        native::{self, ConfigEntry, Resource},
     },
     KafkaMoves,
 };
@@ -47,46 +42,38 @@ impl KafkaMoves {
 
     /// Every leader says for itself: a change reaches one broker after the other.
     pub(super) fn writes(&self, topic: &TopicName, limit: Duration) -> Result<Writes, EngineError> {
-        let resource = ResourceSpecifier::Topic(topic.as_str());
+        let resource = Resource::Topic(topic.as_str());
         let leaders = self.leaders(topic, limit)?;
-        let ask = |leader: &i32| {
-            self.admin.native().describe_configs([&resource], &options(limit).broker_id(*leader))
-        };
+        let ask =
+            |leader: &i32| native::describe_configs(self.admin.client(), resource, Some(*leader), limit);
         // All are asked before the first is waited for.
         let asked: Vec<_> = leaders.iter().map(ask).collect();
         let mut told = Vec::with_capacity(asked.len());
-        for answer in asked {
-            let described = wait(answer, limit)?.into_iter().next();
-            let described =
-                described.ok_or_else(|| failure(FailureKind::Other, "no answer about the topic"))?;
-            told.push(said(described.map_err(coded)?));
+        for pending in asked {
+            told.push(said(pending.map_err(coded)?.answer().map_err(coded)?));
         }
         Ok(judge(&told))
     }
 
     fn leaders(&self, topic: &TopicName, limit: Duration) -> Result<BTreeSet<i32>, EngineError> {
-        let metadata = self.admin.client().fetch_metadata(Some(topic.as_str()), timeout(limit));
-        let metadata = metadata.map_err(|error| translated(&error))?;
-        let found = metadata.topics().iter().find(|found| found.name() == topic.as_str());
-        let found = found.ok_or_else(|| coded(RDKafkaErrorCode::UnknownTopicOrPartition))?;
-        if let Some(code) = found.error() {
-            return Err(coded(code.into()));
-        }
+        let partitions = self.admin.request(limit, |client, left| {
+            native::topic_partitions(client, topic.as_str(), left).map_err(coded)
+        })?;
         let mut leaders = BTreeSet::new();
-        for partition in found.partitions() {
-            if partition.leader() < 0 {
-                let reason = format!("partition {} of {topic} has no leader", partition.id());
+        for partition in partitions {
+            if partition.leader < 0 {
+                let reason = format!("partition {} of {topic} has no leader", partition.id);
                 return Err(failure(FailureKind::Unreachable, reason));
             }
-            leaders.insert(partition.leader());
+            leaders.insert(partition.leader);
         }
         Ok(leaders)
     }
 }
 
-fn said(described: ConfigResource) -> Told {
-    let entry = described.entries.into_iter().find(|entry| entry.name == LIMIT);
-    let is_own = entry.as_ref().is_some_and(|entry| entry.source == ConfigSource::DynamicTopic);
+fn said(entries: Vec<ConfigEntry>) -> Told {
+    let entry = entries.into_iter().find(|entry| entry.name == LIMIT);
+    let is_own = entry.as_ref().is_some_and(|entry| entry.is_topic_override);
     Told { value: entry.and_then(|entry| entry.value), is_own }
 }
 

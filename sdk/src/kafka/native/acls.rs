@@ -2,11 +2,7 @@
 
 use std::{ffi::CString, ptr, slice, time::Duration};
 
-use rdkafka::{
-    client::{Client, ClientContext},
-    error::RDKafkaErrorCode,
-};
-use rdkafka_sys as sys;
+use rdkafka::client::{Client, ClientContext};
 use sys::{
     rd_kafka_AclOperation_t as AclOperation, rd_kafka_AclPermissionType_t as Permission,
     rd_kafka_admin_op_t::{RD_KAFKA_ADMIN_OP_DESCRIBEACLS, RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER},
@@ -14,8 +10,10 @@ use sys::{
 use zms_core::migration::{Acl, Operation, Right};
 
 use super::{
+    ErrorCode,
     groups::text,
     request::{ANSWER_GRACE, Options, Queue},
+    sys,
 };
 
 /// The ACLs about reading and writing a topic, also those for a prefix of its name and for all topics.
@@ -26,7 +24,7 @@ pub(in crate::kafka) fn topic_acls<C: ClientContext>(
     client: &Client<C>,
     topic: &str,
     limit: Duration,
-) -> Result<Vec<Acl>, RDKafkaErrorCode> {
+) -> Result<Vec<Acl>, ErrorCode> {
     let filter = Filter::of_topic(topic)?;
     let queue = Queue::new(client);
     let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBEACLS, limit);
@@ -39,7 +37,7 @@ pub(in crate::kafka) fn topic_acls<C: ClientContext>(
     unsafe {
         let result = sys::rd_kafka_event_DescribeAcls_result(event.0);
         if result.is_null() {
-            return Err(RDKafkaErrorCode::Fail);
+            return Err(ErrorCode::FAIL);
         }
         let acls = sys::rd_kafka_DescribeAcls_result_acls(result, &raw mut count);
         let acls = if acls.is_null() { &[] } else { slice::from_raw_parts(acls, count) };
@@ -79,7 +77,7 @@ unsafe fn read(acl: *const sys::rd_kafka_AclBinding_t) -> Vec<Acl> {
 pub(in crate::kafka) fn may_describe_cluster<C: ClientContext>(
     client: &Client<C>,
     limit: Duration,
-) -> Result<bool, RDKafkaErrorCode> {
+) -> Result<bool, ErrorCode> {
     let queue = Queue::new(client);
     let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, limit);
     options.with_rights();
@@ -91,7 +89,7 @@ pub(in crate::kafka) fn may_describe_cluster<C: ClientContext>(
     let operations = unsafe {
         let result = sys::rd_kafka_event_DescribeCluster_result(event.0);
         if result.is_null() {
-            return Err(RDKafkaErrorCode::Fail);
+            return Err(ErrorCode::FAIL);
         }
         let operations = sys::rd_kafka_DescribeCluster_result_authorized_operations(result, &raw mut count);
         if operations.is_null() { &[] } else { slice::from_raw_parts(operations, count) }
@@ -103,8 +101,8 @@ pub(in crate::kafka) fn may_describe_cluster<C: ClientContext>(
 struct Filter(*mut sys::rd_kafka_AclBindingFilter_t);
 
 impl Filter {
-    fn of_topic(topic: &str) -> Result<Self, RDKafkaErrorCode> {
-        let topic = CString::new(topic).map_err(|_| RDKafkaErrorCode::InvalidTopic)?;
+    fn of_topic(topic: &str) -> Result<Self, ErrorCode> {
+        let topic = CString::new(topic).map_err(|_| ErrorCode::INVALID_TOPIC)?;
         // SAFETY: the name lives through the call, which copies it; null asks for everybody, for every host, and for no
         // words about an error.
         let filter = unsafe {
@@ -120,7 +118,7 @@ impl Filter {
                 0,
             )
         };
-        if filter.is_null() { Err(RDKafkaErrorCode::InvalidArgument) } else { Ok(Self(filter)) }
+        if filter.is_null() { Err(ErrorCode::INVALID_ARGUMENT) } else { Ok(Self(filter)) }
     }
 }
 

@@ -6,28 +6,24 @@ use std::{
     time::Duration,
 };
 
-use rdkafka::{
-    client::{Client, ClientContext},
-    error::RDKafkaErrorCode,
+use rdkafka::client::{Client, ClientContext};
+
+use super::{
+    ErrorCode,
+    list::elements,
+    request::{ANSWER_GRACE, Options, Queue},
+    sys,
 };
-use rdkafka_sys as sys;
+use crate::engine::port::GroupMember;
 
-use super::request::{ANSWER_GRACE, Options, Queue};
-
-/// The live members of a group.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(in crate::kafka) struct GroupMembers {
-    /// The address and `client.id` of each.
-    pub(in crate::kafka) names: Vec<String>,
-}
-
-/// Who is a live member of a group, whatever protocol it speaks. A group that does not exist has none.
+/// The live members of a group of either protocol, with their partitions of `topic`. A missing group has none.
 pub(in crate::kafka) fn describe_group<C: ClientContext>(
     client: &Client<C>,
     group: &str,
+    topic: Option<&str>,
     limit: Duration,
-) -> Result<GroupMembers, RDKafkaErrorCode> {
-    let group = CString::new(group).map_err(|_| RDKafkaErrorCode::InvalidGroupId)?;
+) -> Result<Vec<GroupMember>, ErrorCode> {
+    let group = CString::new(group).map_err(|_| ErrorCode::INVALID_GROUP_ID)?;
     let queue = Queue::new(client);
     let request = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECONSUMERGROUPS;
     let options = Options::new(client, request, limit);
@@ -44,9 +40,9 @@ pub(in crate::kafka) fn describe_group<C: ClientContext>(
             sys::rd_kafka_DescribeConsumerGroups_result_groups(result, count)
         })?;
         match error(sys::rd_kafka_ConsumerGroupDescription_error(group)) {
-            Err(RDKafkaErrorCode::GroupIdNotFound) => Ok(GroupMembers::default()),
+            Err(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(Vec::new()),
             Err(code) => Err(code),
-            Ok(()) => Ok(members(group)),
+            Ok(()) => Ok(members(group, topic)),
         }
     }
 }
@@ -65,41 +61,51 @@ pub(in crate::kafka) fn is_member<C: ClientContext>(client: &Client<C>) -> bool 
 
 /// # Safety
 /// `group` must be live.
-unsafe fn members(group: *const sys::rd_kafka_ConsumerGroupDescription_t) -> GroupMembers {
-    // SAFETY: the group is live, and so are its members and their texts with it.
-    let names = unsafe {
-        (0..sys::rd_kafka_ConsumerGroupDescription_member_count(group)).map(|index| {
+unsafe fn members(
+    group: *const sys::rd_kafka_ConsumerGroupDescription_t,
+    topic: Option<&str>,
+) -> Vec<GroupMember> {
+    // SAFETY: the group is live, and so are its members with their texts and assignments.
+    unsafe {
+        let member = |index| {
             let member = sys::rd_kafka_ConsumerGroupDescription_member(group, index);
-            let host = text(sys::rd_kafka_MemberDescription_host(member));
-            format!("{} at {host}", text(sys::rd_kafka_MemberDescription_client_id(member)))
-        })
-    };
-    GroupMembers { names: names.collect() }
+            let assigned =
+                sys::rd_kafka_MemberAssignment_partitions(sys::rd_kafka_MemberDescription_assignment(member));
+            let of_topic = elements(assigned).filter(|it| Some(text((**it).topic).as_str()) == topic);
+            GroupMember {
+                id: text(sys::rd_kafka_MemberDescription_consumer_id(member)),
+                client_id: text(sys::rd_kafka_MemberDescription_client_id(member)),
+                host: text(sys::rd_kafka_MemberDescription_host(member)),
+                partitions: of_topic.map(|it| (*it).partition).collect(),
+            }
+        };
+        (0..sys::rd_kafka_ConsumerGroupDescription_member_count(group)).map(member).collect()
+    }
 }
 
-/// The one group that was asked about.
+/// The result for the one group, topic or resource in a request.
 ///
 /// # Safety
 /// `groups` must answer null or an array of as many as it says.
 pub(super) unsafe fn first<T>(
     is_missing: bool,
     groups: impl FnOnce(*mut usize) -> *mut *const T,
-) -> Result<*const T, RDKafkaErrorCode> {
+) -> Result<*const T, ErrorCode> {
     if is_missing {
-        return Err(RDKafkaErrorCode::Fail);
+        return Err(ErrorCode::FAIL);
     }
     let mut count = 0;
     let groups = groups(&raw mut count);
     if groups.is_null() {
-        return Err(RDKafkaErrorCode::Fail);
+        return Err(ErrorCode::FAIL);
     }
     // SAFETY: by contract.
-    unsafe { slice::from_raw_parts(groups, count) }.first().copied().ok_or(RDKafkaErrorCode::Fail)
+    unsafe { slice::from_raw_parts(groups, count) }.first().copied().ok_or(ErrorCode::FAIL)
 }
 
 /// # Safety
 /// `error` must be null or live.
-pub(super) unsafe fn error(error: *const sys::rd_kafka_error_t) -> Result<(), RDKafkaErrorCode> {
+pub(super) unsafe fn error(error: *const sys::rd_kafka_error_t) -> Result<(), ErrorCode> {
     if error.is_null() {
         return Ok(());
     }

@@ -5,13 +5,14 @@ use std::{ffi::CString, ptr, slice, time::Duration};
 use rdkafka::{
     Offset, TopicPartitionList,
     client::{Client, ClientContext},
-    error::RDKafkaErrorCode,
 };
-use rdkafka_sys as sys;
 
 use super::{
+    ErrorCode,
+    record::bytes_at,
     request::{ANSWER_GRACE, Options, Queue, succeeded},
     still::while_still,
+    sys,
 };
 
 /// One entry of a partition list.
@@ -20,7 +21,7 @@ pub(in crate::kafka) struct ListEntry {
     pub(in crate::kafka) partition: i32,
     pub(in crate::kafka) offset: i64,
     pub(in crate::kafka) metadata: String,
-    pub(in crate::kafka) error: RDKafkaErrorCode,
+    pub(in crate::kafka) error: ErrorCode,
 }
 
 /// Reads a partition list. The crate's own accessor panics on metadata that is not UTF-8, which any client may have
@@ -33,29 +34,39 @@ pub(in crate::kafka) fn entries(list: &TopicPartitionList) -> Vec<ListEntry> {
 /// # Safety
 /// `list` must be null or a live list that nobody changes during the call.
 pub(super) unsafe fn raw_entries(list: *const sys::rd_kafka_topic_partition_list_t) -> Vec<ListEntry> {
+    // SAFETY: null or live by contract, and each element belongs to it.
+    unsafe { elements(list).map(|element| entry(element)).collect() }
+}
+
+/// The elements as pointers: a reference would assert that `err` is a valid value of the bindings' enum.
+///
+/// # Safety
+/// `list` must be null or live.
+pub(super) unsafe fn elements(
+    list: *const sys::rd_kafka_topic_partition_list_t,
+) -> impl Iterator<Item = *const sys::rd_kafka_topic_partition_t> {
     // SAFETY: null or live by contract.
-    let Some(list) = (unsafe { list.as_ref() }) else { return Vec::new() };
-    if list.elems.is_null() {
-        return Vec::new();
-    }
-    let count = usize::try_from(list.cnt).unwrap_or(0);
-    // SAFETY: a live list has `cnt` elements at `elems`.
-    let elements = unsafe { slice::from_raw_parts(list.elems, count) };
-    // SAFETY: each element belongs to the live list.
-    elements.iter().map(|element| unsafe { entry(element) }).collect()
+    unsafe { list.as_ref() }.into_iter().flat_map(|list| pointers(list.elems, list.cnt))
+}
+
+/// A pointer to each element of a C array.
+pub(super) fn pointers<T>(start: *const T, count: i32) -> impl Iterator<Item = *const T> {
+    (0..usize::try_from(count).unwrap_or(0)).map(move |index| start.wrapping_add(index))
 }
 
 /// # Safety
-/// `element` must belong to something live.
-unsafe fn entry(element: &sys::rd_kafka_topic_partition_t) -> ListEntry {
-    let metadata = if element.metadata.is_null() {
-        String::new()
-    } else {
-        // SAFETY: metadata that is not null has `metadata_size` bytes.
-        let bytes = unsafe { slice::from_raw_parts(element.metadata.cast::<u8>(), element.metadata_size) };
-        std::str::from_utf8(bytes).map(str::to_owned).unwrap_or_default()
-    };
-    ListEntry { partition: element.partition, offset: element.offset, metadata, error: element.err.into() }
+/// `element` must be live.
+unsafe fn entry(element: *const sys::rd_kafka_topic_partition_t) -> ListEntry {
+    // SAFETY: live by contract; metadata that is not null has `metadata_size` bytes.
+    unsafe {
+        let metadata = bytes_at((*element).metadata, (*element).metadata_size).unwrap_or_default();
+        ListEntry {
+            partition: (*element).partition,
+            offset: (*element).offset,
+            metadata: std::str::from_utf8(metadata).map(str::to_owned).unwrap_or_default(),
+            error: ErrorCode::read(&raw const (*element).err),
+        }
+    }
 }
 
 /// A commit on its way. Must be dropped before the client that it was begun with.
@@ -66,7 +77,7 @@ pub(in crate::kafka) struct Commit(Queue);
 pub(in crate::kafka) fn commit<C: ClientContext>(
     client: &Client<C>,
     list: &TopicPartitionList,
-) -> Result<Commit, RDKafkaErrorCode> {
+) -> Result<Commit, ErrorCode> {
     let queue = Queue::new(client);
     // SAFETY: client, list and queue are alive; the list is copied by the call. Without a callback the answer is an
     // event on `queue`, and an operation under way holds its own reference to the queue.
@@ -79,10 +90,7 @@ pub(in crate::kafka) fn commit<C: ClientContext>(
 
 impl Commit {
     /// Waits for the answer, which is for each partition apart; `None` when there is none within `limit`.
-    pub(in crate::kafka) fn answer(
-        &self,
-        limit: Duration,
-    ) -> Option<Result<Vec<ListEntry>, RDKafkaErrorCode>> {
+    pub(in crate::kafka) fn answer(&self, limit: Duration) -> Option<Result<Vec<ListEntry>, ErrorCode>> {
         let event = self.0.event(limit)?.checked();
         // SAFETY: the list is null or belongs to the event, which is alive.
         Some(event.map(|event| unsafe { raw_entries(sys::rd_kafka_event_topic_partition_list(event.0)) }))
@@ -119,7 +127,7 @@ pub(in crate::kafka) fn known_log_end<C: ClientContext>(
             &raw mut high,
         )
     };
-    (error == sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR && high >= 0).then_some(high)
+    (error == ErrorCode::NO_ERROR && high >= 0).then_some(high)
 }
 
 /// A question for one end of each of some logs, under way.
@@ -134,10 +142,10 @@ pub(in crate::kafka) fn ask_log_ends<C: ClientContext>(
     mut list: TopicPartitionList,
     end: End,
     limit: Duration,
-) -> Result<LogEnds, RDKafkaErrorCode> {
+) -> Result<LogEnds, ErrorCode> {
     // The library's numbers for "the beginning" and "the end" of a consumer are those of this request, too.
     let which = if end == End::Low { Offset::Beginning } else { Offset::End };
-    list.set_all_offsets(which).map_err(|_| RDKafkaErrorCode::InvalidArgument)?;
+    list.set_all_offsets(which).map_err(|_| ErrorCode::INVALID_ARGUMENT)?;
     let queue = Queue::new(client);
     let options = Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_LISTOFFSETS, limit);
     if end == End::Stable {
@@ -156,7 +164,7 @@ pub(in crate::kafka) fn ask_log_ends<C: ClientContext>(
 
 impl LogEnds {
     /// Waits for the answer, which is for each partition apart, in any order.
-    pub(in crate::kafka) fn answer(self) -> Result<Vec<ListEntry>, RDKafkaErrorCode> {
+    pub(in crate::kafka) fn answer(self) -> Result<Vec<ListEntry>, ErrorCode> {
         let event = self.queue.answer(self.limit.saturating_add(ANSWER_GRACE))?;
         // SAFETY: the event is alive.
         Ok(unsafe { listed(event.0) })
@@ -180,6 +188,6 @@ unsafe fn listed(event: *mut sys::rd_kafka_event_t) -> Vec<ListEntry> {
     // SAFETY: the array has `count` live infos, and the partition of each lives with it.
     unsafe { slice::from_raw_parts(infos, count) }
         .iter()
-        .map(|info| unsafe { entry(&*sys::rd_kafka_ListOffsetsResultInfo_topic_partition(*info)) })
+        .map(|info| unsafe { entry(sys::rd_kafka_ListOffsetsResultInfo_topic_partition(*info)) })
         .collect()
 }

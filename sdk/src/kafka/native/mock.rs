@@ -4,10 +4,10 @@ use std::ffi::{CStr, CString, c_int};
 
 use rdkafka::{
     ClientConfig,
-    error::RDKafkaErrorCode,
     producer::{BaseProducer, DefaultProducerContext, Producer},
 };
-use rdkafka_sys::{self as sys, types::RDKafkaRespErr};
+
+use super::{ErrorCode, request::succeeded as done, sys};
 
 /// The client library's mock cluster. The crate's own handle can neither be shared between threads nor set the
 /// timing of groups.
@@ -23,26 +23,19 @@ unsafe impl Send for MockHandle {}
 // SAFETY: as above.
 unsafe impl Sync for MockHandle {}
 
-type Done = Result<(), RDKafkaErrorCode>;
+type Done = Result<(), ErrorCode>;
 
-fn done(result: RDKafkaRespErr) -> Done {
-    match RDKafkaErrorCode::from(result) {
-        RDKafkaErrorCode::NoError => Ok(()),
-        code => Err(code),
-    }
-}
-
-fn text(text: &str) -> Result<CString, RDKafkaErrorCode> {
-    CString::new(text).map_err(|_| RDKafkaErrorCode::InvalidArgument)
+fn text(text: &str) -> Result<CString, ErrorCode> {
+    CString::new(text).map_err(|_| ErrorCode::INVALID_ARGUMENT)
 }
 
 impl MockHandle {
-    pub(crate) fn new(brokers: i32) -> Result<Self, RDKafkaErrorCode> {
-        let owner: BaseProducer = ClientConfig::new().create().map_err(|_| RDKafkaErrorCode::Fail)?;
+    pub(crate) fn new(brokers: i32) -> Result<Self, ErrorCode> {
+        let owner: BaseProducer = ClientConfig::new().create().map_err(|_| ErrorCode::FAIL)?;
         // SAFETY: the owner's handle is alive, and stays so longer than the cluster.
         let cluster = unsafe { sys::rd_kafka_mock_cluster_new(owner.client().native_ptr(), brokers) };
         if cluster.is_null() {
-            return Err(RDKafkaErrorCode::Fail);
+            return Err(ErrorCode::FAIL);
         }
         Ok(Self { cluster, _owner: owner })
     }
@@ -63,7 +56,7 @@ impl MockHandle {
     }
 
     /// Answers metadata requests for a topic with an error; no error takes it back.
-    pub(crate) fn topic_error(&self, topic: &str, error: RDKafkaRespErr) -> Done {
+    pub(crate) fn topic_error(&self, topic: &str, error: ErrorCode) -> Done {
         let topic = text(topic)?;
         // SAFETY: the cluster is alive; the name is copied.
         unsafe { sys::rd_kafka_mock_topic_set_error(self.cluster, topic.as_ptr(), error) };
@@ -73,7 +66,7 @@ impl MockHandle {
     pub(crate) fn set_leader(&self, topic: &str, partition: i32, broker: i32) -> Done {
         // The library crashes on the next produce to a partition without a leader.
         if broker < 0 {
-            return Err(RDKafkaErrorCode::InvalidArgument);
+            return Err(ErrorCode::INVALID_ARGUMENT);
         }
         let topic = text(topic)?;
         // SAFETY: the cluster is alive; the name is copied.
@@ -100,7 +93,7 @@ impl MockHandle {
         done(unsafe { sys::rd_kafka_mock_broker_set_rtt(self.cluster, broker, milliseconds) })
     }
 
-    pub(crate) fn push_errors(&self, api: i16, errors: &[RDKafkaRespErr]) {
+    pub(crate) fn push_errors(&self, api: i16, errors: &[ErrorCode]) {
         // SAFETY: the cluster is alive; the array is copied.
         unsafe {
             sys::rd_kafka_mock_push_request_errors_array(self.cluster, api, errors.len(), errors.as_ptr());

@@ -1,9 +1,18 @@
 //! What the client library's safe crate does not offer, or offers with a panic. The only unsafe code of this crate.
+//!
+//! rdkafka's consumer, producer and admin clients read error codes as an enum, also in their destructors, so the adapter
+//! uses only its bare `Client` and makes every request here. See [`ErrorCode`].
 #![allow(unsafe_code)]
 
 mod acls;
+mod client;
+mod code;
+mod consumer;
+mod create;
+mod event;
 mod groups;
 mod list;
+mod metadata;
 #[cfg(feature = "testing")]
 mod mock;
 mod positions;
@@ -14,27 +23,35 @@ mod record;
 mod request;
 mod settings;
 mod still;
+mod sys;
 mod token;
 mod topics;
-mod unparsed;
 
 use std::time::Duration;
 
 #[cfg(feature = "testing")]
 pub(crate) use self::mock::MockHandle;
-pub(crate) use self::prefetch::{prefetch, prefetch_line};
 #[cfg(all(test, feature = "testing"))]
 pub(super) use self::record::send_foreign;
 pub(super) use self::{
     acls::{may_describe_cluster, topic_acls},
+    client::{AdminClient, cluster_id, fatal_error},
+    consumer::{Consumer, Rebalance, RebalanceHandler},
+    create::create_topic,
+    event::ClientError,
     groups::{describe_group, is_member},
     list::{Commit, End, ListEntry, LogEnds, ask_log_ends, commit, entries, known_log_end},
+    metadata::{PartitionMetadata, broker_ids, topic_partitions},
     positions::{group_positions, set_group_positions},
     produce::{Freight, FreightProducer, Outline, Rejected, Report},
     queue::{Messages, Wake, WatchedQueue},
     record::{MessageRef, Persistence, flush_slice},
-    settings::set_topic_setting,
+    settings::{ConfigEntry, Resource, describe_configs, set_topic_setting},
     token::give_token,
+};
+pub(crate) use self::{
+    code::ErrorCode,
+    prefetch::{prefetch, prefetch_line},
 };
 
 fn milliseconds(limit: Duration) -> i32 {

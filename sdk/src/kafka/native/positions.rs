@@ -8,14 +8,14 @@ use std::{ffi::CString, time::Duration};
 use rdkafka::{
     TopicPartitionList,
     client::{Client, ClientContext},
-    error::RDKafkaErrorCode,
 };
-use rdkafka_sys as sys;
 
 use super::{
+    ErrorCode,
     groups::{error, first},
     list::{ListEntry, raw_entries},
     request::{ANSWER_GRACE, Options, Queue},
+    sys,
 };
 
 /// The positions of a group at the partitions of a list, each with an answer of its own.
@@ -24,9 +24,9 @@ pub(in crate::kafka) fn group_positions<C: ClientContext>(
     group: &str,
     list: &TopicPartitionList,
     limit: Duration,
-) -> Result<Vec<ListEntry>, RDKafkaErrorCode> {
+) -> Result<Vec<ListEntry>, ErrorCode> {
     use sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_LISTCONSUMERGROUPOFFSETS;
-    let group = CString::new(group).map_err(|_| RDKafkaErrorCode::InvalidGroupId)?;
+    let group = CString::new(group).map_err(|_| ErrorCode::INVALID_GROUP_ID)?;
     check_group(client)?;
     let queue = Queue::new(client);
     let options = Options::new(client, RD_KAFKA_ADMIN_OP_LISTCONSUMERGROUPOFFSETS, limit);
@@ -56,9 +56,9 @@ pub(in crate::kafka) fn set_group_positions<C: ClientContext>(
     group: &str,
     list: &TopicPartitionList,
     limit: Duration,
-) -> Result<Vec<ListEntry>, RDKafkaErrorCode> {
+) -> Result<Vec<ListEntry>, ErrorCode> {
     use sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_ALTERCONSUMERGROUPOFFSETS;
-    let group = CString::new(group).map_err(|_| RDKafkaErrorCode::InvalidGroupId)?;
+    let group = CString::new(group).map_err(|_| ErrorCode::INVALID_GROUP_ID)?;
     check_group(client)?;
     let queue = Queue::new(client);
     let options = Options::new(client, RD_KAFKA_ADMIN_OP_ALTERCONSUMERGROUPOFFSETS, limit);
@@ -80,12 +80,12 @@ pub(in crate::kafka) fn set_group_positions<C: ClientContext>(
     }
 }
 
-fn check_group<C: ClientContext>(client: &Client<C>) -> Result<(), RDKafkaErrorCode> {
+fn check_group<C: ClientContext>(client: &Client<C>) -> Result<(), ErrorCode> {
     // SAFETY: the handle is alive while `client` is borrowed; what it answers is null without a group, else destroyed once.
     unsafe {
         let own = sys::rd_kafka_consumer_group_metadata(client.native_ptr());
         if own.is_null() {
-            return Err(RDKafkaErrorCode::UnknownGroup);
+            return Err(ErrorCode::UNKNOWN_GROUP);
         }
         sys::rd_kafka_consumer_group_metadata_destroy(own);
     }

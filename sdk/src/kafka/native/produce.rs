@@ -5,7 +5,7 @@
 //! a record that it refuses never left.
 
 use std::{
-    ffi::{CStr, c_int, c_void},
+    ffi::{c_int, c_void},
     marker::PhantomData,
     ptr,
     sync::Arc,
@@ -13,17 +13,21 @@ use std::{
 };
 
 use rdkafka::{
+    ClientConfig,
     client::{Client, ClientContext},
-    config::RDKafkaLogLevel,
-    error::{KafkaError, RDKafkaErrorCode},
-    producer::{BaseProducer, Producer as _, ProducerContext},
+    config::FromClientConfigAndContext,
+    error::KafkaResult,
+    types::RDKafkaType,
 };
-use rdkafka_sys::{self as sys, rd_kafka_vtype_t as Tag};
 use zms_core::name::TopicName;
 
 use super::{
-    milliseconds,
+    ErrorCode,
+    client::create,
+    event::{ClientError, Event},
     record::{MessageRef, Persistence},
+    request::Queue,
+    sys::{self, rd_kafka_vtype_t as Tag},
     topics::Topics,
 };
 use crate::message::Header;
@@ -52,7 +56,7 @@ pub(in crate::kafka) struct Outline<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(in crate::kafka) struct Report {
     /// `None`: it was acknowledged.
-    pub(in crate::kafka) error: Option<RDKafkaErrorCode>,
+    pub(in crate::kafka) error: Option<ErrorCode>,
     pub(in crate::kafka) persistence: Persistence,
     pub(in crate::kafka) partition: i32,
     pub(in crate::kafka) offset: i64,
@@ -60,42 +64,43 @@ pub(in crate::kafka) struct Report {
 }
 
 /// A record refused: why, and all of it.
-pub(in crate::kafka) type Rejected<T> = (RDKafkaErrorCode, Arc<T>);
+pub(in crate::kafka) type Rejected<T> = (ErrorCode, Arc<T>);
 
 /// A producer whose records are all of one type of freight: what makes it safe to take them back from the library.
-///
-/// The crate's own producer inside must not be polled, for it would take reports away.
 pub(in crate::kafka) struct FreightProducer<C, T>
 where
-    C: ProducerContext<DeliveryOpaque = ()> + 'static,
+    C: ClientContext,
 {
     /// Before the client, which their handles belong to.
     topics: Topics,
     /// Before the client too.
     queue: Queue,
-    inner: BaseProducer<C>,
+    client: Client<C>,
     freight: PhantomData<fn(Arc<T>) -> Arc<T>>,
+}
+
+impl<C: ClientContext, T> FromClientConfigAndContext<C> for FreightProducer<C, T> {
+    fn from_config_and_context(config: &ClientConfig, context: C) -> KafkaResult<Self> {
+        let client = create(config, RDKafkaType::RD_KAFKA_PRODUCER, sys::RD_KAFKA_EVENT_DR, context)?;
+        Ok(Self { topics: Topics::default(), queue: Queue::main(&client), client, freight: PhantomData })
+    }
 }
 
 impl<C, T> FreightProducer<C, T>
 where
-    C: ProducerContext<DeliveryOpaque = ()> + 'static,
+    C: ClientContext,
     T: Freight,
 {
-    pub(in crate::kafka) fn new(inner: BaseProducer<C>) -> Self {
-        // SAFETY: the client is alive; the queue is a reference of our own, given back when it is dropped, before the
-        // client.
-        let queue = Queue(unsafe { sys::rd_kafka_queue_get_main(inner.client().native_ptr()) });
-        Self { topics: Topics::default(), queue, inner, freight: PhantomData }
-    }
-
     pub(in crate::kafka) fn client(&self) -> &Client<C> {
-        self.inner.client()
+        &self.client
     }
 
-    /// The crate's producer, for all but sending and polling.
-    pub(in crate::kafka) fn inner(&self) -> &BaseProducer<C> {
-        &self.inner
+    /// Fails every record that is queued or in flight. Their reports still have to be served.
+    pub(in crate::kafka) fn purge(&self) {
+        let flags =
+            sys::RD_KAFKA_PURGE_F_QUEUE | sys::RD_KAFKA_PURGE_F_INFLIGHT | sys::RD_KAFKA_PURGE_F_NON_BLOCKING;
+        // SAFETY: the client is alive. The call fails only for invalid flags or on a consumer.
+        let _ = unsafe { sys::rd_kafka_purge(self.client.native_ptr(), flags) };
     }
 
     /// Hands a record over. Never blocks. Records of one partition are sent in the order of these calls.
@@ -149,45 +154,42 @@ where
         // dropped until the library gives it back; key and headers are copied. After success it may be gone at any time,
         // and is not looked at any more.
         let code = unsafe { sent(self.client().native_ptr(), topic, &record, freight.cast_mut().cast()) };
-        if code == RDKafkaErrorCode::NoError {
+        if code == ErrorCode::NO_ERROR {
             return Ok(());
         }
         // SAFETY: the library refused the record, so it neither keeps the freight nor reports on it.
         Err((code, unsafe { Arc::from_raw(freight) }))
     }
 
-    /// Waits for something to report and serves it: reports go into `into`, in order, log lines and errors to the
-    /// context. Takes what else is there without waiting, up to about `most` reports.
-    pub(in crate::kafka) fn serve(&self, limit: Duration, most: usize, into: &mut Vec<(Report, Arc<T>)>) {
-        let mut wait = milliseconds(limit);
+    /// Waits for an event and serves it: reports go into `into`, in order, log lines to the context, and errors to
+    /// `on_error`. Takes what else is there without waiting, up to about `most` reports.
+    pub(in crate::kafka) fn serve(
+        &self,
+        mut limit: Duration,
+        most: usize,
+        into: &mut Vec<(Report, Arc<T>)>,
+        on_error: impl Fn(&ClientError),
+    ) {
         while into.len() < most {
-            let Some(event) = self.queue.poll(wait) else { return };
-            wait = 0;
-            self.take(&event, into);
+            let Some(event) = self.queue.poll(std::mem::take(&mut limit)) else { return };
+            if event.kind() == sys::RD_KAFKA_EVENT_DR {
+                Self::take_reports(&event, into);
+            } else if let Err(error) = event.serve(&self.client) {
+                on_error(&error);
+            }
         }
     }
 
-    fn take(&self, event: &Event, into: &mut Vec<(Report, Arc<T>)>) {
-        match event.kind() {
-            sys::RD_KAFKA_EVENT_DR => {
-                into.reserve(event.messages());
-                while let Some(message) = event.next_message() {
-                    // SAFETY: the message belongs to the event, which lives through this turn.
-                    let report = Report::of(unsafe { MessageRef::new(message) });
-                    // SAFETY: all records of this client went through `hand_over`, so this is a freight that it gave
-                    // away; each is reported once, and the message does not touch its payload any more.
-                    let freight = unsafe { Arc::from_raw((*message)._private.cast::<T>()) };
-                    into.push((report, freight));
-                }
-            }
-            sys::RD_KAFKA_EVENT_LOG => event.log(self.client().context().as_ref()),
-            sys::RD_KAFKA_EVENT_ERROR => event.error(self.client().context().as_ref()),
-            sys::RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH => {
-                let token = self.client().context().generate_oauth_token(None);
-                super::give_token(self.client(), token);
-            }
-            // Statistics.
-            _ => {}
+    fn take_reports(event: &Event, into: &mut Vec<(Report, Arc<T>)>) {
+        into.reserve(event.messages());
+        while let Some(message) = event.next_message() {
+            // SAFETY: the message belongs to the event, which lives through this turn.
+            let report = Report::of(unsafe { MessageRef::new(message) });
+            // SAFETY: `_private` is the documented place of a record's opaque value. All records of this client went
+            // through `hand_over`, so this is a freight that it gave away; each is reported once, and the message does not
+            // touch its payload any more.
+            let freight = unsafe { Arc::from_raw((*message)._private.cast::<T>()) };
+            into.push((report, freight));
         }
     }
 }
@@ -237,32 +239,31 @@ impl Run {
 
     /// `topic` is a live handle of a client whose records are all of this type of freight, as those here are.
     fn hand_over<T: Freight>(&mut self, topic: *mut sys::rd_kafka_topic_t, refused: &mut Vec<Rejected<T>>) {
-        let messages = &mut self.messages[..std::mem::take(&mut self.count)];
-        if messages.is_empty() {
+        let (messages, length) = (self.messages.as_mut_ptr(), std::mem::take(&mut self.count));
+        if length == 0 {
             return;
         }
-        let count = c_int::try_from(messages.len()).unwrap_or(c_int::MAX);
+        let count = c_int::try_from(length).unwrap_or(c_int::MAX);
         // SAFETY: the handle is alive, and there are as many messages as said. Each payload lies in its freight, which is
         // neither emptied nor filled nor dropped until the library gives it back; keys are copied. The library frees no
         // payload. Each message's `err` is set.
         let taken = unsafe {
-            sys::rd_kafka_produce_batch(
-                topic,
-                self.partition,
-                copying(self.is_small),
-                messages.as_mut_ptr(),
-                count,
-            )
+            sys::rd_kafka_produce_batch(topic, self.partition, copying(self.is_small), messages, count)
         };
         if taken == count {
             return;
         }
-        for message in messages {
-            let code = RDKafkaErrorCode::from(message.err);
-            if code != RDKafkaErrorCode::NoError {
+        for message in (0..length).map(|index| messages.wrapping_add(index)) {
+            // SAFETY: the message is in our array. A topic's error may be any broker code, so a valid value is restored.
+            let code = unsafe {
+                let code = ErrorCode::read(&raw const (*message).err);
+                (&raw mut (*message).err).write(NO_MESSAGE.err);
+                code
+            };
+            if code != ErrorCode::NO_ERROR {
                 // SAFETY: the library refused the record, so it neither keeps the freight nor reports on it; those that it
                 // took may be gone and are not touched.
-                refused.push((code, unsafe { Arc::from_raw(message._private.cast()) }));
+                refused.push((code, unsafe { Arc::from_raw((*message)._private.cast()) }));
             }
         }
     }
@@ -310,7 +311,7 @@ impl Pointers {
 
 impl Report {
     /// Of a record that the library did not take.
-    pub(in crate::kafka) fn rejected(code: RDKafkaErrorCode) -> Self {
+    pub(in crate::kafka) fn rejected(code: ErrorCode) -> Self {
         Self {
             error: Some(code),
             persistence: Persistence::Never,
@@ -339,7 +340,7 @@ unsafe fn sent(
     topic: *mut sys::rd_kafka_topic_t,
     record: &Pointers,
     opaque: *mut c_void,
-) -> RDKafkaErrorCode {
+) -> ErrorCode {
     let Pointers { headers, partition, timestamp_ms, .. } = *record;
     let ((payload, length), (key, key_length)) = (record.payload, record.key);
     if headers.is_null() && timestamp_ms == 0 {
@@ -349,14 +350,10 @@ unsafe fn sent(
             sys::rd_kafka_produce(topic, partition, flags, payload, length, key, key_length, opaque)
         };
         // SAFETY: reads what the call before left for this thread.
-        return if failed == 0 {
-            RDKafkaErrorCode::NoError
-        } else {
-            unsafe { sys::rd_kafka_last_error() }.into()
-        };
+        return if failed == 0 { ErrorCode::NO_ERROR } else { unsafe { sys::rd_kafka_last_error() } };
     }
     // SAFETY: as above. The list of tagged arguments ends with END; headers belong to the library if this succeeds.
-    let code = RDKafkaErrorCode::from(unsafe {
+    let code = unsafe {
         sys::rd_kafka_producev(
             client,
             Tag::RD_KAFKA_VTYPE_RKT,
@@ -377,8 +374,8 @@ unsafe fn sent(
             headers,
             Tag::RD_KAFKA_VTYPE_END,
         )
-    });
-    if code != RDKafkaErrorCode::NoError && !headers.is_null() {
+    };
+    if code != ErrorCode::NO_ERROR && !headers.is_null() {
         // SAFETY: made above, and still ours since the call failed.
         unsafe { sys::rd_kafka_headers_destroy(headers) };
     }
@@ -412,89 +409,4 @@ fn native_headers(headers: &[Header]) -> *mut sys::rd_kafka_headers_t {
         };
     }
     list
-}
-
-/// A reference to a queue of the library.
-struct Queue(*mut sys::rd_kafka_queue_t);
-
-// SAFETY: the library's queues are thread-safe.
-unsafe impl Send for Queue {}
-// SAFETY: as above.
-unsafe impl Sync for Queue {}
-
-impl Queue {
-    fn poll(&self, milliseconds: i32) -> Option<Event> {
-        // SAFETY: the queue is alive as long as `self`.
-        let event = unsafe { sys::rd_kafka_queue_poll(self.0, milliseconds) };
-        (!event.is_null()).then_some(Event(event))
-    }
-}
-
-impl Drop for Queue {
-    fn drop(&mut self) {
-        // SAFETY: our reference, given back once.
-        unsafe { sys::rd_kafka_queue_destroy(self.0) }
-    }
-}
-
-/// Something taken from a queue.
-struct Event(*mut sys::rd_kafka_event_t);
-
-impl Event {
-    fn kind(&self) -> i32 {
-        // SAFETY: the event is alive as long as `self`.
-        unsafe { sys::rd_kafka_event_type(self.0) }
-    }
-
-    fn messages(&self) -> usize {
-        // SAFETY: as above.
-        unsafe { sys::rd_kafka_event_message_count(self.0) }
-    }
-
-    /// Belongs to the event.
-    fn next_message(&self) -> Option<*mut sys::rd_kafka_message_t> {
-        // SAFETY: as above.
-        let message = unsafe { sys::rd_kafka_event_message_next(self.0) };
-        (!message.is_null()).then_some(message.cast_mut())
-    }
-
-    fn log(&self, context: &impl ClientContext) {
-        let (mut facility, mut text, mut level) = (ptr::null(), ptr::null(), 0);
-        // SAFETY: as above, and the places are ours.
-        let failed =
-            unsafe { sys::rd_kafka_event_log(self.0, &raw mut facility, &raw mut text, &raw mut level) };
-        if failed == 0 {
-            // SAFETY: on success both are strings of the event.
-            let (facility, text) = unsafe { (CStr::from_ptr(facility), CStr::from_ptr(text)) };
-            context.log(log_level(level), facility.to_string_lossy().trim(), text.to_string_lossy().trim());
-        }
-    }
-
-    fn error(&self, context: &impl ClientContext) {
-        // SAFETY: as above.
-        let code = unsafe { sys::rd_kafka_event_error(self.0) };
-        // SAFETY: as above; an error event has words, which live as long as it.
-        let words = unsafe { CStr::from_ptr(sys::rd_kafka_event_error_string(self.0)) };
-        context.error(KafkaError::Global(code.into()), words.to_string_lossy().trim());
-    }
-}
-
-impl Drop for Event {
-    fn drop(&mut self) {
-        // SAFETY: taken from a queue, and destroyed once.
-        unsafe { sys::rd_kafka_event_destroy(self.0) }
-    }
-}
-
-fn log_level(level: i32) -> RDKafkaLogLevel {
-    match level {
-        0 => RDKafkaLogLevel::Emerg,
-        1 => RDKafkaLogLevel::Alert,
-        2 => RDKafkaLogLevel::Critical,
-        3 => RDKafkaLogLevel::Error,
-        4 => RDKafkaLogLevel::Warning,
-        5 => RDKafkaLogLevel::Notice,
-        6 => RDKafkaLogLevel::Info,
-        _ => RDKafkaLogLevel::Debug,
-    }
 }

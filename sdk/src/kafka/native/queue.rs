@@ -7,9 +7,8 @@ use std::{
 };
 
 use rdkafka::client::{Client, ClientContext};
-use rdkafka_sys as sys;
 
-use super::record::MessageRef;
+use super::{record::MessageRef, sys};
 
 /// Learns that a queue has become worth looking at.
 pub(in crate::kafka) trait Wake: Send + Sync {

@@ -7,14 +7,9 @@ use std::{
     time::Duration,
 };
 
-use rdkafka::{
-    client::{Client, ClientContext},
-    error::RDKafkaErrorCode,
-    message::BorrowedMessage,
-};
-use rdkafka_sys as sys;
+use rdkafka::client::{Client, ClientContext};
 
-use super::{milliseconds, unparsed::may_have_headers};
+use super::{ErrorCode, milliseconds, sys};
 
 /// What is known of a record whose delivery report has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,6 +23,8 @@ pub(in crate::kafka) enum Persistence {
 }
 
 /// A message in the library's memory: fetched, or reported on.
+///
+/// Fields are read through the pointer: a reference would assert that `err` is a valid value of the bindings' enum.
 #[derive(Clone, Copy)]
 pub(in crate::kafka) struct MessageRef<'a> {
     message: *mut sys::rd_kafka_message_t,
@@ -41,25 +38,21 @@ impl<'a> MessageRef<'a> {
         Self { message, lives: PhantomData }
     }
 
-    pub(in crate::kafka) fn of(message: &'a BorrowedMessage<'_>) -> Self {
-        // SAFETY: `ptr` is valid as long as `message`, which is borrowed for `'a`.
-        unsafe { Self::new(message.ptr()) }
-    }
-
-    fn fields(self) -> &'a sys::rd_kafka_message_t {
-        // SAFETY: live for `'a` by the contract of `new`, and nobody changes it.
-        unsafe { &*self.message }
-    }
-
     /// Whether it is no message but an error that is reported in place of one.
     pub(in crate::kafka) fn is_error(self) -> bool {
-        self.fields().err != sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR
+        self.error().is_some()
     }
 
     /// What is reported in place of a message.
-    pub(in crate::kafka) fn error(self) -> Option<RDKafkaErrorCode> {
-        let code = RDKafkaErrorCode::from(self.fields().err);
-        (code != RDKafkaErrorCode::NoError).then_some(code)
+    pub(in crate::kafka) fn error(self) -> Option<ErrorCode> {
+        // SAFETY: the message is live.
+        let code = unsafe { ErrorCode::read(&raw const (*self.message).err) };
+        (code != ErrorCode::NO_ERROR).then_some(code)
+    }
+
+    /// librdkafka's description of a fetch error. Not for delivery reports.
+    pub(in crate::kafka) fn error_text(self) -> String {
+        String::from_utf8_lossy(self.payload().unwrap_or_default()).into_owned()
     }
 
     /// What is known of a record by its report.
@@ -74,21 +67,23 @@ impl<'a> MessageRef<'a> {
     }
 
     pub(in crate::kafka) fn partition(self) -> i32 {
-        self.fields().partition
+        // SAFETY: the message is live.
+        unsafe { (*self.message).partition }
     }
 
     pub(in crate::kafka) fn offset(self) -> i64 {
-        self.fields().offset
+        // SAFETY: the message is live.
+        unsafe { (*self.message).offset }
     }
 
     pub(in crate::kafka) fn payload(self) -> Option<&'a [u8]> {
         // SAFETY: a payload that is not null has `len` bytes and lives as long as its message.
-        unsafe { bytes_at(self.fields().payload, self.fields().len) }
+        unsafe { bytes_at((*self.message).payload, (*self.message).len) }
     }
 
     pub(in crate::kafka) fn key(self) -> Option<&'a [u8]> {
         // SAFETY: a key that is not null has `key_len` bytes and lives as long as its message.
-        unsafe { bytes_at(self.fields().key, self.fields().key_len) }
+        unsafe { bytes_at((*self.message).key, (*self.message).key_len) }
     }
 
     pub(in crate::kafka) fn timestamp_ms(self) -> Option<i64> {
@@ -102,14 +97,10 @@ impl<'a> MessageRef<'a> {
     /// Shows the headers of a fetched message, in order. The crate's own accessor panics when a foreign producer wrote a name that is not
     /// UTF-8; here such bytes become U+FFFD.
     pub(in crate::kafka) fn each_header(self, mut see: impl FnMut(&str, Option<&[u8]>)) {
-        // SAFETY: the message is live, and fetched unless it is an error.
-        if self.is_error() || !unsafe { may_have_headers(self.message) } {
-            return;
-        }
         let mut list = ptr::null_mut();
         // SAFETY: the message is live; on success `list` belongs to it and lives as long.
         let found = unsafe { sys::rd_kafka_message_headers(self.message, &raw mut list) };
-        if RDKafkaErrorCode::from(found) != RDKafkaErrorCode::NoError || list.is_null() {
+        if found != ErrorCode::NO_ERROR || list.is_null() {
             return;
         }
         // SAFETY: `list` was just obtained and its message is live.
@@ -125,7 +116,7 @@ impl<'a> MessageRef<'a> {
 
 /// # Safety
 /// `start` must be null or the start of `length` bytes that live for `'a` unchanged.
-unsafe fn bytes_at<'a>(start: *const c_void, length: usize) -> Option<&'a [u8]> {
+pub(super) unsafe fn bytes_at<'a>(start: *const c_void, length: usize) -> Option<&'a [u8]> {
     // SAFETY: by contract.
     (!start.is_null()).then(|| unsafe { slice::from_raw_parts(start.cast(), length) })
 }
@@ -140,7 +131,7 @@ unsafe fn header<'a>(
     // SAFETY: `list` is live by contract and the three places are ours.
     let found =
         unsafe { sys::rd_kafka_header_get_all(list, index, &raw mut name, &raw mut value, &raw mut size) };
-    if RDKafkaErrorCode::from(found) != RDKafkaErrorCode::NoError || name.is_null() {
+    if found != ErrorCode::NO_ERROR || name.is_null() {
         return None;
     }
     // SAFETY: on success `name` is a string with a terminator inside the list.
@@ -177,6 +168,6 @@ pub(in crate::kafka) fn send_foreign<C: ClientContext>(
             headers,
             Tag::RD_KAFKA_VTYPE_END,
         );
-        RDKafkaErrorCode::from(result) == RDKafkaErrorCode::NoError
+        result == ErrorCode::NO_ERROR
     }
 }

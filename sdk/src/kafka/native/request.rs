@@ -5,30 +5,30 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rdkafka::{
-    client::{Client, ClientContext},
-    error::RDKafkaErrorCode,
-};
-use rdkafka_sys as sys;
+use rdkafka::client::{Client, ClientContext};
 
-use super::milliseconds;
+use super::{ErrorCode, event::Event, milliseconds, sys};
 use crate::kafka::error::deadline;
 
 /// What the client gets to report by itself that a request's time is up.
 pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(1);
+/// The longest timeout that librdkafka accepts for an admin request.
+const LONGEST: Duration = Duration::from_secs(3600);
 
-pub(super) fn succeeded(result: sys::rd_kafka_resp_err_t) -> Result<(), RDKafkaErrorCode> {
-    match RDKafkaErrorCode::from(result) {
-        RDKafkaErrorCode::NoError => Ok(()),
+pub(super) fn succeeded(result: ErrorCode) -> Result<(), ErrorCode> {
+    match result {
+        ErrorCode::NO_ERROR => Ok(()),
         code => Err(code),
     }
 }
 
-/// A reply queue of one call.
+/// A reference to a queue: the reply queue of one call, or a client's event queue.
 pub(super) struct Queue(pub(super) *mut sys::rd_kafka_queue_t);
 
-// SAFETY: the library's queues are thread-safe, and this handle is the one owner of one of them.
+// SAFETY: the library's queues are thread-safe, and this handle is one reference to one of them.
 unsafe impl Send for Queue {}
+// SAFETY: as above.
+unsafe impl Sync for Queue {}
 
 impl Queue {
     pub(super) fn new<C: ClientContext>(client: &Client<C>) -> Self {
@@ -36,9 +36,22 @@ impl Queue {
         Self(unsafe { sys::rd_kafka_queue_new(client.native_ptr()) })
     }
 
+    /// The queue of the client's log lines, errors and delivery reports. Must be dropped before the client.
+    pub(super) fn main<C: ClientContext>(client: &Client<C>) -> Self {
+        // SAFETY: the handle is alive while `client` is borrowed.
+        Self(unsafe { sys::rd_kafka_queue_get_main(client.native_ptr()) })
+    }
+
+    /// Polls once. May return `None` before the timeout.
+    pub(super) fn poll(&self, timeout: Duration) -> Option<Event> {
+        // SAFETY: the queue is alive until `self` is dropped.
+        let event = unsafe { sys::rd_kafka_queue_poll(self.0, milliseconds(timeout)) };
+        (!event.is_null()).then(|| Event(event))
+    }
+
     /// Waits for the answer.
-    pub(super) fn answer(&self, limit: Duration) -> Result<Event, RDKafkaErrorCode> {
-        self.event(limit).ok_or(RDKafkaErrorCode::OperationTimedOut)?.checked()
+    pub(super) fn answer(&self, limit: Duration) -> Result<Event, ErrorCode> {
+        self.event(limit).ok_or(ErrorCode::OPERATION_TIMED_OUT)?.checked()
     }
 
     /// Waits for an event; `None` when there is none within the limit.
@@ -46,10 +59,8 @@ impl Queue {
         let deadline = deadline(limit);
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            // SAFETY: the queue is alive until `self` is dropped.
-            let event = unsafe { sys::rd_kafka_queue_poll(self.0, milliseconds(left)) };
-            if !event.is_null() {
-                return Some(Event(event));
+            if let Some(event) = self.poll(left) {
+                return Some(event);
             }
             if left.is_zero() {
                 return None;
@@ -60,25 +71,8 @@ impl Queue {
 
 impl Drop for Queue {
     fn drop(&mut self) {
-        // SAFETY: made by `new`, destroyed once.
+        // SAFETY: our own reference, released once.
         unsafe { sys::rd_kafka_queue_destroy(self.0) }
-    }
-}
-
-/// An answer.
-pub(super) struct Event(pub(super) *mut sys::rd_kafka_event_t);
-
-impl Event {
-    pub(super) fn checked(self) -> Result<Self, RDKafkaErrorCode> {
-        // SAFETY: the event is alive until `self` is dropped.
-        succeeded(unsafe { sys::rd_kafka_event_error(self.0) }).map(|()| self)
-    }
-}
-
-impl Drop for Event {
-    fn drop(&mut self) {
-        // SAFETY: came out of a queue, destroyed once.
-        unsafe { sys::rd_kafka_event_destroy(self.0) }
     }
 }
 
@@ -91,14 +85,27 @@ impl Options {
         request: sys::rd_kafka_admin_op_t,
         limit: Duration,
     ) -> Self {
-        /// The library takes no longer one.
-        const LONGEST: Duration = Duration::from_secs(3600);
         // SAFETY: the handle is alive while `client` is borrowed.
         let options = unsafe { sys::rd_kafka_AdminOptions_new(client.native_ptr(), request) };
         let limit = milliseconds(limit.min(LONGEST));
         // SAFETY: the options are alive, and no text is asked for. Fails only for a limit out of range.
         let _ = unsafe { sys::rd_kafka_AdminOptions_set_request_timeout(options, limit, ptr::null_mut(), 0) };
         Self(options)
+    }
+
+    /// Sends the request to this broker.
+    pub(super) fn set_broker(&self, broker: i32) -> Result<(), ErrorCode> {
+        // SAFETY: the options are alive, and no error text is requested.
+        succeeded(unsafe { sys::rd_kafka_AdminOptions_set_broker(self.0, broker, ptr::null_mut(), 0) })
+    }
+
+    /// Sets how long the controller waits for the operation to complete.
+    pub(super) fn set_operation_timeout(&self, timeout: Duration) -> Result<(), ErrorCode> {
+        let timeout = milliseconds(timeout.min(LONGEST));
+        // SAFETY: the options are alive, and no error text is requested.
+        succeeded(unsafe {
+            sys::rd_kafka_AdminOptions_set_operation_timeout(self.0, timeout, ptr::null_mut(), 0)
+        })
     }
 
     /// Has ends read as a reader sees them who waits for transactions to end. For requests about ends only.

@@ -5,15 +5,13 @@ use std::{
     time::Duration,
 };
 
-use rdkafka::{
-    client::{Client, ClientContext},
-    error::RDKafkaErrorCode,
-};
-use rdkafka_sys as sys;
+use rdkafka::client::{Client, ClientContext};
 
 use super::{
+    ErrorCode,
     queue::{Wake, WatchedQueue},
     request::Options,
+    sys,
 };
 
 /// Runs `act`, which must be short, while the client's main thread stands still. That thread gets there within a moment;
@@ -22,7 +20,7 @@ pub(super) fn while_still<C: ClientContext, R>(
     client: &Client<C>,
     limit: Duration,
     act: impl FnOnce() -> R,
-) -> Result<R, RDKafkaErrorCode> {
+) -> Result<R, ErrorCode> {
     let pause = Arc::new(Pause::default());
     let answers = WatchedQueue::of_answers(client, Arc::clone(&pause));
     // Dropped before the queue, which cannot be given back while it holds the main thread.
@@ -32,7 +30,7 @@ pub(super) fn while_still<C: ClientContext, R>(
         Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, Duration::ZERO);
     // SAFETY: all three are alive; the call copies the options and answers with an event on the queue.
     unsafe { sys::rd_kafka_DescribeCluster(client.native_ptr(), options.0, answers.native_ptr()) };
-    if pause.has_begun(limit) { Ok(act()) } else { Err(RDKafkaErrorCode::OperationTimedOut) }
+    if pause.has_begun(limit) { Ok(act()) } else { Err(ErrorCode::OPERATION_TIMED_OUT) }
 }
 
 /// Holds the thread that puts an answer into a queue.

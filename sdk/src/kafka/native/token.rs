@@ -3,7 +3,8 @@
 use std::{error::Error, ffi::CString, ptr};
 
 use rdkafka::client::{Client, ClientContext, OAuthToken};
-use rdkafka_sys as sys;
+
+use super::sys;
 
 /// Gives a client a token, or tells it that there is none, which it reports as a failed authentication. A client that
 /// authenticates by other means takes no notice.

@@ -9,12 +9,10 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use rdkafka::{
-    client::{Client, ClientContext},
-    error::RDKafkaErrorCode,
-};
-use rdkafka_sys as sys;
+use rdkafka::client::{Client, ClientContext};
 use zms_core::name::TopicName;
+
+use super::{ErrorCode, sys};
 
 /// The handles of one client. Must be dropped before it.
 #[derive(Default)]
@@ -31,7 +29,7 @@ struct Known {
     _name: TopicName,
 }
 
-struct Handle(*mut sys::rd_kafka_topic_t);
+pub(super) struct Handle(pub(super) *mut sys::rd_kafka_topic_t);
 
 // SAFETY: the library's topic handles are thread-safe.
 unsafe impl Send for Handle {}
@@ -40,7 +38,7 @@ unsafe impl Sync for Handle {}
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        // SAFETY: made by `Topics`, whose owner's client is still alive; given back once.
+        // SAFETY: made by `topic_handle` for a client that is still alive; given back once.
         unsafe { sys::rd_kafka_topic_destroy(self.0) }
     }
 }
@@ -52,7 +50,7 @@ impl Topics {
         client: &Client<C>,
         name: &TopicName,
         act: impl FnOnce(*mut sys::rd_kafka_topic_t) -> R,
-    ) -> Result<R, RDKafkaErrorCode> {
+    ) -> Result<R, ErrorCode> {
         if let Some(known) = self.by_place.load().get(&place(name)) {
             return Ok(act(known.handle.0));
         }
@@ -64,12 +62,12 @@ impl Topics {
         &self,
         client: &Client<C>,
         name: &TopicName,
-    ) -> Result<Arc<Handle>, RDKafkaErrorCode> {
+    ) -> Result<Arc<Handle>, ErrorCode> {
         let mut by_name = self.by_name.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(handle) = by_name.get(name) {
             return Ok(handle.clone());
         }
-        let handle = Arc::new(made(client, name)?);
+        let handle = Arc::new(topic_handle(client, name.as_str())?);
         by_name.insert(name.clone(), handle.clone());
         // One place for each name, so that this does not grow with every copy of it.
         let mut by_place = HashMap::clone(&self.by_place.load());
@@ -79,13 +77,14 @@ impl Topics {
     }
 }
 
-fn made<C: ClientContext>(client: &Client<C>, name: &TopicName) -> Result<Handle, RDKafkaErrorCode> {
-    let name = CString::new(name.as_str()).map_err(|_| RDKafkaErrorCode::InvalidTopic)?;
+/// The handle must be dropped before the client.
+pub(super) fn topic_handle<C: ClientContext>(client: &Client<C>, name: &str) -> Result<Handle, ErrorCode> {
+    let name = CString::new(name).map_err(|_| ErrorCode::INVALID_TOPIC)?;
     // SAFETY: the client is alive while borrowed; the name is copied; without a configuration the client's holds.
     let handle = unsafe { sys::rd_kafka_topic_new(client.native_ptr(), name.as_ptr(), ptr::null_mut()) };
     if handle.is_null() {
         // SAFETY: reads what the call before left for this thread.
-        return Err(unsafe { sys::rd_kafka_last_error() }.into());
+        return Err(unsafe { sys::rd_kafka_last_error() });
     }
     Ok(Handle(handle))
 }

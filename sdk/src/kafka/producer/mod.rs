@@ -20,7 +20,6 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use rdkafka::producer::BaseProducer;
 use zms_core::name::TopicName;
 
 use self::{
@@ -32,6 +31,7 @@ use self::{
 use super::{
     admin::topic_info,
     config::Settings,
+    connection::ConnectionMonitor,
     error::{coded, deadline, failure},
     log_range::known_log_ranges,
     logging::ClientLog,
@@ -58,6 +58,7 @@ pub(super) struct KafkaProducer {
     native: ArcSwapOption<Native>,
     closed: AtomicBool,
     counters: Arc<Counters>,
+    monitor: Arc<ConnectionMonitor>,
     life: Arc<Life>,
     loads: Arc<Loads>,
     outbox: Arc<Outbox>,
@@ -80,9 +81,10 @@ impl KafkaProducer {
         let counters = Arc::new(Counters::default());
         let log = Arc::new(ClientLog::new(spec.cluster.name.as_str(), &spec.client_id));
         let settings = Settings::producer(spec)?;
-        let inner: BaseProducer<Words> =
+        let native: Native =
             settings.open(Words { log: Arc::clone(&log), wallet: tokens.of(&spec.cluster.name) })?;
-        let native = Arc::new(Native::new(inner));
+        let native = Arc::new(native);
+        let monitor = Arc::new(settings.monitor());
         let lingers = settings.value("linger.ms").is_some_and(|linger: f64| linger >= WORTH_WAITING);
         let most_waiting = settings.value("message.max.bytes").map_or(0, |limit: usize| limit / 2);
         let life = Arc::new(Life::default());
@@ -90,6 +92,8 @@ impl KafkaProducer {
         let desk = Desk {
             counters: Arc::clone(&counters),
             log,
+            monitor: Arc::clone(&monitor),
+            purge_cause: None,
             batch: Batch::default(),
             loads: Arc::clone(&loads),
             empty: Vec::new(),
@@ -114,6 +118,7 @@ impl KafkaProducer {
             native: ArcSwapOption::new(Some(native)),
             closed: AtomicBool::new(false),
             counters,
+            monitor,
             life,
             loads,
             outbox,
@@ -217,17 +222,19 @@ impl ProducerClient for KafkaProducer {
     }
 
     fn warm(&self, topic: &TopicName, limit: Duration) -> Result<TopicInfo, EngineError> {
-        topic_info(self.native.load_full().ok_or_else(closed)?.client(), topic.as_str(), limit)?.ok_or_else(
-            || {
-                let reason = format!("topic {topic} does not exist on cluster {}", self.cluster);
-                failure(FailureKind::UnknownTopic, reason)
-            },
-        )
+        let native = self.native.load_full().ok_or_else(closed)?;
+        // The client's own thread polls for errors.
+        let left = self.monitor.await_handshake(native.client(), limit, || ());
+        let found = left.and_then(|left| topic_info(native.client(), topic.as_str(), left));
+        found.map_err(|error| self.monitor.explain(error))?.ok_or_else(|| {
+            let reason = format!("topic {topic} does not exist on cluster {}", self.cluster);
+            failure(FailureKind::UnknownTopic, reason)
+        })
     }
 
     fn meet(&self, topic: &TopicName, limit: Duration) {
         let Some(native) = self.native.load_full() else { return };
-        let Ok(Some(info)) = topic_info(native.client(), topic.as_str(), limit) else { return };
+        let Ok(info) = self.warm(topic, limit) else { return };
         let all: Vec<_> = (0..info.partitions).collect();
         // A question that only leaders answer. The answer is of no use, and without one the first record waits.
         drop(known_log_ranges(native.client(), topic.as_str(), &all, limit));
@@ -245,7 +252,7 @@ impl ProducerClient for KafkaProducer {
     }
 
     fn fatal(&self) -> Option<EngineError> {
-        let (code, words) = self.native.load().as_deref()?.client().fatal_error()?;
+        let (code, words) = native::fatal_error(self.native.load().as_deref()?.client())?;
         Some(failure(FailureKind::Fatal, format!("{code}: {words}")))
     }
 

@@ -10,21 +10,16 @@ use std::{
     vec,
 };
 
-use rdkafka::{
-    ClientContext,
-    client::OAuthToken,
-    config::RDKafkaLogLevel,
-    error::{KafkaError, RDKafkaErrorCode},
-    producer::{DeliveryResult, ProducerContext},
-};
+use rdkafka::{ClientContext, client::OAuthToken, config::RDKafkaLogLevel};
 
 use super::load::{Load, Loads};
 use crate::{
-    engine::port::{Batch, FailureKind, Outcome, Ticket},
+    engine::port::{Batch, EngineError, FailureKind, Outcome, Ticket},
     kafka::{
+        connection::ConnectionMonitor,
         error::coded,
         logging::ClientLog,
-        native::{Persistence, Report, prefetch_line},
+        native::{ErrorCode, Persistence, Report, prefetch_line},
         tokens::Wallet,
     },
 };
@@ -44,12 +39,10 @@ pub(super) struct Words {
 }
 
 impl ClientContext for Words {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
     fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
         self.log.line(level, facility, text);
-    }
-
-    fn error(&self, error: KafkaError, text: &str) {
-        self.log.error(&error, text);
     }
 
     fn generate_oauth_token(&self, _: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
@@ -57,17 +50,13 @@ impl ClientContext for Words {
     }
 }
 
-impl ProducerContext for Words {
-    type DeliveryOpaque = ();
-
-    /// Never called: the reports are taken from the library directly.
-    fn delivery(&self, _: &DeliveryResult<'_>, (): ()) {}
-}
-
 /// Completes what was reported.
 pub(super) struct Desk {
     pub(super) counters: Arc<Counters>,
     pub(super) log: Arc<ClientLog>,
+    pub(super) monitor: Arc<ConnectionMonitor>,
+    /// The reason for the last purge, unless that was a close.
+    pub(super) purge_cause: Option<EngineError>,
     pub(super) batch: Batch,
     pub(super) loads: Arc<Loads>,
     /// On their way there.
@@ -124,12 +113,17 @@ impl Desk {
                 timestamp_ms: report.timestamp_ms,
             };
         };
-        if matches!(code, RDKafkaErrorCode::PurgeQueue | RDKafkaErrorCode::PurgeInflight) {
-            self.counters.given_up.fetch_add(1, Ordering::SeqCst);
-        }
+        let error = if matches!(code, ErrorCode::PURGE_QUEUE | ErrorCode::PURGE_INFLIGHT) {
+            self.purge_cause.clone().unwrap_or_else(|| {
+                self.counters.given_up.fetch_add(1, Ordering::SeqCst);
+                coded(code)
+            })
+        } else {
+            self.monitor.explain(coded(code))
+        };
         match report.persistence {
-            Persistence::Never => Outcome::NotSent(coded(code)),
-            Persistence::Possible | Persistence::Certain => Outcome::Unknown(coded(code)),
+            Persistence::Never => Outcome::NotSent(error),
+            Persistence::Possible | Persistence::Certain => Outcome::Unknown(error),
         }
     }
 }

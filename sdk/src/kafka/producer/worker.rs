@@ -6,8 +6,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rdkafka::producer::{Producer, PurgeConfig};
-
 use super::{Native, load::Load, outbox::Outbox, reports::Desk};
 use crate::kafka::native::{self, Report};
 
@@ -92,6 +90,7 @@ impl Worker {
         let mut reports = Vec::new();
         let mut quiet: u32 = 0;
         while self.life.requested().is_none() {
+            self.fail_unauthenticated();
             let count = self.serve(SERVE, &mut reports);
             if self.lingers && count >= MANY {
                 self.serve_many(&mut reports);
@@ -112,6 +111,16 @@ impl Worker {
         }
     }
 
+    /// Fails the records of a client that cannot authenticate. librdkafka would keep them until the delivery timeout.
+    fn fail_unauthenticated(&mut self) {
+        if self.outstanding()
+            && let Some(error) = self.desk.monitor.rejection(self.native.client())
+        {
+            self.desk.purge_cause = Some(error);
+            self.native.purge();
+        }
+    }
+
     /// Lets records wait for one another as long as there are many.
     fn serve_many(&mut self, reports: &mut Vec<(Report, Arc<Load>)>) {
         self.outbox.attend();
@@ -128,7 +137,10 @@ impl Worker {
         let rejected = self.outbox.hand_over(&self.native);
         let limit = if rejected.is_empty() { limit } else { Duration::ZERO };
         reports.extend(rejected.into_iter().map(|(code, load)| (Report::rejected(code), load)));
-        self.native.serve(limit, TOGETHER, reports);
+        self.native.serve(limit, TOGETHER, reports, |error| {
+            self.desk.log.error(error);
+            self.desk.monitor.record(error);
+        });
         let count = reports.len();
         self.desk.complete(reports);
         count
@@ -142,6 +154,7 @@ impl Worker {
             if left.is_zero() {
                 return;
             }
+            self.fail_unauthenticated();
             native::flush_slice(self.native.client(), left.min(CLOSE_SLICE));
             self.serve(left.min(CLOSE_SLICE), reports);
         }
@@ -149,8 +162,9 @@ impl Worker {
 
     /// Again and again: between two looks a record may have moved from the queue into a request.
     fn purge(&mut self, reports: &mut Vec<(Report, Arc<Load>)>) {
+        self.desk.purge_cause = None;
         while self.outstanding() {
-            self.native.inner().purge(PurgeConfig::default().queue().inflight().non_blocking());
+            self.native.purge();
             self.serve(CLOSE_SLICE, reports);
         }
     }

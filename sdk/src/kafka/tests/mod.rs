@@ -9,6 +9,8 @@ mod outage;
 mod parking;
 mod questions;
 mod round_trip;
+mod undecodable;
+mod unknown_codes;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,0 +1,77 @@
+//! Client creation, and the state that every kind of client has.
+
+use std::{iter, time::Duration};
+
+use rdkafka::{
+    ClientConfig,
+    client::{Client, ClientContext, DefaultClientContext},
+    config::FromClientConfigAndContext,
+    error::KafkaResult,
+    types::RDKafkaType,
+};
+
+use super::{ClientError, ErrorCode, groups::text, milliseconds, request::Queue, sys};
+
+/// A client for admin requests.
+pub(in crate::kafka) struct AdminClient {
+    /// Dropped before the client.
+    events: Queue,
+    client: Client,
+}
+
+impl AdminClient {
+    pub(in crate::kafka) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Takes the errors reported since the last call.
+    pub(in crate::kafka) fn errors(&self) -> impl Iterator<Item = ClientError> {
+        iter::from_fn(|| self.events.poll(Duration::ZERO)).filter_map(|event| event.serve(&self.client).err())
+    }
+}
+
+impl FromClientConfigAndContext<DefaultClientContext> for AdminClient {
+    fn from_config_and_context(config: &ClientConfig, context: DefaultClientContext) -> KafkaResult<Self> {
+        let client = create(config, RDKafkaType::RD_KAFKA_PRODUCER, sys::RD_KAFKA_EVENT_NONE, context)?;
+        Ok(Self { events: Queue::main(&client), client })
+    }
+}
+
+/// Creates a client that queues `events` in addition to errors, statistics and token requests.
+pub(super) fn create<C: ClientContext>(
+    config: &ClientConfig,
+    kind: RDKafkaType,
+    events: i32,
+    context: C,
+) -> KafkaResult<Client<C>> {
+    let common =
+        sys::RD_KAFKA_EVENT_ERROR | sys::RD_KAFKA_EVENT_STATS | sys::RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH;
+    let native = config.create_native_config()?;
+    // SAFETY: the configuration is alive and not shared.
+    unsafe { sys::rd_kafka_conf_set_events(native.ptr(), events | common) };
+    Client::new(config, native, kind, context)
+}
+
+/// The cluster id from the last metadata response. Waits up to `timeout` for the first one.
+pub(in crate::kafka) fn cluster_id<C: ClientContext>(
+    client: &Client<C>,
+    timeout: Duration,
+) -> Option<String> {
+    // SAFETY: the client is alive. The string is null or ours, and is freed once.
+    unsafe {
+        let id = sys::rd_kafka_clusterid(client.native_ptr(), milliseconds(timeout));
+        let copy = (!id.is_null()).then(|| text(id));
+        sys::rd_kafka_mem_free(client.native_ptr(), id.cast());
+        copy
+    }
+}
+
+/// The error that has made the client unusable, with its description.
+pub(in crate::kafka) fn fatal_error<C: ClientContext>(client: &Client<C>) -> Option<(ErrorCode, String)> {
+    let mut buffer = [0; 512];
+    // SAFETY: the client is alive, and the call leaves a terminated string within the buffer.
+    unsafe {
+        let code = sys::rd_kafka_fatal_error(client.native_ptr(), buffer.as_mut_ptr(), buffer.len());
+        (code != ErrorCode::NO_ERROR).then(|| (code, text(buffer.as_ptr())))
+    }
+}

@@ -1,0 +1,228 @@
+//! A librdkafka consumer.
+
+use std::{ptr, sync::Arc, time::Duration};
+
+use rdkafka::{
+    ClientConfig, Offset, TopicPartitionList,
+    client::{Client, ClientContext, DefaultClientContext},
+    config::FromClientConfigAndContext,
+    error::{KafkaError, KafkaResult},
+    types::RDKafkaType,
+};
+
+use super::{
+    ClientError, ErrorCode, ListEntry, MessageRef,
+    client::create,
+    entries,
+    event::Event,
+    groups::{error, text},
+    milliseconds,
+    request::{Queue, succeeded},
+    sys,
+    topics::topic_handle,
+};
+
+/// A consumer with a `group.id`. Dropping it closes it, which blocks until it has left its group.
+pub(in crate::kafka) struct Consumer<C: RebalanceHandler> {
+    /// Dropped before the client.
+    events: Queue,
+    client: Client<C>,
+}
+
+/// The context of a [`Consumer`].
+pub(in crate::kafka) trait RebalanceHandler: ClientContext + Sized {
+    /// Must assign or unassign the partitions. Called while the consumer is polled or dropped.
+    fn rebalance(&self, consumer: &Consumer<Self>, event: Rebalance, list: &mut TopicPartitionList);
+}
+
+/// For consumers that never subscribe: their only rebalance is the revocation on close.
+impl RebalanceHandler for DefaultClientContext {
+    fn rebalance(&self, consumer: &Consumer<Self>, _: Rebalance, _: &mut TopicPartitionList) {
+        let _ = consumer.unassign();
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::kafka) enum Rebalance {
+    Assign,
+    Revoke,
+}
+
+impl<C: RebalanceHandler> FromClientConfigAndContext<C> for Consumer<C> {
+    fn from_config_and_context(config: &ClientConfig, context: C) -> KafkaResult<Self> {
+        let events = sys::RD_KAFKA_EVENT_REBALANCE | sys::RD_KAFKA_EVENT_OFFSET_COMMIT;
+        let client = create(config, RDKafkaType::RD_KAFKA_CONSUMER, events, context)?;
+        // SAFETY: the client is alive. Without a group the first call does nothing and the second returns null.
+        let queue = unsafe {
+            sys::rd_kafka_poll_set_consumer(client.native_ptr());
+            sys::rd_kafka_queue_get_consumer(client.native_ptr())
+        };
+        if queue.is_null() {
+            return Err(KafkaError::ClientCreation("a consumer needs a group.id".to_owned()));
+        }
+        Ok(Self { events: Queue(queue), client })
+    }
+}
+
+impl<C: RebalanceHandler> Consumer<C> {
+    pub(in crate::kafka) fn client(&self) -> &Client<C> {
+        &self.client
+    }
+
+    pub(in crate::kafka) fn context(&self) -> &Arc<C> {
+        self.client.context()
+    }
+
+    /// Serves at most one event, and passes a message to `read`. `None` unless the event was a message or an error.
+    pub(in crate::kafka) fn poll<T>(
+        &self,
+        timeout: Duration,
+        read: impl FnOnce(MessageRef<'_>) -> T,
+    ) -> Option<Result<T, ClientError>> {
+        let event = self.events.poll(timeout)?;
+        match event.kind() {
+            sys::RD_KAFKA_EVENT_FETCH => {
+                // SAFETY: the message belongs to the event, which outlives `read`.
+                let message = unsafe { MessageRef::new(event.next_message()?) };
+                Some(message.error().map_or_else(|| Ok(read(message)), |code| Err(code.into())))
+            }
+            sys::RD_KAFKA_EVENT_REBALANCE => self.rebalance(&event).err().map(|code| Err(code.into())),
+            _ => event.serve(&self.client).err().map(Err),
+        }
+    }
+
+    fn rebalance(&self, event: &Event) -> Result<(), ErrorCode> {
+        let kind = match event.code() {
+            ErrorCode::ASSIGN_PARTITIONS => Rebalance::Assign,
+            ErrorCode::REVOKE_PARTITIONS => Rebalance::Revoke,
+            code => return Err(code),
+        };
+        let mut list = TopicPartitionList::new();
+        // SAFETY: librdkafka allocated both lists and only this thread uses them, so each owner can free the other's
+        // elements. Unlike a copy by name, the swap keeps the topic ids that the group protocol `consumer` needs.
+        unsafe {
+            let partitions = sys::rd_kafka_event_topic_partition_list(event.0);
+            if !partitions.is_null() {
+                ptr::swap(list.ptr(), partitions);
+            }
+        }
+        self.context().rebalance(self, kind, &mut list);
+        Ok(())
+    }
+
+    pub(in crate::kafka) fn subscribe(&self, topic: &str) -> Result<(), ErrorCode> {
+        let mut list = TopicPartitionList::new();
+        list.add_topic_unassigned(topic);
+        // SAFETY: the client and the list are alive during the call.
+        succeeded(unsafe { sys::rd_kafka_subscribe(self.client.native_ptr(), list.ptr()) })
+    }
+
+    pub(in crate::kafka) fn unsubscribe(&self) {
+        // SAFETY: the client is alive.
+        let _ = unsafe { sys::rd_kafka_unsubscribe(self.client.native_ptr()) };
+    }
+
+    pub(in crate::kafka) fn is_cooperative(&self) -> bool {
+        // SAFETY: the client is alive, and the string is static or null.
+        unsafe { text(sys::rd_kafka_rebalance_protocol(self.client.native_ptr())) == "COOPERATIVE" }
+    }
+
+    pub(in crate::kafka) fn assignment_lost(&self) -> bool {
+        // SAFETY: the client is alive.
+        unsafe { sys::rd_kafka_assignment_lost(self.client.native_ptr()) == 1 }
+    }
+
+    pub(in crate::kafka) fn unassign(&self) -> Result<(), ErrorCode> {
+        // SAFETY: the client is alive; null clears the assignment.
+        succeeded(unsafe { sys::rd_kafka_assign(self.client.native_ptr(), ptr::null()) })
+    }
+
+    pub(in crate::kafka) fn assign(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
+        // SAFETY: the client and the list are alive during the call.
+        succeeded(unsafe { sys::rd_kafka_assign(self.client.native_ptr(), list.ptr()) })
+    }
+
+    pub(in crate::kafka) fn pause(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
+        // SAFETY: the client and the list are alive during the call.
+        succeeded(unsafe { sys::rd_kafka_pause_partitions(self.client.native_ptr(), list.ptr()) })
+    }
+
+    pub(in crate::kafka) fn resume(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
+        // SAFETY: the client and the list are alive during the call.
+        succeeded(unsafe { sys::rd_kafka_resume_partitions(self.client.native_ptr(), list.ptr()) })
+    }
+
+    pub(in crate::kafka) fn incremental_assign(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
+        // SAFETY: the client and the list are alive during the call, and the caller owns the error.
+        unsafe { take_error(sys::rd_kafka_incremental_assign(self.client.native_ptr(), list.ptr())) }
+    }
+
+    pub(in crate::kafka) fn incremental_unassign(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
+        // SAFETY: the client and the list are alive during the call, and the caller owns the error.
+        unsafe { take_error(sys::rd_kafka_incremental_unassign(self.client.native_ptr(), list.ptr())) }
+    }
+
+    pub(in crate::kafka) fn committed(
+        &self,
+        list: &mut TopicPartitionList,
+        timeout: Duration,
+    ) -> Result<Vec<ListEntry>, ErrorCode> {
+        // SAFETY: the client and the list are alive during the call, which writes the results into the list.
+        succeeded(unsafe {
+            sys::rd_kafka_committed(self.client.native_ptr(), list.ptr(), milliseconds(timeout))
+        })?;
+        Ok(entries(list))
+    }
+
+    pub(in crate::kafka) fn offsets_for_times(
+        &self,
+        list: &mut TopicPartitionList,
+        timeout: Duration,
+    ) -> Result<Vec<ListEntry>, ErrorCode> {
+        // SAFETY: the client and the list are alive during the call, which writes the results into the list.
+        succeeded(unsafe {
+            sys::rd_kafka_offsets_for_times(self.client.native_ptr(), list.ptr(), milliseconds(timeout))
+        })?;
+        Ok(entries(list))
+    }
+
+    /// With a zero timeout the seek completes in the background.
+    pub(in crate::kafka) fn seek(
+        &self,
+        topic: &str,
+        partition: i32,
+        offset: Offset,
+        timeout: Duration,
+    ) -> Result<(), ErrorCode> {
+        let offset = offset.to_raw().ok_or(ErrorCode::INVALID_ARGUMENT)?;
+        let topic = topic_handle(&self.client, topic)?;
+        // SAFETY: the topic handle is alive during the call.
+        succeeded(unsafe { sys::rd_kafka_seek(topic.0, partition, offset, milliseconds(timeout)) })
+    }
+}
+
+impl<C: RebalanceHandler> Drop for Consumer<C> {
+    fn drop(&mut self) {
+        let client = self.client.native_ptr();
+        // SAFETY: the client and its queue are alive, and the caller owns the error.
+        if unsafe { take_error(sys::rd_kafka_consumer_close_queue(client, self.events.0)) }.is_err() {
+            // After a fatal error a consumer can only be destroyed.
+            return;
+        }
+        // SAFETY: the client is alive.
+        while unsafe { sys::rd_kafka_consumer_closed(client) } == 0 {
+            self.poll(Duration::from_millis(100), |_| ());
+        }
+    }
+}
+
+/// # Safety
+/// `owned` must be null or an error that the caller owns. It is destroyed.
+unsafe fn take_error(owned: *mut sys::rd_kafka_error_t) -> Result<(), ErrorCode> {
+    // SAFETY: by contract; both calls accept null.
+    unsafe {
+        let result = error(owned);
+        sys::rd_kafka_error_destroy(owned);
+        result
+    }
+}

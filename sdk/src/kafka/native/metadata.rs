@@ -1,0 +1,80 @@
+//! Metadata requests.
+
+use std::{ptr, time::Duration};
+
+use rdkafka::client::{Client, ClientContext};
+
+use super::{
+    ErrorCode, groups::text, list::pointers, milliseconds, request::succeeded, sys, topics::topic_handle,
+};
+
+/// A partition in a metadata response.
+pub(in crate::kafka) struct PartitionMetadata {
+    pub(in crate::kafka) id: i32,
+    /// Negative when there is none.
+    pub(in crate::kafka) leader: i32,
+    pub(in crate::kafka) replicas: i32,
+}
+
+/// Fetches the partitions of a topic. The error is that of the request or of the topic.
+pub(in crate::kafka) fn topic_partitions<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    timeout: Duration,
+) -> Result<Vec<PartitionMetadata>, ErrorCode> {
+    let metadata = Metadata::fetch(client, Some(topic), timeout)?;
+    // SAFETY: the arrays have the stated lengths and live as long as the response. No `err` field is read as an enum.
+    unsafe {
+        let mut topics = pointers((*metadata.0).topics, (*metadata.0).topic_cnt);
+        let found =
+            topics.find(|it| text((**it).topic) == topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+        succeeded(ErrorCode::read(&raw const (*found).err))?;
+        let partitions = pointers((*found).partitions, (*found).partition_cnt);
+        Ok(partitions
+            .map(|it| PartitionMetadata { id: (*it).id, leader: (*it).leader, replicas: (*it).replica_cnt })
+            .collect())
+    }
+}
+
+/// Fetches the ids of the live brokers.
+pub(in crate::kafka) fn broker_ids<C: ClientContext>(
+    client: &Client<C>,
+    timeout: Duration,
+) -> Result<Vec<i32>, ErrorCode> {
+    let metadata = Metadata::fetch(client, None, timeout)?;
+    // SAFETY: the array has the stated length and lives as long as the response.
+    Ok(unsafe { pointers((*metadata.0).brokers, (*metadata.0).broker_cnt).map(|it| (*it).id).collect() })
+}
+
+struct Metadata(*const sys::rd_kafka_metadata_t);
+
+impl Metadata {
+    /// Requests one topic, or all of them.
+    fn fetch<C: ClientContext>(
+        client: &Client<C>,
+        topic: Option<&str>,
+        timeout: Duration,
+    ) -> Result<Self, ErrorCode> {
+        let topic = topic.map(|topic| topic_handle(client, topic)).transpose()?;
+        let only = topic.as_ref().map_or(ptr::null_mut(), |topic| topic.0);
+        let mut response = ptr::null();
+        // SAFETY: the client and the topic handle are alive. On success the caller owns the response.
+        succeeded(unsafe {
+            sys::rd_kafka_metadata(
+                client.native_ptr(),
+                only.is_null().into(),
+                only,
+                &raw mut response,
+                milliseconds(timeout),
+            )
+        })?;
+        Ok(Self(response))
+    }
+}
+
+impl Drop for Metadata {
+    fn drop(&mut self) {
+        // SAFETY: returned by `fetch`, and destroyed once.
+        unsafe { sys::rd_kafka_metadata_destroy(self.0) }
+    }
+}
