@@ -25,3 +25,4 @@ mod route_change;
 mod routing_zookeeper;
 mod services_kafka;
 mod services_zookeeper;
+mod work_stealing;

@@ -104,6 +104,8 @@ struct Board<T> {
     held: Option<Instant>,
     /// There has been work without a home: benches are used.
     benched: bool,
+    /// How many pieces a worker takes from the shared queue at once.
+    chunk: RangeInclusive<usize>,
     closed: bool,
 }
 
@@ -133,6 +135,7 @@ impl<T: Homed> Default for RunQueue<T> {
                 watch: None,
                 held: None,
                 benched: false,
+                chunk: CHUNK,
                 closed: false,
             }),
             workers: AtomicUsize::new(0),
@@ -141,6 +144,14 @@ impl<T: Homed> Default for RunQueue<T> {
 }
 
 impl<T: Homed> RunQueue<T> {
+    /// Creates a queue whose workers take one piece at a time, in FIFO order. No piece waits behind a blocked worker, even
+    /// if the other workers are never idle. Each piece costs one acquisition of the shared lock.
+    pub fn unbatched() -> Self {
+        let queue = Self::default();
+        lock(&queue.board).chunk = 1..=1;
+        queue
+    }
+
     /// Sets the number of workers. The seats that need a worker now; those beyond the number end when they next ask.
     /// Nothing happens to a closed queue.
     pub fn resize(&self, workers: NonZeroUsize, wake: &mut Vec<usize>) -> Vec<Seat<T>> {
@@ -366,7 +377,7 @@ impl<T: Homed> Board<T> {
         // What was put back goes behind everything else, lest the rest waits for ever.
         self.shared.extend(bench.drain(..));
         let share = self.shared.len() / (2 * self.workers.max(1));
-        let chunk = share.clamp(*CHUNK.start(), *CHUNK.end());
+        let chunk = share.clamp(*self.chunk.start(), *self.chunk.end());
         if let Some(first) = self.shared.pop_front() {
             seat.left = (chunk - 1).min(self.shared.len());
             bench.extend(self.shared.drain(..seat.left));

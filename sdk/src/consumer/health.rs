@@ -21,8 +21,7 @@ pub enum Health {
         /// What is in the way, if anything.
         causes: Vec<Cause>,
     },
-    /// All is well, also while the application or the registry has it paused. How long a handler may take is not judged:
-    /// for one that hangs look at [`OldestView::age`](super::OldestView::age).
+    /// All is well, also while the application or the registry has it paused.
     Healthy,
     /// It works on, but not with everything.
     Degraded {
@@ -98,6 +97,14 @@ pub enum Cause {
     /// The thread that polls has not come round for long: a call to the client does not return.
     Stalled {
         /// When it was last seen.
+        #[serde(rename = "sinceMs", serialize_with = "serial::time")]
+        since: SystemTime,
+    },
+    /// A handler call has not returned within [`stuck_after`](super::Subscriber::stuck_after).
+    StuckHandler {
+        /// The partitions of all such calls, in order.
+        partitions: Vec<i32>,
+        /// When the oldest of the calls started.
         #[serde(rename = "sinceMs", serialize_with = "serial::time")]
         since: SystemTime,
     },

@@ -45,6 +45,7 @@ mod logs;
 mod member;
 mod mode;
 mod modes;
+mod monitor;
 mod moving;
 mod observer;
 mod opening;

@@ -36,7 +36,11 @@ const POSITIONS: &str = "positions follow what is done, never what was fetched";
 #[derive(Clone)]
 pub(super) struct Options {
     pub(super) workers: usize,
+    /// Whether the application set `workers`.
+    pub(super) explicit_workers: bool,
     pub(super) ordering: Ordering,
+    pub(super) work_stealing: bool,
+    pub(super) stuck_after: Duration,
     /// In place of `workers`, when set.
     pub(super) adaptive: Option<RangeInclusive<usize>>,
     /// Messages per second, and how many at once.
@@ -62,6 +66,8 @@ impl fmt::Debug for Options {
         f.debug_struct("Options")
             .field("workers", &self.workers)
             .field("ordering", &self.ordering)
+            .field("work_stealing", &self.work_stealing)
+            .field("stuck_after", &self.stuck_after)
             .field("adaptive", &self.adaptive)
             .field("rate", &self.rate)
             .field("retry", &self.retry)
@@ -81,7 +87,10 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             workers: std::thread::available_parallelism().map_or(4, NonZeroUsize::get),
+            explicit_workers: false,
             ordering: Ordering::default(),
+            work_stealing: false,
+            stuck_after: Duration::from_secs(60),
             adaptive: None,
             rate: None,
             retry: RetryPolicy::new(),
@@ -116,6 +125,11 @@ impl Options {
         }
         if self.commit_interval.is_zero() {
             return Err("commit_interval is 0; choose at least some milliseconds".to_owned());
+        }
+        if self.stuck_after.is_zero() {
+            return Err(
+                "stuck_after is 0; set it to the longest time that a handler call may take".to_owned()
+            );
         }
         if let Some((name, reason)) = self.reserved() {
             return Err(format!("property {name}: the SDK sets it itself; {reason}"));
@@ -201,6 +215,7 @@ mod tests {
         let reversed = Some(3..=2);
         assert!(refused(|o| o.adaptive = reversed).contains("adaptive"));
         assert!(refused(|o| o.buffer.bytes = 0).contains("max_buffered_bytes"));
+        assert!(refused(|o| o.stuck_after = Duration::ZERO).contains("stuck_after"));
         assert!(refused(|o| o.ahead = 0).contains("max_ahead"));
         assert!(refused(|o| o.commit_interval = Duration::ZERO).contains("commit_interval"));
         assert!(refused(|o| o.drain_limit = Duration::from_secs(151)).contains("300s"));

@@ -69,6 +69,7 @@ impl Subscriber {
     #[must_use]
     pub fn workers(mut self, workers: usize) -> Self {
         self.options.workers = workers;
+        self.options.explicit_workers = true;
         self
     }
 
@@ -97,6 +98,27 @@ impl Subscriber {
     #[must_use]
     pub fn ordering(mut self, ordering: Ordering) -> Self {
         self.options.ordering = ordering;
+        self
+    }
+
+    /// Lets any idle worker take a waiting partition, instead of binding each partition to worker `partition % workers`.
+    /// A partition's messages are still handled one at a time and in order, but not always on the same thread or task.
+    ///
+    /// Turn it on when the group has several members, whose partitions (such as 0, 4, 8, 12) may all map to one worker, or
+    /// when a slow handler call must not delay other partitions. It only affects [`Ordering::Partition`]: the other
+    /// orderings always use any idle worker. Default: off, or `ZMS_CONSUMER_WORK_STEALING`.
+    #[must_use]
+    pub fn work_stealing(mut self, enabled: bool) -> Self {
+        self.options.work_stealing = enabled;
+        self
+    }
+
+    /// How long one handler call may run before the SDK logs a warning and [`Subscription::health`] reports
+    /// [`Cause::StuckHandler`](super::Cause::StuckHandler). The call is not cancelled. Time in the queue and between retries
+    /// does not count. Calls are sampled a few times a second. Default: 60 s, or `ZMS_CONSUMER_STUCK_AFTER`.
+    #[must_use]
+    pub fn stuck_after(mut self, threshold: Duration) -> Self {
+        self.options.stuck_after = bounded(threshold);
         self
     }
 
@@ -320,10 +342,11 @@ fn begin(
     let refused = |reason| SubscribeError::Option { group: group.clone(), reason };
     let rate = options.rate().map_err(refused)?;
     let governor = Governor::new(rate, options.adaptive().map_err(refused)?.as_ref());
-    let crew = Crew::new(workers, governor.is_adaptive());
+    let crew = Crew::new(workers, governor.is_adaptive(), options.stuck_after);
     let conduct = Conduct::new(options.retry.clone(), burials, governor, Arc::clone(&stats));
     let conduct = Arc::new(conduct);
-    let plan = Plan { ordering: options.ordering, portion, runner, conduct };
+    let plan =
+        Plan { ordering: options.ordering, work_stealing: options.work_stealing, portion, runner, conduct };
     let books = Books {
         stats,
         gauge: Arc::new(Gauge::default()),

@@ -2,6 +2,9 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod batch;
+#[cfg(feature = "testing")]
+#[path = "../common/mod.rs"]
+mod common;
 mod control;
 mod dead_letter;
 mod fake;
@@ -20,3 +23,6 @@ mod retry;
 mod rig;
 mod storm;
 mod switch;
+#[cfg(feature = "testing")]
+mod warnings;
+mod workers;

@@ -75,12 +75,12 @@ impl Crew {
 }
 
 /// Whoever runs work waits inside for `meet` others that do so too.
-fn model(workers: usize, meet: usize, puts: &'static [usize]) {
+fn model(queue: fn() -> RunQueue<Any>, workers: usize, meet: usize, puts: &'static [usize]) {
     let mut builder = ::loom::model::Builder::new();
     builder.preemption_bound = Some(3);
     builder.check(move || {
         let crew = Arc::new(Crew {
-            queue: RunQueue::default(),
+            queue: queue(),
             bells: (0..workers).map(|_| (Mutex::new(false), Condvar::new())).collect(),
             runs: AtomicUsize::new(puts.iter().sum()),
             inside: (Mutex::new(0), Condvar::new()),
@@ -105,15 +105,26 @@ fn model(workers: usize, meet: usize, puts: &'static [usize]) {
 
 #[test]
 fn no_wake_up_is_lost() {
-    model(2, 1, &[1, 1]);
+    model(RunQueue::default, 2, 1, &[1, 1]);
 }
 
 #[test]
 fn what_lies_before_a_stuck_worker_is_run_by_the_other() {
-    model(2, 2, &[2]);
+    model(RunQueue::default, 2, 2, &[2]);
 }
 
 #[test]
 fn what_comes_while_a_worker_is_stuck_is_run_by_the_other() {
-    model(2, 2, &[1, 1]);
+    model(RunQueue::default, 2, 2, &[1, 1]);
+}
+
+#[test]
+fn an_unbatched_queue_loses_no_wake_up() {
+    model(RunQueue::unbatched, 2, 1, &[1, 1]);
+}
+
+#[test]
+fn an_unbatched_queue_wakes_a_second_worker_while_the_first_is_blocked() {
+    model(RunQueue::unbatched, 2, 2, &[2]);
+    model(RunQueue::unbatched, 2, 2, &[1, 1]);
 }

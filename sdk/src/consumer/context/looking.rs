@@ -10,6 +10,7 @@ use crate::consumer::{
     health::{Cause, Health},
     holdings::Holdings,
     inspect::{Inspection, OldestView, PartitionView, PauseReason, State},
+    monitor::stuck_handler,
 };
 
 /// Beyond the drain limit, which the poll thread may wait for, it may be away this long.
@@ -81,6 +82,7 @@ impl Context {
         let causes: Vec<Cause> = [
             error,
             blocked,
+            stuck_handler(&self.crew),
             journey.failure().map(|(cluster, reason)| Cause::Move { cluster, reason }),
             joining,
             away.map(|since| Cause::RegistryAway { since }),

@@ -21,6 +21,7 @@ use crate::consumer::{
     context::Journey,
     driver::{Driver, Station},
     mode::Mode,
+    monitor::WorkerMonitor,
     opening::Away,
     stop::Deadline,
 };
@@ -60,12 +61,14 @@ impl Home {
     /// Runs until the order to stop, and leaves the group; how many handlers still run.
     pub(in crate::consumer) fn run(mut self) -> usize {
         let mut station = self.driver.begin();
+        let mut monitor = WorkerMonitor::new();
         while self.driver.context.stop.deadline().is_none() {
             if let Some(route) = self.driver.news() {
                 station = self.follow(station, route);
             }
             station = self.arrange(station);
             station = self.driver.round(station);
+            monitor.check(&self.driver.context, &self.driver.options);
             let there = self.companion.as_ref().and_then(|there| there.context.view().holdings.clone());
             self.part.turn(&self.driver.latest, &self.driver.engine, (station.holdings(), there.as_deref()));
         }

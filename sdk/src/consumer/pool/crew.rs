@@ -4,11 +4,16 @@ use std::{
     io,
     num::NonZeroUsize,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    time::{Duration, Instant},
 };
 
 use zms_core::name::GroupName;
 
-use super::{Plan, Pool, desk::Running, shared::Shared};
+use super::{
+    Plan, Pool,
+    desk::{ActiveCall, Running},
+    shared::Shared,
+};
 
 /// The number of workers of a subscription, and its present pools: one, and a second one while it is on two clusters.
 pub(in super::super) struct Crew(Mutex<State>);
@@ -16,6 +21,7 @@ pub(in super::super) struct Crew(Mutex<State>);
 struct State {
     workers: NonZeroUsize,
     is_adaptive: bool,
+    stuck_after: Duration,
     pools: Vec<Weak<Shared>>,
 }
 
@@ -52,8 +58,8 @@ pub enum ResizeError {
 }
 
 impl Crew {
-    pub(in super::super) fn new(workers: NonZeroUsize, is_adaptive: bool) -> Self {
-        Self(Mutex::new(State { workers, is_adaptive, pools: Vec::new() }))
+    pub(in super::super) fn new(workers: NonZeroUsize, is_adaptive: bool, stuck_after: Duration) -> Self {
+        Self(Mutex::new(State { workers, is_adaptive, stuck_after, pools: Vec::new() }))
     }
 
     /// Whether the pool finds the number of workers out by itself.
@@ -83,6 +89,21 @@ impl Crew {
         }
         state.workers = workers;
         Ok(())
+    }
+
+    /// The configured number of workers.
+    pub(in super::super) fn workers(&self) -> usize {
+        self.state().workers.get()
+    }
+
+    /// Samples all workers and returns the handler calls that have run for `stuck_after` or longer.
+    pub(in super::super) fn stuck_calls(&self, now: Instant) -> Vec<ActiveCall> {
+        let (pools, stuck_after) = {
+            let state = self.state();
+            (state.pools.iter().filter_map(Weak::upgrade).collect::<Vec<_>>(), state.stuck_after)
+        };
+        let calls = pools.iter().flat_map(|pool| pool.active_calls(now));
+        calls.filter(|call| now.saturating_duration_since(call.first_seen) >= stuck_after).collect()
     }
 
     /// Which worker runs a message.

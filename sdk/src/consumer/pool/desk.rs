@@ -1,6 +1,11 @@
 //! What each worker is doing, for those who ask.
 
-use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::{
+    sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed},
+    time::{Instant, SystemTime},
+};
+
+use crate::consumer::assignment::Assignment;
 
 /// Written by one worker with each message, and so without a lock. A reader may see parts of two messages, which it
 /// notices by reading the epoch and the offset again.
@@ -14,6 +19,22 @@ pub(super) struct Desk {
     attempt: AtomicU32,
     /// 0 when the message has no strand by key.
     key_hash: AtomicU64,
+    partition: AtomicI32,
+    /// Handler calls started so far.
+    calls: AtomicU64,
+}
+
+/// A handler call in progress. Calls are timed by sampling, so that workers need not read the clock for each message.
+#[derive(Debug, Clone, Copy)]
+pub(in super::super) struct ActiveCall {
+    number: u64,
+    pub(in super::super) partition: i32,
+    /// For a batch, the first offset.
+    pub(in super::super) offset: i64,
+    /// The time of the first sample that found this call.
+    pub(in super::super) first_seen: Instant,
+    /// `first_seen` as wall-clock time.
+    pub(in super::super) since: SystemTime,
 }
 
 /// What is known of a message that is running.
@@ -24,8 +45,11 @@ pub(in super::super) struct Running {
 }
 
 impl Desk {
-    pub(super) fn show(&self, epoch: u64, (first, last): (i64, i64), running: Running) {
-        self.epoch.store(epoch, Relaxed);
+    pub(super) fn show(&self, assignment: &Assignment, (first, last): (i64, i64), running: Running) {
+        // There is one writer, so no atomic increment is needed.
+        self.calls.store(self.calls.load(Relaxed).wrapping_add(1), Relaxed);
+        self.epoch.store(assignment.epoch.0, Relaxed);
+        self.partition.store(assignment.partition, Relaxed);
         self.first.store(first, Relaxed);
         self.last.store(last, Relaxed);
         self.attempt.store(running.attempt, Relaxed);
@@ -34,6 +58,19 @@ impl Desk {
 
     pub(super) fn clear(&self) {
         self.epoch.store(0, Relaxed);
+    }
+
+    /// Returns the call in progress. It keeps the start time of `previous` if that is the same call.
+    pub(super) fn sample(&self, previous: Option<ActiveCall>, now: Instant) -> Option<ActiveCall> {
+        if self.epoch.load(Relaxed) == 0 {
+            return None;
+        }
+        let number = self.calls.load(Relaxed);
+        let (partition, offset) = (self.partition.load(Relaxed), self.first.load(Relaxed));
+        Some(match previous {
+            Some(call) if call.number == number => ActiveCall { partition, offset, ..call },
+            _ => ActiveCall { number, partition, offset, first_seen: now, since: SystemTime::now() },
+        })
     }
 
     /// What the worker is doing, if this message is part of it.

@@ -25,6 +25,8 @@ use std::{
     time::Instant,
 };
 
+use zms_core::run_queue::RunQueue;
+
 pub(super) use self::{
     crew::Crew,
     governor::Governor,
@@ -47,6 +49,7 @@ const KEY_SHARDS: usize = 64;
 #[derive(Clone)]
 pub(super) struct Plan {
     pub(super) ordering: Ordering,
+    pub(super) work_stealing: bool,
     pub(super) portion: Portion,
     pub(super) runner: Arc<dyn Runner>,
     pub(super) conduct: Arc<Conduct>,
@@ -77,15 +80,21 @@ pub(super) struct Pool {
 impl Pool {
     /// Starts `workers` workers.
     pub(super) fn start(plan: &Plan, workers: NonZeroUsize) -> io::Result<Self> {
-        let strands = match plan.ordering {
-            Ordering::Key => Strands::new(Strand::Key, KEY_SHARDS),
-            Ordering::Partition | Ordering::Unordered => Strands::new(Strand::Partition, 1),
+        let (queue, strands) = match plan.ordering {
+            Ordering::Key => (RunQueue::default(), Strands::new(Strand::Key, KEY_SHARDS)),
+            // Order does not depend on the worker: a strand is either queued once or running, never both.
+            Ordering::Partition if plan.work_stealing => {
+                (RunQueue::unbatched(), Strands::new(Strand::StealablePartition, 1))
+            }
+            Ordering::Partition | Ordering::Unordered => {
+                (RunQueue::default(), Strands::new(Strand::Partition, 1))
+            }
         };
         let grab = match plan.portion {
             Portion::One => Grab::Piece,
             Portion::UpTo(limit) => Grab::Messages(limit.get()),
         };
-        let shared = Shared::new(Arc::clone(&plan.runner), Arc::clone(&plan.conduct), strands, grab);
+        let shared = Shared::new(Arc::clone(&plan.runner), Arc::clone(&plan.conduct), queue, strands, grab);
         let pool = Self {
             shared,
             ordering: plan.ordering,

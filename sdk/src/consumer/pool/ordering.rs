@@ -8,7 +8,8 @@
 pub enum Ordering {
     /// Those of a partition. A partition belongs to worker `partition % workers`, which handles about 64 of its messages
     /// and then goes on to its next partition; more workers than partitions are of no use. A partition whose message waits
-    /// for a retry does not hold up the others of its worker.
+    /// for a retry does not hold up the others of its worker, but a slow handler call does, unless
+    /// [`work_stealing`](crate::Subscriber::work_stealing) is on.
     #[default]
     Partition,
     /// Those of a partition that have the same key, on any worker: no two keys hold each other up while a worker is

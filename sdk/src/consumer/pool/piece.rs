@@ -172,6 +172,8 @@ pub(super) enum Entry {
 pub(super) enum Strand {
     /// Those of a partition.
     Partition(u64),
+    /// Those of a partition that any worker may run.
+    StealablePartition(u64),
     /// Those of whose partition and key this is the hash.
     Key(u64),
 }
@@ -179,7 +181,7 @@ pub(super) enum Strand {
 impl Strand {
     pub(super) fn id(self) -> u64 {
         match self {
-            Self::Partition(id) | Self::Key(id) => id,
+            Self::Partition(id) | Self::StealablePartition(id) | Self::Key(id) => id,
         }
     }
 }
@@ -188,7 +190,9 @@ impl Homed for Entry {
     fn home(&self) -> Option<usize> {
         match self {
             Self::Strand(Strand::Partition(partition), _) => Some(usize::try_from(*partition).unwrap_or(0)),
-            Self::Strand(Strand::Key(_), _) | Self::One(_) | Self::Some(_) => None,
+            Self::Strand(Strand::StealablePartition(_) | Strand::Key(_), _)
+            | Self::One(_)
+            | Self::Some(_) => None,
         }
     }
 }

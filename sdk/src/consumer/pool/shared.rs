@@ -4,6 +4,7 @@ use std::{
     io,
     num::NonZeroUsize,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Instant,
 };
 
 use tokio::task::AbortHandle;
@@ -13,7 +14,7 @@ use zms_core::run_queue::{RunQueue, Seat};
 use super::{
     super::{conduct::Conduct, throttle::Throttle},
     bell::Bell,
-    desk::{Desk, Running},
+    desk::{ActiveCall, Desk, Running},
     piece::{Entry, Piece},
     strands::{Grab, Strands},
     turn::Turn,
@@ -39,26 +40,19 @@ struct Place {
     bell: Arc<Bell>,
     desk: Arc<Desk>,
     abort: Option<AbortHandle>,
+    last_sample: Option<ActiveCall>,
 }
 
 impl Shared {
     pub(super) fn new(
         runner: Arc<dyn Runner>,
         conduct: Arc<Conduct>,
+        queue: RunQueue<Entry>,
         strands: Strands,
         grab: Grab,
     ) -> Arc<Self> {
         let (places, adapted, refused) = (Mutex::default(), Mutex::default(), Throttle::default());
-        Arc::new(Self {
-            queue: RunQueue::default(),
-            strands,
-            grab,
-            runner,
-            conduct,
-            places,
-            adapted,
-            refused,
-        })
+        Arc::new(Self { queue, strands, grab, runner, conduct, places, adapted, refused })
     }
 
     fn places(&self) -> MutexGuard<'_, Vec<Place>> {
@@ -143,7 +137,7 @@ impl Shared {
         let mut places = self.places();
         while places.len() <= index {
             let bell = Arc::new(self.runner.bell());
-            places.push(Place { bell, desk: Arc::default(), abort: None });
+            places.push(Place { bell, desk: Arc::default(), abort: None, last_sample: None });
         }
         (Arc::clone(&places[index].bell), Arc::clone(&places[index].desk))
     }
@@ -175,6 +169,15 @@ impl Shared {
         let places = self.places();
         let mut desks = places.iter().enumerate();
         desks.find_map(|(worker, place)| Some((worker, place.desk.running(epoch, offset)?)))
+    }
+
+    /// Samples the handler calls in progress.
+    pub(super) fn active_calls(&self, now: Instant) -> Vec<ActiveCall> {
+        let sample = |place: &mut Place| {
+            place.last_sample = place.desk.sample(place.last_sample, now);
+            place.last_sample
+        };
+        self.places().iter_mut().filter_map(sample).collect()
     }
 
     /// Cancels handlers that run as tasks; those on threads run on.

@@ -46,6 +46,7 @@ impl Rig {
         let burials = Burials::new(None, &policy, &group, Arc::clone(&stats));
         let plan = Plan {
             ordering,
+            work_stealing: false,
             portion: Portion::One,
             runner: Arc::new(Threads { name: "test".to_owned(), handler: Arc::new(Each(handler)) }),
             conduct: Arc::new(Conduct::new(policy, burials, Governor::new(None, None), Arc::clone(&stats))),
@@ -121,4 +122,19 @@ fn a_waiting_key_is_one_entry_until_its_assignment_ends() {
     rig.wait("one key is left", |rig| rig.strands() == 1);
     rig.assignment.stop();
     assert_eq!((rig.pool.purge(), rig.strands(), rig.gauge.load()), (2, 0, Load::default()));
+}
+
+#[test]
+fn each_handler_call_is_timed_from_its_own_start() {
+    let rig = Rig::new(Ordering::Partition, 1, |_| Outcome::Done);
+    let status = desk::Desk::default();
+    let start_call = || status.show(&rig.assignment, (7, 7), desk::Running { attempt: 1, key_hash: None });
+    let (earlier, later) = (Instant::now(), Instant::now() + LIMIT);
+    start_call();
+    let first = status.sample(None, earlier);
+    assert_eq!(status.sample(first, later).unwrap().first_seen, earlier);
+    start_call();
+    assert_eq!(status.sample(first, later).unwrap().first_seen, later);
+    status.clear();
+    assert!(status.sample(first, later).is_none());
 }

@@ -265,10 +265,10 @@ impl Turn {
     fn show(&self, offsets: (i64, i64), attempt: u32) {
         let key_hash = match self.strand {
             Some(Strand::Key(hash)) => Some(hash),
-            Some(Strand::Partition(_)) | None => None,
+            Some(Strand::Partition(_) | Strand::StealablePartition(_)) | None => None,
         };
         if let Some(piece) = self.pieces.front() {
-            self.desk.show(piece.assignment().epoch.0, offsets, Running { attempt, key_hash });
+            self.desk.show(piece.assignment(), offsets, Running { attempt, key_hash });
         }
     }
 }
