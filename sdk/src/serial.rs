@@ -41,6 +41,10 @@ pub(crate) fn text<T: Display, S: Serializer>(shown: &T, to: S) -> Result<S::Ok,
     to.collect_str(shown)
 }
 
+pub(crate) fn texts<T: Display, S: Serializer>(shown: &[T], to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(shown.iter().map(ToString::to_string))
+}
+
 #[expect(clippy::ref_option, reason = "serde hands over a reference to the field")]
 pub(crate) fn some_text<T: Display, S: Serializer>(shown: &Option<T>, to: S) -> Result<S::Ok, S::Error> {
     match shown {

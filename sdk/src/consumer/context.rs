@@ -24,6 +24,7 @@ use super::{
     holdings::{Books, Holdings},
     pool::Crew,
     stop::Stop,
+    subscription::Dropped,
     supervision::Supervision,
 };
 
@@ -36,6 +37,7 @@ pub(super) struct Context {
     pub(super) supervision: Supervision,
     /// Why the subscription ends by itself.
     pub(super) fault: OnceLock<Fault>,
+    pub(super) dropped: OnceLock<Dropped>,
     pub(super) phase: watch::Sender<Phase>,
     registry: Option<RegistryAway>,
     view: Mutex<View>,
@@ -83,6 +85,7 @@ impl Context {
             orders: Orders::default(),
             supervision: Supervision::default(),
             fault: OnceLock::new(),
+            dropped: OnceLock::new(),
             phase: watch::Sender::new(Phase::Opening),
             registry,
             view: Mutex::new(View {

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use zms_core::{name::GroupName, route::GroupRoute, statistics::Totals};
 
 use super::{
-    Answering, DeadLetters, Fault, Health, Inspection, ShutdownError, SubscribeError,
+    Answering, DeadLetters, Dropped, Fault, Health, Inspection, ShutdownError, SubscribeError,
     context::{Context, Phase},
     mode::ModeOptions,
     stop::Deadline,
@@ -115,6 +115,11 @@ impl Ending {
     /// Why it has ended by itself, if it has.
     pub(crate) fn fault(&self) -> Option<Fault> {
         self.0.fault.get().cloned()
+    }
+
+    /// Set if the application dropped the subscription without shutting it down.
+    pub(crate) fn dropped(&self) -> Option<Dropped> {
+        self.0.dropped.get().copied()
     }
 
     /// Gives the order and waits for the end, at most for `limit`.

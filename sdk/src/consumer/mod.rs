@@ -90,6 +90,7 @@ pub use pool::{Ordering, ResizeError};
 pub use retry::{Exhausted, RetryPolicy};
 pub use stats::Counts;
 pub use subscriber::Subscriber;
+pub(crate) use subscription::Dropped;
 pub use subscription::Subscription;
 pub use supervision::Failures;
 pub use zms_core::route::ConsumeFrom;

@@ -1,6 +1,14 @@
 //! The handle of a running subscription.
 
-use std::{fmt, num::NonZeroUsize, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    num::NonZeroUsize,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use super::{
     Failures, Fault, Health, Inspection, NotReady, ResizeError, ShutdownError,
@@ -11,14 +19,28 @@ use super::{
 
 /// A running subscription. Dropped without [`shutdown`](Self::shutdown), it ends in the background: running handlers
 /// get some seconds, what is done is committed, and the group is left.
+///
+/// Such a drop is often a mistake, so it logs a warning and shows in [`ZmsHealth::dropped`](crate::ZmsHealth::dropped).
+#[must_use = "dropping a subscription ends it; keep it in a variable for as long as messages should be handled"]
 pub struct Subscription {
     pub(super) context: Arc<Context>,
     drop_limit: Duration,
+    /// Whether the application has waited for `ready` or `ended`.
+    awaited: AtomicBool,
+}
+
+/// The state in which the application dropped a subscription that it had not shut down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Dropped {
+    /// It had no assignment yet and was never waited for: the application did not store it.
+    Unused,
+    /// The drop may be deliberate.
+    AfterUse,
 }
 
 impl Subscription {
     pub(super) fn new(context: Arc<Context>, drop_limit: Duration) -> Self {
-        Self { context, drop_limit }
+        Self { context, drop_limit, awaited: AtomicBool::new(false) }
     }
 
     /// Waits until the group has given this member its first partitions. A member beyond the number of partitions gets
@@ -30,6 +52,7 @@ impl Subscription {
     /// # Errors
     /// [`NotReady`] when the client cannot be opened as things are, or the subscription has ended.
     pub async fn ready(&self) -> Result<(), NotReady> {
+        self.awaited.store(true, Relaxed);
         let group = || self.context.group.clone();
         let mut phase = self.context.phase.subscribe();
         let settled = phase.wait_for(|phase| !matches!(phase, Phase::Opening | Phase::Joining)).await;
@@ -50,6 +73,7 @@ impl Subscription {
     /// # Errors
     /// [`Fault`] when it has ended by itself.
     pub async fn ended(&self) -> Result<(), Fault> {
+        self.awaited.store(true, Relaxed);
         // An error would be the end, too.
         let _ = self.context.phase.subscribe().wait_for(|phase| matches!(phase, Phase::Closed(_))).await;
         self.context.fault.get().map_or(Ok(()), |fault| Err(fault.clone()))
@@ -123,6 +147,15 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
+        let context = &self.context;
+        if context.stop.deadline().is_none() && context.fault.get().is_none() {
+            let is_used = *self.awaited.get_mut() || context.view().has_run;
+            context.dropped.get_or_init(|| if is_used { Dropped::AfterUse } else { Dropped::Unused });
+            tracing::warn!(
+                group = %context.group,
+                "the subscription was dropped and handles no more messages; keep it in a variable, or end it with `shutdown`"
+            );
+        }
         self.context.stop.order(Deadline::after(self.drop_limit));
     }
 }

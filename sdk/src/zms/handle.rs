@@ -250,6 +250,7 @@ impl Zms {
         ZmsHealth {
             registry_away: inner.router.away_since(),
             subscriptions: inner.subscriptions.health(),
+            dropped: inner.subscriptions.dropped(),
             unusable: unusable
                 .map(|(topic, cluster, reason)| UnusableTopic { topic, cluster, reason })
                 .collect(),

@@ -20,6 +20,13 @@ pub struct ZmsHealth {
     pub registry_away: Option<SystemTime>,
     /// The subscriptions that run, and those of groups that have ended by themselves and were not begun again.
     pub subscriptions: Vec<SubscriptionHealth>,
+    /// Groups whose [`Subscription`](crate::Subscription) was dropped without a shutdown, until they are subscribed to again.
+    /// JSON omits an empty list.
+    ///
+    /// A subscription that was dropped before its first assignment, and never waited for, also stays in `subscriptions` as
+    /// [`Health::Stopped`], so the handle is not ready. A later drop may be deliberate and does not affect readiness.
+    #[serde(serialize_with = "serial::texts", skip_serializing_if = "Vec::is_empty")]
+    pub dropped: Vec<GroupName>,
     /// Topics to which nothing can be sent, because no client can be opened for their cluster.
     pub unusable: Vec<UnusableTopic>,
 }

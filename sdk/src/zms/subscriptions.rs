@@ -11,7 +11,7 @@ use zms_core::name::GroupName;
 
 use super::SubscriptionHealth;
 use crate::{
-    consumer::{Ending, Fault, Health, SubscribeError},
+    consumer::{Dropped, Ending, Fault, Health, SubscribeError},
     producer::Producers,
     statistics::{Clients, Look},
 };
@@ -19,8 +19,8 @@ use crate::{
 /// What a subscription gets to end that begins while its handle closes.
 const LATE_LIMIT: Duration = Duration::from_secs(5);
 
-/// How many that have ended by themselves are kept in mind.
-const FAILED: usize = 64;
+/// How many ended subscriptions each list of the health report keeps.
+const MAX_ENDED: usize = 64;
 
 /// The subscriptions of a handle.
 #[derive(Debug, Default)]
@@ -32,8 +32,10 @@ pub(super) struct Subscriptions {
 struct Seats {
     taken: BTreeMap<Subscribed, Option<Ending>>,
     readers: u64,
-    /// Those that have ended by themselves, the latest last, until their group is subscribed to again.
-    failed: Vec<(GroupName, Fault)>,
+    /// Those that have ended by themselves or were dropped unused, the latest last, until their group is subscribed to again.
+    failed: Vec<(GroupName, Option<Fault>)>,
+    /// Groups whose subscription was dropped, until they are subscribed to again.
+    dropped: Vec<GroupName>,
     closed: bool,
 }
 
@@ -107,8 +109,13 @@ impl Subscriptions {
             (seats.taken.values().flatten().cloned().collect::<Vec<_>>(), seats.failed.clone())
         };
         let running = endings.iter().map(|one| (one.group().clone(), one.health()));
-        let ended = failed.into_iter().map(|(group, fault)| (group, Health::Stopped { fault: Some(fault) }));
+        let ended = failed.into_iter().map(|(group, fault)| (group, Health::Stopped { fault }));
         running.chain(ended).map(|(group, health)| SubscriptionHealth { group, health }).collect()
+    }
+
+    /// Groups whose subscription ended because it was dropped.
+    pub(super) fn dropped(&self) -> Vec<GroupName> {
+        self.seats().dropped.clone()
     }
 
     /// Those that are members of a group; not those who read without one.
@@ -139,6 +146,7 @@ impl Seat {
             ending.order(LATE_LIMIT);
         } else {
             seats.failed.retain(|(group, _)| group != ending.group());
+            seats.dropped.retain(|group| group != ending.group());
             seats.taken.insert(self.who.clone(), Some(ending));
         }
     }
@@ -147,12 +155,23 @@ impl Seat {
 impl Drop for Seat {
     fn drop(&mut self) {
         let mut seats = self.all.seats();
-        let ended = seats.taken.remove(&self.who).flatten();
-        let failed = ended.and_then(|ended| Some((ended.group().clone(), ended.fault()?)));
-        let Some(failed) = failed else { return };
-        if seats.failed.len() == FAILED {
-            seats.failed.remove(0);
+        let Some(ended) = seats.taken.remove(&self.who).flatten() else { return };
+        let group = ended.group();
+        // A panicking poll thread releases its seat before it records the fault.
+        let panicked = std::thread::panicking().then(|| Fault::Panicked { group: group.clone() });
+        let fault = ended.fault().or(panicked);
+        if fault.is_some() || ended.dropped() == Some(Dropped::Unused) {
+            push_bounded(&mut seats.failed, (group.clone(), fault));
         }
-        seats.failed.push(failed);
+        if ended.dropped().is_some() && !seats.dropped.contains(group) {
+            push_bounded(&mut seats.dropped, group.clone());
+        }
     }
+}
+
+fn push_bounded<T>(list: &mut Vec<T>, item: T) {
+    if list.len() == MAX_ENDED {
+        list.remove(0);
+    }
+    list.push(item);
 }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tracing::Level;
 use zms_sdk::{
-    ClusterName, GroupName, TopicName, Zms,
+    ClusterName, GroupName, Health, SubscribeError, TopicName, Zms,
     admin::{Admin, Format},
     registry::MemoryRegistry,
 };
@@ -47,4 +47,45 @@ async fn idle_workers_and_a_stuck_handler_are_each_logged_once() {
     sub.shutdown(LIMIT).await.unwrap();
     assert_eq!(log.lines(stuck), 1);
     assert_eq!(log.lines("ZMS_CONSUMER_WORK_STEALING=true group=strided partitions=[0, 4, 8, 12]"), 1);
+}
+
+#[tokio::test]
+#[deny(unfulfilled_lint_expectations)]
+#[expect(unused_must_use, reason = "this test does not compile unless the compiler warns")]
+async fn a_subscription_that_is_not_stored_warns_and_fails_readiness() -> Result<(), SubscribeError> {
+    let log = Log::at(Level::WARN);
+    let (zms, cluster) = connect("unstored", 1).await;
+    let _never_assigns = cluster.scripted();
+    zms.subscribe("unstored").handle(async |_| ()).await?;
+    assert_eq!(log.lines("`shutdown` group=unstored"), 1);
+    until("it has ended", || !zms.health().dropped.is_empty()).await;
+    let health = zms.health();
+    assert_eq!(health.subscriptions[0].health, Health::Stopped { fault: None });
+    assert!(!health.is_ready() && health.is_alive());
+
+    let stored = zms.subscribe("unstored").handle(async |_| ()).await?;
+    stored.shutdown(LIMIT).await.unwrap();
+    drop(stored);
+    assert!(zms.health().is_ready() && zms.health().dropped.is_empty());
+    assert_eq!(log.lines("`shutdown` group=unstored"), 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_subscription_dropped_after_use_is_listed_and_the_handle_stays_ready() {
+    let (zms, _cluster) = connect("used", 1).await;
+    zms.subscribe("used").handle(async |_| ()).await.unwrap().ready().await.unwrap();
+    until("it has ended", || zms.health().subscriptions.is_empty()).await;
+    assert!(zms.health().is_ready());
+    assert_eq!(serde_json::to_value(zms.health()).unwrap()["dropped"], serde_json::json!(["used"]));
+}
+
+#[tokio::test]
+async fn a_panic_of_the_poll_thread_fails_the_handles_probes() {
+    let (zms, cluster) = connect("panicking", 1).await;
+    let sub = zms.subscribe("panicking").handle(async |_| ()).await.unwrap();
+    sub.ready().await.unwrap();
+    cluster.tell(0, Event::Panic);
+    sub.ended().await.unwrap_err();
+    assert!(!zms.health().is_alive() && !zms.health().is_ready());
 }
