@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, slice, vec};
 
-use super::{Delivery, IntoOutcome, Outcome};
+use super::{Delivery, IntoOutcome, Outcome, error_chain};
 
 /// Messages given to a batch handler: at least one, all of one partition, in the order of their offsets.
 #[derive(Debug, Clone)]
@@ -50,6 +50,15 @@ impl<'a> IntoIterator for &'a Batch {
 pub trait IntoOutcomes {
     /// The outcomes.
     fn into_outcomes(self) -> Outcomes;
+
+    /// Like `into_outcomes`, but also follows `source()`, which takes a downcast and therefore `'static`.
+    #[doc(hidden)]
+    fn into_outcomes_with_causes(self) -> Outcomes
+    where
+        Self: Sized + 'static,
+    {
+        self.into_outcomes()
+    }
 }
 
 /// The outcomes of a batch.
@@ -93,6 +102,14 @@ impl<T: IntoOutcome> IntoOutcomes for T {
         let (outcome, reason) = self.into_outcome();
         Outcomes::Same(outcome, reason)
     }
+
+    fn into_outcomes_with_causes(self) -> Outcomes
+    where
+        Self: 'static,
+    {
+        let (outcome, reason) = self.into_outcome_with_causes();
+        Outcomes::Same(outcome, reason)
+    }
 }
 
 impl IntoOutcomes for Vec<Outcome> {
@@ -105,8 +122,15 @@ impl<E: Display> IntoOutcomes for Result<Vec<Outcome>, E> {
     fn into_outcomes(self) -> Outcomes {
         match self {
             Ok(outcomes) => Outcomes::Each(outcomes),
-            Err(error) => Outcomes::Same(Outcome::Retry, Some(error.to_string())),
+            Err(error) => Outcomes::Same(Outcome::Retry, Some(format!("{error:#}"))),
         }
+    }
+
+    fn into_outcomes_with_causes(self) -> Outcomes
+    where
+        Self: 'static,
+    {
+        self.map_err(|error| error_chain::describe(&error)).into_outcomes()
     }
 }
 

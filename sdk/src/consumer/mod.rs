@@ -36,6 +36,7 @@ mod delivery;
 mod driver;
 mod enrolment;
 mod error;
+mod error_chain;
 mod health;
 mod holdings;
 mod inspect;

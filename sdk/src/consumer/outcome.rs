@@ -2,6 +2,8 @@
 
 use std::{fmt::Display, time::Duration};
 
+use super::error_chain;
+
 /// What a handler says about its message.
 ///
 /// Handlers ported from ZMS may return [`ZmsAnswer`](super::ZmsAnswer) in its place; its table says what each answer
@@ -28,17 +30,31 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// [`Outcome::DeadLetter`] with a reason.
+    /// [`Outcome::DeadLetter`] with a reason, formatted with `{:#}` so that an `anyhow` error keeps its causes.
     pub fn dead_letter(reason: impl Display) -> Self {
-        Self::DeadLetter(reason.to_string())
+        Self::DeadLetter(format!("{reason:#}"))
     }
 }
 
 /// What handlers may return: an [`Outcome`], a [`ZmsAnswer`](super::ZmsAnswer), nothing (done), or a result of one of
 /// these, whose error means [`Outcome::Retry`].
+///
+/// Logs, [`Inspection`](super::Inspection) and dead letters show the error with its causes, as in `decoding order: expected
+/// value`. That works for errors that print their causes with `{:#}`, such as `anyhow::Error`, and for the `source()` chain
+/// of `Box<dyn Error>` (also `Send`, or `Send + Sync`), `Arc<dyn Error + Send + Sync>` and `std::io::Error`. Any other type
+/// shows only its own message: return it boxed to include its sources.
 pub trait IntoOutcome {
     /// The outcome, and in words why it is a failure.
     fn into_outcome(self) -> (Outcome, Option<String>);
+
+    /// Like `into_outcome`, but also follows `source()`, which takes a downcast and therefore `'static`.
+    #[doc(hidden)]
+    fn into_outcome_with_causes(self) -> (Outcome, Option<String>)
+    where
+        Self: Sized + 'static,
+    {
+        self.into_outcome()
+    }
 }
 
 impl IntoOutcome for Outcome {
@@ -57,7 +73,17 @@ impl<O: IntoOutcome, E: Display> IntoOutcome for Result<O, E> {
     fn into_outcome(self) -> (Outcome, Option<String>) {
         match self {
             Ok(outcome) => outcome.into_outcome(),
-            Err(error) => (Outcome::Retry, Some(error.to_string())),
+            Err(error) => (Outcome::Retry, Some(format!("{error:#}"))),
+        }
+    }
+
+    fn into_outcome_with_causes(self) -> (Outcome, Option<String>)
+    where
+        Self: 'static,
+    {
+        match self {
+            Ok(outcome) => outcome.into_outcome_with_causes(),
+            Err(error) => (Outcome::Retry, Some(error_chain::describe(&error))),
         }
     }
 }

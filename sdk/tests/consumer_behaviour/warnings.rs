@@ -1,11 +1,13 @@
 //! Problems that a service learns of through its log and `Zms::health`.
 
-use std::{sync::Arc, time::Duration};
+use std::{error::Error, sync::Arc, time::Duration};
 
+use tokio::sync::mpsc;
 use tracing::Level;
 use zms_sdk::{
-    ClusterName, GroupName, Health, SubscribeError, TopicName, Zms,
+    ClusterName, GroupName, Health, RetryPolicy, SubscribeError, TopicName, Zms,
     admin::{Admin, Format},
+    consumer::{Buried, DeadLetters, Exhausted, Letter},
     registry::MemoryRegistry,
 };
 
@@ -88,4 +90,45 @@ async fn a_panic_of_the_poll_thread_fails_the_handles_probes() {
     cluster.tell(0, Event::Panic);
     sub.ended().await.unwrap_err();
     assert!(!zms.health().is_alive() && !zms.health().is_ready());
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("decoding order")]
+struct DecodeError(#[source] std::num::ParseIntError);
+
+struct LetterChannel(mpsc::Sender<Letter>);
+
+impl DeadLetters for LetterChannel {
+    fn bury(&self, letter: Letter, done: Buried) {
+        self.0.try_send(letter).unwrap();
+        done(Ok(()));
+    }
+}
+
+#[tokio::test]
+async fn the_cause_of_a_handler_error_reaches_the_log_the_inspection_and_the_dead_letter() {
+    const CHAIN: &str = "decoding order: invalid digit found in string";
+    fn decode() -> Result<(), Box<dyn Error + Send + Sync>> {
+        "x".parse::<u32>().map_err(DecodeError)?;
+        Ok(())
+    }
+    let log = Log::at(Level::WARN);
+    let (zms, cluster) = connect("decoding", 1).await;
+    cluster.fill(0, 1);
+    let policy = RetryPolicy::new().attempts(1);
+    let sub = zms.subscribe("decoding").retry(policy.clone()).handle(async |_| decode()).await.unwrap();
+    let trouble = || sub.inspect().partitions.pop()?.trouble;
+    until("the handler fails", || trouble().is_some()).await;
+    assert_eq!(trouble().unwrap().reason, CHAIN);
+    assert_eq!(log.lines(CHAIN), 1);
+    sub.shutdown(LIMIT).await.unwrap();
+
+    let (sender, mut letters) = mpsc::channel(1);
+    let subscriber = zms.subscribe("decoding").retry(policy.then(Exhausted::DeadLetter));
+    let subscriber = subscriber.dead_letters(Arc::new(LetterChannel(sender)));
+    let sub = subscriber.handle_batch_blocking(5, |_| decode()).await.unwrap();
+    let letter = tokio::time::timeout(LIMIT, letters.recv()).await.unwrap().unwrap();
+    let header = letter.message.headers().iter().find(|header| header.name == "__zms.dlq.error");
+    assert_eq!(header.unwrap().value.as_deref(), Some(CHAIN.as_bytes()));
+    sub.shutdown(LIMIT).await.unwrap();
 }

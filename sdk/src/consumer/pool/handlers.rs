@@ -57,12 +57,14 @@ fn failure<T>(ended: &Ended<T>, said: impl FnOnce(&T) -> Said) -> Option<String>
 impl<H, O> Blocking for Each<H>
 where
     H: Fn(Delivery) -> O + Send + Sync + 'static,
-    O: IntoOutcome,
+    O: IntoOutcome + 'static,
 {
     fn handle(&self, turn: &mut Turn) {
         while let Some(delivery) = turn.next() {
             let trace = Handling::begin(from_ref(&delivery));
-            let ended = catch_unwind(AssertUnwindSafe(|| trace.call(|| (self.0)(delivery).into_outcome())));
+            let ended = catch_unwind(AssertUnwindSafe(|| {
+                trace.call(|| (self.0)(delivery).into_outcome_with_causes())
+            }));
             trace.end(|| failure(&ended, Said::clone));
             turn.end(ended);
         }
@@ -72,12 +74,13 @@ where
 impl<H, O> Blocking for Batches<H>
 where
     H: Fn(Batch) -> O + Send + Sync + 'static,
-    O: IntoOutcomes,
+    O: IntoOutcomes + 'static,
 {
     fn handle(&self, turn: &mut Turn) {
         if let Some(batch) = turn.batch() {
             let trace = Handling::begin(batch.as_slice());
-            let ended = catch_unwind(AssertUnwindSafe(|| trace.call(|| (self.0)(batch).into_outcomes())));
+            let ended =
+                catch_unwind(AssertUnwindSafe(|| trace.call(|| (self.0)(batch).into_outcomes_with_causes())));
             trace.end(|| failure(&ended, Outcomes::worst));
             turn.end_batch(ended);
         }
@@ -88,13 +91,13 @@ impl<H, F, O> Waiting for Each<H>
 where
     H: Fn(Delivery) -> F + Send + Sync + 'static,
     F: Future<Output = O> + Send,
-    O: IntoOutcome,
+    O: IntoOutcome + 'static,
 {
     async fn handle(&self, turn: &mut Turn) {
         while let Some(delivery) = turn.next() {
             // The call itself may panic too, so that it belongs inside.
             let trace = Handling::begin(from_ref(&delivery));
-            let call = async { (self.0)(delivery).await.into_outcome() };
+            let call = async { (self.0)(delivery).await.into_outcome_with_causes() };
             let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
             trace.end(|| failure(&ended, Said::clone));
             turn.end(ended);
@@ -106,12 +109,12 @@ impl<H, F, O> Waiting for Batches<H>
 where
     H: Fn(Batch) -> F + Send + Sync + 'static,
     F: Future<Output = O> + Send,
-    O: IntoOutcomes,
+    O: IntoOutcomes + 'static,
 {
     async fn handle(&self, turn: &mut Turn) {
         if let Some(batch) = turn.batch() {
             let trace = Handling::begin(batch.as_slice());
-            let call = async { (self.0)(batch).await.into_outcomes() };
+            let call = async { (self.0)(batch).await.into_outcomes_with_causes() };
             let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
             trace.end(|| failure(&ended, Outcomes::worst));
             turn.end_batch(ended);
