@@ -78,6 +78,14 @@ async fn a_trace_goes_from_the_sender_to_the_handler_and_on() {
     assert_eq!(attribute(&spans["send orders"], "zms.cluster"), "a");
     assert_eq!(handled.status, Status::Unset);
     assert!(matches!(spans["process invoices"].status, Status::Error { .. }));
+    assert_eq!(attribute(handled, "error.type"), "");
+    assert_eq!(attribute(&spans["process invoices"], "error.type"), "retry");
+
+    let request = Context::new().with_span(tracer.start("request"));
+    let to_missing_partition = zms.send("orders", Message::new("paid").partition(9));
+    to_missing_partition.with_context(request.clone()).await.unwrap_err();
+    let failed = self::spans(&exporter, request.span().span_context().trace_id(), 1).await;
+    assert_eq!(attribute(&failed["send orders"], "error.type"), "not_sent");
     zms.close(Duration::from_secs(10)).await.unwrap();
 }
 

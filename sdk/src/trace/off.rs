@@ -37,5 +37,5 @@ impl Handling {
         handler
     }
 
-    pub(crate) fn end(self, _: impl FnOnce() -> Option<String>) {}
+    pub(crate) fn end(self, _: impl FnOnce() -> Option<(&'static str, String)>) {}
 }

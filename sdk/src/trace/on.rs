@@ -9,7 +9,7 @@ use super::w3c::{self, PARENT, STATE};
 use crate::{
     consumer::Delivery,
     message::{Message, Receipt},
-    producer::SendError,
+    producer::{SendError, SendOutcome},
 };
 
 /// What the header takes of the send buffer: its bytes twice, and what any header costs.
@@ -66,7 +66,7 @@ impl Sending {
                     span.set_attribute(KeyValue::new("messaging.kafka.offset", *offset));
                 }
             }
-            Err(error) => span.set_status(Status::error(error.to_string())),
+            Err(error) => fail(&context, error_type(error), error.to_string()),
         }
         span.end();
     }
@@ -75,7 +75,7 @@ impl Sending {
 impl Drop for Sending {
     fn drop(&mut self) {
         if let Some(context) = self.0.take() {
-            context.span().set_status(Status::error("not sent"));
+            fail(&context, "not_sent", "not sent".to_owned());
             context.span().end();
         }
     }
@@ -120,12 +120,24 @@ impl Handling {
         handler.with_context(self.0.clone())
     }
 
-    /// `failure` tells why it is one.
-    pub(crate) fn end(self, failure: impl FnOnce() -> Option<String>) {
-        if let Some(failure) = failure() {
-            self.0.span().set_status(Status::error(failure));
+    /// Ends the span. For a failed call, `failure` returns its `error.type` and description.
+    pub(crate) fn end(self, failure: impl FnOnce() -> Option<(&'static str, String)>) {
+        if let Some((error_type, description)) = failure() {
+            fail(&self.0, error_type, description);
         }
         self.0.span().end();
+    }
+}
+
+fn fail(context: &Context, error_type: &'static str, description: String) {
+    context.span().set_attribute(KeyValue::new("error.type", error_type));
+    context.span().set_status(Status::error(description));
+}
+
+fn error_type(error: &SendError) -> &'static str {
+    match error.outcome() {
+        SendOutcome::NotSent => "not_sent",
+        SendOutcome::Unknown => "outcome_unknown",
     }
 }
 

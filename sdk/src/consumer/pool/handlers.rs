@@ -45,13 +45,17 @@ pub(in super::super) enum Portion {
     UpTo(NonZeroUsize),
 }
 
-/// For traces: why a call was none that succeeded.
-fn failure<T>(ended: &Ended<T>, said: impl FnOnce(&T) -> Said) -> Option<String> {
-    match ended.as_ref().map(said) {
-        Ok((Outcome::Done, _)) => None,
-        Ok((outcome, reason)) => Some(reason.unwrap_or_else(|| format!("{outcome:?}"))),
-        Err(_) => Some("the handler panicked".to_owned()),
-    }
+/// The `error.type` and status description for the span of a failed call.
+fn failure<T>(ended: &Ended<T>, said: impl FnOnce(&T) -> Said) -> Option<(&'static str, String)> {
+    let Ok((outcome, reason)) = ended.as_ref().map(said) else {
+        return Some(("panic", "the handler panicked".to_owned()));
+    };
+    let error_type = match outcome {
+        Outcome::Done => return None,
+        Outcome::Retry | Outcome::RetryAfter(_) => "retry",
+        Outcome::DeadLetter(_) => "dead_letter",
+    };
+    Some((error_type, reason.unwrap_or_else(|| format!("{outcome:?}"))))
 }
 
 impl<H, O> Blocking for Each<H>
