@@ -244,3 +244,15 @@ fn dropped_work_is_gone_wherever_it_lies() {
     crew.queue.retain(|_| false);
     assert_eq!((crew.run(0), crew.run(1)), (None, None));
 }
+
+#[test]
+fn an_unbatched_queue_leaves_nothing_behind_a_blocked_worker_while_the_other_stays_busy() {
+    let mut crew = Crew { queue: RunQueue::unbatched(), ..Crew::new(2) };
+    crew.resize(2);
+    crew.put((0..16).map(Work::Any));
+    assert_eq!(crew.run(0), Some(Work::Any(0)));
+    for expected in (1..16).chain(1..16).map(Work::Any) {
+        assert_eq!(crew.run(1), Some(expected));
+        crew.queue.put_back(&crew.seats[1], expected, &mut crew.wake);
+    }
+}
