@@ -86,6 +86,7 @@ mod statistics;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod trace;
+mod user_file;
 mod zms;
 
 pub use consumer::{

@@ -1,14 +1,34 @@
 //! References in property values: `${env:NAME}` and `${file:/path}`. Secrets live where the process runs, never in the
 //! registry.
 
-use std::{fs::File, io::Read};
+use std::{env::VarError, path::Path};
+
+use crate::user_file;
 
 /// Longest file that a reference may point to: enough for any certificate chain.
 const MAX_FILE_BYTES: u64 = 256 * 1024;
 
-/// A reference that could not be read, as it was written.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Unreadable(pub(crate) String);
+const NOT_SET: &str = "the variable is not set";
+
+/// A reference that could not be resolved.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reference} cannot be read: {cause}")]
+pub(crate) struct Unreadable {
+    reference: String,
+    /// Never contains the secret.
+    cause: String,
+}
+
+impl Unreadable {
+    fn new(reference: &str, cause: &str) -> Self {
+        Self { reference: reference.to_owned(), cause: cause.to_owned() }
+    }
+
+    /// The reference, followed by the cause in parentheses unless that is just an unset variable.
+    pub(crate) fn annotated_reference(self) -> String {
+        if self.cause == NOT_SET { self.reference } else { format!("{} ({})", self.reference, self.cause) }
+    }
+}
 
 /// Whether a value contains a reference, so that what it resolves to must not be shown.
 pub(crate) fn is_reference(value: &str) -> bool {
@@ -24,7 +44,7 @@ pub(crate) fn resolve(value: &str) -> Result<String, Unreadable> {
         let end = rest[start..]
             .find('}')
             .map(|length| start + length)
-            .ok_or_else(|| Unreadable(rest[start..].to_owned()))?;
+            .ok_or_else(|| Unreadable::new(&rest[start..], "the closing brace is missing"))?;
         resolved.push_str(&read(&rest[start..=end])?);
         rest = &rest[end + 1..];
     }
@@ -38,29 +58,22 @@ fn next_reference(text: &str) -> Option<usize> {
 
 fn read(reference: &str) -> Result<String, Unreadable> {
     let inner = &reference[2..reference.len() - 1];
-    let found = match inner.split_once(':') {
-        Some(("env", name)) if !name.is_empty() => std::env::var(name).ok(),
-        Some(("file", path)) => read_file(path),
-        _ => None,
-    };
-    found.ok_or_else(|| Unreadable(reference.to_owned()))
-}
-
-/// The text of a file without the line end that editors and `echo` put there.
-fn read_file(path: &str) -> Option<String> {
-    let mut text = String::new();
-    let read = File::open(path).ok()?.take(MAX_FILE_BYTES + 1).read_to_string(&mut text).ok()?;
-    if read as u64 > MAX_FILE_BYTES {
-        return None;
+    let (kind, target) = inner.split_once(':').unwrap_or_default();
+    if kind == "env" {
+        return std::env::var(target.trim()).map_err(|error| match error {
+            VarError::NotPresent => Unreadable::new(reference, NOT_SET),
+            // The error's own message would quote the value.
+            VarError::NotUnicode(_) => Unreadable::new(reference, "the variable is not valid UTF-8"),
+        });
     }
-    text.truncate(text.trim_end_matches(['\r', '\n']).len());
-    Some(text)
+    let text = user_file::read_text(Path::new(target.trim()), MAX_FILE_BYTES)
+        .map_err(|error| Unreadable::new(reference, &error.to_string()))?;
+    // Editors and `echo` append a line ending.
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write;
-
     use super::*;
 
     #[test]
@@ -76,27 +89,47 @@ mod tests {
         assert_eq!(resolve("<${env:PATH}|${env:PATH}>"), Ok(format!("<{path}|{path}>")));
     }
 
-    #[test]
-    fn a_file_is_read_without_its_line_end() {
-        let mut file = tempfile::NamedTempFile::new().unwrap();
-        file.write_all(b"s3cret\n").unwrap();
-        let reference = format!("${{file:{}}}", file.path().display());
-        assert_eq!(resolve(&reference).as_deref(), Ok("s3cret"));
+    fn resolve_file(content: &[u8]) -> Result<String, Unreadable> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), content).unwrap();
+        resolve(&format!("${{file:{}}}", file.path().display()))
     }
 
     #[test]
-    fn what_cannot_be_read_is_named_by_its_reference_alone() {
-        for reference in ["${env:ZMS_SURELY_NOT_SET}", "${file:/surely/not/there}", "${env:}"] {
-            let value = format!("visible {reference} visible");
-            assert_eq!(resolve(&value), Err(Unreadable(reference.to_owned())));
+    fn a_file_is_read_without_its_byte_order_mark_and_line_ending() {
+        let windows = "\u{feff}s3crét \r\n";
+        let utf16 =
+            |to_bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(to_bytes).collect::<Vec<_>>();
+        for content in ["s3crét \n".into(), windows.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
+        {
+            assert_eq!(resolve_file(&content).as_deref(), Ok("s3crét "), "{content:?}");
         }
-        assert_eq!(resolve("${env:OPEN"), Err(Unreadable("${env:OPEN".to_owned())));
     }
 
     #[test]
-    fn a_huge_file_is_no_secret() {
-        let mut file = tempfile::NamedTempFile::new().unwrap();
-        file.write_all(&vec![b'x'; usize::try_from(MAX_FILE_BYTES).unwrap() + 1]).unwrap();
-        assert!(resolve(&format!("${{file:{}}}", file.path().display())).is_err());
+    fn an_error_names_the_reference_and_the_cause() {
+        for (reference, cause) in [
+            ("${env:ZMS_SURELY_NOT_SET}", NOT_SET),
+            ("${env:}", NOT_SET),
+            ("${env:OPEN", "closing brace"),
+            ("${file:/surely/not/there}", "No such file"),
+            ("${file:~}", "Is a directory"),
+        ] {
+            let error = resolve(&format!("visible {reference}")).unwrap_err();
+            assert!(error.reference == reference && error.cause.contains(cause), "{error}");
+        }
+    }
+
+    #[test]
+    fn unusable_content_is_explained_and_not_quoted() {
+        for (content, cause) in [
+            (&b"hunter2\n\xe9"[..], "line 2 is not valid UTF-8"),
+            (b"h\0u\0", "UTF-16 without a byte order mark"),
+            (b"\xff\xfeh\0u", "not valid UTF-16"),
+            (&b"hunter2".repeat(40_000), "limit of 256 KiB"),
+        ] {
+            let message = resolve_file(content).unwrap_err().annotated_reference();
+            assert!(message.contains(cause) && !message.contains("hunter2"), "{message}");
+        }
     }
 }

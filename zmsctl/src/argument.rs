@@ -98,6 +98,13 @@ pub(crate) fn assignment(text: &str) -> Result<(String, String), String> {
     }
 }
 
+/// Parses `name=value` for a registry entry, and rewrites the value in the form that all client versions read.
+pub(crate) fn setting(text: &str) -> Result<(String, String), String> {
+    let (name, value) = assignment(text)?;
+    let value = zms_core::input::registry_value(&name, &value);
+    Ok((name, value))
+}
+
 /// A gate for programs and people.
 pub(crate) fn gate_json(gate: Option<&Gate>) -> serde_json::Value {
     gate.map_or(

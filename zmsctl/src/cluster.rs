@@ -10,7 +10,7 @@ use zms_sdk::{
 };
 
 use crate::{
-    argument::{ForceArgs, NewArgs, apply, assignment},
+    argument::{ForceArgs, NewArgs, apply, setting},
     context::{Context, ask, open_cluster},
     failure::Failure,
     moves::drain::{self, DrainArgs},
@@ -96,7 +96,7 @@ struct SettingArgs {
     #[arg(long, value_name = "ID")]
     kafka_id: Option<String>,
     /// A librdkafka property for all clients of the cluster. Secrets as ${env:NAME} or ${file:/path}.
-    #[arg(long, value_parser = assignment, value_name = "NAME=VALUE")]
+    #[arg(long, value_parser = setting, value_name = "NAME=VALUE")]
     property: Vec<(String, String)>,
 }
 

@@ -13,7 +13,7 @@ use zms_sdk::{
 };
 
 use crate::{
-    argument::{ForceArgs, GateArgs, GateChangeArgs, NewArgs, apply, assignment, gate_json},
+    argument::{ForceArgs, GateArgs, GateChangeArgs, NewArgs, apply, gate_json, setting},
     failure::Failure,
     print::note,
     view::View,
@@ -132,7 +132,7 @@ struct SettingArgs {
     suspend: Option<bool>,
     /// A setting for all members, such as sessionTimeout=30s or fetch.min.bytes=1024. Durations without a unit are in
     /// milliseconds.
-    #[arg(long, value_parser = assignment, value_name = "NAME=VALUE")]
+    #[arg(long, value_parser = setting, value_name = "NAME=VALUE")]
     consumer: Vec<(String, String)>,
 }
 

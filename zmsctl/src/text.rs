@@ -35,8 +35,7 @@ fn hex(bytes: &[u8]) -> String {
 /// Parses a duration of the command line.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     const LONGEST: Duration = Duration::from_secs(7 * 24 * 3600);
-    let has_unit = text.trim().ends_with(|char: char| char.is_ascii_alphabetic());
-    match zms_core::property::parse_duration(text).filter(|_| has_unit) {
+    match zms_core::input::duration(text) {
         None => Err("expected a number with its unit, such as 500ms, 30s, 5m or 1h".to_owned()),
         Some(duration) if duration.is_zero() => Err("expected more than nothing".to_owned()),
         Some(duration) if duration > LONGEST => Err("expected a week (168h) at most".to_owned()),
@@ -68,6 +67,7 @@ mod tests {
     #[test]
     fn durations_have_a_unit_and_an_end() {
         assert_eq!(duration("90s"), Ok(Duration::from_secs(90)));
+        assert_eq!(duration("1min 1.5s"), Ok(Duration::from_millis(61_500)));
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
         for wrong in ["", "5", "s", "-1s", "0s", "1 week", "9999h"] {
             assert!(duration(wrong).is_err(), "{wrong}");

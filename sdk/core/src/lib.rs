@@ -11,6 +11,7 @@ pub mod gate;
 pub mod gradient;
 pub mod histogram;
 pub mod hold;
+pub mod input;
 pub mod meta;
 pub mod migration;
 pub mod name;

@@ -50,7 +50,7 @@ pub fn screen(scope: Scope, settings: &BTreeMap<String, String>) -> (BTreeMap<St
     for (name, value) in settings {
         match check(scope, name) {
             Ok(()) => {
-                accepted.insert(name.clone(), value.clone());
+                accepted.insert(name.clone(), crate::input::property_value(name, value).to_owned());
             }
             Err(refused) => dropped.push(refused),
         }

@@ -91,3 +91,24 @@ pub enum ConfigFault {
         reason: String,
     },
 }
+
+impl ConfigFault {
+    /// Escapes unprintable characters from the file, which could control a terminal or forge a log line.
+    pub(super) fn escape_controls(&mut self) {
+        let texts = match self {
+            Self::Unreadable { file: place, reason } | Self::Syntax { place, reason } => vec![place, reason],
+            Self::Unknown { place, key, hint } => vec![place, key, hint],
+            // `value` is escaped when it is displayed.
+            Self::Value { place, key, .. } | Self::Feature { place, key, .. } => vec![place, key],
+            Self::Unfit { place, section, reason } => vec![place, section, reason],
+        };
+        for text in texts {
+            for char in std::mem::take(text).chars() {
+                match char {
+                    '"' | '\'' | '\\' => text.push(char),
+                    _ => text.extend(char.escape_debug()),
+                }
+            }
+        }
+    }
+}

@@ -14,7 +14,8 @@ pub(super) struct Entry {
 
 /// Lists all settings, or says in which line what is wrong.
 pub(super) fn entries(text: &str) -> Result<Vec<Entry>, (usize, String)> {
-    let line = |offset: usize| text[..offset.min(text.len())].matches('\n').count() + 1;
+    let line_ends: Vec<usize> = text.match_indices('\n').map(|(offset, _)| offset).collect();
+    let line = |offset: usize| line_ends.partition_point(|end| *end < offset) + 1;
     // The message alone: with its surroundings it would show a secret.
     let table = DeTable::parse(text)
         .map_err(|error| (error.span().map_or(1, |span| line(span.start)), error.message().to_owned()))?;
@@ -46,7 +47,8 @@ fn gather(
 fn as_text(value: &DeValue<'_>) -> String {
     match value {
         DeValue::String(text) => text.to_string(),
-        DeValue::Integer(number) => number.as_str().to_owned(),
+        DeValue::Integer(number) => i128::from_str_radix(number.as_str(), number.radix())
+            .map_or_else(|_| number.to_string(), |number| number.to_string()),
         DeValue::Float(number) => number.as_str().to_owned(),
         DeValue::Boolean(flag) => flag.to_string(),
         DeValue::Datetime(time) => time.to_string(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zms_core::property::{parse_duration, parse_size};
+use zms_core::input;
 
 /// A setting of a `T`, as files and the environment name it.
 pub(crate) struct Key<T> {
@@ -33,6 +33,7 @@ impl Feature {
 /// What a value has to be, with the smallest and the largest one.
 enum Kind<T> {
     Text(&'static str, fn(T, &str) -> Option<T>),
+    Flag(fn(T, bool) -> T),
     Count(u64, u64, fn(T, u64) -> T),
     Size(usize, usize, fn(T, usize) -> T),
     Time(Duration, Duration, fn(T, Duration) -> T),
@@ -50,6 +51,10 @@ impl<T: Clone> Key<T> {
         set: fn(T, &str) -> Option<T>,
     ) -> Self {
         Self::new(name, Kind::Text(expected, set))
+    }
+
+    pub(crate) const fn flag(name: &'static str, set: fn(T, bool) -> T) -> Self {
+        Self::new(name, Kind::Flag(set))
     }
 
     pub(crate) const fn count(name: &'static str, (min, max): (u64, u64), set: fn(T, u64) -> T) -> Self {
@@ -96,18 +101,17 @@ impl<T: Clone> Key<T> {
     pub(super) fn apply(&self, target: &mut T, value: &str) -> Result<(), String> {
         let changed = match &self.kind {
             Kind::Text(_, set) => set(target.clone(), value),
+            Kind::Flag(set) => input::flag(value).map(|flag| set(target.clone(), flag)),
             Kind::Count(min, max, set) => {
-                let count = value.trim().parse().ok().filter(|count| (min..=max).contains(&count));
+                let count = input::count(value).filter(|count| (min..=max).contains(&count));
                 count.map(|count| set(target.clone(), count))
             }
             Kind::Size(min, max, set) => {
-                let size = parse_size(value).and_then(|size| usize::try_from(size).ok());
+                let size = input::size(value).and_then(|size| usize::try_from(size).ok());
                 size.filter(|size| (min..=max).contains(&size)).map(|size| set(target.clone(), size))
             }
             Kind::Time(min, max, set) => {
-                // A bare number would be milliseconds to one reader and seconds to the next.
-                let has_unit = value.trim().ends_with(|char: char| char.is_ascii_alphabetic());
-                let time = parse_duration(value).filter(|time| has_unit && (min..=max).contains(&time));
+                let time = input::duration(value).filter(|time| (min..=max).contains(&time));
                 time.map(|time| set(target.clone(), time))
             }
         };
@@ -118,6 +122,7 @@ impl<T: Clone> Key<T> {
     fn expected(&self) -> String {
         match self.kind {
             Kind::Text(expected, _) => expected.to_owned(),
+            Kind::Flag(_) => "true or false".to_owned(),
             Kind::Count(min, max, _) => format!("a number from {min} to {max}"),
             Kind::Size(min, max, _) => {
                 format!("a size such as 512KiB or 32MiB, from {} to {}", size(min), size(max))

@@ -1,19 +1,22 @@
 //! A file and the environment, read section by section.
 
-use std::path::Path;
+use std::{ffi::OsString, path::Path};
 
-use zms_core::property::nearest;
+use zms_core::{input, property::nearest};
 
 use super::{
     ConfigError, ConfigFault, Key,
     file::{self, Entry},
 };
+use crate::user_file;
+
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// What a file and the environment say. Parts take their sections from it; what nobody takes is unknown.
 pub(crate) struct Sheet<'a> {
     file: Option<String>,
     entries: Vec<Entry>,
-    variable: &'a dyn Fn(&str) -> Option<String>,
+    variable: &'a dyn Fn(&str) -> Option<OsString>,
     /// Sections and names that were asked for.
     known: Vec<(String, &'static str)>,
     /// Variables that were asked for.
@@ -23,7 +26,7 @@ pub(crate) struct Sheet<'a> {
 
 impl<'a> Sheet<'a> {
     /// The environment alone.
-    pub(crate) fn new(variable: &'a dyn Fn(&str) -> Option<String>) -> Self {
+    pub(crate) fn new(variable: &'a dyn Fn(&str) -> Option<OsString>) -> Self {
         Self {
             file: None,
             entries: Vec::new(),
@@ -35,10 +38,10 @@ impl<'a> Sheet<'a> {
     }
 
     /// A file, under the environment. Blocking.
-    pub(crate) fn read(path: &Path, variable: &'a dyn Fn(&str) -> Option<String>) -> Self {
+    pub(crate) fn read(path: &Path, variable: &'a dyn Fn(&str) -> Option<OsString>) -> Self {
         let mut sheet = Self::new(variable);
         let file = path.display().to_string();
-        match std::fs::read_to_string(path) {
+        match user_file::read_text(path, MAX_FILE_BYTES) {
             Err(error) => {
                 let reason = error.to_string();
                 sheet.faults.push(ConfigFault::Unreadable { file: file.clone(), reason });
@@ -59,10 +62,20 @@ impl<'a> Sheet<'a> {
         self.fill_from_file(section, keys, target);
         for key in keys {
             let variable = key.variable(section);
-            let value = (self.variable)(&variable).filter(|value| !value.trim().is_empty());
+            let value = (self.variable)(&variable).unwrap_or_default();
             self.variables.push(variable.clone());
-            if let Some(value) = value {
-                self.give(key, section, target, (variable, &value));
+            match value.to_str() {
+                Some(value) if value.trim().is_empty() => {}
+                // Environment files with CRLF, and secrets made with `echo`, leave a line ending behind.
+                Some(value) => {
+                    self.give(key, section, target, (variable, value.trim_end_matches(['\r', '\n'])))
+                }
+                None => self.faults.push(ConfigFault::Value {
+                    place: variable,
+                    key: dotted(section, key.name),
+                    value: "…".to_owned(),
+                    expected: "valid UTF-8".to_owned(),
+                }),
             }
         }
     }
@@ -94,8 +107,13 @@ impl<'a> Sheet<'a> {
         });
         self.entries = left;
         let taken: Vec<Entry> = taken;
-        // Without quotes TOML makes tables of a name's parts.
-        taken.into_iter().map(|entry| (entry.path[section.len()..].join("."), entry.value)).collect()
+        let property = |entry: Entry| {
+            // Without quotes TOML makes tables of a name's parts.
+            let name = entry.path[section.len()..].join(".");
+            let value = input::property_value(&name, &entry.value).to_owned();
+            (name, value)
+        };
+        taken.into_iter().map(property).collect()
     }
 
     /// Names of the sections within a section.
@@ -129,6 +147,7 @@ impl<'a> Sheet<'a> {
     pub(crate) fn finish(mut self) -> Result<(), ConfigError> {
         let unknown: Vec<ConfigFault> = self.entries.iter().map(|entry| self.unknown(entry)).collect();
         self.faults.extend(unknown);
+        self.faults.iter_mut().for_each(ConfigFault::escape_controls);
         if self.faults.is_empty() { Ok(()) } else { Err(ConfigError { faults: self.faults }) }
     }
 
@@ -163,12 +182,18 @@ impl<'a> Sheet<'a> {
             .split_last()
             .map_or(("", String::new()), |(name, section)| (name.as_str(), section.join(".")));
         let siblings = || self.known.iter().filter(|(known, _)| *known == section).map(|(_, name)| *name);
-        let hint = if let Some(near) = nearest(siblings(), name) {
+        let hint = if let Some(header) = quoted_group_header(&entry.path) {
+            format!("quote a group name that has dots: {header}")
+        } else if let Some(near) = nearest(siblings(), name) {
             format!("did you mean {near}?")
         } else if let Some(near) = nearest(names.iter().map(String::as_str), &key) {
             format!("did you mean {near}?")
         } else if let Some((elsewhere, _)) = self.known.iter().find(|(_, known)| *known == name) {
-            format!("{name} belongs to [{elsewhere}]")
+            if elsewhere.is_empty() {
+                format!("{name} belongs before the first section")
+            } else {
+                format!("{name} belongs to [{elsewhere}]")
+            }
         } else if siblings().next().is_some() {
             let names = siblings().collect::<Vec<_>>().join(", ");
             let client = if siblings().any(|name| name == "properties") {
@@ -185,6 +210,14 @@ impl<'a> Sheet<'a> {
         };
         ConfigFault::Unknown { place: self.place(entry.line), key, hint }
     }
+}
+
+/// The intended table header, if TOML has split a group's name at its dots.
+fn quoted_group_header(path: &[String]) -> Option<String> {
+    let [section, tables @ .., _] = path else { return None };
+    let properties = tables.iter().position(|table| nearest(["properties"].into_iter(), table).is_some());
+    let (name, suffix) = properties.map_or((tables, ""), |end| (&tables[..end], ".properties"));
+    (section == "group" && name.len() > 1).then(|| format!("[group.\"{}\"{suffix}]", name.join(".")))
 }
 
 /// A property of the Kafka client that is often set in a section.

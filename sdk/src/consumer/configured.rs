@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use zms_core::input::keyword;
+
 use super::{Exhausted, Ordering, options::Options};
 use crate::{
     config::{Key, Sheet},
@@ -57,9 +59,13 @@ fn finish(sheet: &mut Sheet<'_>, section: &[&str], options: &mut Options, engine
 
 /// The setters of [`Subscriber`](super::Subscriber) and [`RetryPolicy`](super::RetryPolicy) document them.
 const KEYS: &[Key<Options>] = &[
-    Key::count("workers", (1, 10_000), |options, workers| Options { workers: wide(workers), ..options }),
+    Key::count("workers", (1, 10_000), |options, workers| Options {
+        workers: wide(workers),
+        explicit_workers: true,
+        ..options
+    }),
     Key::text("ordering", "partition, key or unordered", |options, name| {
-        let ordering = match name {
+        let ordering = match keyword(name).as_str() {
             "partition" => Ordering::Partition,
             "key" => Ordering::Key,
             "unordered" => Ordering::Unordered,
@@ -67,6 +73,8 @@ const KEYS: &[Key<Options>] = &[
         };
         Some(Options { ordering, ..options })
     }),
+    Key::flag("work_stealing", |options, work_stealing| Options { work_stealing, ..options }),
+    Key::time("stuck_after", (MILLISECOND, DAY), |options, stuck_after| Options { stuck_after, ..options }),
     Key::count("max_buffered_messages", (1, BILLION), |mut options, messages| {
         options.buffer.messages = wide(messages);
         options
@@ -97,10 +105,10 @@ const KEYS: &[Key<Options>] = &[
         options
     }),
     Key::text("exhausted", "block, skip or dead-letter", |mut options, name| {
-        let exhausted = match name {
+        let exhausted = match keyword(name).as_str() {
             "block" => Exhausted::Block,
             "skip" => Exhausted::Skip,
-            "dead-letter" => Exhausted::DeadLetter,
+            "deadletter" => Exhausted::DeadLetter,
             _ => return None,
         };
         options.retry = options.retry.then(exhausted);

@@ -188,7 +188,7 @@ impl Settings {
         let plain = secret::resolve(value).map_err(|unreadable| OpenError::Secret {
             cluster: self.cluster.clone(),
             property: property.to_owned(),
-            reference: unreadable.0,
+            reference: unreadable.annotated_reference(),
         })?;
         if secret::is_reference(value) {
             self.secret.push(property.to_owned());

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use zms_core::input::keyword;
+
 use super::ProducerOptions;
 use crate::config::Key;
 
@@ -11,7 +13,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// In the order of [`ProducerOptions`]' setters, which document them.
 pub(crate) const KEYS: &[Key<ProducerOptions>] = &[
     Key::text("profile", "durable, throughput, latency or custom", |options, name| {
-        name.parse().ok().map(|profile| options.profile(profile))
+        keyword(name).parse().ok().map(|profile| options.profile(profile))
     }),
     Key::size("buffer", (64 << 10, 1 << 40), ProducerOptions::buffer),
     Key::size("block_size", (1 << 10, 1 << 30), ProducerOptions::block_size),

@@ -29,6 +29,8 @@ use crate::{
     statistics::{Post, Statistics, Writer},
 };
 
+pub(super) const STATISTICS_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Settings of a [`Zms`] handle. It begins with what the environment says, over a file if there is one
 /// ([`from_config`](Self::from_config)); what is set on it wins over both.
 ///
@@ -92,7 +94,7 @@ impl ZmsBuilder {
             producer: ProducerOptions::new(),
             consumers: Configured::default(),
             engine: None,
-            statistics: Some(Duration::from_secs(10)),
+            statistics: Some(STATISTICS_INTERVAL),
             metrics: Duration::from_secs(10),
             refused: None,
         }

@@ -1,19 +1,15 @@
 //! A handle's settings from a file and the environment.
 
-use std::{
-    net::IpAddr,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{ffi::OsString, net::IpAddr, path::Path, time::Duration};
 
-use zms_core::property::parse_duration;
+use zms_core::input;
 
-use super::ZmsBuilder;
+use super::{ZmsBuilder, builder::STATISTICS_INTERVAL};
 use crate::{
     config::{ConfigError, Key, Sheet},
     consumer::Configured,
     kafka::KafkaEngine,
-    producer, registry,
+    producer, registry, user_file,
 };
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -30,16 +26,21 @@ const KEYS: &[Key<ZmsBuilder>] = &[
     Key::time("resolve_timeout", (Duration::ZERO, HOUR), ZmsBuilder::resolve_timeout),
     Key::time("offline_grace", (Duration::ZERO, HOUR), ZmsBuilder::offline_grace),
     Key::time("reread_every", (Duration::from_millis(100), HOUR), ZmsBuilder::reread_every),
-    Key::text("statistics", "off, or a duration from 1s to 1h", |builder: ZmsBuilder, text| {
-        if text == "off" {
-            return Some(builder.without_statistics());
-        }
-        let every = parse_duration(text).filter(|every| (Duration::from_secs(1)..=HOUR).contains(every))?;
-        Some(builder.statistics_every(every))
+    Key::text("statistics", "on, off, or a duration from 1s to 1h", |builder: ZmsBuilder, text| {
+        let every = match input::flag(text) {
+            Some(false) => return Some(builder.without_statistics()),
+            Some(true) => STATISTICS_INTERVAL,
+            None => input::duration(text).or_else(|| input::count(text).map(Duration::from_millis))?,
+        };
+        (Duration::from_secs(1)..=HOUR).contains(&every).then(|| builder.statistics_every(every))
     }),
-    Key::text("state_dir", "a directory", |mut builder, directory| {
-        builder.state_directory = Some(PathBuf::from(directory)).filter(|path| !path.as_os_str().is_empty());
-        builder.state_directory.is_some().then_some(builder)
+    Key::text("state_dir", "a directory; only a leading ~/ or $HOME/ is expanded", |mut builder, text| {
+        let directory = user_file::expand_home(Path::new(text.trim())).ok()?;
+        if matches!(directory.as_os_str().as_encoded_bytes(), [] | [b'~' | b'$', ..]) {
+            return None;
+        }
+        builder.state_directory = Some(directory);
+        Some(builder)
     }),
 ];
 
@@ -98,8 +99,8 @@ impl ZmsBuilder {
     }
 }
 
-fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok()
+fn variable(name: &str) -> Option<OsString> {
+    std::env::var_os(name)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use zms_sdk::{
 
 use self::create::CreateArgs;
 use crate::{
-    argument::{ForceArgs, GateArgs, GateChangeArgs, NewArgs, apply, assignment, gate_json},
+    argument::{ForceArgs, GateArgs, GateChangeArgs, NewArgs, apply, gate_json, setting},
     context::Context,
     failure::Failure,
     moves::begin::{self, MigrateArgs},
@@ -112,7 +112,7 @@ struct SettingArgs {
     statistics: Option<Statistics>,
     /// A setting for all producers of the topic, such as linger=20ms or compression.type=lz4. Durations without a unit
     /// are in milliseconds.
-    #[arg(long, value_parser = assignment, value_name = "NAME=VALUE")]
+    #[arg(long, value_parser = setting, value_name = "NAME=VALUE")]
     producer: Vec<(String, String)>,
 }
 

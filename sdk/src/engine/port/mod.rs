@@ -165,7 +165,7 @@ pub enum OpenError {
         cluster: String,
         /// The property.
         property: String,
-        /// The reference, such as `${env:KAFKA_PW}`.
+        /// The reference, such as `${env:KAFKA_PW}`. Any cause but an unset variable follows it in parentheses.
         reference: String,
     },
 }

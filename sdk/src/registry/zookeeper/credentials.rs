@@ -41,9 +41,7 @@ impl Credentials {
             let reference = text.clone();
             let found = tokio::task::spawn_blocking(move || secret::resolve(&reference)).await;
             let found = found.map_err(|error| invalid(format!("ZooKeeper's {what}: {error}")))?;
-            *text = found.map_err(|secret::Unreadable(reference)| {
-                invalid(format!("ZooKeeper's {what}: {reference} cannot be read"))
-            })?;
+            *text = found.map_err(|error| invalid(format!("ZooKeeper's {what}: {error}")))?;
         }
         Ok(read)
     }
@@ -70,7 +68,10 @@ impl Credentials {
     /// What a refused identity is told.
     pub(super) fn refused(&self) -> RegistryError {
         let reason = match &self.sasl {
-            Some(login) => format!("SASL user {:?} or its password is wrong", login.user),
+            Some(login) => format!(
+                "SASL user {:?} or its password is wrong (spaces in a password file count)",
+                login.user
+            ),
             None => "it demands authentication, by SASL perhaps, and this client has none".to_owned(),
         };
         RegistryError::Unauthenticated { reason }

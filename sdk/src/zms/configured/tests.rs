@@ -10,7 +10,7 @@ fn read(text: &str, environment: &'static [(&'static str, &'static str)]) -> Res
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(text.as_bytes()).unwrap();
     let variable = |name: &str| {
-        environment.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
+        environment.iter().find(|(known, _)| *known == name).map(|(_, value)| OsString::from(value))
     };
     let mut builder = ZmsBuilder::bare();
     builder.fill(Sheet::read(file.path(), &variable))?;
@@ -86,7 +86,7 @@ connect = 'zk1'
         format!("7: consumer.drain_limit = \"3h\": expected {expected}"),
         "3: producer.bufer: there is no such setting; did you mean buffer?".to_owned(),
         "5: producer.max_blok: there is no such setting; did you mean max_block?".to_owned(),
-        "8: consumer.linger: there is no such setting; there are workers, ordering, max_buffered_messages, \
+        "8: consumer.linger: there is no such setting; there are workers, ordering, work_stealing, stuck_after, max_buffered_messages, \
          max_buffered_bytes, max_ahead, commit_interval, drain_limit, switch_limit, unreachable_limit, attempts, \
          exhausted, properties; the Kafka client's own, such as fetch.min.bytes, belong to [consumer.properties]"
             .to_owned(),
@@ -159,4 +159,96 @@ fn a_password_is_never_shown() {
 fn a_missing_file_is_named() {
     let error = ZmsBuilder::from_config("/surely/not/there.toml").unwrap_err();
     assert!(error.to_string().starts_with("/surely/not/there.toml: "), "{error}");
+}
+
+fn settings(text: &str, environment: &'static [(&'static str, &'static str)]) -> String {
+    format!("{:?}", read(text, environment).unwrap())
+}
+
+#[test]
+fn usual_spellings_give_the_same_settings() {
+    for (key, usual, plain) in [
+        ("producer.buffer", "0x1000000", "16777216"),
+        ("producer.buffer", "'32MB'", "32000000"),
+        ("producer.buffer", "'1.5GiB'", "'1536MiB'"),
+        ("producer.max_block", "'1m30s'", "'90s'"),
+        ("producer.max_block", "0", "'0ms'"),
+        ("producer.profile", "'Throughput'", "'throughput'"),
+        ("consumer.workers", "0o20", "16"),
+        ("consumer.workers", "0b101", "5"),
+        ("consumer.max_ahead", "'30_000'", "30000"),
+        ("consumer.ordering", "'Key'", "'key'"),
+        ("consumer.exhausted", "'dead_letter'", "'dead-letter'"),
+        ("consumer.exhausted", "'DeadLetter'", "'dead-letter'"),
+        ("consumer.properties.security.protocol", "'PLAINTEXT '", "'PLAINTEXT'"),
+        ("statistics", "false", "'off'"),
+        ("statistics", "true", "'10s'"),
+        ("statistics", "5000", "'5s'"),
+    ] {
+        let with = |value| settings(&format!("{key} = {value}"), &[]);
+        assert_eq!(with(usual), with(plain), "{key} = {usual}");
+    }
+    assert_eq!(settings("", &[("ZMS_INSTANCE", "billing\r\n")]), settings("instance = 'billing'", &[]));
+}
+
+#[test]
+fn work_stealing_and_stuck_after_come_from_the_file_and_the_environment() {
+    const ENVIRONMENT: &[(&str, &str)] =
+        &[("ZMS_CONSUMER_WORK_STEALING", "1"), ("ZMS_CONSUMER_STUCK_AFTER", "5min")];
+    assert!(settings("", &[]).contains("work_stealing: false, stuck_after: 60s"));
+    assert!(settings("", ENVIRONMENT).contains("work_stealing: true, stuck_after: 300s"));
+    let file = "[group.billing]\nwork_stealing = true\nstuck_after = '1.5s'";
+    assert!(settings(file, &[]).contains("work_stealing: true, stuck_after: 1.5s"));
+    assert!(refused("consumer.work_stealing = 'maybe'", &[])[0].ends_with("expected true or false"));
+}
+
+#[test]
+fn the_home_directory_is_expanded_and_other_shell_syntax_is_rejected() {
+    for home in ["~", "$HOME", "${HOME}"] {
+        let builder = read(&format!("state_dir = '{home}/x'"), &[]).unwrap();
+        assert_eq!(builder.state_directory, Some(std::env::home_dir().unwrap().join("x")));
+    }
+    for directory in ["~billing/x", "$STATE/x", ""] {
+        assert!(refused(&format!("state_dir = '{directory}'"), &[])[0].contains("expected a directory"));
+    }
+}
+
+#[test]
+fn a_misplaced_setting_is_reported_with_the_fix() {
+    for (file, fix) in [
+        ("[group.com.acme.billing]\nworkers = 2", r#"has dots: [group."com.acme.billing"]"#),
+        ("[group.com.acme.properties]\nfetch.min.bytes = 2", r#"has dots: [group."com.acme".properties]"#),
+        ("[consumer]\nstate_dir = '/x'", "state_dir belongs before the first section"),
+    ] {
+        let faults = refused(file, &[]);
+        assert!(faults[0].ends_with(fix), "{faults:?}");
+    }
+    assert!(settings("[group.'com.acme.billing']\nworkers = 2", &[]).contains("com.acme.billing"));
+}
+
+#[test]
+fn control_characters_in_keys_are_escaped() {
+    for template in
+        ["KEY = 1", "group.KEY.workers = 0", "group.a.KEY.workers = 1", "group.KEY.properties.KEY = 1"]
+    {
+        let faults = refused(&template.replace("KEY", r#""\u001b]0;title\u0007\n""#), &[]);
+        let [fault] = &faults[..] else { panic!("{faults:?}") };
+        assert!(fault.contains(r"\u{1b}]0;title") && !fault.contains(char::is_control), "{fault:?}");
+    }
+}
+
+#[test]
+fn an_oversized_file_is_rejected() {
+    assert!(read(&"#".repeat(1 << 20), &[]).is_ok());
+    assert!(refused(&"#".repeat((1 << 20) + 1), &[])[0].contains("larger than the limit of 1024 KiB"));
+}
+
+#[cfg(unix)]
+#[test]
+fn a_variable_that_is_not_utf8_is_an_error() {
+    use std::os::unix::ffi::OsStringExt;
+
+    let variable = |name: &str| (name == "ZMS_ZK_AUTH").then(|| OsString::from_vec(b"svc:\xe9".to_vec()));
+    let error = ZmsBuilder::bare().fill(Sheet::new(&variable)).unwrap_err();
+    assert_eq!(error.to_string(), "ZMS_ZK_AUTH: zookeeper.auth = \"…\": expected valid UTF-8");
 }
