@@ -1,5 +1,7 @@
 //! A thousand topics cost as many clients as there are clusters.
 
+// Threads and sockets are counted through /proc.
+#![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
 
 use std::sync::Arc;
@@ -24,6 +26,7 @@ const BATCH: usize = 100;
 const PARALLEL: usize = 64;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test full"]
 async fn a_thousand_topics_on_three_clusters_need_three_clients() {
     if !require_services() {
         return;

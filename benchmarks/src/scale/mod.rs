@@ -45,6 +45,9 @@ struct Instance {
 
 /// Starts an instance, then a newer one beside it, and gives each topic another cluster under both.
 pub(crate) fn run(arguments: &ScaleArgs) -> Result<(), Failure> {
+    if !cfg!(target_os = "linux") {
+        return Err("this benchmark needs Linux: it counts threads, sockets and memory through /proc".into());
+    }
     let orders = &arguments.orders;
     println!("# {orders}");
     let mut clusters =

@@ -178,7 +178,7 @@ fn runs(tool: &'static str) -> bool {
 fn sweep() {
     let Ok(entries) = fs::read_dir(root().join("run")) else { return };
     for entry in entries.flatten() {
-        let owner_gone = !Path::new("/proc").join(entry.file_name()).exists();
+        let owner_gone = !entry.file_name().to_string_lossy().parse().is_ok_and(super::process_exists);
         let modified =
             entry.metadata().and_then(|data| data.modified()).unwrap_or_else(|_| SystemTime::now());
         if owner_gone && modified.elapsed().is_ok_and(|age| age > KEEP_RUNS) {

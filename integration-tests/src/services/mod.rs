@@ -1,6 +1,7 @@
 //! Servers for tests, and the gate in front of tests that need them.
 
 pub mod by_hand;
+pub mod certificates;
 mod error;
 mod install;
 mod kafka;
@@ -16,5 +17,6 @@ pub use install::{
     require_services_and_jdk,
 };
 pub use kafka::{Broker, KafkaBuilder, KafkaCluster};
+pub use process::process_exists;
 pub use shared::Shared;
 pub use zookeeper::{ZooKeeperBuilder, ZooKeeperServer};

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, test_kill_process, waitid};
 
 use super::error::{Attempting, ServiceError};
 use super::install;
@@ -285,6 +285,12 @@ impl Running {
 /// Whether something accepts connections on a loopback port.
 pub(crate) fn accepts(port: u16) -> bool {
     TcpStream::connect_timeout(&loopback(port), Duration::from_secs(1)).is_ok()
+}
+
+/// Whether a process with this id exists, whichever user owns it.
+pub fn process_exists(pid: u32) -> bool {
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    pid.is_some_and(|pid| test_kill_process(pid) != Err(rustix::io::Errno::SRCH))
 }
 
 fn watch(pid: u32) -> io::Result<Child> {

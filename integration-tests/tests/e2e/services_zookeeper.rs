@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use zms_integration_tests::proxy::Proxy;
-use zms_integration_tests::services::{ZooKeeperServer, require_services};
+use zms_integration_tests::services::{ZooKeeperServer, process_exists, require_services};
 use zms_integration_tests::wait::{LIMIT, await_that};
 
 /// Set in the process that a test starts in order to kill it.
@@ -53,7 +53,7 @@ fn zookeeper_survives_kill_stop_and_pause_on_the_same_port() {
 
     let pid = server.pid().unwrap();
     drop(server);
-    assert!(!std::path::Path::new(&format!("/proc/{pid}")).exists(), "dropping the handle ends the process");
+    assert!(!process_exists(pid), "dropping the handle ends the process");
 }
 
 #[test]
@@ -73,12 +73,12 @@ fn servers_die_with_a_killed_test_process() {
     let lines = BufReader::new(test.stdout.take().unwrap()).lines();
     let pid =
         lines.map_while(Result::ok).find_map(|line| line.strip_prefix("pid=").map(str::to_owned)).unwrap();
-    let process = std::path::Path::new("/proc").join(pid);
-    assert!(process.exists());
+    let pid = pid.parse().unwrap();
+    assert!(process_exists(pid));
 
     test.kill().unwrap();
     test.wait().unwrap();
-    await_that("the server is gone", || !process.exists());
+    await_that("the server is gone", || !process_exists(pid));
 }
 
 #[test]

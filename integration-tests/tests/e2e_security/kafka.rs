@@ -18,11 +18,7 @@ use zms_sdk::{
     registry::{ZooKeeper, ZooKeeperOptions, port::Registry},
 };
 
-use crate::{
-    LIMIT, SECRET,
-    certificates::{self, Authority},
-    logged,
-};
+use crate::{LIMIT, SECRET, certificates::Authority, logged};
 
 /// Known to the broker, but for the last one.
 const PLAIN: &str = "plain-hunter2";
@@ -44,24 +40,13 @@ impl Ground {
     async fn prepare() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::new();
-        let keys = authority.key_store("kafka");
         let login = "org.apache.kafka.common.security";
         let kafka = KafkaCluster::builder()
-            .property(
-                "listener.security.protocol.map",
-                "CLIENT:SASL_SSL,DIRECT:PLAINTEXT,CONTROLLER:PLAINTEXT",
-            )
-            .property("ssl.keystore.location", keys.display().to_string())
-            .property("ssl.keystore.password", certificates::PASSWORD)
-            .property("ssl.keystore.type", "PKCS12")
+            .sasl_ssl(&authority)
             .property("listener.name.client.sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,OAUTHBEARER")
             .property(
                 "listener.name.client.plain.sasl.jaas.config",
                 format!("{login}.plain.PlainLoginModule required user_svc=\"{PLAIN}\";"),
-            )
-            .property(
-                "listener.name.client.scram-sha-256.sasl.jaas.config",
-                format!("{login}.scram.ScramLoginModule required;"),
             )
             .property(
                 "listener.name.client.oauthbearer.sasl.jaas.config",

@@ -3,7 +3,6 @@
 #![cfg(feature = "ssl")]
 #![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
 
-mod certificates;
 mod kafka;
 mod logged;
 #[path = "../e2e/registry_support.rs"]
@@ -11,6 +10,7 @@ mod registry_support;
 mod zookeeper;
 
 use registry_support::LIMIT;
+use zms_integration_tests::services::certificates;
 
 /// Part of every password.
 const SECRET: &str = "hunter2";

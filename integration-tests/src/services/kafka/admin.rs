@@ -31,14 +31,14 @@ pub(super) fn create_topic(
     bootstrap: &str,
     name: &str,
     partitions: i32,
+    replicas: i32,
     settings: &[(&str, &str)],
 ) -> Result<(), ServiceError> {
     let failed = |problem: String| ServiceError::Request { name: format!("Kafka at {bootstrap}"), problem };
     let client: AdminClient<DefaultClientContext> =
         config(bootstrap).create().map_err(|error| failed(error.to_string()))?;
 
-    // -1: as many replicas as the brokers' default.
-    let mut topic = NewTopic::new(name, partitions, TopicReplication::Fixed(-1));
+    let mut topic = NewTopic::new(name, partitions, TopicReplication::Fixed(replicas));
     for (key, value) in settings {
         topic = topic.set(key, value);
     }

@@ -1,7 +1,7 @@
 //! One broker of a cluster.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::super::error::{Attempting, ServiceError};
@@ -21,6 +21,7 @@ pub struct Broker {
     id: i32,
     jvm: Jvm,
     ports: Ports,
+    log_directory: PathBuf,
 }
 
 /// Where a broker listens: for clients, for its peers and for those who look past the proxy, as a controller.
@@ -55,7 +56,7 @@ impl Broker {
             storage.format(&config)?;
         }
         let jvm = jvm(id, ports.client.port(), directory);
-        Ok(Self { id, jvm, ports })
+        Ok(Self { id, jvm, ports, log_directory: storage.log_directory.to_owned() })
     }
 
     /// Starts a broker that ran in `directory` before and has ended, with its data, to outlive this process. Its process
@@ -86,6 +87,11 @@ impl Broker {
     /// `127.0.0.1:<port>` of the listener that no proxy stands before.
     pub fn direct_address(&self) -> String {
         self.ports.direct.address().to_string()
+    }
+
+    /// The broker's `log.dirs`, which holds one directory of segments for each partition.
+    pub fn log_directory(&self) -> &Path {
+        &self.log_directory
     }
 
     /// The proxy in front of this broker, if the cluster was built with [`proxied`](super::KafkaBuilder::proxied).

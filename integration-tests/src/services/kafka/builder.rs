@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
+use super::super::certificates::{self, Authority};
 use super::super::error::{Attempting, ServiceError};
 use super::super::install;
 use super::super::port::PortLease;
@@ -56,6 +57,19 @@ impl KafkaBuilder {
     pub fn property(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.properties.push((name.into(), value.into()));
         self
+    }
+
+    /// Requires TLS and SCRAM-SHA-256 on the client listener, with a certificate that `authority` signs.
+    #[must_use]
+    pub fn sasl_ssl(self, authority: &Authority) -> Self {
+        let protocols = "CLIENT:SASL_SSL,DIRECT:PLAINTEXT,CONTROLLER:PLAINTEXT";
+        let login = "org.apache.kafka.common.security.scram.ScramLoginModule required;";
+        self.property("listener.security.protocol.map", protocols)
+            .property("ssl.keystore.location", authority.key_store("kafka").display().to_string())
+            .property("ssl.keystore.password", certificates::PASSWORD)
+            .property("ssl.keystore.type", "PKCS12")
+            .property("listener.name.client.sasl.enabled.mechanisms", "SCRAM-SHA-256")
+            .property("listener.name.client.scram-sha-256.sasl.jaas.config", login)
     }
 
     /// Adds a user who may authenticate by SCRAM-SHA-256, on listeners that have that mechanism.
@@ -142,39 +156,24 @@ impl KafkaBuilder {
     }
 }
 
-const REPLICATED: &[&str] = &[
-    "default.replication.factor",
-    "offsets.topic.replication.factor",
-    "share.coordinator.state.topic.replication.factor",
-    "transaction.state.log.replication.factor",
-];
+/// Internal topics default to three replicas, which a smaller cluster cannot create.
+const REPLICATED: &[&str] = &["offsets.topic.replication.factor", "transaction.state.log.replication.factor"];
 
-/// Small, quick to start, and with short waits; everything else is Kafka's default.
+/// The only other deviations from Kafka's defaults. A test that needs more sets them with [`KafkaBuilder::property`].
 const FIXED: &[(&str, &str)] = &[
     ("process.roles", "broker,controller"),
     ("controller.listener.names", "CONTROLLER"),
     ("inter.broker.listener.name", "DIRECT"),
     ("listener.security.protocol.map", "CLIENT:PLAINTEXT,DIRECT:PLAINTEXT,CONTROLLER:PLAINTEXT"),
-    // Groups.
-    ("group.min.session.timeout.ms", "500"),
-    ("group.consumer.min.heartbeat.interval.ms", "100"),
-    ("group.consumer.heartbeat.interval.ms", "300"),
-    ("group.consumer.min.session.timeout.ms", "1000"),
-    ("group.consumer.session.timeout.ms", "6000"),
+    // A single broker cannot meet the default of 2.
+    ("transaction.state.log.min.isr", "1"),
+    // Start-up time: the defaults create 100 internal partitions and allocate 128 MiB.
     ("offsets.topic.num.partitions", "4"),
     ("transaction.state.log.num.partitions", "2"),
-    ("transaction.state.log.min.isr", "1"),
-    ("share.coordinator.state.topic.num.partitions", "2"),
-    ("share.coordinator.state.topic.min.isr", "1"),
-    // A dead broker is noticed soon, a busy machine's is not taken for dead.
+    ("log.cleaner.dedupe.buffer.size", "4194304"),
+    // Start-up time: a broker serves after its first heartbeats, and a killed one only after its old session expires.
     ("broker.heartbeat.interval.ms", "500"),
     ("broker.session.timeout.ms", "3000"),
-    // Small.
-    ("num.network.threads", "2"),
-    ("num.io.threads", "2"),
-    ("background.threads", "2"),
-    ("log.cleaner.dedupe.buffer.size", "4194304"),
-    ("log.index.size.max.bytes", "1048576"),
 ];
 
 fn voters(ports: &[Ports]) -> String {

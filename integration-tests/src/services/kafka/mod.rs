@@ -14,8 +14,7 @@ pub use builder::KafkaBuilder;
 
 /// A Kafka cluster on loopback ports. Clones share it; the last one to be dropped kills its brokers.
 ///
-/// Group timings are short (no delay of the first rebalance, sessions from 500 ms), a dead broker's partitions move
-/// after about three seconds, and topics are created on request only.
+/// The brokers have Kafka's default settings, except that a dead broker's partitions move after about three seconds.
 #[derive(Clone, Debug)]
 pub struct KafkaCluster {
     inner: Arc<Inner>,
@@ -131,7 +130,8 @@ impl KafkaCluster {
         partitions: i32,
         settings: &[(&str, &str)],
     ) -> Result<(), ServiceError> {
-        admin::create_topic(&self.direct_bootstrap(), name, partitions, settings)
+        let replicas = i32::try_from(self.brokers().len()).map_or(3, |brokers| brokers.min(3));
+        admin::create_topic(&self.direct_bootstrap(), name, partitions, replicas, settings)
     }
 
     /// Deletes a topic, and waits until no broker knows it any more.

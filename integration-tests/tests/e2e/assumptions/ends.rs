@@ -2,7 +2,7 @@
 
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
-use zms_integration_tests::services::{KafkaCluster, require_services};
+use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
 use zms_integration_tests::wait::await_that;
 
 use super::ground::{LIMIT, client, ends, open, send, topic};
@@ -12,29 +12,30 @@ fn ends_count_what_an_open_transaction_has_written_and_tell_where_it_begins() {
     if !require_services() {
         return;
     }
-    let kafka = KafkaCluster::start(1).unwrap();
-    kafka.create_topic("orders", 1).unwrap();
-    assert_eq!(send(&kafka, "orders", &[("acks", "all")], &[Some("plain"); 3]), [Ok(()); 3]);
-    let producer: BaseProducer = client(&kafka).set("transactional.id", "t").create().unwrap();
+    let kafka = Shared::get().a();
+    let name = Shared::unique("orders");
+    kafka.create_topic(&name, 1).unwrap();
+    assert_eq!(send(kafka, &name, &[("acks", "all")], &[Some("plain"); 3]), [Ok(()); 3]);
+    let producer: BaseProducer = client(kafka).set("transactional.id", &name).create().unwrap();
     producer.init_transactions(LIMIT).unwrap();
     producer.begin_transaction().unwrap();
     for _ in 0..4 {
-        let record = BaseRecord::<str, str>::to("orders").payload("open").partition(0);
+        let record = BaseRecord::<str, str>::to(&name).payload("open").partition(0);
         producer.send(record).map_err(|(error, _)| error).unwrap();
     }
     producer.flush(LIMIT).unwrap();
 
-    let broker = open(&kafka);
-    let found = ends(&*broker, "orders")[0];
+    let broker = open(kafka);
+    let found = ends(&*broker, &name)[0];
     assert_eq!((found.start, found.stable, found.high), (0, 3, 7));
 
     producer.commit_transaction(LIMIT).unwrap();
     await_that("nothing is hidden any more", || {
-        let found = ends(&*broker, "orders")[0];
+        let found = ends(&*broker, &name)[0];
         found.stable == found.high
     });
     // The mark of the end has an offset of its own.
-    assert_eq!(ends(&*broker, "orders")[0].high, 8);
+    assert_eq!(ends(&*broker, &name)[0].high, 8);
 }
 
 #[test]

@@ -6,26 +6,30 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
 use rdkafka::{Offset, TopicPartitionList};
 use zms_core::migration::{Answer, BrokerAction, Commit, Fact, Members};
 use zms_core::progress::StartTag;
-use zms_integration_tests::services::{KafkaCluster, require_services};
+use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
 use zms_integration_tests::wait::await_that;
 use zms_sdk::GroupName;
 use zms_sdk::engine::moving::MoveClient;
 
 use super::ground::{LIMIT, client, cluster, open, send, topic};
 
+const COMMITS_TOPIC: &str = "assumptions-commits";
+const GAPS_TOPIC: &str = "assumptions-gaps";
+const GROUP: &str = "assumptions-billing";
+
 #[test]
 fn a_group_with_members_takes_commits_of_them_alone_and_an_empty_one_of_anybody() {
     if !require_services() {
         return;
     }
-    let kafka = KafkaCluster::start(1).unwrap();
-    kafka.create_topic("orders", 2).unwrap();
-    assert_eq!(send(&kafka, "orders", &[("acks", "all")], &[Some("message"); 9]), vec![Ok(()); 9]);
-    let broker = open(&kafka);
+    let kafka = Shared::get().a();
+    kafka.create_topic(COMMITS_TOPIC, 2).unwrap();
+    assert_eq!(send(kafka, COMMITS_TOPIC, &[("acks", "all")], &[Some("message"); 9]), vec![Ok(()); 9]);
+    let broker = open(kafka);
     assert_eq!(members(&*broker), Members::default(), "a group that nobody has heard of");
     assert_eq!(committed(&*broker), [None, None]);
 
-    commit_from_outside(&kafka, 2).unwrap();
+    commit_from_outside(kafka, 2).unwrap();
     assert_eq!(committed(&*broker)[0], Some(Commit { offset: 2, tag: None }));
     start(&*broker, [5, 0]).unwrap();
     let tag = StartTag::new("m7").ok();
@@ -34,22 +38,22 @@ fn a_group_with_members_takes_commits_of_them_alone_and_an_empty_one_of_anybody(
     start(&*broker, [3, 0]).unwrap();
     assert_eq!(committed(&*broker), both, "a position is not put back");
 
-    let member: BaseConsumer = client(&kafka).set("group.id", "billing").create().unwrap();
-    member.subscribe(&["orders"]).unwrap();
+    let member: BaseConsumer = client(kafka).set("group.id", GROUP).create().unwrap();
+    member.subscribe(&[COMMITS_TOPIC]).unwrap();
     await_that("the member has joined", || {
         drop(member.poll(Duration::from_millis(50)));
         member.assignment().unwrap().count() == 2
     });
     let found = members(&*broker);
     assert_eq!(found.count, 1, "{found:?}");
-    assert!(commit_from_outside(&kafka, 1).is_err(), "the group has a member");
+    assert!(commit_from_outside(kafka, 1).is_err(), "the group has a member");
     let refused = start(&*broker, [7, 7]).unwrap_err();
-    assert!(refused.contains("billing") && refused.contains("live members"), "{refused}");
+    assert!(refused.contains(GROUP) && refused.contains("live members"), "{refused}");
     assert_eq!(committed(&*broker), both);
 
     drop(member);
     await_that("the member has left", || members(&*broker).count == 0);
-    commit_from_outside(&kafka, 8).unwrap();
+    commit_from_outside(kafka, 8).unwrap();
 }
 
 #[test]
@@ -57,36 +61,36 @@ fn a_remainder_is_found_by_reading_and_gaps_are_none() {
     if !require_services() {
         return;
     }
-    let kafka = KafkaCluster::start(1).unwrap();
-    kafka.create_topic("orders", 1).unwrap();
-    assert_eq!(send(&kafka, "orders", &[("acks", "all")], &[Some("message"); 3]), [Ok(()); 3]);
-    aborted_transaction(&kafka);
-    let broker = open(&kafka);
+    let kafka = Shared::get().a();
+    kafka.create_topic(GAPS_TOPIC, 1).unwrap();
+    assert_eq!(send(kafka, GAPS_TOPIC, &[("acks", "all")], &[Some("message"); 3]), [Ok(()); 3]);
+    aborted_transaction(kafka);
+    let broker = open(kafka);
     let remains = |from, to| {
         let asked = Fact::Remainder { cluster: cluster(), partition: 0, from, to };
-        broker.answer(&topic("orders"), &asked, LIMIT).unwrap()
+        broker.answer(&topic(GAPS_TOPIC), &asked, LIMIT).unwrap()
     };
     assert_eq!(remains(2, 3), Answer::Remainder(true));
     // A record and its mark that nobody will ever see, up to the end and with a message behind them.
     assert_eq!(remains(3, 5), Answer::Remainder(false));
-    assert_eq!(send(&kafka, "orders", &[("acks", "all")], &[Some("message")]), [Ok(())]);
+    assert_eq!(send(kafka, GAPS_TOPIC, &[("acks", "all")], &[Some("message")]), [Ok(())]);
     assert_eq!(remains(3, 5), Answer::Remainder(false));
     assert_eq!(remains(3, 6), Answer::Remainder(true));
 }
 
 fn aborted_transaction(kafka: &KafkaCluster) {
     use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
-    let producer: BaseProducer = client(kafka).set("transactional.id", "t").create().unwrap();
+    let producer: BaseProducer = client(kafka).set("transactional.id", GAPS_TOPIC).create().unwrap();
     producer.init_transactions(LIMIT).unwrap();
     producer.begin_transaction().unwrap();
-    let record = BaseRecord::<str, str>::to("orders").payload("aborted").partition(0);
+    let record = BaseRecord::<str, str>::to(GAPS_TOPIC).payload("aborted").partition(0);
     producer.send(record).map_err(|(error, _)| error).unwrap();
     producer.flush(LIMIT).unwrap();
     producer.abort_transaction(LIMIT).unwrap();
 }
 
 fn billing() -> GroupName {
-    GroupName::new("billing").unwrap()
+    GroupName::new(GROUP).unwrap()
 }
 
 fn start(broker: &dyn MoveClient, offsets: [i64; 2]) -> Result<(), String> {
@@ -97,7 +101,7 @@ fn start(broker: &dyn MoveClient, offsets: [i64; 2]) -> Result<(), String> {
         tag: StartTag::new("m7").ok(),
         aborted: vec!["m6".to_owned()],
     };
-    broker.carry_out(&topic("orders"), &action, LIMIT).map_err(|error| error.to_string())
+    broker.carry_out(&topic(COMMITS_TOPIC), &action, LIMIT).map_err(|error| error.to_string())
 }
 
 fn members(broker: &dyn MoveClient) -> Members {
@@ -118,7 +122,7 @@ fn committed(broker: &dyn MoveClient) -> Vec<Option<Commit>> {
 fn answer(broker: &dyn MoveClient, asked: &Fact) -> Answer {
     let mut answer = None;
     await_that("the group's coordinator answers", || {
-        answer = broker.answer(&topic("orders"), asked, LIMIT).ok();
+        answer = broker.answer(&topic(COMMITS_TOPIC), asked, LIMIT).ok();
         answer.is_some()
     });
     answer.unwrap()
@@ -126,8 +130,8 @@ fn answer(broker: &dyn MoveClient, asked: &Fact) -> Answer {
 
 /// As a program does that never joined.
 fn commit_from_outside(kafka: &KafkaCluster, offset: i64) -> Result<(), String> {
-    let outsider: BaseConsumer = client(kafka).set("group.id", "billing").create().unwrap();
+    let outsider: BaseConsumer = client(kafka).set("group.id", GROUP).create().unwrap();
     let mut position = TopicPartitionList::new();
-    position.add_partition_offset("orders", 0, Offset::Offset(offset)).unwrap();
+    position.add_partition_offset(COMMITS_TOPIC, 0, Offset::Offset(offset)).unwrap();
     outsider.commit(&position, CommitMode::Sync).map_err(|error| error.to_string())
 }

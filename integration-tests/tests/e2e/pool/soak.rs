@@ -16,6 +16,7 @@ const BY_KEY: &[Kept] = &[Kept::NoLoss, Kept::AtLeastOnce, Kept::KeyOrder, Kept:
 const ROUNDS: u64 = 3;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test full"]
 async fn members_come_and_go_and_each_message_is_handled_once_and_in_order() {
     if !require_services() {
         return;

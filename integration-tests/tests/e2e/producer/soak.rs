@@ -1,6 +1,6 @@
 //! Many tasks through a small buffer, while the brokers stand still for half a minute and one of them dies.
 //!
-//! For minutes instead: `ZMS_SOAK_SECONDS=600 cargo test -p zms-integration-tests --test e2e producer::soak -- --nocapture`
+//! For minutes instead: `ZMS_SOAK_SECONDS=600 cargo test -p zms-integration-tests --test e2e producer::soak -- --ignored --nocapture`
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -49,6 +49,7 @@ fn soak_time() -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: ./dev test full"]
 async fn every_send_is_accounted_for_while_brokers_stand_still_die_and_come_back() {
     let Some(ground) = Ground::take().await else { return };
     let one_each: &[&[i32]] = &[&[1], &[2], &[3], &[1]];

@@ -1,4 +1,4 @@
-//! Certificates as Java's servers take them, and as OpenSSL's kin does.
+//! Test certificates, as PKCS #12 stores for Java servers and as PEM files for clients.
 
 use std::{
     path::{Path, PathBuf},
@@ -8,16 +8,22 @@ use std::{
 use tempfile::TempDir;
 
 /// Of every key store.
-pub(crate) const PASSWORD: &str = "changeit";
+pub const PASSWORD: &str = "changeit";
 
 /// An authority that signs certificates for this machine.
-pub(crate) struct Authority {
+#[derive(Debug)]
+pub struct Authority {
     directory: TempDir,
 }
 
 impl Authority {
-    pub(crate) fn new() -> Self {
-        let authority = Self { directory: tempfile::tempdir().unwrap() };
+    /// Generates a new key and a self-signed certificate.
+    ///
+    /// # Panics
+    /// When `keytool` fails or no temporary directory can be created.
+    #[expect(clippy::new_without_default, reason = "it runs keytool")]
+    pub fn new() -> Self {
+        let authority = Self { directory: tempfile::tempdir().expect("a temporary directory is created") };
         authority.generate("ca", &["-ext", "BC:c"]);
         let pem = authority.pem().display().to_string();
         keytool(&authority.all(), &["-exportcert", "-rfc", "-alias", "ca", "-file", &pem]);
@@ -26,17 +32,17 @@ impl Authority {
     }
 
     /// Its own certificate.
-    pub(crate) fn pem(&self) -> PathBuf {
+    pub fn pem(&self) -> PathBuf {
         self.directory.path().join("ca.pem")
     }
 
     /// A store that trusts it.
-    pub(crate) fn trust_store(&self) -> PathBuf {
+    pub fn trust_store(&self) -> PathBuf {
         self.directory.path().join("trusted.p12")
     }
 
     /// A store with a new key and its certificate.
-    pub(crate) fn key_store(&self, name: &str) -> PathBuf {
+    pub fn key_store(&self, name: &str) -> PathBuf {
         self.generate(name, &["-signer", "ca", "-ext", "SAN=IP:127.0.0.1"]);
         let store = self.directory.path().join(name).with_extension("p12");
         let all = self.all().display().to_string();
@@ -46,7 +52,7 @@ impl Authority {
     }
 
     /// The same as one PEM file.
-    pub(crate) fn key_pem(&self, name: &str) -> PathBuf {
+    pub fn key_pem(&self, name: &str) -> PathBuf {
         let store = self.key_store(name);
         let pem = store.with_extension("pem");
         let mut openssl = Command::new("openssl");
@@ -79,6 +85,6 @@ fn keytool(store: &Path, arguments: &[&str]) {
 }
 
 fn run(command: &mut Command) {
-    let ended = command.output().unwrap();
+    let ended = command.output().expect("the program is installed");
     assert!(ended.status.success(), "{command:?}: {ended:?}");
 }
