@@ -1,0 +1,109 @@
+//! Builds a dependent crate and installs `zmsctl`, in a temporary directory outside the workspace.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use tempfile::TempDir;
+use zms_integration_tests::documents::project;
+
+const CRATES: [&str; 3] = ["zms-core", "zms-sdk", "zmsctl"];
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The `order_service` and `zmsctl` programs, built from one source of the SDK.
+pub(crate) struct Installation {
+    directory: TempDir,
+}
+
+impl Installation {
+    /// Builds from the repository's `HEAD` commit, through a `file://` URL.
+    pub(crate) fn from_git() -> Self {
+        let installation = Self { directory: tempfile::tempdir().unwrap() };
+        let url = format!("file://{}", project().canonicalize().unwrap().display());
+        installation.build_service(&format!("{{ git = '{url}' }}"));
+        installation.install(&["--locked", "--git", &url, "zmsctl"]);
+        installation
+    }
+
+    /// Builds from the archives that `cargo package` makes of the working tree.
+    pub(crate) fn from_packages() -> Self {
+        let installation = Self { directory: tempfile::tempdir().unwrap() };
+        let root = installation.directory.path();
+        // Building the unpacked archives below does the work of cargo's verification.
+        let packages = CRATES.iter().flat_map(|name| ["--package", name]);
+        run(cargo(&project()).args(["package", "--no-verify", "--allow-dirty"]).args(packages));
+        for name in CRATES {
+            let archive = target_directory().join(format!("package/{name}-{VERSION}.crate"));
+            // Without -m the files have a fixed old timestamp, and cargo may reuse a stale build.
+            run(Command::new("tar").arg("-xmzf").arg(archive).current_dir(root));
+            let read = |file| fs::read_to_string(root.join(format!("{name}-{VERSION}/{file}"))).unwrap();
+            assert!(read("LICENSE").contains("Apache License"), "{name}");
+            assert!(read("README.md").contains(name), "{name}");
+        }
+        let patches = format!(
+            "[patch.crates-io]\nzms-core.path = 'zms-core-{VERSION}'\nzms-sdk.path = 'zms-sdk-{VERSION}'\n"
+        );
+        fs::create_dir(root.join(".cargo")).unwrap();
+        fs::write(root.join(".cargo/config.toml"), patches).unwrap();
+        installation.build_service(&format!("'={VERSION}'"));
+        installation.install(&["--path", &format!("zmsctl-{VERSION}")]);
+        installation
+    }
+
+    /// A command for an installed program, without the caller's `ZMS_*` variables.
+    pub(crate) fn program(&self, name: &str) -> Command {
+        let mut command = Command::new(self.directory.path().join("bin").join(name));
+        command.env_clear();
+        command
+    }
+
+    /// The crate has no lock file, so cargo resolves the newest version of every dependency.
+    fn build_service(&self, sdk_dependency: &str) {
+        let service = self.directory.path().join("service");
+        let manifest = format!(
+            "[package]
+             name = 'order_service'
+             edition = '2024'
+
+             [dependencies]
+             zms-sdk = {sdk_dependency}
+             serde = {{ version = '1', features = ['derive'] }}
+             serde_json = '1'
+             tokio = {{ version = '1', features = ['macros', 'rt-multi-thread', 'sync', 'time'] }}"
+        );
+        fs::create_dir_all(service.join("src")).unwrap();
+        fs::write(service.join("Cargo.toml"), manifest).unwrap();
+        fs::write(service.join("src/main.rs"), include_str!("../../src/bin/order_service.rs")).unwrap();
+        self.install(&["--path", "service"]);
+    }
+
+    fn install(&self, source: &[&str]) {
+        let root = self.directory.path();
+        run(cargo(root).args(["install", "--debug", "--root"]).arg(root).args(source));
+    }
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+#[track_caller]
+pub(crate) fn run(command: &mut Command) -> String {
+    let output = command.stderr(Stdio::inherit()).output().unwrap();
+    let stdout = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.success(), "{command:?}: {}\n{stdout}", output.status);
+    stdout
+}
+
+/// Cargo with settings that only shorten the build: no optimisation, no debug information, one target directory.
+fn cargo(directory: &Path) -> Command {
+    let mut command = Command::new(env!("CARGO"));
+    command.current_dir(directory).arg("--quiet").env("CARGO_TARGET_DIR", target_directory()).envs([
+        ("CFLAGS", "-O0 -g0"),
+        ("CARGO_INCREMENTAL", "0"),
+        ("CARGO_PROFILE_DEV_DEBUG", "0"),
+        ("CARGO_PROFILE_DEV_BUILD_OVERRIDE_DEBUG", "0"),
+    ]);
+    command
+}
+
+fn target_directory() -> PathBuf {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).join("install")
+}
