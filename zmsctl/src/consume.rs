@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, interval, sleep_until},
 };
 use zms_sdk::{
-    Delivery, GroupName, Outcome, Subscription, Zms,
+    Delivery, GroupName, Outcome, RetryPolicy, Subscription, Zms,
     consumer::{Inspection, State},
 };
 
@@ -44,8 +44,8 @@ Examples:
 const END: Duration = Duration::from_secs(10);
 /// How often the operator is told what is wrong, as far as it is new.
 const LOOK: Duration = Duration::from_secs(2);
-/// For messages that come after the end: the next owner gets them.
-const LATER: Outcome = Outcome::RetryAfter(Duration::from_secs(3600));
+/// Leaves a message uncommitted, for the partition's next consumer. Needs a retry policy that never gives up.
+pub(crate) const LEAVE_UNREAD: Outcome = Outcome::RetryAfter(Duration::from_secs(3600));
 
 #[derive(Debug, Args)]
 #[command(after_help = ABOUT)]
@@ -79,7 +79,7 @@ impl ConsumeArgs {
     async fn print(&self, zms: &Zms, output: Output, interrupt: &mut Interrupt) -> Result<(), Failure> {
         let printer = Arc::new(Printer::new(output, self.max));
         let handler = Arc::clone(&printer);
-        let subscriber = zms.subscribe(self.group.as_str()).workers(1);
+        let subscriber = zms.subscribe(self.group.as_str()).workers(1).retry(RetryPolicy::new());
         let subscription = subscriber.handle_blocking(move |delivery| handler.print(&delivery)).await?;
 
         let ended = self.until_the_end(&subscription, &printer, interrupt).await;
@@ -175,7 +175,7 @@ impl Printer {
     /// On the subscription's one worker. What is done here is committed, so the line must have left before.
     fn print(&self, delivery: &Delivery) -> Outcome {
         if self.state().ended {
-            return LATER;
+            return LEAVE_UNREAD;
         }
         // Not under the lock: a reader that is slow must not stop those who only look.
         let line = print::line(self.output, || text(delivery), || value(delivery));
@@ -190,7 +190,7 @@ impl Printer {
             Err(gone) => {
                 state.ended = true;
                 state.gone = Some(gone);
-                LATER
+                LEAVE_UNREAD
             }
         };
         if state.ended {

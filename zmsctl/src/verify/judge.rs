@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin, engine::port::ClusterAdmin};
+use tokio::time::{Instant, sleep};
+use zms_sdk::{ClusterName, GroupName, Subscription, TopicName, admin::Admin, engine::port::ClusterAdmin};
 
-use super::{Shared, VerifyArgs, tally::Passed};
+use super::{LOOK, Shared, VerifyArgs, tally::Passed};
 use crate::{
     context::{ask, open_cluster},
     failure::Failure,
@@ -31,6 +32,31 @@ impl<'a> Judge<'a> {
             if let Ok(passed) = self.passed(&cluster).await {
                 shared.tally().passed(&cluster, &passed);
             }
+        }
+    }
+
+    /// Waits until the subscription has read up to the current end offsets. Gives up if the cluster does not answer or
+    /// the consumer stops advancing, as it may before a transaction marker.
+    pub(super) async fn backlog_read(&mut self, subscription: &Subscription) {
+        let cluster = subscription.inspect().cluster;
+        let Ok(client) = self.client(cluster.as_str()).await else { return };
+        let (topic, timeout) = (self.topic.clone(), self.limit);
+        let Ok(Ok(logs)) = ask(move || Ok(client.log_ranges(&topic, timeout))).await else { return };
+        let (mut least, mut advanced) = (i64::MAX, Instant::now());
+        while advanced.elapsed() < timeout {
+            let inspection = subscription.inspect();
+            let unread = inspection.partitions.iter().filter_map(|assigned| {
+                let log = logs.get(usize::try_from(assigned.partition).ok()?)?;
+                Some((log.high - assigned.position.unwrap_or(log.low)).max(0))
+            });
+            let unread: i64 = unread.sum();
+            if unread == 0 || inspection.cluster != cluster {
+                return;
+            }
+            if unread < least {
+                (least, advanced) = (unread, Instant::now());
+            }
+            sleep(LOOK).await;
         }
     }
 

@@ -1,5 +1,6 @@
 //! `zmsctl verify`: numbered messages from end to end.
 
+mod guard;
 mod judge;
 mod progress;
 mod report;
@@ -7,7 +8,7 @@ mod tally;
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use clap::Args;
@@ -17,27 +18,33 @@ use tokio::{
 };
 use zms_core::sequence::stamp;
 use zms_sdk::{
-    Delivery, GroupName, Message, Producer, Receipt, SendError, Subscription, TopicName, Zms, admin::Admin,
+    Delivery, GroupName, Message, Outcome, Producer, Receipt, RetryPolicy, SendError, Subscription,
+    TopicName, Zms,
+    admin::{Admin, GroupMeta},
     producer::SendOutcome,
 };
 
 use self::{
+    guard::CommitGuard,
     judge::Judge,
     progress::ProgressLine,
     tally::{Place, Tally},
 };
-use crate::{context::Context, failure::Failure, print::note, signal::Interrupt, text::duration, view::View};
+use crate::{
+    consume::LEAVE_UNREAD, context::Context, failure::Failure, print::note, signal::Interrupt,
+    text::duration, view::View,
+};
 
 pub(crate) const ABOUT: &str = "\
-Works with a topic and a group for this purpose: what else lies in the topic is passed over by the group, and counted.
-The group must have no other members, as what they handle would look lost. A move of the topic meanwhile is welcome:
-it is a good thing to verify.
+Use a dedicated topic and group: every group of the topic receives the numbered messages (probes). At the first message
+that verify did not send, it stops and leaves that message unread, unless --force is given. The group must have no other
+members, because the probes that they handle would look lost. The topic may be migrated during the run.
 
 A message is lost when the group's position is past it, or the topic no longer holds it, and it was never handled. One
 that is merely late by the end of --timeout counts as unfinished.
 
 Exit codes: 0 clean, 10 loss, 11 duplicates, 12 reordering, 13 several of these, 14 unfinished, 9 sends that were not
-acknowledged and nothing worse.
+acknowledged and nothing worse, 5 refused.
 
 Examples:
   zmsctl topic create smoke --cluster a --partitions 6 --register && zmsctl group add smoke --topic smoke
@@ -77,21 +84,25 @@ pub(crate) struct VerifyArgs {
     /// How long to wait for the group to join, and after the last message for the rest to be handled.
     #[arg(long, default_value = "60s", value_parser = duration, value_name = "DURATION")]
     timeout: Duration,
+    /// Skips and commits messages that verify did not send. The group's services will never receive them.
+    #[arg(long)]
+    force: bool,
 }
 
 impl VerifyArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, Failure> {
         let mut interrupt = Interrupt::watch()?;
         let admin = context.admin().await?;
-        self.check(&admin).await?;
+        let group = self.check(&admin).await?;
+        guard::warn_of_other_groups(&admin, &self).await;
         let zms = context.zms().await?;
         let mut judge = Judge::new(&admin, &self, context.wait());
-        let measured = self.measure(&zms, &mut judge, &mut interrupt).await;
+        let measured = self.measure(&zms, &group, &mut judge, &mut interrupt).await;
         let _ = zms.close(END).await;
         measured
     }
 
-    async fn check(&self, admin: &Admin) -> Result<(), Failure> {
+    async fn check(&self, admin: &Admin) -> Result<GroupMeta, Failure> {
         let (topic, group) = (&self.topic, &self.group);
         admin.topic(topic).await?;
         let meta = admin.group(group).await?;
@@ -105,45 +116,50 @@ impl VerifyArgs {
         let members = admin.members(group).await?.len();
         if members > 0 {
             return Err(Failure::Refused(format!(
-                "group {group} has {members} other members, and what they handle would look lost; add a group for this \
-                 purpose with `zmsctl group add <group> --topic {topic}`"
+                "group {group} has {members} other members, and what they handle would look lost; use a dedicated \
+                 topic and group, as `zmsctl verify --help` shows"
             )));
         }
         if meta.suspend {
             note(&format!("group {group} is suspended: nothing is handled until it is resumed"));
         }
-        Ok(())
+        Ok(meta)
     }
 
     async fn measure(
         &self,
         zms: &Zms,
+        group: &GroupMeta,
         judge: &mut Judge<'_>,
         interrupt: &mut Interrupt,
     ) -> Result<View, Failure> {
-        let shared = Arc::new(Shared { tally: Mutex::new(Tally::new(run_name())) });
-        let handler = Arc::clone(&shared);
-        let subscriber = zms.subscribe(self.group.as_str());
-        let subscription = subscriber
-            .handle(move |delivery| {
-                handler.handled(&delivery);
-                std::future::ready(())
-            })
-            .await?;
+        // A broadcast consumer does not commit the group's offsets.
+        let allows_foreign = self.force || group.broadcast;
+        let guard = CommitGuard::new(allows_foreign);
+        let shared = Arc::new(Shared { tally: Mutex::new(Tally::new(guard::run_name())), guard });
+        let subscription = self.subscribe(zms, group, Arc::clone(&shared)).await?;
         self.join(&subscription, interrupt).await?;
+        if !allows_foreign && !group.suspend {
+            // Reading the backlog first keeps probes out of a topic on which the run will be refused.
+            tokio::select! {
+                () = judge.backlog_read(&subscription) => {}
+                () = shared.guard.rejected() => {}
+                () = interrupt.received() => return Err(unfinished("interrupted; nothing was sent".to_owned())),
+            }
+            shared.guard.check(self, 0)?;
+        }
 
         let began = Instant::now();
         let progress = ProgressLine::show(&shared, self.count);
         let producer = zms.producer(self.topic.as_str()).await?;
-        let interrupted = tokio::select! {
-            () = self.send(&producer, &shared) => false,
-            () = interrupt.received() => true,
+        let exchange = async {
+            self.send(&producer, &shared).await;
+            self.wait(&shared, judge).await;
         };
-        if !interrupted {
-            tokio::select! {
-                () = self.wait(&shared, judge) => {}
-                () = interrupt.received() => {}
-            }
+        tokio::select! {
+            () = exchange => {}
+            () = shared.guard.rejected() => {}
+            () = interrupt.received() => {}
         }
         drop(progress);
         let took = began.elapsed();
@@ -151,12 +167,29 @@ impl VerifyArgs {
         let _ = subscription.shutdown(END).await;
         judge.judge(&shared).await;
         let summary = shared.tally().summary();
+        if summary.sent < self.count || summary.unfinished > 0 {
+            shared.guard.check(self, summary.sent)?;
+        }
         Ok(report::view(self, &summary, took))
+    }
+
+    async fn subscribe(
+        &self,
+        zms: &Zms,
+        group: &GroupMeta,
+        shared: Arc<Shared>,
+    ) -> Result<Subscription, Failure> {
+        // A retry policy from the environment could skip a message that has to stay unread.
+        let mut subscriber = zms.subscribe(self.group.as_str()).retry(RetryPolicy::new());
+        if group.broadcast {
+            // Stays in broadcast mode even if the group's entry changes during the run.
+            subscriber = subscriber.broadcast();
+        }
+        Ok(subscriber.handle(move |delivery| std::future::ready(shared.handle(&delivery))).await?)
     }
 
     async fn join(&self, subscription: &Subscription, interrupt: &mut Interrupt) -> Result<(), Failure> {
         let group = &self.group;
-        let unfinished = |what: String| Failure::Found { what, code: 14 };
         tokio::select! {
             ready = subscription.ready() => Ok(ready?),
             () = sleep(self.timeout) => {
@@ -225,9 +258,14 @@ impl VerifyArgs {
     }
 }
 
+fn unfinished(what: String) -> Failure {
+    Failure::Found { what, code: 14 }
+}
+
 /// The books, as handlers, results and the command itself share them.
 pub(crate) struct Shared {
     tally: Mutex<Tally>,
+    guard: CommitGuard,
 }
 
 impl Shared {
@@ -236,7 +274,10 @@ impl Shared {
         self.tally.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn handled(&self, delivery: &Delivery) {
+    fn handle(&self, delivery: &Delivery) -> Outcome {
+        if !self.guard.admit(delivery) {
+            return LEAVE_UNREAD;
+        }
         let place = Place {
             cluster: delivery.cluster().to_string(),
             partition: delivery.partition(),
@@ -244,6 +285,7 @@ impl Shared {
         };
         let (key, payload) = (delivery.key().unwrap_or_default(), delivery.payload().unwrap_or_default());
         self.tally().handled(key, payload, place);
+        Outcome::Done
     }
 
     fn ended(&self, key: &str, number: u64, result: Result<Receipt, SendError>) {
@@ -264,10 +306,4 @@ impl Shared {
             }
         }
     }
-}
-
-/// Tells runs apart.
-fn run_name() -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    format!("verify-{}-{}", std::process::id(), now.as_millis())
 }

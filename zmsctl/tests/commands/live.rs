@@ -14,9 +14,9 @@ use crate::operator::{Operator, end, interrupt};
 fn observed(name: &str) -> Operator {
     let operator = Operator::with_clusters();
     for topic in ["statistic_topic_producerinfo", "statistic_topic_consumerinfo"] {
-        // The clusters are shared with other tests, and with them the topics.
-        operator.run(&["topic", "create", topic, "--cluster", "a", "--partitions", "1"]);
-        operator.done(&["topic", "add", topic, "--cluster", "a"]);
+        // The clusters are shared with other tests, and with them the topics. The README creates them on a.
+        operator.run(&["topic", "create", topic, "--cluster", "b", "--partitions", "1"]);
+        operator.done(&["topic", "add", topic, "--cluster", "b"]);
     }
     let report = |kind: &str, time: &str| {
         format!(

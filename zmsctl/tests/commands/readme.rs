@@ -37,10 +37,12 @@ fn every_line_can_be_pasted() {
     }
     let operator = Operator::new();
     let all = scripts("README.md");
-    let [_, prepare, migrate] = &all[..] else { panic!("other scripts than expected: {all:?}") };
+    let script = |command| all.iter().find(|script| script.contains(command)).expect(command);
+    let (prepare, migrate) = (script("zmsctl cluster add"), script("zmsctl topic migrate"));
     let prepared = operator.paste(prepare).expect(0);
     assert_eq!(said(&prepared, "verdict"), "clean", "{prepared:?}");
+    assert!(!prepared.stderr.contains("warning") && !prepared.stderr.contains("statistic"), "{prepared:?}");
     let moved = operator.paste(migrate).expect(0);
     assert_eq!((said(&moved, "verdict"), said(&moved, "clusters")), ("clean", "a,b"), "{moved:?}");
-    assert_eq!(operator.json(&["topic", "show", "orders", "-o", "json"])["cluster"], "b");
+    assert_eq!(operator.json(&["topic", "show", "smoke", "-o", "json"])["cluster"], "b");
 }

@@ -25,7 +25,7 @@ fn delete_messages(topic: &str) {
 }
 
 #[test]
-fn a_sound_topic_is_clean_and_messages_of_others_are_passed_over() {
+fn a_foreign_backlog_is_skipped_only_with_force() {
     if !require_services() {
         return;
     }
@@ -34,7 +34,13 @@ fn a_sound_topic_is_clean_and_messages_of_others_are_passed_over() {
     operator.done(&["produce", &name, "an order", "--count", "7"]);
     let verify =
         ["verify", "--topic", &name, "--group", &name, "--count", "500", "--keys", "7", "-o", "json"];
-    let report = operator.json(&verify);
+    let refused = operator.run(&verify).expect(5);
+    assert!(refused.stderr.contains("nothing was sent") && refused.stderr.contains("--force"), "{refused:?}");
+    let lag = operator.json(&["group", "lag", &name, "-o", "json"]);
+    let lag: i64 = lag.as_array().unwrap().iter().map(|row| row["lag"].as_i64().unwrap()).sum();
+    assert_eq!((lag, messages_of(&name)), (7, 7));
+
+    let report = operator.json(&[&verify[..], &["--force"]].concat());
     for (field, expected) in [
         ("sent", 500),
         ("acknowledged", 500),
@@ -50,6 +56,51 @@ fn a_sound_topic_is_clean_and_messages_of_others_are_passed_over() {
     }
     assert_eq!((&report["verdict"], &report["clusters"]), (&"clean".into(), &serde_json::json!(["a"])));
     assert_eq!(operator.json(&verify)["foreign"], 0, "what was handled is committed");
+}
+
+#[test]
+fn a_foreign_message_during_the_run_stays_unread() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let name = operator.topic_and_group("1");
+    let child = operator.spawn(&["verify", "--topic", &name, "--group", &name, "--rate", "5"]);
+    await_that("probes are being sent", || messages_of(&name) > 1);
+    let location = operator.done(&["produce", &name, "an order"]);
+    let stopped = end(child).expect(5);
+    assert!(stopped.stderr.contains(location.trim()), "{stopped:?}");
+    assert_eq!(
+        operator.done(&["consume", &name, "--max", "1"]),
+        format!("{}\t(null)\tan order\n", location.trim())
+    );
+}
+
+#[test]
+fn runs_that_skip_nothing_need_no_force_and_name_the_other_groups() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let name = operator.topic_and_group("1");
+    let verify = |group: &str| {
+        operator.run(&["verify", "--topic", &name, "--group", group, "--count", "3", "-o", "json"]).expect(0)
+    };
+    operator.done(&["produce", &name, "zms 0 verify-4711-1714564800000"]);
+    let after_another_run = verify(&name);
+    assert_eq!(after_another_run.json(&[])["foreign"], 1);
+    assert!(!after_another_run.stderr.contains("warning"), "{after_another_run:?}");
+
+    operator.done(&["produce", &name, "an order"]);
+    for setting in ["--consume-from=latest", "--broadcast"] {
+        let group = Shared::unique("probe");
+        operator.done(&["group", "add", &group, "--topic", &name, setting]);
+        let stderr = verify(&group).stderr;
+        assert!(
+            stderr.contains(&format!("may fail on them: {name}")) && !stderr.contains(&group),
+            "{stderr}"
+        );
+    }
 }
 
 #[test]
@@ -110,7 +161,7 @@ fn a_run_that_is_interrupted_is_unfinished_though_all_that_was_sent_is_handled()
     let verify = ["verify", "--topic", &name, "--group", &name, "--rate", "1", "-o", "json"];
     let child = operator.spawn(&verify);
     // Each is handled long before the next one is sent.
-    await_that("some are sent", || messages_of(&name) == 2);
+    await_that("some are sent", || messages_of(&name) >= 2);
     interrupt(&child);
     let ended = end(child).expect(14);
     let report = ended.json(&verify);
