@@ -5,8 +5,8 @@ use std::io::{self, BufRead, BufReader, Read};
 use tokio::sync::mpsc;
 use zms_sdk::Message;
 
-use super::ProduceArgs;
-use crate::failure::Failure;
+use super::{ProduceArgs, line::LineParser};
+use crate::{failure::Failure, print::note, text::counted};
 
 /// Lines read ahead.
 const AHEAD: usize = 64;
@@ -18,24 +18,16 @@ pub(super) enum Input {
     /// One message, this many times.
     Repeated { message: Message, left: u64 },
     /// One for each line.
-    Lines {
-        lines: mpsc::Receiver<io::Result<Vec<u8>>>,
-        read: u64,
-        frame: Message,
-        separator: Option<Vec<u8>>,
-    },
+    Lines { lines: mpsc::Receiver<io::Result<Vec<u8>>>, parser: LineParser },
 }
 
 impl Input {
     pub(super) fn new(args: &ProduceArgs) -> Self {
-        let frame = args.frame();
+        let repeated = |message| Self::Repeated { message, left: args.count };
         match args.message.as_deref() {
-            _ if args.null => Self::Repeated { message: frame, left: args.count },
-            None | Some("-") => {
-                let separator = args.key_separator.as_ref().map(|text| text.clone().into_bytes());
-                Self::Lines { lines: stdin_lines(), read: 0, frame, separator }
-            }
-            Some(text) => Self::Repeated { message: with_payload(frame, text.as_bytes()), left: args.count },
+            _ if args.null => repeated(args.frame()),
+            None | Some("-") => Self::Lines { lines: stdin_lines(), parser: LineParser::new(args) },
+            Some(text) => repeated(args.frame().with_payload(text.as_bytes().to_vec())),
         }
     }
 
@@ -47,31 +39,31 @@ impl Input {
                 *left -= 1;
                 Ok(Some(message.clone()))
             }
-            Self::Lines { lines, read, frame, separator } => {
-                let Some(line) = lines.recv().await else { return Ok(None) };
-                *read += 1;
-                let line = line.map_err(|error| Failure::Other(format!("line {read} of stdin: {error}")))?;
-                message(frame, &line, separator.as_deref()).map(Some).ok_or_else(|| {
-                    Failure::Usage(format!(
-                        "line {read} of stdin has no key separator; nothing behind it was sent"
-                    ))
-                })
+            Self::Lines { lines, parser } => {
+                while let Some(line) = lines.recv().await {
+                    let number = parser.read + 1;
+                    let line =
+                        line.map_err(|error| Failure::Other(format!("line {number} of stdin: {error}")))?;
+                    if let Some(message) = parser.parse(&line)? {
+                        return Ok(Some(message));
+                    }
+                }
+                Ok(None)
             }
         }
     }
-}
 
-/// A line as a message; `None` if it should have a key and has none.
-fn message(frame: &Message, line: &[u8], separator: Option<&[u8]>) -> Option<Message> {
-    let Some(separator) = separator else { return Some(with_payload(frame.clone(), line)) };
-    let at = line.windows(separator.len()).position(|window| window == separator)?;
-    let (key, value) = (&line[..at], &line[at + separator.len()..]);
-    Some(with_payload(frame.clone().key(key.to_vec()), value))
-}
-
-/// The same message with a payload.
-fn with_payload(frame: Message, payload: &[u8]) -> Message {
-    frame.with_payload(payload.to_vec())
+    /// Tells the operator how many lines were skipped, if any.
+    pub(super) fn note_skipped(&self) {
+        if let Self::Lines { parser, .. } = self
+            && parser.skipped > 0
+        {
+            note(&format!(
+                "{} skipped; --verbatim sends blank lines too",
+                counted(parser.skipped, "blank line")
+            ));
+        }
+    }
 }
 
 /// Reads on a thread of its own, which the process does not wait for: nobody can interrupt a read of a terminal.
@@ -119,17 +111,5 @@ mod tests {
             lines.push(String::from_utf8(line).unwrap());
         }
         assert_eq!(lines, ["one", "", " two ", "last"]);
-    }
-
-    #[test]
-    fn a_key_ends_at_the_first_separator() {
-        let frame = Message::default().header("h", "v");
-        let split = |line: &str| message(&frame, line.as_bytes(), Some(b"::"));
-        let found = split("k::a::b").unwrap();
-        assert_eq!(found.key_bytes().unwrap(), "k".as_bytes());
-        assert_eq!(found.payload().unwrap(), "a::b".as_bytes());
-        assert_eq!(found.headers().len(), 1);
-        assert_eq!(split("k::").unwrap().payload().unwrap(), "".as_bytes());
-        assert_eq!(split("no separator"), None);
     }
 }

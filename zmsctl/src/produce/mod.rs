@@ -1,6 +1,7 @@
 //! `zmsctl produce`: sends as a service does.
 
 mod input;
+mod line;
 
 use std::{
     collections::VecDeque,
@@ -29,6 +30,8 @@ each line. It ends at the first message that is not acknowledged; the messages u
 says which of them are stored. Stopped by Ctrl-C or SIGTERM it fails, as not all was sent; lines that are typed at a
 terminal may be ended so.
 
+Blank lines and UTF-8 byte order marks in stdin are skipped, and UTF-16 is refused, unless --verbatim is given.
+
 Examples:
   zmsctl produce orders 'hello'
   zmsctl produce orders --key 42 --header trace=7f '{\"total\":12}'
@@ -46,8 +49,8 @@ const WINDOW: usize = 1_000;
 pub(crate) struct ProduceArgs {
     /// The topic.
     topic: TopicName,
-    /// The message. Without it, or as -, each line of stdin is one.
-    #[arg(conflicts_with = "null", allow_hyphen_values = true)]
+    /// The message. Without it, or as -, each line of stdin is one. A message that starts with - goes after --.
+    #[arg(conflicts_with = "null", allow_negative_numbers = true)]
     message: Option<String>,
     /// The key of all messages.
     #[arg(long)]
@@ -64,10 +67,13 @@ pub(crate) struct ProduceArgs {
     /// How often to send the message.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
-    /// Lines of stdin are a key, this separator (a tab unless given), and the payload.
+    /// Lines of stdin are a key, this separator (a tab unless given; \t is a tab too), and the payload.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "\t", value_name = "TEXT")]
     #[arg(conflicts_with_all = ["key", "null"])]
     key_separator: Option<String>,
+    /// Sends every line of stdin as it is: keeps blank lines and byte order marks, and does not check the encoding.
+    #[arg(long, conflicts_with = "null")]
+    verbatim: bool,
 }
 
 impl ProduceArgs {
@@ -95,7 +101,8 @@ impl ProduceArgs {
         }
         if !self.reads_stdin() && self.key_separator.is_some() {
             return wrong(
-                "--key-separator is for lines of stdin; use --key with a message of the command line",
+                "--key-separator is for lines of stdin, and its value follows an equals sign (--key-separator=:); use --key \
+                 with a message of the command line",
             );
         }
         if self.key_separator.as_deref() == Some("") {
@@ -148,6 +155,7 @@ impl ProduceArgs {
                 },
             }
         }
+        input.note_skipped();
         receipts.outcome()?;
         if is_cut_short {
             return Err(receipts.interrupted());

@@ -50,6 +50,27 @@ fn messages_come_out_as_they_went_in() {
 }
 
 #[test]
+fn byte_order_marks_and_blank_lines_are_sent_only_on_request() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let name = operator.topic_and_group("1");
+    let fed = operator
+        .feed(&["produce", &name, r"--key-separator=\t"], "\u{FEFF}k\t1\r\n \r\nk\t2\r\n\r\n")
+        .expect(0);
+    assert!(fed.stderr.contains("2 blank lines skipped"), "{fed:?}");
+    operator.feed(&["produce", &name, "--key=k", "--verbatim"], "\u{FEFF}3\n\n").expect(0);
+    operator.done(&["produce", &name, "--key=k", "-1.5"]);
+    operator.done(&["produce", &name, "--key=k", "--", "--dry-run"]);
+
+    let messages = operator.run(&["consume", &name, "--max", "6", "-o", "json"]).expect(0).json_lines();
+    assert!(messages.iter().all(|message| message["key"] == "k"), "{messages:?}");
+    let payloads: Vec<_> = messages.iter().map(|message| &message["payload"]).collect();
+    assert_eq!(payloads, ["1", "2", "\u{FEFF}3", "", "-1.5", "--dry-run"]);
+}
+
+#[test]
 fn what_was_printed_is_committed_and_nothing_else() {
     if !require_services() {
         return;
@@ -156,6 +177,10 @@ fn bad_input_is_refused_before_anything_is_done() {
         (&["produce", "no/name", "x"][..], 2),
         (&["produce", &name, "x", "--count", "0"], 2),
         (&["produce", &name, "x", "--null"], 2),
+        (&["produce", &name, "--dry-run"], 2),
+        (&["produce", &name, "--key-seperator=:"], 2),
+        (&["produce", &name, "--key", "42", "--nul"], 2),
+        (&["produce", &name, "-n"], 2),
         (&["produce", &name, "x", "--header", "nothing"], 2),
         (&["produce", &name, "x", "--key-separator"], 2),
         (&["produce", &name, "-", "--count", "2"], 2),
