@@ -55,7 +55,7 @@ pub(crate) struct ConsumeArgs {
     /// Ends after this many messages.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     max: Option<u64>,
-    /// Ends when no message came for this long.
+    /// Ends when no message came for this long after joining the group. Joining may take this long, or --wait if longer.
     #[arg(long, value_parser = duration, value_name = "DURATION")]
     timeout: Option<Duration>,
 }
@@ -71,18 +71,19 @@ impl ConsumeArgs {
             )));
         }
         let zms = context.zms().await?;
-        let printed = self.print(&zms, context.output(), &mut interrupt).await;
+        let printed = self.print(&zms, context, &mut interrupt).await;
         let _ = zms.close(END).await;
         printed.map(|()| View::Printed)
     }
 
-    async fn print(&self, zms: &Zms, output: Output, interrupt: &mut Interrupt) -> Result<(), Failure> {
+    async fn print(&self, zms: &Zms, context: &Context, interrupt: &mut Interrupt) -> Result<(), Failure> {
+        let output = context.output();
         let printer = Arc::new(Printer::new(output, self.max));
         let handler = Arc::clone(&printer);
         let subscriber = zms.subscribe(self.group.as_str()).workers(1).retry(RetryPolicy::new());
         let subscription = subscriber.handle_blocking(move |delivery| handler.print(&delivery)).await?;
 
-        let ended = self.until_the_end(&subscription, &printer, interrupt).await;
+        let ended = self.until_the_end(&subscription, &printer, context.wait(), interrupt).await;
         let left = subscription.shutdown(END).await;
         let count = counted(printer.state().printed, "message");
         if output == Output::Table {
@@ -99,17 +100,26 @@ impl ConsumeArgs {
         &self,
         subscription: &Subscription,
         printer: &Printer,
+        join_timeout: Duration,
         interrupt: &mut Interrupt,
     ) -> Result<(), Failure> {
         let mut look = interval(LOOK);
         let mut told = Told::default();
+        let mut is_joining = true;
         loop {
-            let idle = self.timeout.map(|limit| printer.state().last + limit);
+            // Brokers delay the first assignment of an empty group, by 3 s unless configured otherwise.
+            let timeout =
+                self.timeout.map(|timeout| if is_joining { timeout.max(join_timeout) } else { timeout });
+            let idle = timeout.map(|timeout| printer.state().last + timeout);
             tokio::select! {
+                Ok(()) = subscription.ready(), if is_joining => {
+                    is_joining = false;
+                    printer.state().last = Instant::now();
+                }
                 () = printer.ended.notified() => return Ok(()),
                 () = interrupt.received() => return Ok(()),
                 () = sleep_until(idle.unwrap_or_else(Instant::now)), if idle.is_some() => {
-                    if printer.state().last + self.timeout.unwrap_or_default() <= Instant::now() {
+                    if printer.state().last + timeout.unwrap_or_default() <= Instant::now() {
                         return joined(&subscription.inspect(), &self.group);
                     }
                 }

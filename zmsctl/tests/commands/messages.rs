@@ -87,7 +87,7 @@ fn what_was_printed_is_committed_and_nothing_else() {
     interrupt(&child);
     let ended = end(child).expect(0);
     assert_eq!((ended.stdout.as_str(), ended.stderr.as_str()), ("", "3 messages printed\n"));
-    assert_eq!(operator.done(&["consume", &name, "--timeout", "3s"]), "");
+    assert_eq!(operator.done(&["consume", &name, "--timeout", "1s", "--wait", "60s"]), "");
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn a_cluster_that_does_not_answer_is_told_apart_from_silence() {
     operator.done(&["cluster", "add", "dead", "--bootstrap", "127.0.0.1:9"]);
     operator.done(&["topic", "add", "t", "--cluster", "dead"]);
     operator.done(&["group", "add", "g", "--topic", "t"]);
-    operator.run(&["consume", "g", "--timeout", "3s"]).expect(8);
+    operator.run(&["consume", "g", "--timeout", "3s", "--wait", "5s"]).expect(8);
     // Members show among the connected clients while they are there.
     let child = operator.spawn(&["consume", "g"]);
     await_that("the member is registered", || {
