@@ -16,6 +16,7 @@ use crate::{
     argument::{ForceArgs, GateArgs, GateChangeArgs, NewArgs, apply, gate_json, setting},
     failure::Failure,
     print::note,
+    time,
     view::View,
 };
 
@@ -120,9 +121,10 @@ pub(crate) struct SetArgs {
 
 #[derive(Debug, Args)]
 struct SettingArgs {
-    /// Where the group begins without a committed position: earliest, latest, a time such as 2024-05-01T12:00:00Z, or
-    /// timestamp:MILLISECONDS. Java services of ZMS know the first two only; to them all else is latest.
-    #[arg(long, value_name = "earliest|latest|TIME")]
+    /// Where the group begins without a committed position: earliest, latest, a date (UTC), a time such as
+    /// 2024-05-01T12:00Z, or timestamp:MILLISECONDS. Java services of ZMS know the first two only;
+    /// to them all else is latest.
+    #[arg(long, value_parser = time::consume_from, value_name = "earliest|latest|TIME")]
     consume_from: Option<ConsumeFrom>,
     /// Every member gets every message.
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "true|false")]

@@ -27,6 +27,7 @@ mod signal;
 #[cfg(test)]
 mod tests;
 mod text;
+mod time;
 mod top;
 mod topic;
 mod verify;

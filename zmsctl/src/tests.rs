@@ -269,3 +269,15 @@ fn changing_nothing_is_a_wrong_command_line() {
         assert!(words.contains("not provided") && words.contains("--unset-"), "{line}: {words}");
     }
 }
+
+#[test]
+fn every_spelling_of_a_time_is_stored_as_milliseconds() {
+    let operator = estate();
+    for (group, time) in
+        [("date", "2024-05-01"), ("minutes", "2024-05-01T00:00Z"), ("offset", "2024-05-01T08:00:00+0800")]
+    {
+        operator.json(&format!("zmsctl group add {group} --topic orders --consume-from {time}"));
+        let stored = operator.data(&format!("/zms/consumergroup/{group}"));
+        assert!(stored.contains(r#""consumeFrom":"timestamp:1714521600000""#), "{stored}");
+    }
+}

@@ -29,8 +29,8 @@ pub struct NotAStart {
 
 impl ConsumeFrom {
     /// What is accepted as text, in words.
-    pub const ACCEPTED: &str =
-        "earliest, latest, a time such as 2024-05-01T12:00:00Z, or timestamp:<milliseconds since 1970>";
+    pub const ACCEPTED: &str = "earliest, latest, a date such as 2024-05-01 (UTC), a time with its UTC offset such as \
+        2024-05-01T12:00:00Z or 2024-05-01T20:00+08:00, or timestamp:<milliseconds since 1970>";
 }
 
 impl FromStr for ConsumeFrom {

@@ -15,6 +15,7 @@ use crate::{
     context::{ask, open_cluster},
     failure::Failure,
     print::note,
+    time,
     view::View,
 };
 
@@ -27,12 +28,15 @@ Examples:
 
 const COLUMNS: &[&str] = &["partition", "committed", "reset", "end", "lag"];
 
+/// A time that is at most this far ahead may be "now" on another host.
+const CLOCK_SKEW_MS: u64 = 60_000;
+
 #[derive(Debug, Args)]
 pub(crate) struct ResetArgs {
     /// Its name.
     name: GroupName,
     /// The first message to handle: earliest or latest that is there, the first one that is not older than a time, or an
-    /// offset.
+    /// offset. A time is a date (UTC), 2024-05-01T12:00Z or timestamp:MILLISECONDS; a bare number is an offset.
     #[arg(long, value_name = "earliest|latest|TIME|OFFSET")]
     to: Target,
     /// Only these partitions.
@@ -60,10 +64,7 @@ impl FromStr for Target {
             let offset = Some(offset).filter(|offset| *offset >= 0);
             return offset.map(Self::Offset).ok_or_else(|| "an offset is not negative".to_owned());
         }
-        text.parse().map(Self::From).map_err(|_| {
-            "expected earliest, latest, a time such as 2024-05-01T12:00:00Z, timestamp:MILLISECONDS, or an offset"
-                .to_owned()
-        })
+        time::consume_from(text).map(Self::From).map_err(|reason| format!("not an offset, and {reason}"))
     }
 }
 
@@ -78,6 +79,34 @@ impl Target {
             Self::Offset(offset) => offset,
         };
         Some(offset.clamp(log.low, log.high))
+    }
+
+    /// Refuses a target beyond the end of a partition, which would skip its whole backlog. `resolved` is the result of
+    /// [`Self::offset`].
+    fn check(self, partition: i32, log: LogRange, resolved: i64) -> Result<(), Failure> {
+        let reason = match self {
+            Self::Offset(offset) if offset > log.high => {
+                let hint = match offset {
+                    1_000_000_000..10_000_000_000 => {
+                        format!("for a time in seconds use --to timestamp:{offset}000")
+                    }
+                    1_000_000_000_000.. => format!("for a time use --to timestamp:{offset}"),
+                    _ => "--partition selects partitions".to_owned(),
+                };
+                format!(
+                    "offset {offset} is beyond the end offset {} of partition {partition} ({hint})",
+                    log.high
+                )
+            }
+            Self::From(ConsumeFrom::Timestamp(millis))
+                if resolved == log.high && millis.unsigned_abs() > time::now_ms() + CLOCK_SKEW_MS =>
+            {
+                let time = time::utc(millis.unsigned_abs());
+                format!("{time} is in the future, after every message of partition {partition}")
+            }
+            _ => return Ok(()),
+        };
+        Err(Failure::Refused(format!("{reason}; nothing was changed. To skip all messages use --to latest")))
     }
 }
 
@@ -159,6 +188,12 @@ impl Work {
                 let error = EngineError { kind: FailureKind::Unreachable, reason };
                 self.failed(&format!("what partition {partition} has of that time is not known"), error)
             })?;
+            target.check(partition, log, offset)?;
+            if matches!(target, Target::Offset(wanted) if wanted < offset) {
+                note(&format!(
+                    "warning: partition {partition} starts at offset {offset}; earlier messages are deleted"
+                ));
+            }
             Ok((partition, offset, log))
         });
         plan.collect()

@@ -1,7 +1,5 @@
 //! Looking at moves without touching them.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
@@ -13,6 +11,7 @@ use crate::{
     context::Context,
     failure::Failure,
     text::visible,
+    time::utc,
     view::{View, table},
 };
 
@@ -55,14 +54,14 @@ pub(super) async fn history(context: &Context, topic: &TopicName) -> Result<View
             PastOutcome::Aborted => "aborted",
         };
         let [from, to] = [&past.from, &past.to].map(|cluster| cluster.as_ref().map(ToString::to_string));
-        json!({ "endedAt": time(past.ended_at_ms), "from": from, "to": to, "outcome": outcome, "id": past.id })
+        json!({ "endedAt": utc(past.ended_at_ms), "from": from, "to": to, "outcome": outcome, "id": past.id })
     };
     Ok(View::Many { columns: PAST, rows: past.iter().map(row).collect() })
 }
 
 fn value(progress: &Progress) -> Value {
     let mut value = json!(progress);
-    value["startedAt"] = json!(time(progress.started_at_ms));
+    value["startedAt"] = json!(utc(progress.started_at_ms));
     value
 }
 
@@ -77,13 +76,7 @@ fn text(progress: &Progress) -> String {
     if !progress.clients.is_empty() {
         text += &table(CLIENTS, &clients.collect::<Vec<_>>());
     }
-    let (began, by) = (time(progress.started_at_ms), visible(&progress.begun_by));
+    let (began, by) = (utc(progress.started_at_ms), visible(&progress.begun_by));
     let (topic, back) = (&progress.topic, way_back(progress));
     text + &format!("begun {began} by {by}\ngo on:    zmsctl migrate resume {topic}\ngo back:  {back}\n")
-}
-
-/// `2024-05-01T12:00:00Z`
-fn time(unix_ms: u64) -> String {
-    let time = UNIX_EPOCH.checked_add(Duration::from_millis(unix_ms)).unwrap_or(SystemTime::UNIX_EPOCH);
-    humantime::format_rfc3339_seconds(time).to_string()
 }

@@ -196,9 +196,19 @@ fn a_groups_positions_are_reset_while_nobody_is_in_it() {
     assert_eq!(reset("earliest", &[]), (3, 0));
     assert_eq!(reset("latest", &[]), (0, 3));
     assert_eq!(reset("1", &["--partition", "0"]), (3, 1));
-    assert_eq!(reset("99", &["--dry-run"]), (1, 3), "not behind the end");
+    for (to, advice) in [
+        ("4", "beyond the end offset 3"),
+        ("1714564800000", "--to timestamp:1714564800000)"),
+        ("1714564800", "--to timestamp:1714564800000)"),
+        ("2100-01-01", "2100-01-01T00:00:00Z is in the future"),
+    ] {
+        let refused = operator.run(&["group", "reset-offsets", &name, "--to", to]).expect(5);
+        assert!(refused.stderr.contains(advice), "{refused:?}");
+    }
+    assert_eq!(reset("3", &["--dry-run"]), (1, 3));
     assert_eq!(reset("2000-01-01T00:00:00Z", &["--dry-run"]), (1, 0));
-    assert_eq!(reset("2100-01-01T00:00:00Z", &["--dry-run"]), (1, 3));
+    let now = humantime::format_rfc3339(std::time::SystemTime::now()).to_string();
+    assert_eq!(reset(&now, &["--dry-run"]), (1, 3));
     operator.run(&["group", "reset-offsets", &name, "--to", "1", "--partition", "7"]).expect(3);
     let behind = operator.done(&["consume", &name, "--max", "2"]);
     assert!(behind.contains("two") && behind.contains("three") && !behind.contains("one"), "{behind}");

@@ -1,0 +1,49 @@
+//! Times in arguments and in output.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use zms_sdk::admin::ConsumeFrom;
+
+/// The last millisecond of the year 9999.
+const LATEST_MS: u64 = 253_402_300_799_999;
+
+/// Returns the current time in milliseconds since the Unix epoch.
+pub(crate) fn now_ms() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Formats a time as `2024-05-01T12:00:00Z`.
+pub(crate) fn utc(unix_ms: u64) -> String {
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(unix_ms.min(LATEST_MS))).to_string()
+}
+
+/// Parses a start position, and refuses a `timestamp:` that is evidently not in milliseconds.
+pub(crate) fn consume_from(text: &str) -> Result<ConsumeFrom, String> {
+    let from = text.parse().map_err(|_| format!("expected {}", ConsumeFrom::ACCEPTED))?;
+    let is_number = text.to_ascii_lowercase().contains("timestamp:");
+    match from {
+        ConsumeFrom::Timestamp(seconds @ 1_000_000_000..10_000_000_000) if is_number => Err(format!(
+            "timestamps are in milliseconds, so this is {}; for {} write timestamp:{seconds}000",
+            utc(seconds.unsigned_abs()),
+            utc(seconds.unsigned_abs() * 1000)
+        )),
+        ConsumeFrom::Timestamp(millis) if is_number && millis.unsigned_abs() > LATEST_MS => {
+            Err("timestamps are in milliseconds (13 digits), so this is after the year 9999".to_owned())
+        }
+        from => Ok(from),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timestamps_in_other_units_are_refused() {
+        assert_eq!(consume_from("timestamp:1714564800000"), Ok(ConsumeFrom::Timestamp(1_714_564_800_000)));
+        assert_eq!(consume_from("timestamp:0"), Ok(ConsumeFrom::Timestamp(0)));
+        assert!(consume_from("timestamp:1714564800").unwrap_err().ends_with("write timestamp:1714564800000"));
+        assert!(consume_from("timestamp:1714564800000000").unwrap_err().contains("13 digits"));
+    }
+}
