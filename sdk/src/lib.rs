@@ -64,6 +64,7 @@
 //! # }
 //! ```
 
+mod address;
 pub mod admin;
 pub mod config;
 pub mod consumer;

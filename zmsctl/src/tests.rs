@@ -224,6 +224,11 @@ fn settings_that_no_client_could_be_opened_with_are_refused() {
         ("zmsctl group set billing --consumer sessionTimeout=soon", "sessionTimeout=soon"),
         ("zmsctl group add g --topic orders --consumer sessionTimeout=soon", "sessionTimeout=soon"),
         ("zmsctl cluster add c --bootstrap nonsense --no-kafka-id", "nonsense is not host:port"),
+        ("zmsctl cluster set a --bootstrap h:9092;h:9092", "separated by commas"),
+        (
+            "zmsctl topic set orders --gate-cluster b --gate-addresses 10.0.0.7;10.0.0.8",
+            "separated by commas",
+        ),
         ("zmsctl cluster set a --bootstrap nonsense", "nonsense is not host:port"),
     ] {
         let failure = operator.run(line).unwrap_err();

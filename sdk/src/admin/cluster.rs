@@ -12,6 +12,7 @@ use super::{
     Admin, AdminError, Entry, Safety,
     store::{ATTEMPTS, Kind, contended},
 };
+use crate::address;
 
 impl Admin {
     /// Adds a cluster, as `fill` completes it: at least its `bootstrap`.
@@ -135,13 +136,13 @@ pub(super) fn refuse_used<K: Kind>(
 
 /// Refuses a gate that would read back as another one, or as none.
 pub(super) fn check_gate(gate: Option<&Gate>) -> Result<(), AdminError> {
-    let is_address =
-        |entry: &String| !entry.is_empty() && !entry.contains(|c: char| c == ',' || c.is_whitespace());
+    let is_address = |entry: &String| address::is_host(entry);
     let Some(gate) = gate.filter(|gate| gate.addresses.is_empty() || !gate.addresses.iter().all(is_address))
     else {
         return Ok(());
     };
-    let reason = format!("{:?} are not addresses; expected at least one, each a single word", gate.addresses);
+    let reason =
+        format!("{:?} are not addresses; expected single addresses, separated by commas", gate.addresses);
     Err(AdminError::Invalid { field: "gate".to_owned(), reason })
 }
 
@@ -167,12 +168,9 @@ fn check(before: &ClusterMeta, after: &ClusterMeta) -> Result<(), AdminError> {
         let reason = "names no server; expected host:port, separated by commas".to_owned();
         return Err(AdminError::Invalid { field: "bootstrap".to_owned(), reason });
     }
-    let servers = after.bootstrap.split([',', ' ']).filter(|server| !server.is_empty());
-    for server in servers {
-        let has_port = server
-            .rsplit_once(':')
-            .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0));
-        if !has_port && before.bootstrap != after.bootstrap {
+    let servers = after.bootstrap.split(',').map(|server| server.trim_matches(' '));
+    for server in servers.filter(|server| !server.is_empty()) {
+        if !address::is_broker(server) && before.bootstrap != after.bootstrap {
             let reason = format!("{server} is not host:port; expected such servers, separated by commas");
             return Err(AdminError::Invalid { field: "bootstrap".to_owned(), reason });
         }

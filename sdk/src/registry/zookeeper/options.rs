@@ -10,7 +10,10 @@ use super::{
     credentials::{Credentials, Login, invalid},
     tls::ZooKeeperTls,
 };
-use crate::registry::{path::check_path, port::RegistryError};
+use crate::{
+    address::is_host,
+    registry::{path::check_path, port::RegistryError},
+};
 
 /// `ZooKeeper` takes the session timeout as milliseconds in 31 bits.
 const MAX_SESSION_TIMEOUT: Duration = Duration::from_millis(i32::MAX as u64);
@@ -179,6 +182,11 @@ fn normalize(connect: &str) -> Result<String, RegistryError> {
         Some(start) => (&connect[..start], connect[start..].trim().trim_end_matches('/')),
         None => (connect, ""),
     };
+    if chroot.contains(',') {
+        return Err(invalid(format!(
+            "connect string {connect:?}: write the chroot once, at the end, as in zk1:2181,zk2:2181/prod"
+        )));
+    }
     if !chroot.is_empty() {
         check_path(chroot)?;
     }
@@ -188,6 +196,7 @@ fn normalize(connect: &str) -> Result<String, RegistryError> {
 
 fn server_address(connect: &str, server: &str) -> Result<String, RegistryError> {
     let bracketed = server.strip_prefix('[').and_then(|rest| rest.split_once(']'));
+    let bracketed = bracketed.filter(|(_, port)| port.is_empty() || port.starts_with(':'));
     let (host, port) = match bracketed {
         Some((address, port)) => (format!("[{address}]"), port.strip_prefix(':')),
         None => match server.split_once(':') {
@@ -195,10 +204,11 @@ fn server_address(connect: &str, server: &str) -> Result<String, RegistryError> 
             None => (server.to_owned(), None),
         },
     };
-    let is_host = !matches!(host.as_str(), "" | "[]") && !host.contains(char::is_whitespace);
     match port.unwrap_or("2181").parse::<u16>() {
-        Ok(port) if is_host && port > 0 => Ok(format!("{host}:{port}")),
-        _ => Err(invalid(format!("connect string {connect:?}: {server:?} is not host:port"))),
+        Ok(port) if is_host(&host) && port > 0 => Ok(format!("{host}:{port}")),
+        _ => Err(invalid(format!(
+            "connect string {connect:?}: {server:?} is not host:port; separate servers by commas"
+        ))),
     }
 }
 
@@ -235,9 +245,18 @@ mod tests {
             "[]",
             "zk1//a",
             "a b",
+            "zk1;zk2",
+            "[::1]2182",
             "tcp://zk1",
         ] {
             assert!(matches!(normalize(given), Err(RegistryError::Invalid { .. })), "{given:?}");
+        }
+    }
+
+    #[test]
+    fn a_chroot_before_the_last_server_is_explained() {
+        for given in ["h:2181/x,h:2181/x", "h/x,g"] {
+            assert!(normalize(given).unwrap_err().to_string().contains("chroot once, at the end"), "{given}");
         }
     }
 
