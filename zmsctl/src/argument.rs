@@ -8,6 +8,8 @@ use zms_sdk::{
     admin::{Format, Gate, Safety},
 };
 
+use crate::print::note;
+
 /// How a new node is written.
 #[derive(Debug, Clone, Copy, Default, clap::ValueEnum)]
 pub(crate) enum FormatArg {
@@ -86,6 +88,9 @@ impl GateChangeArgs {
 
 /// Sets and removes settings.
 pub(crate) fn apply(settings: &mut BTreeMap<String, String>, set: &[(String, String)], unset: &[String]) {
+    for name in unset.iter().filter(|name| !settings.contains_key(*name)) {
+        note(&format!("warning: {name} is not set, so there is nothing to remove"));
+    }
     settings.retain(|name, _| !unset.contains(name));
     settings.extend(set.iter().cloned());
 }

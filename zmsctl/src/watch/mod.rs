@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, timeout},
 };
 use zms_sdk::{
-    GroupName,
+    GroupName, TopicName,
     admin::{Admin, AdminError},
 };
 
@@ -27,7 +27,7 @@ use crate::{
     context::Context,
     failure::Failure,
     group::lag::no_position,
-    live::{Feed, Groups},
+    live::{Feed, Groups, Kind},
     print::{self, note},
     signal::Interrupt,
     text::duration,
@@ -122,6 +122,14 @@ impl WatchArgs {
             Metric::Rate(kind) | Metric::Failures(kind) => Some((rule, kind)),
         });
         let needed: Vec<_> = needed.collect();
+        for (rule, kind) in &needed {
+            if is_unregistered(&admin, *kind, &rule.of).await {
+                note(&format!(
+                    "warning: {rule}: {} is not in the registry; without reports its value is 0",
+                    rule.of
+                ));
+            }
+        }
         let feed = if needed.is_empty() { None } else { Some(Feed::open(context, &admin).await?) };
         if let Some(feed) = &feed {
             if let Some((rule, _)) = needed.iter().find(|(_, kind)| !feed.has(*kind)) {
@@ -144,6 +152,15 @@ impl WatchArgs {
         }
         Ok(())
     }
+}
+
+async fn is_unregistered(admin: &Admin, kind: Kind, name: &str) -> bool {
+    let error = match (kind, TopicName::new(name), GroupName::new(name)) {
+        (Kind::Topic, Ok(topic), _) => admin.topic(&topic).await.err(),
+        (Kind::Group, _, Ok(group)) => admin.group(&group).await.err(),
+        _ => None,
+    };
+    matches!(error, Some(AdminError::Missing { .. }))
 }
 
 /// How many rules hold, once each has ended.

@@ -97,6 +97,7 @@ fn what_cannot_be_read_is_not_known() {
         let watch = ["watch", "--once", "--every", "100ms", "--wait", "2s", "--rule", rule];
         let ended = operator.run(&watch).expect(8);
         assert!(ended.stderr.contains("not known now: the clients' statistics"), "{ended:?}");
+        assert!(ended.stderr.contains("billing is not in the registry"), "{ended:?}");
     }
 }
 

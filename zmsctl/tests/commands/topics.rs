@@ -256,3 +256,46 @@ fn nodes_belong_to_the_identity_that_wrote_them_and_others_read_and_register() {
     let wrong = operator.run(&["cluster", "list", "--acl", "everybody"]).expect(2);
     assert!(wrong.stderr.contains("scheme:id:permissions"), "{wrong:?}");
 }
+
+#[test]
+fn removing_a_misspelt_setting_warns() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    operator.done(&["topic", "add", "t", "--cluster", "a", "--producer", "linger=20ms"]);
+    let unset = |name| operator.run(&["topic", "set", "t", "--unset-producer", name]).expect(0).stderr;
+    assert!(unset("lingr").contains("lingr is not set"));
+    assert_eq!(unset("linger"), "");
+}
+
+#[test]
+fn commands_that_only_read_create_no_topic() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let (absent, present) = (Shared::unique("absent"), operator.topic_and_group("1"));
+    operator.done(&["topic", "add", &absent, "--cluster", "a"]);
+    operator.done(&["group", "add", &absent, "--topic", &absent]);
+    let commands = [
+        "doctor".to_owned(),
+        "top --once".to_owned(),
+        "cluster drain a --to b --plan".to_owned(),
+        format!("topic migrate {present} --to b --plan"),
+        format!("group lag {absent}"),
+        format!("group lag {present} --cluster b"),
+        format!("group reset-offsets {absent} --to 2024-05-01 --dry-run"),
+        format!("watch --once --every 1s --rule lag({absent})>0"),
+        format!("consume {absent} --timeout 1s"),
+    ];
+    let spawn =
+        |command: String| operator.spawn(&command.split(' ').chain(["--wait", "5s"]).collect::<Vec<_>>());
+    for ended in commands.map(spawn).map(end) {
+        assert_ne!(ended.code, 2, "{ended:?}");
+    }
+    // Each would fail if the topic existed.
+    for (topic, cluster) in [(&absent, "a"), (&absent, "b"), (&present, "b")] {
+        operator.done(&["topic", "create", topic, "--cluster", cluster, "--partitions", "1"]);
+    }
+}
