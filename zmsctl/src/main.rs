@@ -34,14 +34,9 @@ mod verify;
 mod view;
 mod watch;
 
-use std::{
-    io::{self, Write},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{process::ExitCode, time::Duration};
 
 use clap::{CommandFactory, Parser};
-use tracing_subscriber::EnvFilter;
 
 use command::{Cli, Command};
 use context::Context;
@@ -49,28 +44,35 @@ use failure::Failure;
 use view::View;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("error"));
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).init();
+    let cli = match Cli::try_parse() {
+        Ok(cli) => cli,
+        // Usage errors quote the arguments.
+        Err(error) if error.use_stderr() => {
+            print::note(error.to_string().trim_end());
+            return Failure::Usage(error.to_string()).exit_code();
+        }
+        Err(help) => help.exit(),
+    };
+    print::init_logging();
     let output = cli.output;
     let result = match &cli.command {
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(*shell, &mut Cli::command(), "zmsctl", &mut script);
-            show(&script)
+            show(&String::from_utf8_lossy(&script))
         }
-        _ => execute(cli).and_then(|view| show(view.render(output).as_bytes()).and_then(|()| view.outcome())),
+        _ => execute(cli).and_then(|view| show(&view.render(output)).and_then(|()| view.outcome())),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            let _ = writeln!(io::stderr(), "{}", failure.render(output));
+            print::note(&failure.render(output));
             failure.exit_code()
         }
     }
 }
 
-fn show(answer: &[u8]) -> Result<(), Failure> {
+fn show(answer: &str) -> Result<(), Failure> {
     print::whole(answer).or_else(|gone| gone.outcome())
 }
 

@@ -4,7 +4,7 @@ use std::{fmt::Write as _, time::Duration};
 
 use serde_json::{Map, Value};
 
-/// Foreign text must not steer the terminal.
+/// Replaces control characters, newlines and tabs included, so that a value stays within its line and column.
 pub(crate) fn visible(text: &str) -> String {
     text.chars().map(|char| if char.is_control() { '\u{FFFD}' } else { char }).collect()
 }

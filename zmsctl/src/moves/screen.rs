@@ -14,7 +14,11 @@ use zms_sdk::{
 };
 
 use super::picture::{answers, group, headline, lines, waits};
-use crate::{print::note, text::visible, view::Output};
+use crate::{
+    print::{escape, note},
+    text::visible,
+    view::Output,
+};
 
 /// Where no terminal is, what changes within one phase is told so often.
 const PACE: Duration = Duration::from_secs(5);
@@ -83,7 +87,7 @@ impl Bars {
     }
 
     fn show(&mut self, progress: &Progress) {
-        self.head.set_message(headline(progress));
+        self.head.set_message(escape(&headline(progress)));
         match answers(progress) {
             Some((given, all)) => {
                 self.clients.set_style(style("  [{bar:20}] {pos} of {len} clients are ready"));
@@ -96,7 +100,7 @@ impl Bars {
         for of in &progress.groups {
             let bar = self.groups.entry(of.name.clone()).or_insert_with(|| {
                 let bar = ProgressBar::new(0).with_style(style("  [{bar:20}] {prefix}  {msg}"));
-                self.all.insert_before(&self.waits, bar.with_prefix(format!("group {}", of.name)))
+                self.all.insert_before(&self.waits, bar.with_prefix(escape(&format!("group {}", of.name))))
             });
             let behind = of.behind.unwrap_or(0);
             // As far behind as it was seen: the bar fills from there.
@@ -107,10 +111,10 @@ impl Bars {
             } else {
                 0
             });
-            bar.set_message(group(progress, of));
+            bar.set_message(escape(&group(progress, of)));
         }
         let waits: Vec<String> = waits(progress).iter().map(|wait| format!("  waits: {wait}")).collect();
-        self.waits.set_message(waits.join("\n"));
+        self.waits.set_message(escape(&waits.join("\n")));
     }
 }
 

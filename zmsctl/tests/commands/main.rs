@@ -4,6 +4,7 @@
 
 mod access;
 mod doctor;
+mod escaping;
 mod live;
 mod messages;
 mod moves;
