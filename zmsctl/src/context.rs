@@ -64,16 +64,19 @@ impl Context {
         }
     }
 
+    /// Returns the connection to the registry, opening it on first use.
+    pub(crate) async fn registry(&self) -> Result<SharedRegistry, Failure> {
+        self.registry.get_or_try_init(|| self.connect()).await.cloned()
+    }
+
     /// The registry's editor.
     pub(crate) async fn admin(&self) -> Result<Admin, Failure> {
-        let registry = self.registry.get_or_try_init(|| self.connect()).await?;
-        Ok(Admin::new(Arc::clone(registry)))
+        Ok(Admin::new(self.registry().await?))
     }
 
     /// What runs moves, with these times to wait.
     pub(crate) async fn moves(&self, settings: Settings) -> Result<Moves, Failure> {
-        let registry = self.registry.get_or_try_init(|| self.connect()).await?;
-        Ok(Moves::with(Arc::clone(registry), settings))
+        Ok(Moves::with(self.registry().await?, settings))
     }
 
     /// A handle as a service has it, with a session of its own. No snapshot: an operator wants to see the registry as

@@ -96,6 +96,25 @@ impl Feed {
 
     /// What the clients of a topic or group report; nothing from nobody. An error while that cannot be told.
     pub(crate) fn figures(&self, kind: Kind, of: &str) -> Result<Figures, Failure> {
+        self.check(kind)?;
+        Ok(self.board().figures(Instant::now()).get(&(kind, of.to_owned())).copied().unwrap_or_default())
+    }
+
+    /// Explains, for each kind of client whose reports may be missing from the board, why they are.
+    pub(crate) fn problems(&self) -> BTreeMap<Kind, String> {
+        let problem = |(topic, kind)| {
+            let problem = if self.has(kind) {
+                self.check(kind).err()?.to_string()
+            } else {
+                format!("no rates: create topic {topic} (see zmsctl top --help)")
+            };
+            Some((kind, problem))
+        };
+        TOPICS.into_iter().filter_map(problem).collect()
+    }
+
+    /// Fails unless all current reports of this kind have been read.
+    fn check(&self, kind: Kind) -> Result<(), Failure> {
         let now = Instant::now();
         let reader = self.subscriptions.iter().find(|(reported, _)| *reported == kind);
         if let Some(failure) = reader.and_then(|(_, reader)| trouble(&reader.health())) {
@@ -105,7 +124,7 @@ impl Feed {
         if !self.intake.is_complete(now, kind) {
             return Err(Failure::NoAnswer("the clients' statistics are not all read yet".to_owned()));
         }
-        Ok(self.board().figures(now).get(&(kind, of.to_owned())).copied().unwrap_or_default())
+        Ok(())
     }
 
     pub(crate) async fn close(self, limit: Duration) {

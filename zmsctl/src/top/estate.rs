@@ -5,15 +5,18 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::future::join_all;
 use tokio::task::{JoinError, JoinSet};
+use zms_core::path;
 use zms_sdk::{
     ClusterName, GroupName,
     admin::{Admin, Entry, GroupMeta},
+    registry::port::SharedRegistry,
 };
 
 use crate::{
     failure::Failure,
-    live::{Groups, Progress},
+    live::{Groups, Kind, Progress},
 };
 
 /// Topics and groups with their clusters.
@@ -21,6 +24,8 @@ use crate::{
 pub(super) struct Estate {
     pub(super) topics: BTreeMap<String, String>,
     pub(super) groups: BTreeMap<String, Group>,
+    /// The number of registered producers of each topic and consumers of each group, where known.
+    pub(super) instances: BTreeMap<(Kind, String), usize>,
     /// Why nothing newer is known.
     pub(super) trouble: Option<String>,
 }
@@ -36,10 +41,13 @@ pub(super) struct Group {
 const UNANSWERED: u8 = 8;
 /// Groups asked about at a time.
 const AT_ONCE: usize = 8;
+/// Registry requests in flight at a time.
+const PIPELINED: usize = 64;
 
 impl Estate {
     /// Reads the registry and asks the clusters. What is unreadable or does not answer is left out.
-    pub(super) async fn look(admin: &Admin, asked: &Arc<Groups>) -> Result<Self, Failure> {
+    pub(super) async fn look(registry: &SharedRegistry, asked: &Arc<Groups>) -> Result<Self, Failure> {
+        let admin = Admin::new(Arc::clone(registry));
         let topics = admin.topics().await?.into_iter();
         let topics = topics.filter_map(|topic| Some((topic.name, topic.meta.ok()??.cluster.to_string())));
         let mut estate = Self { topics: topics.collect(), ..Self::default() };
@@ -64,12 +72,29 @@ impl Estate {
         while !questions.is_empty() {
             estate.note(questions.join_next().await);
         }
+        estate.count_instances(registry).await;
         Ok(estate)
     }
 
+    /// Clients register as children of their topic's or group's node.
+    async fn count_instances(&mut self, registry: &SharedRegistry) {
+        let topics = self.topics.keys().map(|name| (Kind::Topic, name, format!("{}/{name}", path::TOPICS)));
+        let groups = self.groups.keys().map(|name| (Kind::Group, name, format!("{}/{name}", path::GROUPS)));
+        let nodes: Vec<_> = topics.chain(groups).collect();
+        for nodes in nodes.chunks(PIPELINED) {
+            let requests: Vec<_> = nodes.iter().map(|(_, _, path)| registry.children(path)).collect();
+            let answers = join_all(requests).await;
+            for ((kind, name, _), answer) in nodes.iter().zip(answers) {
+                if let Ok(Some(clients)) = answer {
+                    self.instances.insert((*kind, (*name).clone()), clients.len());
+                }
+            }
+        }
+    }
+
     /// Looks again. Without the registry the names stay, but nobody knows how far groups are.
-    pub(super) async fn look_again(&mut self, admin: &Admin, asked: &Arc<Groups>) {
-        match Self::look(admin, asked).await {
+    pub(super) async fn look_again(&mut self, registry: &SharedRegistry, asked: &Arc<Groups>) {
+        match Self::look(registry, asked).await {
             Ok(seen) => *self = seen,
             Err(error) => self.lose_sight(&error),
         }
@@ -77,6 +102,7 @@ impl Estate {
 
     fn lose_sight(&mut self, error: &Failure) {
         self.groups.values_mut().for_each(|group| group.lag = None);
+        self.instances.clear();
         self.trouble = Some(format!("lag is not known: {error}"));
     }
 

@@ -1,6 +1,7 @@
 //! `zmsctl top`.
 
 mod estate;
+mod layout;
 mod screen;
 mod table;
 
@@ -17,7 +18,7 @@ use tokio::{
     task::JoinHandle,
     time::{Instant, MissedTickBehavior, interval},
 };
-use zms_sdk::admin::Admin;
+use zms_sdk::registry::port::SharedRegistry;
 
 use self::{
     estate::Estate,
@@ -40,9 +41,14 @@ Examples:
   zmsctl top --sort lag billing
   zmsctl top --once --output json
 
-Columns: instances that report; messages sent or handled per second and failures per second, over the last minute; latency
-in milliseconds of the slowest instance; lag in messages, which broadcast groups have none of. Services report every 10 s,
-Java's too, unless they are set otherwise: --once does not wait for those that report less often than every 25 s.
+Columns: connected instances; messages sent or handled per second and failures per second, over the last minute; latency
+in milliseconds of the slowest instance; lag in messages, which broadcast groups do not have. An unknown value is -, or
+null in JSON. A narrow terminal shows fewer latency columns.
+
+Services, including Java's, report rates and latency every 10 s by default; --once does not wait for those that report
+less often than every 25 s. They need these topics, which have to exist when top starts:
+  zmsctl topic create statistic_topic_producerinfo --cluster a --partitions 3 --register
+  zmsctl topic create statistic_topic_consumerinfo --cluster a --partitions 3 --register
 ";
 
 #[derive(Debug, Args)]
@@ -67,11 +73,12 @@ impl TopArgs {
         let groups = Arc::new(Groups::new(admin.clone(), context.wait()));
         let feed = Feed::open(context, &admin).await?;
         feed.caught_up(context.wait()).await;
-        let estate = Estate::look(&admin, &groups).await?;
+        let registry = context.registry().await?;
+        let estate = Estate::look(&registry, &groups).await?;
         let shown = match context.output() {
-            Output::Json if !self.once => self.stream(estate, (&admin, &groups), &feed).await,
+            Output::Json if !self.once => self.stream(estate, &registry, &groups, &feed).await,
             Output::Table if !self.once && stdout().is_terminal() => {
-                self.screen(estate, (admin, groups), &feed, &context.registry_name()).await
+                self.screen(estate, registry, groups, &feed, &context.registry_name()).await
             }
             _ => Ok(self.answer(&estate, &feed)),
         };
@@ -81,7 +88,7 @@ impl TopArgs {
 
     fn tables(&self, estate: &Estate, feed: &Feed) -> Tables {
         let figures = feed.board().figures(Instant::now());
-        Tables::new(estate, &figures, &self.filter).sorted(self.sort, Direction::Usual)
+        Tables::new(estate, &figures, &feed.problems(), &self.filter).sorted(self.sort, Direction::Usual)
     }
 
     fn answer(&self, estate: &Estate, feed: &Feed) -> View {
@@ -95,7 +102,8 @@ impl TopArgs {
     async fn stream(
         &self,
         mut estate: Estate,
-        (admin, groups): (&Admin, &Arc<Groups>),
+        registry: &SharedRegistry,
+        groups: &Arc<Groups>,
         feed: &Feed,
     ) -> Result<View, Failure> {
         let mut interrupt = Interrupt::watch()?;
@@ -116,28 +124,29 @@ impl TopArgs {
             if let Err(gone) = print::line(Output::Json, String::new, value) {
                 return gone.outcome().map(|()| View::Printed);
             }
-            estate.look_again(admin, groups).await;
+            estate.look_again(registry, groups).await;
         }
     }
 
     async fn screen(
         &self,
         estate: Estate,
-        (admin, groups): (Admin, Arc<Groups>),
+        registry: SharedRegistry,
+        groups: Arc<Groups>,
         feed: &Feed,
-        registry: &str,
+        address: &str,
     ) -> Result<View, Failure> {
         let mut interrupt = Interrupt::watch()?;
-        let (estates, looking) = keep_looking(estate, (admin, groups), self.every);
+        let (estates, looking) = keep_looking(estate, registry, groups, self.every);
         let mut screen = Screen::new(self.sort, &self.filter);
         let mut keys = keys()?;
         let mut redraw = paced(Duration::from_secs(1));
         let mut terminal = ratatui::try_init().map_err(|error| cannot(&error))?;
         let ended = loop {
             let figures = feed.board().figures(Instant::now());
-            let tables = Tables::new(&estates.borrow(), &figures, &screen.filter);
+            let tables = Tables::new(&estates.borrow(), &figures, &feed.problems(), &screen.filter);
             let tables = tables.sorted(screen.sort, screen.direction);
-            if let Err(error) = terminal.draw(|frame| screen.draw(frame, &tables, &visible(registry))) {
+            if let Err(error) = terminal.draw(|frame| screen.draw(frame, &tables, &visible(address))) {
                 break Err(cannot(&error));
             }
             tokio::select! {
@@ -158,7 +167,8 @@ impl TopArgs {
 /// Looks at registry and clusters in the background, so that one that is slow holds up no key.
 fn keep_looking(
     first: Estate,
-    (admin, groups): (Admin, Arc<Groups>),
+    registry: SharedRegistry,
+    groups: Arc<Groups>,
     every: Duration,
 ) -> (watch::Receiver<Estate>, JoinHandle<()>) {
     let (estates, seen) = watch::channel(first.clone());
@@ -168,7 +178,7 @@ fn keep_looking(
         look.tick().await;
         loop {
             look.tick().await;
-            estate.look_again(&admin, &groups).await;
+            estate.look_again(&registry, &groups).await;
             estates.send_replace(estate.clone());
         }
     });

@@ -10,7 +10,10 @@ use ratatui::{
 };
 use serde_json::Value;
 
-use super::table::{Direction, GROUP_COLUMNS, Sort, TOPIC_COLUMNS, Tables};
+use super::{
+    layout::{Column, fit, shorten},
+    table::{Direction, GROUP_COLUMNS, Sort, TOPIC_COLUMNS, Tables},
+};
 use crate::{
     text::{counted, visible},
     view::cell,
@@ -88,10 +91,11 @@ impl Screen {
         let longest = tables.topics.len().max(tables.groups.len());
         self.skipped = self.skipped.min(longest.saturating_sub(1));
         let topics = u16::try_from(tables.topics.len()).unwrap_or(u16::MAX).saturating_add(2);
+        let head = u16::try_from(tables.problems.len().max(1) + 1).unwrap_or(u16::MAX);
         // The topics' table is no higher than it has to be, and leaves half of the screen to the groups.
-        let most = frame.area().height.saturating_sub(3) / 2;
+        let most = frame.area().height.saturating_sub(head).saturating_sub(1) / 2;
         let [head, above, below, foot] = Layout::vertical([
-            Constraint::Length(2),
+            Constraint::Length(head),
             Constraint::Length(topics.min(most)),
             Constraint::Fill(1),
             Constraint::Length(1),
@@ -99,9 +103,9 @@ impl Screen {
         .areas(frame.area());
         let counts = [(tables.topics.len(), "topic"), (tables.groups.len(), "group")];
         let counts = counts.map(|(count, what)| counted(count as u64, what)).join(", ");
-        let trouble = tables.trouble.as_deref().map(visible).unwrap_or_default();
+        let problems = tables.problems.iter().map(|problem| Line::from(visible(problem)).red());
         let heading = Line::from(format!("zmsctl top   {about}   {counts}")).bold();
-        frame.render_widget(Text::from(vec![heading, Line::from(trouble).red()]), head);
+        frame.render_widget([heading].into_iter().chain(problems).collect::<Text<'_>>(), head);
         self.table(frame, above, TOPIC_COLUMNS, &tables.topics);
         self.table(frame, below, GROUP_COLUMNS, &tables.groups);
         let foot_line = match (self.is_typing, self.filter.as_str()) {
@@ -113,28 +117,25 @@ impl Screen {
     }
 
     fn table(&self, frame: &mut Frame<'_>, area: Rect, columns: &[&str], rows: &[Value]) {
-        let text = |row: &Value, column: &str| row.get(column).map_or_else(String::new, cell);
+        let columns = fit(columns, rows, self.sort.column(), area.width.into());
+        let text = |row: &Value, column: &Column<'_>| shorten(cell(&row[column.field]), column.width);
         let heading = columns.iter().enumerate().map(|(index, column)| {
-            let decides = *column == self.sort.column() || (self.sort == Sort::Name && index == 0);
+            let decides = column.field == self.sort.column() || (self.sort == Sort::Name && index == 0);
             let arrow = match (decides, self.direction) {
                 (false, _) => "",
                 (true, Direction::Usual) => "▼",
                 (true, Direction::Reversed) => "▲",
             };
-            Line::from(format!("{}{arrow}", column.to_uppercase())).alignment(alignment(index))
+            Line::from(format!("{}{arrow}", column.field.to_uppercase())).alignment(alignment(index))
         });
-        let shown = rows.iter().skip(self.skipped).map(|row| {
+        let shown = rows.iter().skip(self.skipped).take(area.height.into()).map(|row| {
             let cells = columns.iter().enumerate();
             let cells =
                 cells.map(|(index, column)| Line::from(text(row, column)).alignment(alignment(index)));
             let has_trouble = row["failures"].as_f64().is_some_and(|failures| failures > 0.0);
             Row::new(cells).style(if has_trouble { Style::new().red() } else { Style::new() })
         });
-        let widths = columns.iter().enumerate().map(|(index, column)| match index {
-            0 => Constraint::Fill(3),
-            1 => Constraint::Fill(1),
-            _ => Constraint::Length(u16::try_from(column.len() + 1).unwrap_or(u16::MAX).max(8)),
-        });
+        let widths = columns.iter().map(|column| u16::try_from(column.width).unwrap_or(u16::MAX));
         let table =
             Table::new(shown, widths).header(Row::new(heading).style(Style::new().bold().underlined()));
         frame.render_widget(table, area);
@@ -182,7 +183,7 @@ mod tests {
         let tables = Tables {
             topics: vec![row("topic", "orders")],
             groups: vec![row("group", "billing"), row("group", "audit\u{1b}")],
-            trouble: Some("lag is not known".to_owned()),
+            problems: vec!["lag is not known".to_owned()],
         };
         let mut screen = Screen::default();
         let lines = shown(&mut screen, &tables);

@@ -6,6 +6,7 @@ use serde_json::Value;
 use zms_integration_tests::{
     proxy::Proxy,
     services::{Shared, require_services},
+    wait::await_that,
 };
 
 use crate::operator::{Operator, end, interrupt};
@@ -83,6 +84,24 @@ fn top_shows_what_services_report_and_how_far_groups_are() {
     );
     let refused = operator.run(&["watch", "--rule", &format!("lag({name}) > 2")]).expect(5);
     assert!(refused.stderr.contains("is a broadcast group"), "{refused:?}");
+}
+
+#[test]
+fn top_without_statistics_counts_registered_instances_and_knows_no_rates() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let name = operator.topic_and_group("1");
+    let consumer = operator.spawn(&["consume", &name]);
+    let top = || operator.json(&["top", "--once", "-o", "json"]);
+    await_that("the consumer is counted", || top()["groups"][0]["instances"] == 1);
+    let seen = top();
+    for row in [row(&seen["topics"], "topic", &name), row(&seen["groups"], "group", &name)] {
+        assert_eq!((row.get("rate"), row.get("p99Ms")), (Some(&Value::Null), Some(&Value::Null)), "{row}");
+    }
+    interrupt(&consumer);
+    end(consumer).expect(0);
 }
 
 #[test]
