@@ -18,6 +18,11 @@ pub(crate) fn utc(unix_ms: u64) -> String {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(unix_ms.min(LATEST_MS))).to_string()
 }
 
+/// Formats the time elapsed since `unix_ms` as `2h 5m 7s`.
+pub(crate) fn since(unix_ms: u64) -> String {
+    humantime::format_duration(Duration::from_secs(now_ms().saturating_sub(unix_ms) / 1000)).to_string()
+}
+
 /// Parses a start position, and refuses a `timestamp:` that is evidently not in milliseconds.
 pub(crate) fn consume_from(text: &str) -> Result<ConsumeFrom, String> {
     let from = text.parse().map_err(|_| format!("expected {}", ConsumeFrom::ACCEPTED))?;

@@ -21,7 +21,7 @@ pub(crate) const ABOUT: &str = "\
 Checks that entries can be read, refer to things that exist and agree with one another; that every cluster answers and
 is the one that is meant; that clients can be opened with the settings of every topic and group; and that every topic
 exists on its cluster, has leaders, and has limits that fit: those of brokers, topics, and producers by the registry.
-Nothing is changed.
+Nothing is changed. A finding that applies to several entries is printed once; --output json lists each.
 
 Clusters are asked in parallel, each with --wait for an answer, so that dead ones cost that time once.
 
@@ -85,18 +85,7 @@ fn report(scope: &Scope, findings: &[Finding]) -> View {
         counted(topics as u64, "topic"),
         counted(groups as u64, "group")
     );
-    let listed: String = findings
-        .iter()
-        .map(|finding| {
-            finding.text()
-                + "
-"
-        })
-        .collect();
-    let text = format!(
-        "{listed}{found}; checked {checked}
-"
-    );
+    let text = format!("{}{found}; checked {checked}\n", finding::list(findings));
     let failure = (errors > 0)
         .then(|| Failure::Found { what: format!("the doctor found {}", counted(errors, "error")), code: 20 });
     View::Report { value, text, failure }

@@ -18,6 +18,7 @@ use super::{
     estate::{Entries, Estate},
     finding::Finding,
 };
+use crate::time;
 
 pub(super) fn check(estate: &Estate) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -238,8 +239,17 @@ fn dropped(subject: &str, what: &str, scope: Settings, settings: &BTreeMap<Strin
     dropped.into_iter().map(finding).collect()
 }
 
+/// The registry does not record whether a command is running a migration, so every unfinished one is a warning.
 fn moving(topic: &str, record: &MigrationRecord) -> Finding {
-    Finding::note(format!("topic {topic}"), format!("is being moved: phase {}", record.phase))
-        .means("its groups may be on another cluster than the topic until the end of the move")
-        .todo("nothing, if the move makes progress")
+    let started = match record.started_at_ms {
+        0 => "at an unknown time".to_owned(),
+        started => format!("{} ago", time::since(started)),
+    };
+    let found = format!("has an unfinished migration in phase {}, started {started}", record.phase);
+    Finding::warning(format!("topic {topic}"), found)
+        .means("a migration advances only while a command runs it; until it ends, groups may not receive new messages")
+        .todo(format!(
+            "`zmsctl migrate resume {topic}`, which is safe even if another command is running it; `zmsctl migrate status \
+             {topic}` shows what it waits for"
+        ))
 }
