@@ -18,7 +18,7 @@ pub enum MoveError {
     #[error(transparent)]
     Unreadable(#[from] MetaError),
     /// The run was stopped from inside. The move stays as it is: resume it.
-    #[error("the run broke off: {0}; the move stays as it is, resume it")]
+    #[error("migration interrupted: {0}; continue with `zmsctl migrate resume`")]
     BrokeOff(String),
 }
 

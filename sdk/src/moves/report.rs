@@ -114,7 +114,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let topic = &self.topic;
         match &self.ending {
-            Ending::NothingToDo => return write!(f, "{topic}: no move is under way"),
+            Ending::NothingToDo => return write!(f, "{topic}: no migration is in progress"),
             Ending::Aborted(None) => write!(f, "{topic} stays where it was")?,
             Ending::Aborted(Some(conflict)) => write!(f, "{topic} stays where it was: {conflict}")?,
             Ending::Moved(to) => write!(f, "{topic} is on {to}")?,
@@ -122,13 +122,13 @@ impl fmt::Display for Report {
         write!(f, "; took {:.1} s", self.took.as_secs_f32())?;
         // A run that took the move up later has not seen them hold.
         if !self.longest_hold.is_zero() {
-            write!(f, ", senders held for {} ms at most", self.longest_hold.as_millis())?;
+            write!(f, ", producers paused for {} ms at most", self.longest_hold.as_millis())?;
         }
         for Followed { group, after } in &self.followed {
             write!(f, ", group {group} followed after {:.1} s", after.as_secs_f32())?;
         }
         if self.stragglers > 0 {
-            write!(f, ", {} stragglers on the source were handled", self.stragglers)?;
+            write!(f, ", {} late messages on the source were handled", self.stragglers)?;
         }
         for group in &self.skipped {
             write!(f, ", group {group} was skipped")?;

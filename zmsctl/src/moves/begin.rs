@@ -1,14 +1,24 @@
 //! `zmsctl topic migrate`.
 
 use clap::Args;
-use zms_sdk::{TopicName, moves::Moves};
+use zms_core::migration::Record;
+use zms_sdk::{
+    TopicName,
+    admin::AdminError,
+    moves::{Moves, Permits, Phase, Run, Survey},
+};
 
 use super::{
     follow::{Wish, follow},
     options::{MoveArgs, PatienceArgs},
     plan::Plan,
 };
-use crate::{context::Context, failure::Failure, view::View};
+use crate::{
+    context::Context,
+    failure::Failure,
+    print::note,
+    view::{Output, View},
+};
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -17,8 +27,8 @@ Examples:
   zmsctl topic migrate orders --to b --mode strict  # order by key although Java services send, too
   zmsctl topic migrate orders --to b --mode forced  # cluster a is dead
 
-Ctrl-C stops watching and leaves the move as it is; it says how to go on, and how to go back. Nothing is lost by that,
-nor by a lost connection: `zmsctl migrate status orders` shows where it stands.
+After Ctrl-C or a lost connection the migration stays in its phase, and nothing is lost. The same command resumes it, and
+`zmsctl migrate status orders` shows its progress.
 ";
 
 #[derive(Debug, Args)]
@@ -37,14 +47,44 @@ pub(crate) struct MigrateArgs {
 impl MigrateArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, Failure> {
         if !self.plan {
-            let run = async { Ok(self.moves(context).await?.start(&self.name, self.how.options())) };
-            return follow(&self.name, run, Wish::Moves, context.output()).await;
+            return follow(&self.name, self.start_or_resume(context), Wish::Moves, context.output()).await;
         }
         let moves = self.moves(context).await?;
-        let from = context.admin().await?.topic(&self.name).await?.cluster;
-        let survey = moves.plan(&self.name, &self.how.options()).await?;
+        let current = context.admin().await?.topic(&self.name).await?.cluster;
+        let (from, resumes, survey) = match self.unfinished(context).await? {
+            Some(record) => (record.from.unwrap_or(current), Some(record.phase), Survey::default()),
+            None => (current, None, moves.plan(&self.name, &self.how.options()).await?),
+        };
         let (to, mode) = (self.how.to.clone(), self.how.mode());
-        Ok(Plan { topic: self.name, from, to, mode, resumes: None, survey }.view())
+        Ok(Plan { topic: self.name, from, to, mode, resumes, survey }.view())
+    }
+
+    async fn start_or_resume(&self, context: &Context) -> Result<Run, Failure> {
+        let moves = self.moves(context).await?;
+        let Some(record) = self.unfinished(context).await? else {
+            return Ok(moves.start(&self.name, self.how.options()));
+        };
+        if context.output() == Output::Table {
+            note(&format!(
+                "resuming the migration in phase {}, with its original --hold-limit and --legacy",
+                record.phase
+            ));
+        }
+        Ok(moves.resume(&self.name, Permits::default()))
+    }
+
+    /// Returns the topic's unfinished migration if it has the requested target and mode.
+    async fn unfinished(&self, context: &Context) -> Result<Option<Record>, Failure> {
+        let record = match context.admin().await?.migration(&self.name).await {
+            // The coordinator refuses these, with advice.
+            Err(AdminError::Missing { .. } | AdminError::Unreadable(_)) => None,
+            record => record?,
+        };
+        Ok(record.filter(|record| {
+            let is_aborted = record.phase == Phase::Closing && record.tail == record.to;
+            let is_requested = record.to.as_ref() == Some(&self.how.to) && record.mode == self.how.mode();
+            record.is_running() && !matches!(record.phase, Phase::Unknown(_)) && is_requested && !is_aborted
+        }))
     }
 
     /// For a target that the registry knows.

@@ -59,7 +59,7 @@ pub(super) async fn follow(
                     return Err(stop(run, &progress).await);
                 }
                 wants_to_stop = true;
-                screen.say("senders hold just now: stopping as soon as they go on; Ctrl-C again stops at once");
+                screen.say("producers are paused: stopping as soon as they resume; Ctrl-C again stops at once");
             }
         }
         if wants_to_stop && !has_senders_hold(&progress) {
@@ -91,7 +91,7 @@ async fn stop(run: Run, seen: &Progress) -> Failure {
     let what = match timeout(ANSWER, run.stop()).await {
         Ok(Ok(now)) => stopped(seen, &now),
         _ => format!(
-            "stopped watching; the registry does not say how the move of {topic} stands\n  \
+            "stopped watching; the registry did not report the state of the migration of {topic}\n  \
              look:  zmsctl migrate status {topic}",
             topic = seen.topic
         ),

@@ -38,7 +38,7 @@ Examples:
 ";
 const RESUME_EXAMPLES: &str = "\
 Examples:
-  zmsctl migrate resume orders                    # whoever began it, and whatever became of him
+  zmsctl migrate resume orders                    # after Ctrl-C or a crash, from any host
   zmsctl migrate resume orders --source-is-dead   # the old cluster will not come back soon
 ";
 const SKIP_EXAMPLES: &str = "\
@@ -54,7 +54,7 @@ pub(crate) enum Command {
         /// The topic; without it, all moves under way.
         topic: Option<TopicName>,
     },
-    /// Goes on with a move that was begun, and shows how far it is. Does no harm while somebody else does the same.
+    /// Resumes a migration and shows its progress. Safe while another command is running it.
     #[command(after_help = RESUME_EXAMPLES)]
     Resume {
         #[command(flatten)]
@@ -64,7 +64,7 @@ pub(crate) enum Command {
         #[arg(long)]
         source_is_dead: bool,
     },
-    /// Has the topic stay where it is. Possible until senders have gone to the new cluster.
+    /// Aborts the migration. Only possible before producers cut over.
     Abort {
         #[command(flatten)]
         of: RunArgs,

@@ -13,12 +13,12 @@ use crate::text::duration;
 /// What a move promises.
 #[derive(Debug, Clone, Copy, Default, ValueEnum)]
 enum ModeArg {
-    /// Order by key. Senders hold for some tenths of a second. Needs all clients to be of this SDK.
+    /// Order by key. Producers pause for some tenths of a second. Needs all clients to be of this SDK.
     #[default]
     Ordered,
-    /// Order by key, whoever else sends: the old cluster is closed at its brokers while senders hold.
+    /// Order by key, with any producer: the old cluster is closed for writes while producers pause.
     Strict,
-    /// Order for each sender, without a hold.
+    /// Order for each producer, without a pause.
     Fast,
     /// The old cluster is dead: go at once. What it still has is handled when it is back.
     Forced,
@@ -35,7 +35,7 @@ pub(crate) struct MoveArgs {
     /// Accepts Java clients and old SDKs, which follow without a word: what they send may overtake, nothing is lost.
     #[arg(long)]
     legacy: bool,
-    /// How long senders hold in one attempt at most. After that they go on as before, and it is tried again later.
+    /// The longest pause of producers in one cutover attempt. After it they resume on the old cluster until the next attempt.
     #[arg(long, default_value = "10s", value_parser = duration, value_name = "DURATION")]
     hold_limit: Duration,
 }
@@ -59,7 +59,7 @@ impl MoveArgs {
 /// How long to wait for what nobody can be asked about.
 #[derive(Debug, Args)]
 pub(crate) struct PatienceArgs {
-    /// For how long the end of the closed topic has to stand still: the brokers' replica.lag.time.max.ms and some more.
+    /// How long the end offsets of the closed topic must stay unchanged: the brokers' replica.lag.time.max.ms and some more.
     #[arg(long, default_value = "35s", value_parser = duration, value_name = "DURATION")]
     replica_lag: Duration,
     /// For how long at least the old cluster stays watched for late messages.

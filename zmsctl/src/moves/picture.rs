@@ -36,7 +36,7 @@ pub(super) fn group(progress: &Progress, group: &GroupProgress) -> String {
         }
         _ => {}
     }
-    let _ = write!(text, ", {}", counted(group.members as u64, "member"));
+    let _ = write!(text, ", {}", counted(group.members as u64, "registered consumer"));
     if group.is_suspended {
         text.push_str(", suspended");
     }
@@ -52,13 +52,21 @@ pub(super) fn waits(progress: &Progress) -> Vec<String> {
     lines.extend(progress.waits_for.iter().take(OBSTACLES).map(|obstacle| with_remedy(progress, obstacle)));
     let more = progress.waits_for.len().saturating_sub(OBSTACLES);
     if more > 0 {
-        lines.push(format!("and {more} more of the like"));
+        lines.push(format!("and {more} more"));
     }
     lines
 }
 
 fn with_remedy(progress: &Progress, obstacle: &Obstacle) -> String {
     let words = visible(&obstacle.to_string());
+    if let Obstacle::GroupBehind { group, suspended: false, .. } = obstacle
+        && progress.groups.iter().any(|of| of.name == *group && of.members == 0)
+    {
+        let skip = format!("zmsctl migrate skip-group {} {group}", progress.topic);
+        return format!(
+            "{words}, and no registered consumer; do: start one, or leave them unread with {skip}"
+        );
+    }
     match remedy(&progress.topic, obstacle) {
         Some(remedy) => format!("{words}; do: {}", visible(&remedy)),
         None => words,
@@ -83,7 +91,7 @@ pub(super) fn lines(progress: &Progress) -> Vec<String> {
 pub(super) fn role(role: &Role) -> String {
     match role {
         Role::Producer => "producer".to_owned(),
-        Role::Member(group) => format!("member of {group}"),
+        Role::Member(group) => format!("consumer in {group}"),
     }
 }
 

@@ -82,7 +82,9 @@ impl Plan {
             lines.push("To know before:".to_owned());
             lines.extend(texts(&self.survey.warnings).iter().map(|warning| format!("  - {warning}")));
         }
-        if self.can_begin() {
+        if let Some(phase) = &self.resumes {
+            lines.push(format!("This migration has already started, and would be resumed in phase {phase}."));
+        } else if self.can_begin() {
             lines.push("Nothing speaks against it.".to_owned());
         } else {
             lines.push("It cannot begin:".to_owned());

@@ -22,10 +22,10 @@ pub(super) fn summary(report: &Report) -> String {
     let topic = &report.topic;
     match &report.ending {
         Ending::Moved(to) => format!("{topic} is on {to}"),
-        Ending::Aborted(None) => format!("{topic} stays where it was: the move was aborted"),
+        Ending::Aborted(None) => format!("{topic} stays where it was: the migration was aborted"),
         Ending::Aborted(Some(conflict)) => format!("{topic} stays where it was: {}", visible(conflict)),
         Ending::NothingToDo => {
-            format!("no move of {topic} is under way; zmsctl migrate history {topic} tells of past ones")
+            format!("no migration of {topic} is in progress; zmsctl migrate history {topic} lists past ones")
         }
     }
 }
@@ -37,7 +37,7 @@ fn text(report: &Report) -> String {
         let mut line = |name: &str, value: String| lines.push(format!("  {name:18} {value}"));
         line("took", seconds(report.took));
         if report.rounds > 0 {
-            line("senders held", held(report));
+            line("producers paused", held(report));
         }
         for followed in &report.followed {
             let after = seconds(followed.after);
@@ -47,10 +47,10 @@ fn text(report: &Report) -> String {
             );
         }
         for group in &report.skipped {
-            line("group skipped", format!("{group}: what it had left on the old cluster is not handled"));
+            line("group skipped", format!("{group}: its backlog on the old cluster stays unread"));
         }
         if let Ending::Moved(_) = report.ending {
-            line("stragglers", stragglers(report.stragglers));
+            line("late messages", stragglers(report.stragglers));
         }
     }
     lines.push(String::new());
@@ -60,7 +60,7 @@ fn text(report: &Report) -> String {
 fn held(report: &Report) -> String {
     let times = counted(report.rounds, "time");
     if report.longest_hold.is_zero() {
-        format!("{times}, before this command was there to see for how long")
+        format!("{times}, duration unknown")
     } else {
         format!("{times}, {} at most", seconds(report.longest_hold))
     }

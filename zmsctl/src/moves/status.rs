@@ -78,5 +78,5 @@ fn text(progress: &Progress) -> String {
     }
     let (began, by) = (utc(progress.started_at_ms), visible(&progress.begun_by));
     let (topic, back) = (&progress.topic, way_back(progress));
-    text + &format!("begun {began} by {by}\ngo on:    zmsctl migrate resume {topic}\ngo back:  {back}\n")
+    text + &format!("begun {began} by {by}\nresume:   zmsctl migrate resume {topic}\ngo back:  {back}\n")
 }

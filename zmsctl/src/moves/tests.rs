@@ -53,7 +53,7 @@ fn who_is_waited_for_is_named_with_what_to_do() {
     assert_eq!(
         lines(&progress),
         [
-            "orders  a -> b  ordered  prepare (2 of 5): clients connect to b, and go on with a as before",
+            "orders  a -> b  ordered  prepare (2 of 5): clients connect to b, and keep using a",
             "  clients  1 of 2 are ready",
             "  waits: producer p2\u{FFFD}[31m is not ready for the target yet; do: look at the log of that instance, \
              or restart it",
@@ -73,7 +73,10 @@ fn a_group_that_is_behind_is_told_with_what_it_has_left_and_where() {
         members: 2,
     };
     progress.groups = vec![group];
-    assert_eq!(lines(&progress)[1], "  group billing  on a, 7 messages to handle on a, 2 members, suspended");
+    assert_eq!(
+        lines(&progress)[1],
+        "  group billing  on a, 7 messages to handle on a, 2 registered consumers, suspended"
+    );
 }
 
 #[test]
@@ -82,7 +85,7 @@ fn a_long_list_is_cut_and_counted() {
     progress.waits_for =
         (0..40).map(|number| Obstacle::ProducerNotReady { client: format!("p{number}") }).collect();
     let lines = lines(&progress);
-    assert_eq!((lines.len(), lines[7].as_str()), (8, "  waits: and 34 more of the like"));
+    assert_eq!((lines.len(), lines[7].as_str()), (8, "  waits: and 34 more"));
 }
 
 #[test]
@@ -99,10 +102,10 @@ fn the_way_back_is_an_abort_until_senders_have_gone() {
 fn who_stops_watching_is_told_what_senders_do_and_how_to_go_on() {
     let told = |phase| stopped(&in_phase(Phase::Prepare), &in_phase(phase));
     for (phase, words) in [
-        (Phase::Fence, "go on by themselves once the hold limit is over"),
-        (Phase::Cut, "senders hold until somebody goes on with it: do so at once"),
-        (Phase::Settle, "what is sent to b is not handled until"),
-        (Phase::Drain, "goes no further until somebody"),
+        (Phase::Fence, "until the hold limit expires"),
+        (Phase::Cut, "resume it now"),
+        (Phase::Settle, "messages sent to b are not consumed until"),
+        (Phase::Drain, "does not advance until"),
     ] {
         let told = told(phase);
         assert!(told.contains(words) && told.contains("zmsctl migrate resume orders"), "{told}");

@@ -5,6 +5,9 @@ use zms_sdk::{
     moves::{Mode, Obstacle, Phase, Progress},
 };
 
+/// The phases in which a migration can be aborted.
+const ABORTABLE: [Phase; 3] = [Phase::Init, Phase::Prepare, Phase::Fence];
+
 /// The phases that a move of this mode goes through, in order.
 pub(super) fn way(mode: &Mode) -> &'static [Phase] {
     use Phase::{Closing, Cut, Drain, Fence, Init, Prepare, Settle};
@@ -20,19 +23,23 @@ pub(super) fn way(mode: &Mode) -> &'static [Phase] {
 pub(super) fn what_happens((mode, phase): (&Mode, &Phase), from: &str, to: &str) -> String {
     match phase {
         Phase::Prepare if *mode == Mode::Forced => {
-            format!("everybody goes to {to} at once; nobody waits for {from}")
+            format!("all clients switch to {to} at once, without waiting for {from}")
         }
         Phase::Closing if *mode == Mode::Forced => {
-            format!("once {from} is back, it is closed for writes, and what it still has is handled")
+            format!("once {from} is back, it is closed for writes, and its backlog is consumed")
         }
-        Phase::Idle => "no move is under way".to_owned(),
-        Phase::Init => format!("it is noted where each group will begin on {to}"),
-        Phase::Prepare => format!("clients connect to {to}, and go on with {from} as before"),
-        Phase::Fence => format!("senders hold, finish what is under way to {from}, and go on to {to}"),
-        Phase::Cut => format!("senders hold, {from} is closed at its brokers, and they go on to {to}"),
-        Phase::Settle => format!("senders go over to {to}, each when it has finished with {from}"),
-        Phase::Drain => format!("senders are on {to}; each group handles the rest of {from}, then follows"),
-        Phase::Closing => format!("{from} is closed for writes, and what came there late is handled"),
+        Phase::Idle => "no migration is in progress".to_owned(),
+        Phase::Init => format!("each group's start offsets on {to} are recorded"),
+        Phase::Prepare => format!("clients connect to {to}, and keep using {from}"),
+        Phase::Fence => {
+            format!("producers pause, finish their in-flight sends to {from}, and cut over to {to}")
+        }
+        Phase::Cut => format!("producers pause, {from} is closed for writes, and they cut over to {to}"),
+        Phase::Settle => format!("each producer cuts over to {to} once its sends to {from} have finished"),
+        Phase::Drain => {
+            format!("producers are on {to}; each group consumes its backlog on {from}, then follows")
+        }
+        Phase::Closing => format!("{from} is closed for writes, and late messages are consumed"),
         Phase::Unknown(what) => format!("{what} is not known to this version"),
     }
 }
@@ -64,23 +71,23 @@ pub(super) fn stopped(seen: &Progress, now: &Progress) -> String {
     let name = |cluster: &Option<_>| cluster.as_ref().map_or_else(|| "?".to_owned(), ToString::to_string);
     let stays = match phase {
         Phase::Idle if seen.phase == Phase::Idle => {
-            return format!("stopped; no move of {topic} is under way, and nothing has changed");
+            return format!("stopped; no migration of {topic} is in progress, and nothing has changed");
         }
         Phase::Idle => {
             return format!(
-                "stopped watching; the move of {topic} has ended\n  look:  zmsctl migrate history {topic}"
+                "stopped watching; the migration of {topic} has ended\n  look:  zmsctl migrate history {topic}"
             );
         }
-        Phase::Fence => "senders hold, and go on by themselves once the hold limit is over".to_owned(),
-        Phase::Cut => "senders hold until somebody goes on with it: do so at once".to_owned(),
+        Phase::Fence => "producers are paused until the hold limit expires".to_owned(),
+        Phase::Cut => "producers are paused until the migration is resumed; resume it now".to_owned(),
         Phase::Settle => {
-            format!("what is sent to {} is not handled until somebody goes on with it", name(&now.to))
+            format!("messages sent to {} are not consumed until it is resumed", name(&now.to))
         }
-        _ => "it goes no further until somebody goes on with it".to_owned(),
+        _ => "it does not advance until it is resumed".to_owned(),
     };
     format!(
-        "stopped watching; the move of {topic} is in phase {phase}: {stays}\n  \
-         go on:    zmsctl migrate resume {topic}\n  go back:  {}",
+        "stopped watching; the migration of {topic} is in phase {phase}: {stays}\n  \
+         resume:   zmsctl migrate resume {topic}\n  go back:  {}",
         way_back(now)
     )
 }
@@ -89,7 +96,7 @@ pub(super) fn stopped(seen: &Progress, now: &Progress) -> String {
 pub(super) fn way_back(progress: &Progress) -> String {
     let topic = &progress.topic;
     match (&progress.phase, &progress.from) {
-        (Phase::Init | Phase::Prepare | Phase::Fence, _) => format!("zmsctl migrate abort {topic}"),
+        (phase, _) if ABORTABLE.contains(phase) => format!("zmsctl migrate abort {topic}"),
         (_, Some(from)) => format!("once it has ended, zmsctl topic migrate {topic} --to {from}"),
         (_, None) => format!("zmsctl migrate status {topic}"),
     }
@@ -98,8 +105,14 @@ pub(super) fn way_back(progress: &Progress) -> String {
 /// What to do about something that stands in a move's way, where more can be said than it says itself.
 pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
     Some(match obstacle {
-        Obstacle::AnotherMove { .. } => {
-            format!("zmsctl migrate status {topic}; then zmsctl migrate resume {topic}, or abort")
+        Obstacle::AnotherMove { phase, .. } => {
+            let resume =
+                format!("zmsctl migrate resume {topic} (with --source-is-dead if the old cluster is down)");
+            if ABORTABLE.iter().any(|abortable| abortable.to_string() == *phase) {
+                format!("{resume}, or zmsctl migrate abort {topic}")
+            } else {
+                resume
+            }
         }
         Obstacle::NoTopic => "zmsctl topic list".to_owned(),
         Obstacle::GroupElsewhere { group, topic_on, .. } => {
@@ -130,7 +143,9 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
             "look at the brokers that it sends to, or begin again with a longer --hold-limit".to_owned()
         }
         Obstacle::UnknownWriter { .. } => {
-            format!("find the writer, or zmsctl migrate abort {topic} and move with --mode strict")
+            format!(
+                "stop that producer, or zmsctl migrate abort {topic} and use --mode strict, after which its sends fail until it uses the new cluster"
+            )
         }
         Obstacle::OpenTransaction { .. } => "end the transaction, or wait for its timeout".to_owned(),
         Obstacle::GroupBehind { group, suspended: true, .. } => {
@@ -139,7 +154,7 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
         Obstacle::GroupBehind { group, cluster, .. } => {
             format!("zmsctl group lag {group} --cluster {cluster}")
         }
-        Obstacle::ForeignMembers { .. } | Obstacle::GroupBusy { .. } => "end those members".to_owned(),
+        Obstacle::ForeignMembers { .. } | Obstacle::GroupBusy { .. } => "stop those consumers".to_owned(),
         _ => return None,
     })
 }

@@ -11,11 +11,12 @@ use serde_json::Value;
 use zms_integration_tests::{
     proxy::Proxy,
     services::{Shared, require_services},
+    wait::await_that,
 };
 use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions, port::Registry};
 
 use crate::{
-    doctor::write,
+    doctor::{assert_found, write},
     operator::{Operator, end, interrupt},
 };
 
@@ -141,7 +142,45 @@ fn a_move_that_was_left_is_seen_through_by_another_command() {
     assert_eq!(operator.cluster_of("group", &name), "b");
     assert_eq!(operator.json(&["migrate", "status", "-o", "json"]), serde_json::json!([]));
     let over = operator.run(&["migrate", "resume", &name]).expect(0);
-    assert!(over.stdout.contains("no move of"), "{over:?}");
+    assert!(over.stdout.contains("no migration of"), "{over:?}");
+}
+
+#[test]
+fn the_same_command_resumes_an_interrupted_migration() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let name = operator.topic_and_group("1");
+    operator.done(&["produce", &name, "unread", "--count", "10"]);
+    let first = operator.migrate(&name, &[]);
+    let advice = "up to 10 unread messages (no committed offset) in partition 0 on a, and no registered consumer; do: start one";
+    await_that("it waits for the group", || operator.done(&["migrate", "status", &name]).contains(advice));
+    interrupt(&first);
+    end(first).expect(30);
+
+    let report = operator.json(&["doctor", "-o", "json"]);
+    assert_found(
+        &report,
+        "warning",
+        &format!("topic {name}"),
+        "unfinished migration in phase drain, started ",
+    );
+    let plan = end(operator.migrate(&name, &["--plan", "-o", "json"])).expect(0).json(&[]);
+    assert_eq!((&plan["from"], &plan["resumes"]), (&"a".into(), &"drain".into()), "{plan}");
+    for different in [
+        operator.migrate(&name, &["--mode", "forced"]),
+        operator.spawn(&["topic", "migrate", &name, "--to", "a"]),
+    ] {
+        let refused = end(different).expect(5).stderr;
+        assert!(refused.contains("zmsctl migrate resume") && !refused.contains("abort"), "{refused}");
+    }
+
+    let second = operator.migrate(&name, &[]);
+    assert_eq!(operator.done(&["consume", &name, "--max", "10"]).lines().count(), 10);
+    let resumed = end(second).expect(0);
+    assert!(resumed.stdout.contains("duration unknown"), "{resumed:?}");
+    assert_eq!(outline(&operator.json(&["migrate", "history", &name, "-o", "json"])), ["a to b: moved"]);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::name::{ClusterName, GroupName};
 pub enum Obstacle {
     // Refusals: nothing begins.
     /// Another move of the topic is running.
-    #[error("move {id} of this topic is in phase {phase}; see it through or abort it first")]
+    #[error("another migration of this topic ({id}) is in phase {phase}, and has to end first")]
     AnotherMove {
         /// Its id.
         id: String,
@@ -41,7 +41,7 @@ pub enum Obstacle {
         kafka_id: String,
     },
     /// A name means another Kafka cluster than when the move was created.
-    #[error("cluster {cluster} is Kafka cluster {found}; when the move was created it was {stated}")]
+    #[error("cluster {cluster} is Kafka cluster {found}; when the migration started it was {stated}")]
     AnotherKafka {
         /// The name.
         cluster: ClusterName,
@@ -70,7 +70,9 @@ pub enum Obstacle {
         path: String,
     },
     /// A client is registered that takes no part in moves.
-    #[error("{client} at {path} takes no part in moves: update it, or choose strict mode or --legacy")]
+    #[error(
+        "{client} at {path} does not take part in migrations: update it, or choose strict mode or --legacy"
+    )]
     Legacy {
         /// The node that it is registered at.
         path: String,
@@ -111,7 +113,7 @@ pub enum Obstacle {
         to_count: usize,
     },
     /// The last move ended just now.
-    #[error("the last move ended just now; another can begin in {} s", left.as_secs().max(1))]
+    #[error("the last migration ended just now; another can begin in {} s", left.as_secs().max(1))]
     TooSoon {
         /// How long to wait.
         left: Duration,
@@ -140,7 +142,7 @@ pub enum Obstacle {
     },
     /// The task is not possible in this phase.
     #[error(
-        "the move is in phase {phase}: it cannot be aborted any more; move the topic back once it has ended"
+        "the migration is in phase {phase}: it cannot be aborted any more; migrate the topic back once it has ended"
     )]
     TooLate {
         /// The phase.
@@ -168,7 +170,7 @@ pub enum Obstacle {
     },
     /// A group has members on the target that are none of this move.
     #[error(
-        "group {group} has {count} live members on {cluster}, of which {expected} belong to the move: {names}"
+        "group {group} has {count} live members on {cluster}, of which {expected} belong to the migration: {names}"
     )]
     ForeignMembers {
         /// The group.
@@ -189,7 +191,7 @@ pub enum Obstacle {
         client: String,
     },
     /// A member has not joined the target.
-    #[error("member {client} of group {group} has not joined the target yet")]
+    #[error("consumer {client} of group {group} has not joined the target yet")]
     MemberNotReady {
         /// The group.
         group: GroupName,
@@ -198,7 +200,7 @@ pub enum Obstacle {
     },
     /// A producer's sends take long.
     #[error(
-        "producer {client} has a send in flight for {}; a fence would not end within its limit of {}",
+        "producer {client} has a send in flight for {}; the cutover would exceed the hold limit of {}",
         short(*age), short(*limit)
     )]
     SlowProducer {
@@ -210,7 +212,7 @@ pub enum Obstacle {
         limit: Duration,
     },
     /// The last fence ended without a flip.
-    #[error("{failed} fences have ended without a flip; the next begins in {}", short(*left))]
+    #[error("cutover attempt {failed} did not complete; retrying in {}", short(*left))]
     BackOff {
         /// How many.
         failed: u32,
@@ -218,7 +220,7 @@ pub enum Obstacle {
         left: Duration,
     },
     /// A producer does not hold yet.
-    #[error("producer {client} still has sends in flight in round {round}")]
+    #[error("producer {client} still has sends in flight (cutover attempt {round})")]
     ProducerNotQuiet {
         /// The producer's node.
         client: String,
@@ -227,8 +229,8 @@ pub enum Obstacle {
     },
     /// A partition of the source grows although everybody holds.
     #[error(
-        "cluster {cluster}, partition {partition}: the end went from {was} to {is} although every registered producer \
-         holds; somebody else writes there"
+        "cluster {cluster}, partition {partition}: the end offset went from {was} to {is} although every registered producer \
+         is paused; an unregistered producer is writing to it"
     )]
     UnknownWriter {
         /// The source.
@@ -241,7 +243,7 @@ pub enum Obstacle {
         is: i64,
     },
     /// The ends have not stood still for long enough yet.
-    #[error("cluster {cluster}: the ends have to stand still for another {}", short(*left))]
+    #[error("cluster {cluster}: the end offsets must stay unchanged for another {}", short(*left))]
     EndsYoung {
         /// The cluster.
         cluster: ClusterName,
@@ -249,7 +251,7 @@ pub enum Obstacle {
         left: Duration,
     },
     /// A producer has not left the source.
-    #[error("producer {client} still has sends in flight on the source in round {round}")]
+    #[error("producer {client} still has sends in flight on the source (cutover attempt {round})")]
     ProducerNotLeft {
         /// The producer's node.
         client: String,
@@ -266,7 +268,7 @@ pub enum Obstacle {
     },
     /// An open transaction.
     #[error(
-        "cluster {cluster}, partition {partition}: an open transaction at {stable} keeps it from being closed"
+        "cluster {cluster}, partition {partition}: an open transaction at offset {stable} keeps it from being closed"
     )]
     OpenTransaction {
         /// The cluster.
@@ -277,8 +279,7 @@ pub enum Obstacle {
         stable: i64,
     },
     /// A group has not handled a partition up to its mark.
-    #[error("group {group}: {cluster}, partition {partition} is committed to {}, its mark is {mark}{}",
-        position.map_or("nothing".to_owned(), |position| position.to_string()),
+    #[error("group {group} has {} in partition {partition} on {cluster}{}", unread(*position, *mark),
         if *suspended { "; the group is suspended" } else { "" })]
     GroupBehind {
         /// The group.
@@ -304,7 +305,7 @@ pub enum Obstacle {
     },
     /// The positions of a group without members of this SDK cannot be committed on the target.
     #[error(
-        "group {group} has {count} live members on {cluster}, so that its start cannot be committed: {names}"
+        "group {group} has {count} live members on {cluster}, so its start offsets cannot be committed: {names}"
     )]
     GroupBusy {
         /// The group.
@@ -317,7 +318,9 @@ pub enum Obstacle {
         names: String,
     },
     /// A broadcast member has not handled a cluster up to its marks.
-    #[error("member {client} of broadcast group {group} has not handled {cluster} up to its marks yet")]
+    #[error(
+        "consumer {client} of broadcast group {group} has not reached the cutover offsets on {cluster} yet"
+    )]
     BroadcastBehind {
         /// The group.
         group: GroupName,
@@ -327,14 +330,14 @@ pub enum Obstacle {
         cluster: ClusterName,
     },
     /// The cluster left behind is kept in closing for a while.
-    #[error("the cluster left behind stays watched for another {}", short(*left))]
+    #[error("checking the old cluster for late messages for another {}", short(*left))]
     Linger {
         /// How long.
         left: Duration,
     },
     /// Somebody else wrote a node that the move depends on.
     #[error(
-        "{path} was written by somebody else: it says {found}, the move needs {needed}; put it right by hand"
+        "{path} was changed outside the migration: it says {found}, the migration needs {needed}; correct it manually"
     )]
     Conflict {
         /// The node.
@@ -355,14 +358,25 @@ fn short(duration: Duration) -> String {
     }
 }
 
+fn unread(committed: Option<i64>, cutover: i64) -> String {
+    let count = cutover.saturating_sub(committed.unwrap_or(0));
+    let messages =
+        if count == 1 { "1 unread message".to_owned() } else { format!("{count} unread messages") };
+    match committed {
+        Some(committed) => format!("{messages} (committed offset {committed}, cutover offset {cutover})"),
+        // The log may start above offset 0.
+        None => format!("up to {messages} (no committed offset)"),
+    }
+}
+
 fn asked(fact: &Fact) -> String {
     match fact {
         Fact::Identity { .. } => "its id".to_owned(),
         Fact::Topic { .. } => "the topic".to_owned(),
         Fact::Access { .. } => "who may use the topic".to_owned(),
-        Fact::Ends { .. } => "the ends of the partitions".to_owned(),
+        Fact::Ends { .. } => "the end offsets".to_owned(),
         Fact::Writes { .. } => "whether the topic is closed".to_owned(),
-        Fact::Committed { group, .. } => format!("the positions of group {group}"),
+        Fact::Committed { group, .. } => format!("the committed offsets of group {group}"),
         Fact::Members { group, .. } => format!("the members of group {group}"),
         Fact::Remainder { partition, from, to, .. } => {
             format!("messages of partition {partition} from {from} to {to}")
@@ -462,7 +476,7 @@ impl fmt::Display for Warning {
             Self::AccessLost { right } => write!(f, "{right} on the source and not on the target"),
             Self::AccessChecked { cluster } => write!(
                 f,
-                "everybody may use the topic on the source; on {cluster} only whom its ACLs let"
+                "the source does not restrict access to the topic, but {cluster} enforces ACLs"
             ),
             Self::UnknownAccess { cluster, reason } => {
                 write!(f, "who may use the topic on cluster {cluster} is not known: {reason}")
@@ -475,7 +489,7 @@ impl fmt::Display for Warning {
                 write!(f, "the topic will be created on {cluster} with {partitions} partitions")
             }
             Self::LegacyClient { path, client } => {
-                write!(f, "{client} at {path} takes no part in moves: order is not promised for what it sends")
+                write!(f, "{client} at {path} does not take part in migrations: order is not promised for what it sends")
             }
             Self::NobodyAtGroup { group } => write!(
                 f,
@@ -483,9 +497,9 @@ impl fmt::Display for Warning {
             ),
             Self::WillBeOpened { cluster } => write!(f, "the topic is closed on {cluster} and will be opened"),
             Self::UnknownIdentity { cluster } => write!(f, "the Kafka id of cluster {cluster} is not known"),
-            Self::Suspended { group } => write!(f, "group {group} is suspended: the move will wait for it"),
+            Self::Suspended { group } => write!(f, "group {group} is suspended: the migration will wait for it"),
             Self::WillRest { left } => {
-                write!(f, "the last move ended just now: this one will wait for {} before it begins", short(*left))
+                write!(f, "the last migration ended just now: this one will wait for {} before it begins", short(*left))
             }
         }
     }
