@@ -168,7 +168,7 @@ fn check(before: &ClusterMeta, after: &ClusterMeta) -> Result<(), AdminError> {
         let reason = "names no server; expected host:port, separated by commas".to_owned();
         return Err(AdminError::Invalid { field: "bootstrap".to_owned(), reason });
     }
-    let servers = after.bootstrap.split(',').map(|server| server.trim_matches(' '));
+    let servers = after.bootstrap.split(|c: char| c == ',' || c.is_whitespace());
     for server in servers.filter(|server| !server.is_empty()) {
         if !address::is_broker(server) && before.bootstrap != after.bootstrap {
             let reason = format!("{server} is not host:port; expected such servers, separated by commas");

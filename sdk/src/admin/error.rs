@@ -55,7 +55,9 @@ pub enum AdminError {
         lives_on: String,
     },
     /// A migration of the topic is running, which this edit would disturb.
-    #[error("topic {topic} is being moved ({state}); wait for the end of the move or abort it")]
+    #[error(
+        "topic {topic} is being moved ({state}); the migration has to end first: `zmsctl migrate status {topic}`"
+    )]
     Moving {
         /// The topic.
         topic: String,

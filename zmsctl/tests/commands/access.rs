@@ -120,7 +120,7 @@ fn who_may_use_a_topic_here_and_not_there_is_named_before_it_moves() {
     assert!(!unchecked.contains("User:") && !unchecked.contains("may use"), "{unchecked}");
     let free = Shared::unique("free");
     operator.done(&["topic", "create", &free, "--cluster", "open", "--partitions", "1", "--register"]);
-    assert!(plan(&free, "new").contains("on new only whom its ACLs let"));
+    assert!(plan(&free, "new").contains("but new enforces ACLs"));
 
     // Who may not ask is told so, and nothing speaks against the move.
     add_as_ops(&operator, "shy", &new);

@@ -65,7 +65,10 @@ fn a_foreign_message_during_the_run_stays_unread() {
     }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
-    let child = operator.spawn(&["verify", "--topic", &name, "--group", &name, "--rate", "5"]);
+    let mut verify = operator.command(&["verify", "--topic", &name, "--group", &name, "--rate", "5"]);
+    // As in the container of a service that skips failing messages.
+    let child =
+        verify.envs([("ZMS_CONSUMER_ATTEMPTS", "1"), ("ZMS_CONSUMER_EXHAUSTED", "skip")]).spawn().unwrap();
     await_that("probes are being sent", || messages_of(&name) > 1);
     let location = operator.done(&["produce", &name, "an order"]);
     let stopped = end(child).expect(5);
