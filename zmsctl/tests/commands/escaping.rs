@@ -18,10 +18,10 @@ fn answers_errors_and_logs_have_no_control_characters() {
     let operator = Operator::new();
     let bootstrap = Shared::get().a().bootstrap();
     let cluster = format!(
-        r#"{{"bootstrap":"{bootstrap}","broker":"{CONTROLS}","clusterId":"{CONTROLS}","properties":{{"{CONTROLS}":"1"}}}}"#
+        r#"{{"schema":1,"bootstrap":"{bootstrap}","broker":"{CONTROLS}","clusterId":"{CONTROLS}","properties":{{"{CONTROLS}":"1"}}}}"#
     );
-    let topic = format!(r#"{{"cluster":"a","producer":{{"{CONTROLS}":"1"}}}}"#);
-    let group = r#"{"cluster":"a","topic":"t"}"#;
+    let topic = format!(r#"{{"schema":1,"cluster":"a","producer":{{"{CONTROLS}":"1"}}}}"#);
+    let group = r#"{"schema":1,"cluster":"a","topic":"t"}"#;
     write(
         &operator,
         &[("/zms/cluster/a", &cluster), ("/zms/topic/t", &topic), ("/zms/consumergroup/g", group)],
