@@ -53,11 +53,12 @@ impl Input {
         }
     }
 
-    /// Tells the operator how many lines were skipped, if any.
+    /// Tells the operator if lines were skipped, or if there were none.
     pub(super) fn note_skipped(&self) {
-        if let Self::Lines { parser, .. } = self
-            && parser.skipped > 0
-        {
+        let Self::Lines { parser, .. } = self else { return };
+        if parser.read == 0 {
+            note("no line was read from stdin; nothing was sent");
+        } else if parser.skipped > 0 {
             note(&format!(
                 "{} skipped; --verbatim sends blank lines too",
                 counted(parser.skipped, "blank line")

@@ -80,7 +80,7 @@ impl Tables {
             let row = |names| row(names, figures.get(key), registered, is_idle);
             match kind {
                 Kind::Topic => {
-                    tables.topics.push(row(json!({ "topic": name, "cluster": estate.topics.get(name) })))
+                    tables.topics.push(row(json!({ "topic": name, "cluster": estate.topics.get(name) })));
                 }
                 Kind::Group => {
                     let group = estate.groups.get(name);

@@ -121,7 +121,10 @@ impl VerifyArgs {
             )));
         }
         if meta.suspend {
-            note(&format!("group {group} is suspended: nothing is handled until it is resumed"));
+            note(&format!(
+                "warning: group {group} is suspended; unless it is resumed during this run, its next consumer will \
+                 receive the probes"
+            ));
         }
         Ok(meta)
     }

@@ -61,6 +61,7 @@ fn byte_order_marks_and_blank_lines_are_sent_only_on_request() {
         .expect(0);
     assert!(fed.stderr.contains("2 blank lines skipped"), "{fed:?}");
     operator.feed(&["produce", &name, "--key=k", "--verbatim"], "\u{FEFF}3\n\n").expect(0);
+    assert!(operator.run(&["produce", &name]).expect(0).stderr.contains("nothing was sent"));
     operator.done(&["produce", &name, "--key=k", "-1.5"]);
     operator.done(&["produce", &name, "--key=k", "--", "--dry-run"]);
 
