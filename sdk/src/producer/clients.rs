@@ -31,6 +31,14 @@ use crate::engine::port::{Engine, OpenError, ProducerClient, ProducerSpec};
 pub(super) struct ClientKey {
     pub(super) cluster: Arc<ClusterSpec>,
     pub(super) properties: Vec<(String, String)>,
+    /// Gives a topic that was created again a client that has not seen it before.
+    pub(super) generation: usize,
+}
+
+impl ClientKey {
+    pub(super) fn same_settings(&self, other: &Self) -> bool {
+        self.cluster.same_client(&other.cluster) && self.properties == other.properties
+    }
 }
 
 impl fmt::Debug for ClientKey {
@@ -42,7 +50,7 @@ impl fmt::Debug for ClientKey {
 
 impl PartialEq for ClientKey {
     fn eq(&self, other: &Self) -> bool {
-        self.cluster.same_client(&other.cluster) && self.properties == other.properties
+        self.same_settings(other) && self.generation == other.generation
     }
 }
 
@@ -64,6 +72,8 @@ pub(super) struct Slot {
     /// Leases. Rises only under the cache's lock, so that a client about to be closed is never handed out.
     users: AtomicUsize,
     unused_since: Mutex<Option<Instant>>,
+    /// When the client last fetched a topic's metadata on request.
+    answered_at: Mutex<Option<Instant>>,
     failed: AtomicBool,
     retired: AtomicBool,
     pub(super) urgency: Urgency,
@@ -105,6 +115,8 @@ pub(super) struct Clients {
     runtime: Handle,
 }
 
+/// How long a metadata response counts as proof that a client works.
+const RECENT: Duration = Duration::from_secs(10);
 /// How long an unused client may take to close.
 const FAREWELL: Duration = Duration::from_secs(5);
 /// Topics of one client whose metadata is fetched at a time. A thousand topics on a cluster that does not answer must not
@@ -113,7 +125,7 @@ const WARMING: usize = 4;
 /// More topics than a service is likely to send to all of them soon.
 pub(super) const MANY: usize = 100;
 /// How long a client may overrun the deadline of a close before it is left to itself.
-const OVERTIME: Duration = Duration::from_secs(2);
+pub(super) const OVERTIME: Duration = Duration::from_secs(2);
 
 impl Clients {
     pub(super) fn new(engine: Arc<dyn Engine>, client_id: String, counters: Arc<Counters>) -> Self {
@@ -286,6 +298,7 @@ impl Slot {
             client: OnceCell::new(),
             users: AtomicUsize::new(0),
             unused_since: Mutex::new(None),
+            answered_at: Mutex::new(None),
             failed: AtomicBool::new(false),
             retired: AtomicBool::new(false),
             urgency: Urgency::default(),
@@ -337,6 +350,23 @@ impl Slot {
 impl Lease {
     pub(super) fn client(&self) -> &Arc<dyn ProducerClient> {
         &self.client
+    }
+
+    pub(super) fn key(&self) -> &ClientKey {
+        &self.user.0.key
+    }
+
+    pub(super) fn note_answer(&self) {
+        *self.user.0.answered_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    pub(super) fn answered_recently(&self) -> bool {
+        self.user
+            .0
+            .answered_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .is_some_and(|at| at.elapsed() < RECENT)
     }
 
     /// Whose turn it is to fetch a topic's metadata, few at a time.

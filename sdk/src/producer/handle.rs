@@ -15,6 +15,7 @@ use zms_core::{
 
 use super::{
     error::{Returned, SendError},
+    first_route::RouteWait,
     reach::Reach,
     report::{Claim, Parcel, Reply, SendResult},
     room::{NoRoom, Room},
@@ -80,6 +81,10 @@ impl Producer {
                 reply.give(Err(self.refusal(no_room, message, waited)), &core.counters);
             }
         }
+        if let Reach::Pending(request) = &self.topic {
+            // A failed lookup has reached the callback when this returns.
+            drop(Box::pin(request.finished()).await);
+        }
     }
 
     /// Sends a message if there is room at once, and wants no result. Never waits. Messages that are dropped or fail
@@ -139,8 +144,8 @@ impl Producer {
         }
     }
 
-    /// Waits until every message that this handle and its clones sent to the topic has its result, those held back
-    /// while the topic changes cluster included. Sends made meanwhile are waited for too. Each ends within its
+    /// Waits until every message sent to the topic has its result and its callback has returned. That includes messages
+    /// held for the first route or a change of cluster, and sends made meanwhile. Each ends within its
     /// delivery timeout, so this ends some time after the last send. Dropping the future changes nothing.
     pub async fn flush(&self) {
         if let Some(topic) = self.topic.in_use() {
@@ -185,17 +190,23 @@ impl Producer {
     }
 
     /// A message that has its room, and its result to come.
-    pub(super) fn parcel(&self, mut message: Message, room: Room) -> (Parcel, Sending) {
+    pub(super) fn parcel(&self, message: Message, room: Room) -> (Parcel, Sending) {
         let (caller, result) = oneshot::channel();
-        let trace = trace::Sending::begin(self.topic.name.as_str(), &mut message);
-        let claim = Claim::new(room, Reply::Future(caller), trace);
-        (Parcel { message, claim }, Sending::new(result, self.clone()))
+        (self.pack(message, room, Reply::Future(caller)), Sending::new(result, self.clone()))
     }
 
-    fn submit(&self, mut message: Message, room: Room, reply: Reply) {
+    fn submit(&self, message: Message, room: Room, reply: Reply) {
+        self.topic.submit(self.pack(message, room, reply));
+    }
+
+    fn pack(&self, mut message: Message, room: Room, reply: Reply) -> Parcel {
         let trace = trace::Sending::begin(self.topic.name.as_str(), &mut message);
-        let claim = Claim::new(room, reply, trace);
-        self.topic.submit(Parcel { message, claim });
+        let mut parcel = Parcel::new(message, Claim::new(room, reply, trace));
+        if let Reach::Pending(request) = &self.topic {
+            parcel.route_wait =
+                Some(Box::new(RouteWait::new(request.last_attempt, &self.topic.core.counters)));
+        }
+        parcel
     }
 
     /// Counts a message that was not taken; what its sender learns.

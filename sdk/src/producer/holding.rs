@@ -14,19 +14,25 @@ use zms_core::{
 
 use super::{
     error::{Returned, SendError},
-    report::{Claim, Parcel, Tried},
+    first_route::FailedAttempt,
+    flush::CompletionGuard,
+    report::{Claim, Parcel, Reply, Tried},
     returned::Known,
     stats::HeldTopic,
     topic::{Active, Topic},
     waits::micros,
 };
-use crate::message::Message;
+use crate::{limit::bounded, message::Message};
 
 /// Sends held back, and why. The gate's hold bit changes under this lock only.
 pub(super) struct Holding {
     /// Before the queue: what clusters refused or a dead one was to send. All of it was accepted earlier.
     pub(super) returned: HoldQueue<Parcel>,
-    queue: HoldQueue<Parcel>,
+    pub(super) queue: HoldQueue<Parcel>,
+    /// The number of live [`CompletionGuard`]s.
+    pub(super) completing: usize,
+    /// The latest failure to find the first route.
+    pub(super) failed_attempt: Option<Box<FailedAttempt>>,
     pub(super) why: Why,
     pub(super) door: Door,
     expiring: bool,
@@ -88,6 +94,8 @@ impl Holding {
         Self {
             returned: HoldQueue::new(),
             queue: HoldQueue::new(),
+            completing: 0,
+            failed_attempt: None,
             why: Why::NoRoute,
             door: Door::Open,
             expiring: false,
@@ -110,7 +118,7 @@ impl Holding {
         matches!(self.why, Why::Route(_)) || self.why.is_without_route()
     }
 
-    fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.returned.is_empty() && self.queue.is_empty()
     }
 
@@ -139,17 +147,9 @@ enum Waiting {
 }
 
 impl Topic {
-    /// Nothing is in flight and nothing held. Messages go from being held to being in flight under the lock; back they go only
-    /// when their client fails for good, and then none of both may show for an instant.
-    pub(super) fn is_idle(&self) -> bool {
-        let holding = self.holding();
-        holding.is_empty() && self.gate.in_flight() == 0
-    }
-
     /// Queues a message, or settles it if the topic takes none. It comes back when the topic has been opened meanwhile.
     pub(super) fn hold_back(self: &Arc<Self>, parcel: Parcel) -> Option<Parcel> {
-        let deadline = self.deadline(&parcel);
-        match self.wait(Held { item: parcel, deadline }, Place::Last) {
+        match self.wait(parcel, Place::Last) {
             Waiting::Queued => None,
             Waiting::Opened(parcel) => Some(parcel),
             Waiting::Refused(parcel, why) => {
@@ -159,8 +159,14 @@ impl Topic {
         }
     }
 
-    fn wait(self: &Arc<Self>, held: Held<Parcel>, place: Place) -> Waiting {
+    fn wait(self: &Arc<Self>, mut parcel: Parcel, place: Place) -> Waiting {
         let mut holding = self.holding();
+        if self.has_route() {
+            parcel.route_wait = None;
+        } else if holding.failed_attempt.as_ref().is_some_and(|failure| failure.fails(&parcel)) {
+            return Waiting::Refused(parcel, Some(holding.why.clone()));
+        }
+        let held = Held { deadline: self.deadline(&parcel), item: parcel };
         if holding.door != Door::Open {
             return Waiting::Refused(held.item, None);
         }
@@ -193,14 +199,6 @@ impl Topic {
         self.gate.hold()
     }
 
-    /// Notes why there is no route yet, for those who wait for it.
-    pub(super) fn leads_nowhere(&self, reason: String) {
-        let mut holding = self.holding();
-        if holding.why.is_without_route() {
-            holding.why = Why::Unresolved(reason);
-        }
-    }
-
     /// Sends what is held, oldest first, and then opens the gate: held ones go before new ones.
     ///
     /// Dropping the future leaves the rest held.
@@ -214,6 +212,7 @@ impl Topic {
     }
 
     async fn release_from(self: &Arc<Self>, next: fn(&Self) -> Vec<Parcel>) {
+        let _completing = CompletionGuard::new(&**self);
         loop {
             let held = next(self);
             if held.is_empty() {
@@ -238,8 +237,7 @@ impl Topic {
         let mut opened = Vec::new();
         // The last one first, so that the first one is before it in the end.
         for parcel in back.into_iter().rev() {
-            let deadline = self.deadline(&parcel);
-            match self.wait(Held { item: parcel, deadline }, Place::First) {
+            match self.wait(parcel, Place::First) {
                 Waiting::Queued => {}
                 Waiting::Opened(parcel) => opened.push(parcel),
                 Waiting::Refused(parcel, why) => self.refuse(parcel, why),
@@ -355,6 +353,7 @@ impl Topic {
     }
 
     fn refuse_held(&self, why: Option<&Why>) -> usize {
+        let _completing = CompletionGuard::new(self);
         let mut held = {
             let mut holding = self.holding();
             let mut held = holding.returned.drain();
@@ -372,10 +371,17 @@ impl Topic {
 
     /// Settles a message that was not sent; without a reason because the topic is closed.
     pub(super) fn refuse(&self, parcel: Parcel, why: Option<Why>) {
-        let Parcel { message, claim: Claim { room, reply, accepted, tried, .. } } = parcel;
+        let unresolved = parcel.route_wait.is_some().then(|| self.resolve_error(&parcel));
+        let Parcel { message, claim: Claim { room, reply, accepted, tried, .. }, route_wait } = parcel;
         let words = reason(why.as_ref(), tried.as_deref());
-        let error = match tried {
-            Some(tried) if tried.maybe_there => SendError::Unknown {
+        let error = match (unresolved, tried) {
+            (Some(source), _) => {
+                if matches!(reply, Reply::Nobody) {
+                    self.core.counters.log_unrouted_oneway(self.name.as_str(), &source);
+                }
+                SendError::unresolved(self.name.as_str(), source, message)
+            }
+            (None, Some(tried)) if tried.maybe_there => SendError::Unknown {
                 topic: self.name.clone(),
                 cluster: tried.cluster,
                 partition: message.partition,
@@ -384,7 +390,7 @@ impl Topic {
             },
             _ => self.not_sent(message, why, (words, accepted)),
         };
-        drop(room);
+        drop((room, route_wait));
         self.figures.fail();
         reply.give(Err(error), &self.core.counters);
     }
@@ -425,6 +431,7 @@ impl Topic {
             let Some(next) = next else { return };
             let now = Instant::now();
             sleep_until(Instant::from_std(next).clamp(now + least, now + most)).await;
+            let _completing = CompletionGuard::new(&*self);
             let (mut due, why) = {
                 let mut holding = self.holding();
                 let now = Instant::now().into_std();
@@ -449,7 +456,10 @@ impl Topic {
 
     /// When a message that waits ends as not sent.
     pub(super) fn deadline(&self, parcel: &Parcel) -> std::time::Instant {
-        (parcel.claim.accepted + self.delivery_timeout()).into_std()
+        // The resolver ends the wait for a first route.
+        let timeout =
+            if parcel.route_wait.is_some() { bounded(Duration::MAX) } else { self.delivery_timeout() };
+        (parcel.claim.accepted + timeout).into_std()
     }
 
     fn delivery_timeout(&self) -> Duration {

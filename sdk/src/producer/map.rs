@@ -14,7 +14,7 @@ const SHARDS: usize = 16;
 
 type Shard = HashMap<TopicName, Arc<Topic>>;
 
-/// A map that readers see whole and writers copy, a shard at a time: topics are added once and looked up for ever.
+/// A map that readers see whole and writers copy, a shard at a time: lookups far outnumber changes.
 pub(super) struct TopicMap {
     shards: [ArcSwap<Shard>; SHARDS],
     /// Taken by writers only, who may wait for one another.
@@ -48,6 +48,15 @@ impl TopicMap {
         copy.insert(name.clone(), topic.clone());
         shard.store(Arc::new(copy));
         topic
+    }
+
+    /// Removes a topic that never had a route.
+    pub(super) fn remove(&self, name: &TopicName) {
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let shard = self.shard(name.as_str());
+        let mut copy = Shard::clone(&shard.load());
+        copy.remove(name);
+        shard.store(Arc::new(copy));
     }
 
     /// Closes all topics, and those that come later.

@@ -18,7 +18,7 @@ use zms_core::{
 };
 
 use super::{
-    clients::{ClientKey, Lease},
+    clients::Lease,
     holding::Why,
     report::Slip,
     stats::Counters,
@@ -195,9 +195,9 @@ impl Topic {
     async fn lease_of(&self, route: &TopicRoute, spec: Arc<ClusterSpec>) -> Result<Lease, String> {
         let route = TopicRoute { cluster: spec, ..route.clone() };
         let settings = self.settings(&route).map_err(|error| error.to_string())?;
-        let key = ClientKey { cluster: route.cluster, properties: settings.properties };
+        let key = self.client_key(route.cluster, settings.properties);
         let lease = self.core.clients.lease(key).await.map_err(|error| error.to_string())?;
-        self.warm_up(&lease).await?;
+        self.warm_up(&lease).await.map_err(|error| error.reason)?;
         let (client, name, limit) =
             (lease.client().clone(), self.name.clone(), self.core.config.options.warm_limit);
         // One that panicked has met nobody, which is no reason not to be ready.
@@ -232,7 +232,7 @@ impl Topic {
         }
     }
 
-    fn recall_from(self: &Arc<Self>, link: &Arc<Link>) -> usize {
+    pub(super) fn recall_from(self: &Arc<Self>, link: &Arc<Link>) -> usize {
         let is_ours = |completion: &dyn Completion| {
             let any: &dyn std::any::Any = completion;
             any.downcast_ref::<Slip>().is_some_and(|slip| slip.is_on(link))

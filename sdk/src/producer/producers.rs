@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, OnceLock, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -21,38 +21,31 @@ use zms_core::{
 };
 
 use super::{
-    clients::Clients,
+    clients::{Clients, OVERTIME},
     config_error::ProducerConfigError,
     figures::TopicFigures,
     fit::check_largest,
-    handle::{Producer, cost},
+    handle::Producer,
     holding::Why,
     inspection,
     map::TopicMap,
     options::ProducerConfig,
-    reach::{Follow, Later, Reach},
+    recreation,
     report::Slip,
-    room::{Account, Pool},
+    room::Pool,
     sink::TopicSink,
     stats::{Counters, ProducerStats},
     topic::{Core, Topic},
 };
-use crate::{
-    engine::port::Engine,
-    message::Message,
-    registry::port::BoxFuture,
-    routing::{ResolveError, Voice},
-};
+use crate::{engine::port::Engine, registry::port::BoxFuture, routing::Voice};
 
 /// The producers of one handle: topics by name, the clients that they share, the buffer in front of them.
 ///
 /// Routes come in by [`TopicSink::adopt`]; sends go out by [`lookup`](Self::lookup). Dropped without
 /// [`close`](Self::close), it closes its clients in the background.
 pub(crate) struct Producers {
-    core: Arc<Core>,
-    /// Has the room of one-way messages whose topics have no route yet.
-    unrouted: Account,
-    topics: Arc<TopicMap>,
+    pub(super) core: Arc<Core>,
+    pub(super) topics: Arc<TopicMap>,
     closed: watch::Sender<Option<usize>>,
     closing: AtomicBool,
     /// By when a close has to end: the earliest that was asked for.
@@ -86,49 +79,29 @@ impl Producers {
             callbacks: Arc::new(callbacks),
             attention: Arc::default(),
             released: Notify::new(),
+            first_use: Arc::default(),
             runtime: tokio::runtime::Handle::current(),
             config,
         });
         let topics = Arc::new(TopicMap::new());
         core.runtime.spawn(care(core.attention.clone(), Arc::downgrade(&core), Arc::downgrade(&topics)));
-        let unrouted = Account::open(&core.pool);
+        core.runtime.spawn(recreation::monitor(core.first_use.clone(), Arc::downgrade(&topics)));
         let (closed, deadline) = (watch::Sender::new(None), watch::Sender::new(None));
-        Arc::new(Self { core, unrouted, topics, closed, closing: false.into(), deadline })
+        Arc::new(Self { core, topics, closed, closing: false.into(), deadline })
     }
 
-    /// The producer of a topic that is [`resolved`](Self::resolved); takes no lock and allocates nothing.
+    /// The producer of a topic that has a route; takes no lock and allocates nothing.
     pub(crate) fn lookup(&self, topic: &str) -> Option<Producer> {
-        let resolved = self.topics.find(topic).filter(|topic| topic.is_resolved.load(Ordering::Acquire));
-        resolved.map(Producer::new)
+        self.topics.find(topic).filter(|topic| topic.has_route()).map(Producer::new)
     }
 
-    /// The producer of a topic that has its first route. From now on sends by name go straight to it: not before, or they would
-    /// overtake all those that wait for the route.
-    pub(crate) fn resolved(&self, topic: &str) -> Option<Producer> {
-        let topic = self.topics.find(topic)?;
-        topic.is_resolved.store(true, Ordering::Release);
-        Some(Producer::new(topic))
+    /// Returns the topic, adding it without a route if it is new.
+    pub(super) fn topic(&self, name: &TopicName) -> Arc<Topic> {
+        self.topics.find_or_add(name, || Topic::new(name.clone(), self.core.clone()))
     }
 
-    /// The producer of a topic that nobody follows yet. Its first message has it followed, by `follow`.
-    pub(crate) fn later(&self, topic: TopicName, follow: Follow) -> Producer {
-        let (core, topics) = (self.core.clone(), self.topics.clone());
-        Producer {
-            topic: Reach::Later(Arc::new(Later {
-                name: topic,
-                core,
-                topics,
-                follow,
-                topic: OnceLock::new(),
-            })),
-        }
-    }
-
-    /// A topic that messages wait for leads nowhere now, and is looked for again. They learn it if it stays so.
-    pub(crate) fn leads_nowhere(&self, topic: &TopicName, error: &ResolveError) {
-        if let Some(topic) = self.topics.find(topic.as_str()) {
-            topic.leads_nowhere(error.to_string());
-        }
+    pub(super) fn is_closing(&self) -> bool {
+        self.closing.load(Ordering::Acquire)
     }
 
     /// Takes no more messages, sends held ones if their routes open in time, flushes all clients in parallel, and
@@ -153,22 +126,10 @@ impl Producers {
         timeout_at(deadline + UNANSWERED, closing).await.unwrap_or_else(|_| self.unfinished())
     }
 
-    /// The runtime that the background work runs on.
-    pub(crate) fn runtime(&self) -> &tokio::runtime::Handle {
-        &self.core.runtime
-    }
-
-    /// Room for a message whose topic has no route yet, until the answer is dropped; `None` where there is none at once.
-    pub(crate) fn room_before_route(&self, message: &Message) -> Option<impl Send + 'static> {
-        self.unrouted.try_take(cost(message)).ok()
-    }
-
     /// Counts a one-way message that never reached its topic's producer; logs the first.
     pub(crate) fn drop_oneway(&self, topic: &str, reason: &dyn std::fmt::Display) {
-        let before = self.core.counters.dropped_oneway.fetch_add(1, Ordering::Relaxed);
-        if before == 0 {
-            tracing::warn!(topic, %reason, "a one-way message was dropped; further ones are only counted");
-        }
+        Counters::count(&self.core.counters.dropped_oneway);
+        self.core.counters.log_unrouted_oneway(topic, reason);
     }
 
     pub(crate) fn stats(&self) -> ProducerStats {
@@ -185,9 +146,17 @@ impl Producers {
         self.core.counters.waits.counted()
     }
 
-    /// Counts somebody who waits for the first route of a topic, until the answer is dropped.
-    pub(crate) fn wait_for_route(&self) -> impl Drop + '_ {
-        self.core.counters.waits.route.wait()
+    /// Describes each topic that keeps its previous client because the settings in the registry do not work.
+    pub(crate) fn rejected_edits(&self) -> Vec<String> {
+        let describe = |topic: &Arc<Topic>| {
+            let rejected = topic.rejected();
+            Some(format!(
+                "topic {}: the producer keeps its previous settings: {}",
+                topic.name,
+                rejected.as_ref()?.reason
+            ))
+        };
+        self.topics.all().iter().filter_map(describe).collect()
     }
 
     /// Topics for which no client can be opened, with their cluster and the reason.
@@ -227,6 +196,9 @@ impl Producers {
         let held: usize = self.topics.all().iter().map(|topic| topic.close_held()).sum();
         let given_up =
             held + self.core.clients.close(|| self.deadline.borrow().unwrap_or_else(Instant::now)).await;
+        // Callbacks of held messages and of replaced clients run on other threads.
+        let deadline = self.deadline.borrow().unwrap_or_else(Instant::now);
+        let _late = timeout_at(deadline + OVERTIME, self.all_at_rest()).await;
         self.closed.send_replace(Some(given_up));
     }
 
@@ -280,8 +252,7 @@ impl Producers {
 
 impl Producers {
     fn follow(&self, route: Arc<TopicRoute>, voice: Option<Arc<dyn Voice>>) -> BoxFuture<'static, ()> {
-        let topic =
-            self.topics.find_or_add(&route.topic, || Topic::new(route.topic.clone(), self.core.clone()));
+        let topic = self.topic(&route.topic);
         // On a task of its own: a change half made must be finished, also when nobody waits for it any more.
         let (waits, waiting) = oneshot::channel();
         let adopting = self.core.runtime.spawn(topic.adopt(route, voice, waits));
@@ -325,7 +296,8 @@ impl TopicSink for Producers {
     }
 
     fn at_rest(self: Arc<Self>, topic: &TopicName) -> BoxFuture<'static, ()> {
-        let topic = self.topics.find(topic.as_str());
+        // Without a route nothing is in flight, and held messages wait for a later registration.
+        let topic = self.topics.find(topic.as_str()).filter(|topic| topic.has_route());
         Box::pin(async move {
             if let Some(topic) = topic {
                 topic.idle().await;

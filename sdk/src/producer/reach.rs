@@ -6,52 +6,50 @@
 use std::{
     fmt,
     ops::Deref,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use zms_core::name::TopicName;
 
 use super::{
+    Producers,
     map::TopicMap,
+    resolver::{Demand, Resolver, RouteRequest},
     topic::{Core, Topic},
 };
-
-/// Has a topic followed in the background, from its first route on.
-pub(crate) type Follow = Arc<dyn Fn(&TopicName) + Send + Sync>;
 
 /// A producer's topic. One that is not in use is taken into use by the first look through this, as a `LazyLock` makes its
 /// value: messages are held from then on until there is a route.
 #[derive(Clone)]
 pub(super) enum Reach {
     Open(Arc<Topic>),
-    Later(Arc<Later>),
+    /// For one send by name, while the topic is being resolved.
+    Pending(Arc<RouteRequest>),
+    Lazy(Arc<LazyTopic>),
 }
 
-/// A topic that was looked up, and is followed from its first message on.
-pub(super) struct Later {
-    pub(super) name: TopicName,
-    pub(super) core: Arc<Core>,
-    pub(super) topics: Arc<TopicMap>,
-    pub(super) follow: Follow,
-    pub(super) topic: OnceLock<Arc<Topic>>,
+/// A topic that was looked up once, and is watched from its first message.
+pub(super) struct LazyTopic {
+    name: TopicName,
+    core: Arc<Core>,
+    topics: Arc<TopicMap>,
+    resolver: Weak<Resolver>,
+    topic: OnceLock<Arc<Topic>>,
 }
 
 impl Reach {
     pub(super) fn name(&self) -> &TopicName {
         match self {
-            Self::Open(topic) => &topic.name,
-            Self::Later(later) => &later.name,
+            Self::Lazy(lazy) => &lazy.name,
+            _ => &self.name,
         }
     }
 
-    /// The topic, if it is in use: also when that was begun by its name, or by another producer.
-    pub(super) fn in_use(&self) -> Option<&Arc<Topic>> {
+    /// The topic, if any producer or send by name uses it.
+    pub(super) fn in_use(&self) -> Option<Arc<Topic>> {
         match self {
-            Self::Open(topic) => Some(topic),
-            Self::Later(later) => later.topic.get().or_else(|| {
-                let topic = later.topics.find(later.name.as_str())?;
-                Some(later.topic.get_or_init(|| topic))
-            }),
+            Self::Lazy(lazy) => lazy.topic.get().cloned().or_else(|| lazy.topics.find(lazy.name.as_str())),
+            _ => Some(Arc::clone(self)),
         }
     }
 }
@@ -62,25 +60,29 @@ impl Deref for Reach {
     fn deref(&self) -> &Arc<Topic> {
         match self {
             Self::Open(topic) => topic,
-            Self::Later(later) => later.topic.get_or_init(|| later.begin()),
+            Self::Pending(request) => request.topic(),
+            Self::Lazy(lazy) => lazy.topic.get_or_init(|| lazy.resolve()),
         }
     }
 }
 
-impl Later {
+impl LazyTopic {
+    pub(super) fn new(name: TopicName, producers: &Producers, resolver: Weak<Resolver>) -> Self {
+        let (core, topics) = (producers.core.clone(), producers.topics.clone());
+        Self { name, core, topics, resolver, topic: OnceLock::new() }
+    }
+
     #[cold]
-    fn begin(&self) -> Arc<Topic> {
-        let mut is_new = false;
-        let make = || {
-            is_new = true;
-            Topic::new(self.name.clone(), self.core.clone())
-        };
-        let topic = self.topics.find_or_add(&self.name, make);
-        // Somebody follows one that was there.
-        if is_new {
-            (self.follow)(&self.name);
+    fn resolve(&self) -> Arc<Topic> {
+        if let Some(resolver) = self.resolver.upgrade()
+            && let Ok(producer) = resolver.producer(self.name.as_str(), Demand::Persistent)
+        {
+            return Arc::clone(&producer.topic);
         }
-        topic
+        // The handle is closed or dropped.
+        let topic = Topic::new(self.name.clone(), self.core.clone());
+        topic.close();
+        Arc::new(topic)
     }
 }
 

@@ -18,10 +18,12 @@ use zms_core::name::ClusterName;
 use super::{
     error::SendError,
     figures::{Reports, Weight},
+    first_route::RouteWait,
+    flush::CompletionGuard,
     returned::refused_for_good,
     room::Room,
     stats::Counters,
-    topic::{Active, Link},
+    topic::{Active, Link, Topic},
     waits::{Knowledge, Reported},
 };
 use crate::{
@@ -111,6 +113,14 @@ impl Reply {
 pub(super) struct Parcel {
     pub(super) message: Message,
     pub(super) claim: Claim,
+    /// Set while a send by name waits for the topic's first route.
+    pub(super) route_wait: Option<Box<RouteWait>>,
+}
+
+impl Parcel {
+    pub(super) fn new(message: Message, claim: Claim) -> Self {
+        Self { message, claim, route_wait: None }
+    }
 }
 
 /// What became of a message on a cluster that it was sent to before.
@@ -296,6 +306,7 @@ impl Drop for Reporting {
 impl PutOff for Ended {
     fn settle(&mut self) {
         let _reporting = Reporting::begin();
+        let _completing = self.guard_topics();
         self.note();
         Room::return_all(
             self.slips.iter_mut().filter_map(|(slip, _)| Some(&mut slip.0.as_mut()?.claim.room)),
@@ -326,6 +337,17 @@ impl PutOff for Ended {
 }
 
 impl Ended {
+    /// One guard for each run of messages of the same topic.
+    fn guard_topics(&self) -> Vec<CompletionGuard<Arc<Topic>>> {
+        let mut previous = None;
+        self.slips
+            .iter()
+            .filter_map(|(slip, _)| Some(slip.0.as_ref()?.in_flight.active()))
+            .filter(|active| previous.replace(Arc::as_ptr(active)) != Some(Arc::as_ptr(active)))
+            .filter_map(|active| active.topic().map(CompletionGuard::new))
+            .collect()
+    }
+
     /// What has to be seen by whoever sees that the counts have ended: how far the cluster has acknowledged, and what it
     /// refused and has to be sent once more.
     fn note(&mut self) {
@@ -362,7 +384,7 @@ fn observe<'a>(reported: impl IntoIterator<Item = (&'a Sent, &'a Outcome)>) {
         if matches!(outcome, Outcome::Delivered { .. }) {
             figures.delivered();
             if in_flight.to == Knowledge::Unknown {
-                active.link.knows();
+                active.note_metadata();
             }
         }
     }
@@ -378,7 +400,7 @@ impl Sent {
             let (cluster, error) = (active.cluster().clone(), error.clone());
             claim.tried = Some(Box::new(Tried { cluster, error, maybe_there: false }));
         }
-        let parcel = Parcel { message: mem::take(message), claim };
+        let parcel = Parcel::new(mem::take(message), claim);
         let back = match active.topic() {
             Some(topic) => topic.take_back(parcel).err(),
             None => Some(parcel),

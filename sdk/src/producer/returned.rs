@@ -11,12 +11,16 @@ use zms_core::{hold::Held, name::ClusterName, route::TopicRoute};
 
 use super::{
     error::Returned,
+    flush::CompletionGuard,
     holding::{Door, Why},
     report::{Parcel, Sent, Tried},
     stats::Counters,
     topic::Topic,
 };
-use crate::{engine::port::EngineError, message::Message};
+use crate::{
+    engine::port::{EngineError, FailureKind},
+    message::Message,
+};
 
 /// How long the registry is waited for before new messages are tried where they were refused: an outage of the registry
 /// must not be one of sending, and a message that is too large must not stop the others.
@@ -75,7 +79,7 @@ impl Topic {
     /// Lets a message wait before all new ones that was taken back from a client which had it.
     pub(super) fn wait_first(self: &Arc<Self>, message: Message, sent: Sent) {
         let (claim, in_flight) = sent.into_doubtful_claim();
-        let parcel = Parcel { message, claim };
+        let parcel = Parcel::new(message, claim);
         let deadline = self.deadline(&parcel);
         let mut holding = self.holding();
         if holding.door == Door::Ended {
@@ -116,6 +120,7 @@ impl Topic {
 
     /// The route is the latest that there is. Messages that were refused where it leads end; all others go on.
     async fn decide(self: &Arc<Self>, route: &TopicRoute) {
+        let _completing = CompletionGuard::new(&**self);
         let refused = {
             let mut holding = self.holding();
             if holding.is_held_by_route() {
@@ -150,7 +155,7 @@ impl Topic {
     }
 
     fn refused_here(&self, parcel: Parcel, route: &TopicRoute) {
-        let Parcel { message, claim } = parcel;
+        let Parcel { message, claim, .. } = parcel;
         let Some(Tried { error, .. }) = claim.tried.map(|tried| *tried) else { return };
         let error = refused_for_good(route, &error, message.size());
         let (topic, cluster) = (self.name.clone(), route.cluster.name.clone());
@@ -170,6 +175,10 @@ fn was_refused_by(held: &Held<Parcel>, route: &TopicRoute) -> bool {
 
 /// What the sender learns of a refusal by the cluster that the topic lives on, as far as anybody knows.
 pub(super) fn refused_for_good(route: &TopicRoute, error: &EngineError, size: usize) -> EngineError {
+    if error.kind == FailureKind::Other {
+        // The engine attributes the failure to another record of the batch.
+        return error.clone();
+    }
     let (topic, cluster) = (&route.topic, &route.cluster.name);
     let reason = format!(
         "{}; as far as this client knows the topic lives on {cluster}, so either the message of {size} bytes is larger than the topic's own \

@@ -16,6 +16,7 @@ use crate::message::Receipt;
 ///
 /// Dropping it changes nothing for the message: it is sent, its result is counted, and nobody learns of it.
 pub struct Sending {
+    /// Dropped before `producer`, so that the resolver finds the send cancelled when its request ends.
     result: oneshot::Receiver<SendResult>,
     producer: Producer,
 }

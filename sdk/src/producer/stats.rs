@@ -1,7 +1,7 @@
 //! Counters of sending.
 
 use std::{
-    sync::atomic::{AtomicU64, AtomicUsize, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     time::Duration,
 };
 
@@ -26,6 +26,7 @@ pub(super) struct Counters {
     pub(super) not_sent: AtomicU64,
     pub(super) unknown: AtomicU64,
     pub(super) dropped_oneway: AtomicU64,
+    unrouted_oneway_logged: AtomicBool,
     pub(super) callback_panics: AtomicU64,
     pub(super) switches: AtomicU64,
     pub(super) late_switches: AtomicU64,
@@ -45,6 +46,13 @@ pub(super) struct Counters {
 impl Counters {
     pub(super) fn count(counter: &AtomicU64) {
         counter.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Logs the first one-way message that is dropped for want of a route.
+    pub(super) fn log_unrouted_oneway(&self, topic: &str, reason: &dyn std::fmt::Display) {
+        if !self.unrouted_oneway_logged.swap(true, Ordering::Relaxed) {
+            tracing::warn!(topic, %reason, "a one-way message was dropped; further ones are only counted");
+        }
     }
 
     /// A move held a send for so long.

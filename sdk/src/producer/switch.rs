@@ -15,15 +15,22 @@ use zms_core::{
 };
 
 use super::{
-    clients::{ClientKey, Lease, NoClient},
+    clients::Lease,
     config_error::ProducerConfigError,
     holding::Why,
     moves::Moves,
+    replacement::RejectedClient,
     stats::Counters,
     topic::{Active, Link, Topic},
     wish::Settings,
 };
-use crate::routing::Voice;
+use crate::{
+    engine::port::{EngineError, FailureKind},
+    routing::Voice,
+};
+
+/// Extra time for the old client of a recreated topic to deliver what it can: twice librdkafka's longest retry backoff.
+const RETRY_GRACE: Duration = Duration::from_secs(2);
 
 /// What the one that changes a topic's route knows.
 pub(super) struct Turn {
@@ -65,6 +72,7 @@ impl Topic {
         voice: Option<Arc<dyn Voice>>,
         waits: oneshot::Sender<()>,
     ) {
+        self.route_arrived();
         // Whoever follows an earlier route waits no longer for the cluster that it leaves.
         self.newer.fetch_add(1, Ordering::AcqRel);
         self.reports.notify_waiters();
@@ -73,7 +81,9 @@ impl Topic {
         turn.wanted = Some(route.clone());
         turn.waits = Some(waits);
         self.answer(&mut turn, &route, voice).await;
-        if !self.follows(&route) {
+        if self.follows(&route) {
+            *self.rejected() = None;
+        } else {
             self.follow(&mut turn, route).await;
         }
         turn.waits = None;
@@ -81,6 +91,7 @@ impl Topic {
 
     /// Tries again to follow the route, if its client failed or could not be opened.
     pub(super) async fn recover(self: Arc<Self>) {
+        self.probe_rejected().await;
         let mut turn = self.turn.lock().await;
         let Some(route) = turn.wanted.clone() else { return };
         if self.client_has_failed() || !self.follows(&route) {
@@ -107,7 +118,12 @@ impl Topic {
 
     /// Whether sends follow this route already.
     fn follows(&self, route: &TopicRoute) -> bool {
-        self.why() == Why::Open && self.active.load().as_ref().is_some_and(|active| *active.route == *route)
+        self.why() == Why::Open
+            && self
+                .active
+                .load()
+                .as_ref()
+                .is_some_and(|active| *active.route == *route && !self.is_stale(&active.link))
     }
 
     async fn follow(self: &Arc<Self>, turn: &mut Turn, route: Arc<TopicRoute>) {
@@ -115,19 +131,14 @@ impl Topic {
             self.hold(Why::Route(reason.clone()));
             return;
         }
-        let settings = match self.settings(&route) {
-            Ok(settings) => settings,
-            Err(error) => return self.unusable(&route, error.to_string()).await,
-        };
-        let key = ClientKey { cluster: route.cluster.clone(), properties: settings.properties };
-        match self.core.clients.lease(key).await {
-            Ok(lease) => {
-                let next = Active::new(self, route, settings.bounds, self.link(lease));
+        match self.open_client(&route).await {
+            Ok(Some(next)) => {
+                *self.rejected() = None;
                 self.change(turn, next).await;
             }
-            // Nothing is taken or held any more.
-            Err(NoClient::Closed) => {}
-            Err(error) => self.unusable(&route, error.to_string()).await,
+            // The handle is closed: nothing is taken or held any more.
+            Ok(None) => {}
+            Err(rejected) => self.unusable(turn, &route, rejected).await,
         }
     }
 
@@ -152,13 +163,19 @@ impl Topic {
     }
 
     /// Holds new sends and waits until those on the current client have their reports, or none come any more.
-    async fn leave(&self, turn: &mut Turn, current: &Active, next: &Active) -> Leaving {
+    async fn leave(self: &Arc<Self>, turn: &mut Turn, current: &Active, next: &Active) -> Leaving {
         self.hold(Why::Switching(next.cluster().clone()));
         // Those who wait for room do not wait for the old cluster any more.
         self.account.house(next.cluster());
         turn.left_behind.retain(|link| !link.is_idle());
         if next.route.keeps_order() {
             return self.nothing_in_flight_here(turn).await;
+        }
+        if self.is_stale(&current.link)
+            && self.reported(turn, current.bounds.linger + RETRY_GRACE).await.is_err()
+        {
+            let messages = self.recall_from(&current.link);
+            tracing::warn!(topic = %self.name, messages, "resending messages that were queued for the deleted topic's leaders");
         }
         let Err(in_flight) = self.reported(turn, current.bounds.linger).await else {
             return Leaving::Over;
@@ -230,19 +247,19 @@ impl Topic {
     /// Not of a topic that nobody has sent to, where the client has many: it keeps 8 KiB for each topic that it was asked
     /// about, for good, and looks at all of them again and again.
     pub(super) async fn warm(&self, next: &Active) {
-        if next.link.lease.has_many_topics() && !self.was_sent_to() {
+        if self.skips_warm_up(&next.link.lease) {
             return;
         }
         match self.warm_up(&next.link.lease).await {
-            Ok(()) => next.link.knows(),
-            Err(reason) => {
+            Ok(()) => next.note_metadata(),
+            Err(EngineError { reason, .. }) => {
                 tracing::warn!(topic = %self.name, cluster = %next.cluster(), reason, "the cluster does not know the topic, or does not answer");
             }
         }
     }
 
     /// The same; why it could not be had.
-    pub(super) async fn warm_up(&self, lease: &Lease) -> Result<(), String> {
+    pub(super) async fn warm_up(&self, lease: &Lease) -> Result<(), EngineError> {
         let (client, name) = (lease.client().clone(), self.name.clone());
         let limit = self.core.config.options.warm_limit;
         let turn = lease.warming();
@@ -255,30 +272,38 @@ impl Topic {
             warm.await
         };
         match timeout_at(Instant::now() + limit * 2, warming).await {
-            Ok(Ok(Ok(_))) => Ok(()),
-            Ok(Ok(Err(error))) => Err(error.reason),
-            Ok(Err(_)) | Err(_) => Err("the cluster's client does not answer".to_owned()),
+            Ok(Ok(answer)) => answer.map(|_| lease.note_answer()),
+            Ok(Err(error)) => Err(EngineError { kind: FailureKind::Other, reason: error.to_string() }),
+            Err(_) => Err(EngineError {
+                kind: FailureKind::QueueFull,
+                reason: "the cluster's client does not answer".to_owned(),
+            }),
         }
     }
 
-    fn was_sent_to(&self) -> bool {
-        self.figures.has_any() || self.gate.in_flight() > 0
+    pub(super) fn skips_warm_up(&self, lease: &Lease) -> bool {
+        lease.has_many_topics() && !self.figures.has_any() && self.gate.in_flight() == 0
     }
 
-    /// No client can be had for a route. A client that serves the same cluster goes on; otherwise sends fail, for
-    /// on another cluster nobody would look for the messages.
-    async fn unusable(self: &Arc<Self>, route: &TopicRoute, reason: String) {
-        let cluster = &route.cluster.name;
-        let known = matches!(self.why(), Why::Unusable { reason: before, .. } if before == reason);
-        let keeps = !self.client_has_failed() && self.cluster().is_some_and(|current| current == *cluster);
-        if !known {
+    /// Handles a route without a working client. The topic keeps its previous settings if they are for the same cluster.
+    /// Otherwise sends fail, because no consumer would read them on the old cluster.
+    async fn unusable(self: &Arc<Self>, turn: &mut Turn, route: &TopicRoute, rejected: RejectedClient) {
+        let (cluster, reason) = (&route.cluster.name, rejected.reason.clone());
+        let previous = self.previous_client(&route.cluster).await;
+        let keeps = previous.is_some();
+        let before = std::mem::replace(&mut *self.rejected(), keeps.then_some(rejected));
+        let is_reported = if keeps {
+            before.is_some_and(|before| before.reason == reason)
+        } else {
+            matches!(self.why(), Why::Unusable { reason: before, .. } if before == reason)
+        };
+        if !is_reported {
             Counters::count(&self.core.counters.unusable);
             tracing::error!(topic = %self.name, %cluster, %reason, keeps_old_client = keeps, "no client can be opened");
         }
-        if keeps {
-            self.release().await;
-        } else {
-            self.give_up(cluster, reason);
+        match previous {
+            Some(previous) => self.change(turn, previous).await,
+            None => self.give_up(cluster, reason),
         }
     }
 
@@ -291,7 +316,7 @@ impl Topic {
     }
 
     /// The topic's use of a client: the present one, if it is the same client.
-    fn link(&self, lease: Lease) -> Arc<Link> {
+    pub(super) fn link(&self, lease: Lease) -> Arc<Link> {
         let current = self.active.load();
         match current.as_ref() {
             Some(active) if active.link.lease.same_client(&lease) => active.link.clone(),

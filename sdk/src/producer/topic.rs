@@ -10,11 +10,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use tokio::{
-    runtime::Handle,
-    sync::Notify,
-    time::{Instant, timeout},
-};
+use tokio::{runtime::Handle, sync::Notify, time::Instant};
 use zms_core::{
     gate::TopicGate,
     migration::ProducerPart,
@@ -29,6 +25,7 @@ use super::{
     figures::{Figures, Weight},
     holding::{Holding, Why},
     options::ProducerConfig,
+    replacement::RejectedClient,
     report::{Callbacks, InFlight, Parcel, Sent, Slip, Slips},
     room::{Account, NoRoom, Pool, Room},
     stats::Counters,
@@ -51,6 +48,8 @@ pub(super) struct Core {
     pub(super) attention: Arc<Notify>,
     /// Wakes whoever waits until no send is held.
     pub(super) released: Notify,
+    /// Wakes the [monitor](super::recreation::monitor) of recreated topics.
+    pub(super) first_use: Arc<Notify>,
     pub(super) runtime: Handle,
 }
 
@@ -59,7 +58,7 @@ pub(super) struct Topic {
     pub(super) name: TopicName,
     pub(super) core: Arc<Core>,
     pub(super) gate: TopicGate,
-    /// Sends by name come here themselves, and wait for the first route no more.
+    /// The first route has arrived. Set under the `holding` lock.
     pub(super) is_resolved: AtomicBool,
     /// Where sends go. Read only by sends that the gate has counted.
     pub(super) active: ArcSwapOption<Active>,
@@ -74,6 +73,9 @@ pub(super) struct Topic {
     pub(super) turn: tokio::sync::Mutex<Turn>,
     pub(super) holding: Mutex<Holding>,
     pub(super) figures: Arc<Figures>,
+    /// How often the topic was found deleted and created again.
+    pub(super) generation: AtomicUsize,
+    pub(super) rejected: Mutex<Option<RejectedClient>>,
     /// How far each cluster has acknowledged. Short: looked up when a client is taken.
     acked: Mutex<Vec<(ClusterName, Arc<Acked>)>>,
 }
@@ -106,6 +108,8 @@ pub(super) struct Link {
     pub(super) pulse: Pulse,
     /// Whether the client has its metadata, as far as is known here.
     known: AtomicBool,
+    /// Whether the client has recorded the topic's id.
+    pub(super) is_identified: AtomicBool,
 }
 
 impl Link {
@@ -117,6 +121,7 @@ impl Link {
             acked,
             pulse: Pulse::default(),
             known: AtomicBool::new(false),
+            is_identified: AtomicBool::new(false),
         }
     }
 
@@ -132,11 +137,6 @@ impl Link {
     pub(super) fn knowledge(&self) -> Knowledge {
         if self.known.load(Ordering::Relaxed) { Knowledge::Known } else { Knowledge::Unknown }
     }
-
-    /// The client has answered for the topic.
-    pub(super) fn knows(&self) {
-        self.known.store(true, Ordering::Relaxed);
-    }
 }
 
 /// No room for a message, after a wait.
@@ -145,9 +145,6 @@ pub(super) struct Denied {
     pub(super) no_room: NoRoom,
     pub(super) waited: Duration,
 }
-
-/// How often a topic that takes sends is looked at by whoever waits until it has none in flight.
-const IDLE_PACE: Duration = Duration::from_millis(20);
 
 impl Topic {
     pub(super) fn new(name: TopicName, core: Arc<Core>) -> Self {
@@ -165,6 +162,8 @@ impl Topic {
             turn: tokio::sync::Mutex::new(Turn::new(part)),
             holding: Mutex::new(Holding::new()),
             figures: Arc::new(Figures::new()),
+            generation: AtomicUsize::new(0),
+            rejected: Mutex::default(),
             acked: Mutex::default(),
         }
     }
@@ -237,7 +236,7 @@ impl Topic {
             self.left(1);
             return Err(parcel);
         };
-        let Parcel { message, claim } = parcel;
+        let Parcel { message, claim, .. } = parcel;
         let in_flight = InFlight::on(active.clone(), claim.handed(), Weight::of(&message));
         let sent = Sent { partition: message.partition, in_flight, claim };
         let ticket = Ticket::new(Slip::of(sent, &self.core.slips));
@@ -246,7 +245,7 @@ impl Topic {
         let Some(sent) = own_completion(ticket) else { return Ok(()) };
         if matches!(error.kind, FailureKind::Fatal | FailureKind::Purged) {
             self.client_failed(active);
-            return Err(Parcel { message, claim: sent.into_claim() });
+            return Err(Parcel::new(message, sent.into_claim()));
         }
         sent.refused(error, message);
         Ok(())
@@ -269,7 +268,7 @@ impl Topic {
             self.left(parcels.len());
             return parcels;
         };
-        let ticketed = |Parcel { message, claim }| {
+        let ticketed = |Parcel { message, claim, .. }| {
             let in_flight = InFlight::on(active.clone(), claim.handed(), Weight::of(&message));
             let sent = Sent { partition: message.partition, in_flight, claim };
             (message, Ticket::new(Slip::of(sent, &self.core.slips)))
@@ -283,7 +282,7 @@ impl Topic {
                 if back.is_empty() {
                     self.client_failed(active);
                 }
-                back.push(Parcel { message, claim: sent.into_claim() });
+                back.push(Parcel::new(message, sent.into_claim()));
             } else {
                 sent.refused(error, message);
             }
@@ -295,14 +294,6 @@ impl Topic {
     fn left(&self, count: usize) {
         if self.gate.leave_all(count) {
             self.reports.notify_waiters();
-        }
-    }
-
-    /// Waits until nothing is in flight and nothing held.
-    pub(super) async fn idle(&self) {
-        while !self.is_idle() {
-            // Reports are announced only while the gate holds; without that there is nothing but looking.
-            let _either_way = timeout(IDLE_PACE, self.reports.notified()).await;
         }
     }
 
@@ -336,6 +327,15 @@ impl Active {
 
     pub(super) fn destination(&self, partition: Option<i32>) -> Destination {
         Destination { topic: self.topic_name.clone(), cluster: self.cluster().clone(), partition }
+    }
+
+    /// Notes that the client has the topic's metadata.
+    pub(super) fn note_metadata(&self) {
+        if !self.link.known.swap(true, Ordering::Relaxed)
+            && let Some(topic) = self.topic()
+        {
+            topic.core.first_use.notify_one();
+        }
     }
 
     /// To count messages with that have their reports.

@@ -200,8 +200,18 @@ impl Meters {
 impl Meter {
     /// Somebody begins to wait.
     pub(super) fn wait(&self) -> Wait<'_> {
+        Wait { meter: self, since: self.begin() }
+    }
+
+    /// Starts a wait that cannot borrow the meter. Pass the result to [`end`](Self::end).
+    pub(super) fn begin(&self) -> Instant {
         self.now.fetch_add(1, Ordering::Relaxed);
-        Wait { meter: self, since: Instant::now() }
+        Instant::now()
+    }
+
+    pub(super) fn end(&self, since: Instant) {
+        self.times.count(micros(since.elapsed()));
+        self.now.fetch_sub(1, Ordering::Relaxed);
     }
 
     fn snapshot(&self) -> WaitTimes {
@@ -211,8 +221,7 @@ impl Meter {
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
-        self.meter.times.count(micros(self.since.elapsed()));
-        self.meter.now.fetch_sub(1, Ordering::Relaxed);
+        self.meter.end(self.since);
     }
 }
 
@@ -223,6 +232,11 @@ impl ClientMeter {
 }
 
 impl Pulse {
+    /// How long messages have been in flight without a break, if any are.
+    pub(super) fn busy_for(&self, meters: &Meters, now: Instant) -> Duration {
+        Duration::from_micros(meters.since_start(now).saturating_sub(self.busy_since.load(Ordering::Relaxed)))
+    }
+
     /// A message goes, and none was in flight.
     pub(super) fn begins(&self, meters: &Meters, at: Instant) {
         self.busy_since.store(meters.since_start(at), Ordering::Relaxed);

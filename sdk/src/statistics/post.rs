@@ -119,7 +119,7 @@ impl Post {
         let producers = Arc::clone(self.producers.as_ref()?);
         let opened = self.router.topic(&name, Arc::clone(&producers) as _).await;
         let lease = opened.inspect_err(|error| tracing::debug!(%error, "no statistics")).ok()?;
-        Some((lease, producers.resolved(topic)?))
+        Some((lease, producers.lookup(topic)?))
     }
 }
 

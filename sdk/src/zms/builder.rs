@@ -2,19 +2,15 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, timeout},
-};
+use tokio::time::{Instant, timeout};
 use zms_core::statistics::Reporter;
 
 use super::{
     ConnectError, Zms,
     dead_letters::DeadLetterSender,
-    handle::{Inner, UNRESOLVED_ONEWAY},
+    handle::Inner,
     status::view,
     subscriptions::{Subscriptions, clients},
-    topics::Topics,
 };
 use crate::{
     config::ConfigError,
@@ -23,7 +19,7 @@ use crate::{
     kafka::KafkaEngine,
     limit::bounded,
     metrics::publish,
-    producer::{ProducerOptions, Producers},
+    producer::{ProducerOptions, Producers, Resolver},
     registry::{ZooKeeper, ZooKeeperOptions, port::SharedRegistry},
     routing::{Router, RoutingConfig},
     statistics::{Post, Statistics, Writer},
@@ -282,9 +278,8 @@ impl ZmsBuilder {
         };
         let producers = Producers::start(Arc::clone(&engine), producer);
         let router = Router::start(Arc::clone(&registry), routing);
-        let topics = Arc::new(Topics::default());
-        let dead_letters =
-            DeadLetterSender::new(Arc::clone(&router), Arc::clone(&producers), Arc::clone(&topics));
+        let resolver = Resolver::new(Arc::clone(&router), Arc::clone(&producers));
+        let dead_letters = DeadLetterSender::new(Arc::clone(&resolver));
         let subscriptions = Arc::new(Subscriptions::default());
         let statistics = match self.statistics {
             Some(every) => {
@@ -302,10 +297,9 @@ impl ZmsBuilder {
             engine,
             registry,
             instance,
-            topics,
+            resolver,
             subscriptions,
             consumers: self.consumers,
-            unresolved: Arc::new(Semaphore::new(UNRESOLVED_ONEWAY)),
         });
         tokio::spawn(publish(self.metrics, view(&zms.inner)));
         Ok(zms)

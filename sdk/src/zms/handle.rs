@@ -2,7 +2,7 @@
 
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
-use tokio::{runtime::Handle, sync::Semaphore, time::Instant};
+use tokio::{runtime::Handle, time::Instant};
 use zms_core::{
     migration::PROTO,
     name::{GroupName, TopicName},
@@ -13,7 +13,6 @@ use super::{
     CloseError, ConnectError, Status, UnusableTopic, ZmsBuilder, ZmsHealth,
     dead_letters::DeadLetterSender,
     subscriptions::{Seat, Subscriptions},
-    topics::Topics,
 };
 use crate::{
     consumer::{
@@ -23,7 +22,7 @@ use crate::{
     engine::port::Engine,
     limit::bounded,
     message::{Message, Receipt},
-    producer::{Producer, ProducerConfigError, Producers, SendError},
+    producer::{Demand, Producer, ProducerConfigError, Producers, Resolver, SendError},
     registry::port::SharedRegistry,
     routing::{GroupLease, ResolveError, Router},
     statistics::Statistics,
@@ -45,18 +44,13 @@ pub(super) struct Inner {
     pub(super) router: Arc<Router>,
     pub(super) producers: Arc<Producers>,
     pub(super) instance: String,
-    pub(super) topics: Arc<Topics>,
+    pub(super) resolver: Arc<Resolver>,
     pub(super) dead_letters: Arc<DeadLetterSender>,
     pub(super) subscriptions: Arc<Subscriptions>,
     pub(super) statistics: Statistics,
     /// What subscriptions begin with.
     pub(super) consumers: Configured,
-    /// One-way messages that wait for their topic's first route.
-    pub(super) unresolved: Arc<Semaphore>,
 }
-
-/// One-way messages that may wait for their topic's first route; more are dropped and counted.
-pub(super) const UNRESOLVED_ONEWAY: usize = 1_000;
 
 /// What a group's subscription holds until it has left the group.
 struct Place {
@@ -115,14 +109,7 @@ impl Zms {
     /// # Errors
     /// [`ResolveError`] when the topic does not lead to a cluster within `resolve_timeout`.
     pub async fn producer(&self, topic: &str) -> Result<Producer, ResolveError> {
-        let Inner { topics, router, producers, .. } = &*self.inner;
-        let name = TopicName::new(topic)?;
-        if let Some(producer) = topics.later(&name, router, producers).await {
-            return Ok(producer);
-        }
-        let producer = topics.open(&name, router, producers).await?;
-        producer.warm().await;
-        Ok(producer)
+        self.inner.resolver.open(&TopicName::new(topic)?).await
     }
 
     /// Sends a message and waits for the cluster's acknowledgement. The first send to a topic resolves it.
@@ -132,7 +119,7 @@ impl Zms {
     /// # Errors
     /// [`SendError`]; it tells whether the message may have arrived, and gives it back if it was not handed over.
     pub async fn send(&self, topic: &str, message: Message) -> Result<Receipt, SendError> {
-        match self.find(topic).await {
+        match self.find(topic) {
             Ok(producer) => producer.send(message).await,
             Err(error) => Err(SendError::unresolved(topic, error, message)),
         }
@@ -146,40 +133,24 @@ impl Zms {
         message: Message,
         callback: impl FnOnce(Result<Receipt, SendError>) + Send + 'static,
     ) {
-        match self.find(topic).await {
+        match self.inner.resolver.producer(topic, Demand::Detached) {
             Ok(producer) => producer.send_with(message, callback).await,
             Err(error) => callback(Err(SendError::unresolved(topic, error, message))),
         }
     }
 
-    /// Sends a message if there is room at once, and wants no result; never waits. Of a topic that this handle has not
-    /// sent to yet the route is fetched first, in the background, and the message takes room meanwhile. Messages dropped or failed are counted in
-    /// [`Status::sends`].
+    /// Sends a message if there is room at once, and wants no result; never waits. Until the topic has a route, its messages
+    /// wait in the send buffer in call order; up to 1,000 topics can wait like this at a time. Messages that are dropped or
+    /// fail are counted in [`Status::sends`].
     pub fn send_oneway(&self, topic: &str, message: Message) {
-        if let Some(producer) = self.inner.producers.lookup(topic) {
-            producer.send_oneway(message);
-            return;
-        }
-        let Ok(permit) = Arc::clone(&self.inner.unresolved).try_acquire_owned() else {
-            self.inner.producers.drop_oneway(topic, &"too many one-way messages wait for routes");
-            return;
-        };
-        let Some(room) = self.inner.producers.room_before_route(&message) else {
-            let full = "the send buffer is full of one-way messages that wait for routes, or of others";
-            self.inner.producers.drop_oneway(topic, &full);
-            return;
-        };
-        let (zms, topic) = (self.clone(), topic.to_owned());
-        self.inner.producers.runtime().spawn(async move {
-            let opened = zms.open(&topic).await;
-            // From here on it takes the room of its topic.
-            drop(room);
-            match opened {
-                Ok(producer) => producer.send_oneway(message),
-                Err(error) => zms.inner.producers.drop_oneway(&topic, &error),
+        let Inner { resolver, producers, .. } = &*self.inner;
+        match resolver.producer(topic, Demand::Background) {
+            Ok(producer) => producer.send_oneway(message),
+            Err(ResolveError::NotYet { .. }) => {
+                producers.drop_oneway(topic, &"too many topics are waiting for a route");
             }
-            drop(permit);
-        });
+            Err(error) => producers.drop_oneway(topic, &error),
+        }
     }
 
     /// Prepares a subscription of a consumer group, whose topic and cluster the registry knows. It begins with
@@ -233,11 +204,16 @@ impl Zms {
         };
         Status {
             registry: *inner.registry.session().borrow(),
-            topics: inner.topics.len(),
+            topics: inner.resolver.len(),
             groups: inner.subscriptions.len(),
             routes_from_snapshot: from_snapshot,
             snapshot_age: routing.snapshot_age,
-            troubles: routing.entries.iter().filter_map(trouble).collect(),
+            troubles: routing
+                .entries
+                .iter()
+                .filter_map(trouble)
+                .chain(inner.producers.rejected_edits())
+                .collect(),
             routing: routing.counters,
             sends: inner.producers.stats(),
         }
@@ -278,16 +254,9 @@ impl Zms {
         }
     }
 
-    pub(super) async fn find(&self, topic: &str) -> Result<Producer, ResolveError> {
-        match self.inner.producers.lookup(topic) {
-            Some(producer) => Ok(producer),
-            None => self.open(topic).await,
-        }
-    }
-
-    pub(super) async fn open(&self, topic: &str) -> Result<Producer, ResolveError> {
-        let name = TopicName::new(topic)?;
-        self.inner.topics.open(&name, &self.inner.router, &self.inner.producers).await
+    /// The producer for one send whose caller waits for the result.
+    pub(super) fn find(&self, topic: &str) -> Result<Producer, ResolveError> {
+        self.inner.resolver.producer(topic, Demand::Awaited)
     }
 
     fn registry_away(&self) -> RegistryAway {

@@ -1,6 +1,5 @@
 //! The handle: one for a process.
 
-mod attempt;
 mod builder;
 mod configured;
 mod dead_letters;
@@ -9,7 +8,6 @@ mod handle;
 mod health;
 mod status;
 mod subscriptions;
-mod topics;
 mod ways;
 
 pub use builder::ZmsBuilder;

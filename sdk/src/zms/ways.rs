@@ -1,20 +1,18 @@
 //! More ways to send by topic name. Each finds the topic's producer and goes on as that does.
 
-use std::{io, sync::Arc};
+use std::io;
 
 use serde::Serialize;
-use tokio::sync::oneshot;
-use zms_core::name::TopicName;
 
 use super::Zms;
 use crate::{
     message::{Message, Receipt},
-    producer::{Producer, SendError, Sending, may_block},
+    producer::{Demand, SendError, Sending, may_block},
     routing::ResolveError,
 };
 
 impl Zms {
-    /// Sends a message if it can be taken at once; see [`Producer::try_send`]. Never waits, not even for the route of a
+    /// Sends a message if it can be taken at once; see [`Producer::try_send`](crate::Producer::try_send). Never waits, not even for the route of a
     /// topic that this handle has not sent to yet: that is fetched in the background then, and the message comes back.
     ///
     /// ```
@@ -43,24 +41,20 @@ impl Zms {
     /// ```
     ///
     /// # Errors
-    /// As [`Producer::try_send`], and [`SendError::Unresolved`] with [`ResolveError::NotYet`] while the route is being
+    /// As [`Producer::try_send`](crate::Producer::try_send), and [`SendError::Unresolved`] with [`ResolveError::NotYet`] while the route is being
     /// fetched.
     pub fn try_send(&self, topic: &str, message: Message) -> Result<Sending, SendError> {
         if let Some(producer) = self.inner.producers.lookup(topic) {
             return producer.try_send(message);
         }
-        let source = match TopicName::new(topic) {
-            Ok(name) => {
-                self.fetch(name);
-                ResolveError::NotYet { topic: topic.to_owned() }
-            }
-            Err(error) => error.into(),
-        };
+        // Starts the lookup. The message is not held: the caller may drop the result, and the topic may not exist.
+        let lookup = self.inner.resolver.producer(topic, Demand::Background);
+        let source = lookup.err().unwrap_or_else(|| ResolveError::NotYet { topic: topic.to_owned() });
         Err(SendError::unresolved(topic, source, message))
     }
 
     /// Sends messages in this order, and waits for the results, in the same order and one for each; see
-    /// [`Producer::send_batch`]. The first send to a topic resolves it.
+    /// [`Producer::send_batch`](crate::Producer::send_batch). The first send to a topic resolves it.
     ///
     /// ```
     /// # #[cfg(feature = "testing")]
@@ -82,7 +76,7 @@ impl Zms {
     /// # fn main() {}
     /// ```
     pub async fn send_batch(&self, topic: &str, messages: Vec<Message>) -> Vec<Result<Receipt, SendError>> {
-        match self.find(topic).await {
+        match self.find(topic) {
             Ok(producer) => producer.send_batch(messages).await,
             Err(error) => {
                 let unresolved = |message| Err(SendError::unresolved(topic, error.clone(), message));
@@ -91,7 +85,7 @@ impl Zms {
         }
     }
 
-    /// Sends `value` as JSON, serialized straight into memory of the send buffer; see [`Producer::send_json`]. The first
+    /// Sends `value` as JSON, serialized straight into memory of the send buffer; see [`Producer::send_json`](crate::Producer::send_json). The first
     /// send to a topic resolves it.
     ///
     /// ```
@@ -115,37 +109,37 @@ impl Zms {
     /// ```
     ///
     /// # Errors
-    /// As [`Producer::send_json`].
+    /// As [`Producer::send_json`](crate::Producer::send_json).
     pub async fn send_json<T: Serialize + Sync + ?Sized>(
         &self,
         topic: &str,
         message: Message,
         value: &T,
     ) -> Result<Receipt, SendError> {
-        match self.find(topic).await {
+        match self.find(topic) {
             Ok(producer) => producer.send_json(message, value).await,
             Err(error) => Err(SendError::unresolved(topic, error, message)),
         }
     }
 
     /// Sends a message whose payload `write` makes, straight into memory of the send buffer; see
-    /// [`Producer::send_written`]. The first send to a topic resolves it.
+    /// [`Producer::send_written`](crate::Producer::send_written). The first send to a topic resolves it.
     ///
     /// # Errors
-    /// As [`Producer::send_written`].
+    /// As [`Producer::send_written`](crate::Producer::send_written).
     pub async fn send_written(
         &self,
         topic: &str,
         message: Message,
         write: impl FnMut(&mut dyn io::Write) -> io::Result<()> + Send,
     ) -> Result<Receipt, SendError> {
-        match self.find(topic).await {
+        match self.find(topic) {
             Ok(producer) => producer.send_written(message, write).await,
             Err(error) => Err(SendError::unresolved(topic, error, message)),
         }
     }
 
-    /// Sends a message and keeps the calling thread until it is acknowledged; see [`Producer::send_blocking`]. The first
+    /// Sends a message and keeps the calling thread until it is acknowledged; see [`Producer::send_blocking`](crate::Producer::send_blocking). The first
     /// send to a topic resolves it.
     ///
     /// ```
@@ -175,42 +169,12 @@ impl Zms {
     /// ```
     ///
     /// # Errors
-    /// As [`Producer::send_blocking`].
+    /// As [`Producer::send_blocking`](crate::Producer::send_blocking).
     pub fn send_blocking(&self, topic: &str, message: Message) -> Result<Receipt, SendError> {
         let message = may_block(topic, message)?;
-        match self.find_blocking(topic) {
+        match self.find(topic) {
             Ok(producer) => producer.send_blocking(message),
             Err(error) => Err(SendError::unresolved(topic, error, message)),
         }
-    }
-
-    /// Never on an async thread.
-    fn find_blocking(&self, topic: &str) -> Result<Producer, ResolveError> {
-        if let Some(producer) = self.inner.producers.lookup(topic) {
-            return Ok(producer);
-        }
-        let (found, answer) = oneshot::channel();
-        let (zms, topic) = (self.clone(), topic.to_owned());
-        self.inner.producers.runtime().spawn(async move { found.send(zms.open(&topic).await) });
-        // A runtime that has ended drops the question.
-        answer.blocking_recv().unwrap_or(Err(ResolveError::Closed))
-    }
-
-    /// Resolves a topic in the background, unless that is under way.
-    fn fetch(&self, topic: TopicName) {
-        let inner = &self.inner;
-        if inner.topics.knows(&topic) {
-            return;
-        }
-        // As many as one-way messages may wait for: names may come from anywhere.
-        let Ok(permit) = Arc::clone(&inner.unresolved).try_acquire_owned() else { return };
-        let inner = Arc::clone(inner);
-        self.inner.producers.runtime().spawn(async move {
-            let opened = inner.topics.open(&topic, &inner.router, &inner.producers).await;
-            if let Err(error) = opened {
-                tracing::debug!(%topic, %error, "a topic could not be resolved");
-            }
-            drop(permit);
-        });
     }
 }

@@ -11,6 +11,7 @@ mod dead_letter;
 mod ending;
 mod faults;
 mod fences;
+mod first_route;
 mod many;
 mod members;
 mod moves;

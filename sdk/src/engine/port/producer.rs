@@ -191,6 +191,15 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// wait for that. Nothing where the engine cannot.
     fn meet(&self, _topic: &TopicName, _limit: Duration) {}
 
+    /// Blocking: whether the topic was deleted and created again since the first call for it. The SDK then sends to the
+    /// topic through another client. Engines whose clients recover by themselves keep the default, `false`.
+    ///
+    /// # Errors
+    /// [`EngineError`] when the cluster does not answer.
+    fn was_recreated(&self, _topic: &TopicName, _limit: Duration) -> Result<bool, EngineError> {
+        Ok(false)
+    }
+
     /// Records handed over and not yet reported.
     fn outstanding(&self) -> usize;
 

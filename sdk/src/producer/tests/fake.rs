@@ -65,6 +65,8 @@ pub(super) struct FakeCluster {
     log: Arc<Mutex<Vec<Delivered>>>,
     /// Nothing is reported any more, but by closing a client.
     pub(super) dead: AtomicBool,
+    /// Clients with this bootstrap address get no metadata.
+    pub(super) unreachable_address: Mutex<Option<&'static str>>,
     /// The topics are closed: every record is refused when it gets there.
     pub(super) refusing: AtomicBool,
     /// Records above this are refused when they get there.
@@ -87,6 +89,7 @@ pub(super) struct FakeCluster {
 
 #[derive(Debug)]
 pub(super) struct FakeClient {
+    bootstrap: String,
     cluster: Arc<FakeCluster>,
     queue: Mutex<VecDeque<(TopicName, Message, Ticket)>>,
     /// What was recalled, and goes out all the same.
@@ -112,6 +115,7 @@ impl FakeEngine {
                 refusing: AtomicBool::new(false),
                 largest: AtomicUsize::new(usize::MAX),
                 refusals: Mutex::default(),
+                unreachable_address: Mutex::default(),
                 clients: Mutex::default(),
                 warmed: Mutex::default(),
                 warming: AtomicUsize::new(0),
@@ -257,6 +261,7 @@ impl Engine for FakeEngine {
         self.opened.fetch_add(1, Ordering::SeqCst);
         let cluster = self.cluster(&cluster);
         let client = Arc::new(FakeClient {
+            bootstrap: spec.cluster.bootstrap.clone(),
             cluster: cluster.clone(),
             queue: Mutex::default(),
             ghosts: Mutex::default(),
@@ -325,7 +330,9 @@ impl ProducerClient for FakeClient {
         let patience = *lock(&self.cluster.slow_to_warm);
         std::thread::sleep(patience);
         self.cluster.warming.fetch_sub(1, Ordering::SeqCst);
-        if self.cluster.dead.load(Ordering::SeqCst) {
+        if self.cluster.dead.load(Ordering::SeqCst)
+            || *lock(&self.cluster.unreachable_address) == Some(&self.bootstrap)
+        {
             return Err(failure(FailureKind::Unreachable, &format!("no answer in {limit:?}")));
         }
         Ok(TopicInfo { partitions: 1, leaderless: Vec::new(), replication: 1 })

@@ -42,7 +42,7 @@ impl Pair {
     async fn adopt(&self, topic: &str, cluster: &str) -> Producer {
         let route = TopicRoute { cluster: self.spec(cluster), ..route(topic, cluster) };
         self.producers.clone().adopt(Arc::new(route)).await;
-        self.producers.resolved(topic).unwrap()
+        self.producers.lookup(topic).unwrap()
     }
 
     /// All records of a topic on a cluster, partition by partition in the order of their offsets.
@@ -175,7 +175,7 @@ async fn twenty_topics_leave_a_dead_cluster_together_and_at_once() {
     }
     pair.a.all_brokers_down().unwrap();
     for name in &names {
-        let producer = pair.producers.resolved(name).unwrap();
+        let producer = pair.producers.lookup(name).unwrap();
         stuck.push(send(&producer, "stuck"));
         until(|| producer.in_flight() == 1).await;
     }
@@ -248,7 +248,7 @@ async fn every_profile_is_one_that_the_client_library_takes() {
         let mut route = TopicRoute { cluster: pair.spec("a"), ..route("orders", "a") };
         route.producer.insert("profile".to_owned(), profile.to_owned());
         pair.producers.clone().adopt(Arc::new(route)).await;
-        let producer = pair.producers.resolved("orders").unwrap();
+        let producer = pair.producers.lookup("orders").unwrap();
         within(Duration::from_secs(30), producer.send(message(profile))).await.unwrap();
     }
     assert_eq!(pair.producers.stats().switches, 3);

@@ -9,6 +9,7 @@ mod mock;
 mod moving;
 mod pool;
 mod profile;
+mod replacement;
 mod sending;
 mod switching;
 mod waits;
@@ -47,9 +48,7 @@ impl Bench {
     }
 
     async fn adopt(&self, route: TopicRoute) {
-        let topic = route.topic.clone();
         self.producers.clone().adopt(Arc::new(route)).await;
-        self.producers.resolved(topic.as_str());
     }
 
     /// The producer of a topic that lives on a cluster.

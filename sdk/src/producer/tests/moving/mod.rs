@@ -59,7 +59,7 @@ impl Estate {
         let router = Router::start(session.shared(), config);
         let name = TopicName::new("orders").unwrap();
         let lease = router.topic(&name, bench.producers.clone()).await.unwrap();
-        let producer = bench.producers.resolved("orders").unwrap();
+        let producer = bench.producers.lookup("orders").unwrap();
         Self { bench, operator, session, router, lease, producer }
     }
 

@@ -1,0 +1,115 @@
+//! Validates a replacement client, so that a registry edit cannot cost a topic its working client.
+
+use std::sync::{Arc, MutexGuard, PoisonError, atomic::Ordering};
+
+use zms_core::route::{ClusterSpec, TopicRoute};
+
+use super::{
+    clients::{ClientKey, Lease, NoClient},
+    topic::{Active, Topic},
+};
+use crate::engine::port::FailureKind;
+
+/// Why a topic cannot use the client that its route describes.
+#[derive(Clone)]
+pub(super) struct RejectedClient {
+    pub(super) reason: String,
+    /// The client, if it opened but could not fetch the topic's metadata. It stays open for the next probe.
+    candidate: Option<Arc<Lease>>,
+}
+
+impl RejectedClient {
+    fn unopened(reason: String) -> Self {
+        Self { reason, candidate: None }
+    }
+}
+
+impl Topic {
+    /// Opens the client for a route, and probes it if it would replace other settings for the same cluster. `None` if the
+    /// handle is closed.
+    pub(super) async fn open_client(
+        self: &Arc<Self>,
+        route: &Arc<TopicRoute>,
+    ) -> Result<Option<Active>, RejectedClient> {
+        let settings = self.settings(route).map_err(|error| RejectedClient::unopened(error.to_string()))?;
+        let key = self.client_key(route.cluster.clone(), settings.properties);
+        let is_edit =
+            self.active_on(&route.cluster).is_some_and(|active| !active.link.lease.key().same_settings(&key));
+        let lease = match self.core.clients.lease(key).await {
+            Ok(lease) => lease,
+            Err(NoClient::Closed) => return Ok(None),
+            Err(error) => return Err(RejectedClient::unopened(error.to_string())),
+        };
+        if is_edit {
+            let is_same =
+                |known: &RejectedClient| known.candidate.as_ref().is_some_and(|it| it.same_client(&lease));
+            let known = self.rejected().clone().filter(is_same);
+            if let Some(known) = known {
+                return Err(known);
+            }
+            if let Err(reason) = self.probe(&lease).await {
+                return Err(RejectedClient { reason, candidate: Some(Arc::new(lease)) });
+            }
+        }
+        Ok(Some(Active::new(self, route.clone(), settings.bounds, self.link(lease))))
+    }
+
+    /// The settings in use, if they are for this cluster, with a new client if theirs has failed.
+    pub(super) async fn previous_client(self: &Arc<Self>, cluster: &ClusterSpec) -> Option<Active> {
+        let active = self.active_on(cluster)?;
+        let ClientKey { cluster, properties, .. } = active.link.lease.key().clone();
+        let link = match self.core.clients.lease(self.client_key(cluster, properties)).await {
+            Ok(lease) => self.link(lease),
+            Err(_) if active.link.lease.has_failed() => return None,
+            Err(_) => active.link.clone(),
+        };
+        Some(Active::new(self, active.route.clone(), active.bounds, link))
+    }
+
+    /// Probes a rejected client again, and lifts the rejection if it works now. Call this without the route lock: a
+    /// migration must not wait for a probe that times out.
+    pub(super) async fn probe_rejected(&self) {
+        let candidate = self.rejected().as_ref().and_then(|rejected| rejected.candidate.clone());
+        if let Some(candidate) = candidate
+            && self.probe(&candidate).await.is_ok()
+        {
+            *self.rejected() = None;
+        }
+    }
+
+    pub(super) fn client_key(
+        &self,
+        cluster: Arc<ClusterSpec>,
+        properties: Vec<(String, String)>,
+    ) -> ClientKey {
+        ClientKey { cluster, properties, generation: self.generation.load(Ordering::Acquire) }
+    }
+
+    /// Set while the topic uses its previous settings instead of those in the registry.
+    pub(super) fn rejected(&self) -> MutexGuard<'_, Option<RejectedClient>> {
+        self.rejected.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn probe(&self, lease: &Lease) -> Result<(), String> {
+        if self.skips_warm_up(lease) && lease.answered_recently() {
+            return Ok(());
+        }
+        match self.warm_up(lease).await {
+            Ok(()) => Ok(()),
+            // The probe timed out in the queue behind those of other topics.
+            Err(error) if error.kind == FailureKind::QueueFull && lease.answered_recently() => Ok(()),
+            Err(error) => Err(format!(
+                "a client with the new settings cannot fetch the topic's metadata ({error}); check the bootstrap servers and credentials of cluster {}",
+                lease.cluster()
+            )),
+        }
+    }
+
+    /// The route in use, if it leads to this cluster. Different Kafka cluster ids mean that the name was reassigned.
+    fn active_on(&self, cluster: &ClusterSpec) -> Option<Arc<Active>> {
+        self.active.load_full().filter(|active| {
+            let ids = active.route.cluster.kafka_id.as_ref().zip(cluster.kafka_id.as_ref());
+            *active.cluster() == cluster.name && ids.is_none_or(|(current, new)| current == new)
+        })
+    }
+}

@@ -1,0 +1,118 @@
+//! Sends to a topic whose route is not known yet.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use futures_util::{FutureExt as _, future::join_all};
+use zms_sdk::{Delivery, Message, ResolveError, SendError, Zms, producer::ProducerOptions, testing::Sandbox};
+
+use crate::common::{LIMIT, sandbox, until, within};
+
+fn numbered(number: usize) -> Message {
+    Message::new(number.to_string()).key("k")
+}
+
+async fn connect(sandbox: &Sandbox) -> Zms {
+    sandbox.builder().resolve_timeout(LIMIT).connect().await.unwrap()
+}
+
+/// Checks that `orders` starts with the messages `0..count`, in order.
+async fn assert_stored_in_order(sandbox: &Sandbox, count: usize) {
+    let zms = connect(sandbox).await;
+    let stored = Arc::new(Mutex::new(Vec::new()));
+    let sink = Arc::clone(&stored);
+    let record = move |delivery: Delivery| {
+        let number: usize = serde_json::from_slice(&delivery.payload_bytes().unwrap()).unwrap();
+        sink.lock().unwrap().push(number);
+    };
+    let _reader = zms.standalone("orders").handle_blocking(record).await.unwrap();
+    until("all are read", || stored.lock().unwrap().len() >= count).await;
+    assert_eq!(*stored.lock().unwrap(), (0..count).collect::<Vec<_>>());
+    zms.close(LIMIT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn close_delivers_a_burst_of_first_one_way_messages_in_order() {
+    let sandbox = sandbox(1, &[("orders", "a")]).await;
+    let zms = connect(&sandbox).await;
+    (0..3_000).for_each(|number| zms.send_oneway("orders", numbered(number)));
+    zms.close(LIMIT).await.unwrap();
+    let sends = zms.status().sends;
+    assert_eq!((sends.delivered, sends.dropped_oneway), (3_000, 0));
+    assert_stored_in_order(&sandbox, 3_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mixed_ways_of_sending_keep_their_order() {
+    let sandbox = sandbox(1, &[]).await;
+    let zms = &connect(&sandbox).await;
+    let mut pending = Vec::new();
+    for number in 0..200 {
+        let message = numbered(number);
+        let mut send = Box::pin(async move {
+            match number % 5 {
+                0 => zms.send_oneway("orders", message),
+                1 => drop(zms.send("orders", message).await.unwrap()),
+                2 => zms.send_with("orders", message, drop).await,
+                3 => drop(zms.send_batch("orders", vec![message]).await.remove(0).unwrap()),
+                _ => drop(zms.send_json("orders", message, &number).await.unwrap()),
+            }
+        });
+        if send.as_mut().now_or_never().is_none() {
+            pending.push(send);
+        }
+    }
+    sandbox.topic("orders", 1, "a").await.unwrap();
+    within("all results", join_all(pending)).await;
+    zms.try_send("orders", numbered(200)).unwrap().await.unwrap();
+    assert_stored_in_order(&sandbox, 201).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_send_cancelled_before_the_first_route_sends_nothing() {
+    let sandbox = sandbox(1, &[]).await;
+    let zms = connect(&sandbox).await;
+    zms.send_oneway("orders", numbered(0));
+    assert!(zms.send("orders", numbered(99)).now_or_never().is_none());
+    assert!(zms.send("unknown", numbered(99)).now_or_never().is_none());
+    until("the unknown name is forgotten", || zms.status().topics == 1).await;
+    sandbox.topic("orders", 1, "a").await.unwrap();
+    zms.send("orders", numbered(1)).await.unwrap();
+    assert_stored_in_order(&sandbox, 2).await;
+    let sends = zms.status().sends;
+    assert_eq!((sends.held, sends.waits.route.now, sends.free_bytes), (0, 0, sends.pool.total));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn close_reports_messages_that_never_got_a_route() {
+    let sandbox = sandbox(1, &[]).await;
+    let zms = connect(&sandbox).await;
+    (0..3).for_each(|number| zms.send_oneway("unknown", numbered(number)));
+    assert_eq!(zms.close(Duration::from_millis(200)).await.unwrap_err().undelivered, 3);
+    assert_eq!(zms.status().sends.dropped_oneway, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unknown_names_are_bounded_and_do_not_block_awaited_sends() {
+    let sandbox = sandbox(1, &[("orders", "a")]).await;
+    let zms = connect(&sandbox).await;
+    (0..1_200).for_each(|number| zms.send_oneway(&format!("unknown-{number}"), numbered(number)));
+    zms.send("orders", numbered(0)).await.unwrap();
+    let status = zms.status();
+    assert_eq!((status.topics, status.sends.dropped_oneway), (1_001, 200));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_topic_is_reported_as_unknown_despite_a_shorter_delivery_timeout() {
+    let sandbox = sandbox(1, &[]).await;
+    let options = ProducerOptions::new().property("message.timeout.ms", "200");
+    let builder = sandbox.builder().producer(options.property("request.timeout.ms", "100"));
+    let zms = builder.resolve_timeout(Duration::from_secs(2)).connect().await.unwrap();
+    let error = zms.send("unknown", numbered(0)).await.unwrap_err();
+    assert!(
+        matches!(error, SendError::Unresolved { source: ResolveError::UnknownTopic { .. }, .. }),
+        "{error}"
+    );
+}
