@@ -165,7 +165,7 @@ impl Settings {
         Self { cluster: cluster.name.to_string(), config, secret: Vec::new() }
     }
 
-    fn put(&mut self, property: &str, value: &str) {
+    pub(super) fn put(&mut self, property: &str, value: &str) {
         self.config.set(property, value);
     }
 

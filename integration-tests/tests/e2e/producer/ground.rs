@@ -72,19 +72,20 @@ impl Ground {
     /// A topic whose partitions are on these brokers, each list the replicas of one.
     pub(crate) async fn topic(&self, replicas: &[&[i32]], settings: &[(&str, &str)]) -> TopicName {
         let name = Shared::unique("placed");
+        self.create(&name, replicas, settings).await;
+        self.register(&name, &ClusterName::new("a").unwrap()).await
+    }
+
+    /// Creates such a topic on the cluster only.
+    pub(crate) async fn create(&self, name: &str, replicas: &[&[i32]], settings: &[(&str, &str)]) {
         let admin: AdminClient<DefaultClientContext> = config(&self.cluster).create().unwrap();
-        let mut topic = NewTopic::new(
-            &name,
-            i32::try_from(replicas.len()).unwrap(),
-            TopicReplication::Variable(replicas),
-        );
+        let mut topic =
+            NewTopic::new(name, i32::try_from(replicas.len()).unwrap(), TopicReplication::Variable(replicas));
         for (key, value) in settings {
             topic = topic.set(key, value);
         }
         let options = AdminOptions::new().operation_timeout(Some(LIMIT)).request_timeout(Some(LIMIT));
         admin.create_topics([&topic], &options).await.unwrap().remove(0).unwrap();
-        let home = ClusterName::new("a").unwrap();
-        self.register(&name, &home).await
     }
 
     pub(crate) async fn register(&self, name: &str, cluster: &ClusterName) -> TopicName {

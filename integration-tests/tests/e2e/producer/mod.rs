@@ -4,5 +4,8 @@
 mod broker_loss;
 mod dead_cluster;
 mod ground;
+mod invalid_records;
+mod large_dead_letter;
 mod refused_batch;
+mod registry_edits;
 mod soak;

@@ -61,6 +61,8 @@ pub(in crate::kafka) struct Report {
     pub(in crate::kafka) partition: i32,
     pub(in crate::kafka) offset: i64,
     pub(in crate::kafka) timestamp_ms: Option<i64>,
+    /// Whether the record was in the same batch as the one reported before it.
+    pub(in crate::kafka) continues_batch: bool,
 }
 
 /// A record refused: why, and all of it.
@@ -181,10 +183,11 @@ where
     }
 
     fn take_reports(event: &Event, into: &mut Vec<(Report, Arc<T>)>) {
+        let first = into.len();
         into.reserve(event.messages());
         while let Some(message) = event.next_message() {
             // SAFETY: the message belongs to the event, which lives through this turn.
-            let report = Report::of(unsafe { MessageRef::new(message) });
+            let report = Report::of(unsafe { MessageRef::new(message) }, into.len() > first);
             // SAFETY: `_private` is the documented place of a record's opaque value. All records of this client went
             // through `hand_over`, so this is a freight that it gave away; each is reported once, and the message does not
             // touch its payload any more.
@@ -318,16 +321,18 @@ impl Report {
             partition: -1,
             offset: -1,
             timestamp_ms: None,
+            continues_batch: false,
         }
     }
 
-    fn of(message: MessageRef<'_>) -> Self {
+    fn of(message: MessageRef<'_>, continues_batch: bool) -> Self {
         Self {
             error: message.error(),
             persistence: message.persistence(),
             partition: message.partition(),
             offset: message.offset(),
             timestamp_ms: message.timestamp_ms(),
+            continues_batch,
         }
     }
 }

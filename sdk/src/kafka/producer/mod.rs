@@ -6,7 +6,9 @@
 
 mod load;
 mod outbox;
+mod rejected_batch;
 mod reports;
+mod size_limit;
 mod worker;
 
 use std::{
@@ -26,6 +28,7 @@ use self::{
     load::{Load, Loads},
     outbox::Outbox,
     reports::{Counters, Desk, Words},
+    size_limit::SizeLimit,
     worker::{Life, Worker},
 };
 use super::{
@@ -62,8 +65,7 @@ pub(super) struct KafkaProducer {
     life: Arc<Life>,
     loads: Arc<Loads>,
     outbox: Arc<Outbox>,
-    /// The largest record that may wait for others: one that the client may find too large is refused at once.
-    most_waiting: usize,
+    size_limit: SizeLimit,
     worker: ThreadId,
 }
 
@@ -73,20 +75,24 @@ const SPARES: usize = 1 << 16;
 
 /// Milliseconds of linger from which on records may wait for one more, so that many are handed over together.
 const WORTH_WAITING: f64 = 2.0;
-/// The most that a header takes beside its name and value.
-const OF_A_HEADER: usize = 16;
 
 impl KafkaProducer {
     pub(super) fn open(spec: &ProducerSpec, tokens: &Tokens) -> Result<Self, OpenError> {
         let counters = Arc::new(Counters::default());
         let log = Arc::new(ClientLog::new(spec.cluster.name.as_str(), &spec.client_id));
-        let settings = Settings::producer(spec)?;
+        let mut settings = Settings::producer(spec)?;
+        // Settings that librdkafka refuses stay as they are, so that `open` reports them.
+        let size_limit = SizeLimit::read(|property| settings.value(property));
+        if settings.value::<usize>("batch.size").is_some() {
+            for (property, value) in size_limit.properties() {
+                settings.put(property, &value.to_string());
+            }
+        }
         let native: Native =
             settings.open(Words { log: Arc::clone(&log), wallet: tokens.of(&spec.cluster.name) })?;
         let native = Arc::new(native);
         let monitor = Arc::new(settings.monitor());
         let lingers = settings.value("linger.ms").is_some_and(|linger: f64| linger >= WORTH_WAITING);
-        let most_waiting = settings.value("message.max.bytes").map_or(0, |limit: usize| limit / 2);
         let life = Arc::new(Life::default());
         let loads = Arc::new(Loads::new(SPARES));
         let desk = Desk {
@@ -122,7 +128,7 @@ impl KafkaProducer {
             life,
             loads,
             outbox,
-            most_waiting,
+            size_limit,
             worker: thread.thread().id(),
         })
     }
@@ -139,13 +145,6 @@ impl KafkaProducer {
             self.counters.outstanding.fetch_sub(refused, Ordering::SeqCst);
         }
         result
-    }
-
-    /// Whether a record may wait for others. What the client may refuse for its own sake is handed over at once, so that it
-    /// comes back at once.
-    fn may_wait(&self, message: &Message) -> bool {
-        let size = message.size() + OF_A_HEADER * message.headers.len();
-        message.partition.is_none() && size <= self.most_waiting
     }
 
     fn hand_over(
@@ -177,10 +176,11 @@ impl KafkaProducer {
 
 impl ProducerClient for KafkaProducer {
     fn produce(&self, topic: &TopicName, message: Message, ticket: Ticket) -> Result<(), Refused> {
-        if let Some(error) = unsendable(&message) {
+        if let Some(error) = unsendable(&message, self.size_limit) {
             return Err(Refused { error, message, ticket });
         }
-        let may_wait = self.may_wait(&message);
+        // librdkafka may refuse an explicit partition, and the caller should learn that at once.
+        let may_wait = message.partition.is_none();
         let load = self.loads.load(message, ticket);
         let refused = self.send(1, |native| {
             let result = match native {
@@ -197,7 +197,7 @@ impl ProducerClient for KafkaProducer {
         let mut all = Vec::with_capacity(records.len());
         let mut refused = Vec::new();
         for (message, ticket) in records {
-            match unsendable(&message) {
+            match unsendable(&message, self.size_limit) {
                 Some(error) => refused.push(Refused { error, message, ticket }),
                 None => all.push(self.loads.load(message, ticket)),
             }
@@ -292,9 +292,13 @@ fn closed() -> EngineError {
     failure(FailureKind::Purged, "the producer is closed")
 }
 
-/// What librdkafka would silently send as something else: it takes timestamp 0 for "now" and a negative partition for
-/// "any".
-fn unsendable(message: &Message) -> Option<EngineError> {
+/// Refuses an oversized record, and values that librdkafka would silently change: it takes timestamp 0 for "now" and a
+/// negative partition for "any".
+fn unsendable(message: &Message, size_limit: SizeLimit) -> Option<EngineError> {
+    if !size_limit.allows(message) {
+        let reason = format!("the message is larger than message.max.bytes ({})", size_limit.message);
+        return Some(failure(FailureKind::TooLarge, reason));
+    }
     if let Some(timestamp) = message.timestamp_ms.filter(|it| *it <= 0) {
         return Some(failure(FailureKind::Rejected, format!("timestamp {timestamp} cannot be sent")));
     }

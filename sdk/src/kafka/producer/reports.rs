@@ -1,6 +1,7 @@
 //! What becomes of records: librdkafka's delivery reports as outcomes.
 
 use std::{
+    collections::BTreeMap,
     error::Error,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
@@ -12,7 +13,10 @@ use std::{
 
 use rdkafka::{ClientContext, client::OAuthToken, config::RDKafkaLogLevel};
 
-use super::load::{Load, Loads};
+use super::{
+    load::{Load, Loads},
+    rejected_batch::retryable_records,
+};
 use crate::{
     engine::port::{Batch, EngineError, FailureKind, Outcome, Ticket},
     kafka::{
@@ -71,23 +75,41 @@ const AHEAD: usize = 4;
 
 impl Desk {
     pub(super) fn complete(&mut self, reports: &mut Vec<(Report, Arc<Load>)>) {
+        let retryable = retryable_records(reports);
+        let total = reports.len();
         let mut rest = reports.drain(..);
         while rest.len() > 0 {
-            self.complete_part(&mut rest);
+            let first = total - rest.len();
+            self.complete_part(&mut rest, first, &retryable);
         }
     }
 
-    fn complete_part(&mut self, reports: &mut vec::Drain<'_, (Report, Arc<Load>)>) {
+    /// `first` is the index that the next report has in `retryable`.
+    fn complete_part(
+        &mut self,
+        reports: &mut vec::Drain<'_, (Report, Arc<Load>)>,
+        first: usize,
+        retryable: &BTreeMap<usize, &str>,
+    ) {
         let mut count = 0;
         while count < TOGETHER
             && let Some((report, load)) = reports.next()
         {
+            let retry_reason = retryable.get(&(first + count));
             count += 1;
             if let Some((_, later)) = reports.as_slice().get(AHEAD) {
                 prefetch_line(&**later);
             }
             // Its data goes first, because the ticket gives back what counts its memory.
-            let (outcome, ticket) = ended(self.outcome(&report), &load);
+            let (mut outcome, ticket) = ended(self.outcome(&report), &load);
+            if let (Some(reason), Outcome::NotSent(error) | Outcome::Returned(error, _)) =
+                (retry_reason, &mut outcome)
+            {
+                *error = EngineError {
+                    kind: FailureKind::Other,
+                    reason: format!("{reason}, so a retry may succeed: {error}"),
+                };
+            }
             if let Some(ticket) = ticket {
                 // A panic must leave no other report unserved.
                 self.guarded(|desk| ticket.complete_in(outcome, &mut desk.batch));
