@@ -13,6 +13,8 @@ mod argument;
 mod clients;
 mod cluster;
 mod command;
+#[cfg(test)]
+mod compatibility;
 mod config;
 mod consume;
 mod context;

@@ -6,6 +6,7 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+mod compatibility;
 mod consumer;
 mod dead_letter;
 mod ending;

@@ -1,0 +1,51 @@
+//! Dead-letter headers.
+
+use zms_sdk::{Delivery, Message, Outcome};
+
+use crate::common::{LIMIT, sandbox, within};
+
+type HeaderList = Vec<(String, String)>;
+
+fn released() -> HeaderList {
+    serde_json::from_value(super::fixture("dead-letter-headers.json")).unwrap()
+}
+
+/// Sends a message with `headers` to a handler that rejects it, and returns the headers of the dead letter that version
+/// 0.1.0 knew.
+async fn dead_letter(headers: &[(String, String)]) -> HeaderList {
+    let sandbox = sandbox(1, &[("compat-orders", "a"), ("dlq.compat-billing", "a")]).await;
+    sandbox.group("compat-billing", "compat-orders").await.unwrap();
+    let zms = sandbox.connect().await.unwrap();
+    let mut message = Message::new("paid").timestamp_ms(1_790_000_000_000);
+    for (name, value) in headers.iter().cloned() {
+        message = message.header(name, value);
+    }
+    zms.send("compat-orders", message).await.unwrap();
+    let reject = |_| Outcome::dead_letter("no such customer");
+    let _billing = zms.subscribe("compat-billing").handle_blocking(reject).await.unwrap();
+
+    let (sender, mut letters) = tokio::sync::mpsc::channel(1);
+    let forward = move |letter: Delivery| {
+        let text = |value: Option<&[u8]>| String::from_utf8(value.unwrap().to_vec()).unwrap();
+        let headers = letter.headers().iter().map(|header| (header.name.to_owned(), text(header.value)));
+        let _ = sender.try_send(headers.collect::<HeaderList>());
+    };
+    let _reader = zms.standalone("dlq.compat-billing").handle_blocking(forward).await.unwrap();
+    let mut headers = within("the dead letter arrives", letters.recv()).await.unwrap();
+    zms.close(LIMIT).await.unwrap();
+    let released = released();
+    headers.retain(|(name, _)| released.iter().any(|(known, _)| known == name));
+    headers
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn headers_are_written_as_released() {
+    assert_eq!(dead_letter(&[("tenant".into(), "7".into())]).await, released());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replaying_a_released_dead_letter_continues_its_count() {
+    let mut expected = released();
+    expected.iter_mut().find(|(name, _)| name == "__zms.dlq.times").unwrap().1 = "2".into();
+    assert_eq!(dead_letter(&released()).await, expected);
+}

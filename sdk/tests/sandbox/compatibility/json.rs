@@ -1,0 +1,140 @@
+//! JSON keys and enum values of health, status, inspection and migration progress.
+
+use std::time::{Duration, Instant, SystemTime};
+
+use serde_json::{Value, json};
+use zms_sdk::{
+    ClusterName, Health, Message, Outcome, RetryPolicy,
+    consumer::{Cause, LastingKind, MoveWait, Ordering, PauseReason, State},
+    moves::{Answer, DrainProgress, Ending, MoveOptions, Role, TopicDrain, TopicState},
+    registry::port::{Registry, SessionState},
+};
+
+use super::json_keys::missing_keys;
+use crate::common::{LIMIT, sandbox, until};
+
+/// Waits until `current` returns every key of the released sample `name`.
+async fn assert_keys(name: &str, current: impl Fn() -> Value) {
+    let released = super::fixture(&format!("{name}.json"));
+    let deadline = Instant::now() + Duration::from_secs(90);
+    loop {
+        let current = current();
+        let missing = missing_keys(&released, &current);
+        if missing.is_empty() {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{name} lacks {missing:?}: {current:#}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn inspection_and_progress_keep_their_keys() {
+    let sandbox = sandbox(1, &[("orders", "a")]).await;
+    sandbox.group("billing", "orders").await.unwrap();
+    let zms = sandbox.connect().await.unwrap();
+    zms.send("orders", Message::new("paid").key("order-1")).await.unwrap();
+    // A message that keeps failing holds the migration in its drain phase, where the optional fields are set.
+    let billing = zms.subscribe("billing").ordering(Ordering::Key).retry(RetryPolicy::new().attempts(1));
+    let billing = billing.handle_blocking(|_| Outcome::Retry).await.unwrap();
+    billing.ready().await.unwrap();
+    let topic = "orders".parse().unwrap();
+    let _migration = sandbox.moves().start(&topic, MoveOptions::to("b".parse().unwrap()));
+    until("the group drains", || billing.inspect().moving.is_some_and(|view| view.phase == "drain")).await;
+    assert_keys("inspection", || json!(billing.inspect())).await;
+
+    let progress = sandbox.moves().status(&topic).await.unwrap().unwrap();
+    let states = [TopicState::Waiting, TopicState::Moving(Box::new(progress))];
+    let drain =
+        DrainProgress { topics: states.map(|state| TopicDrain { topic: topic.clone(), state }).into() };
+    assert_keys("drain-progress", || json!(drain)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_keeps_its_keys() {
+    let sandbox = sandbox(1, &[("orders", "a"), ("held", "a")]).await;
+    let unknown_phase = r#"{"schema":1,"phase":"unknown"}"#;
+    sandbox.registry().create("/zms/migration/held", unknown_phase.into()).await.unwrap();
+    let zms = sandbox.connect().await.unwrap();
+    zms.send("orders", Message::new("paid")).await.unwrap();
+    tokio::select! {
+        result = zms.send("held", Message::new("paid")) => panic!("the send ended: {result:?}: {:#}", json!(zms.status())),
+        () = assert_keys("status", || json!(zms.status())) => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_keeps_its_keys() {
+    let sandbox = sandbox(1, &[("orders", "a")]).await;
+    sandbox.group("billing", "orders").await.unwrap();
+    // No client can be opened for this cluster, so that the topic is unusable and the subscription fails.
+    let node = sandbox.registry().read("/zms/cluster/a").await.unwrap().unwrap();
+    let mut cluster: Value = serde_json::from_slice(&node.data).unwrap();
+    cluster["properties"] = json!({ "sasl.password": "${env:ZMS_NO_SUCH_PASSWORD}" });
+    sandbox.registry().set("/zms/cluster/a", cluster.to_string().into(), node.version).await.unwrap();
+    let zms = sandbox.connect().await.unwrap();
+    let _billing = zms.subscribe("billing").handle_blocking(|_| ()).await.unwrap();
+    zms.send("orders", Message::new("paid")).await.unwrap_err();
+    sandbox.registry_down();
+    assert_keys("health", || json!(zms.health())).await;
+    sandbox.registry_up();
+    zms.close(LIMIT).await.unwrap();
+}
+
+#[tokio::test]
+async fn variants_with_fields_keep_their_keys() {
+    let (since, cluster) = (SystemTime::UNIX_EPOCH, ClusterName::new("a").unwrap());
+    let variants = json!({
+        "Health::Starting": Health::Starting { causes: Vec::new() },
+        "Health::Healthy": Health::Healthy,
+        "Health::Degraded": Health::Degraded { causes: Vec::new() },
+        "Health::Stopped": Health::Stopped { fault: None },
+        "Cause::Broker": Cause::Broker { reason: String::new(), since },
+        "Cause::Blocked": Cause::Blocked { partitions: vec![0] },
+        "Cause::Move": Cause::Move { cluster: cluster.clone(), reason: String::new() },
+        "Cause::Joining": Cause::Joining { since },
+        "Cause::RegistryAway": Cause::RegistryAway { since },
+        "Cause::Stalled": Cause::Stalled { since },
+        "MoveWait": [MoveWait::Nothing, MoveWait::Target],
+        "Ending": [Ending::Moved(cluster), Ending::Aborted(Some(String::new()))],
+    });
+    assert_keys("variants", || variants.clone()).await;
+}
+
+#[test]
+fn unit_variants_keep_their_names() {
+    use {LastingKind as Kind, PauseReason as Pause};
+
+    assert_eq!(
+        json!([
+            State::Opening,
+            State::Joining,
+            State::Running,
+            State::Switching,
+            State::Stopping,
+            State::Closed
+        ]),
+        json!(["opening", "joining", "running", "switching", "stopping", "closed"])
+    );
+    assert_eq!(
+        json!([Kind::Refused, Kind::Denied, Kind::Unsuited, Kind::UnknownTopic, Kind::Fatal, Kind::Ended]),
+        json!(["refused", "denied", "unsuited", "unknownTopic", "fatal", "ended"])
+    );
+    assert_eq!(
+        json!([Pause::Starting, Pause::Leaving, Pause::Ahead, Pause::Suspended, Pause::Requested]),
+        json!(["starting", "leaving", "ahead", "suspended", "requested"])
+    );
+    assert_eq!(
+        json!([Pause::BufferFull, Pause::ShareFull, Pause::FarAhead]),
+        json!(["bufferFull", "shareFull", "farAhead"])
+    );
+    assert_eq!(
+        json!([SessionState::Disconnected, SessionState::Connected, SessionState::Closed]),
+        json!(["disconnected", "connected", "closed"])
+    );
+    assert_eq!(
+        json!([Answer::Given, Answer::Awaited, Answer::NotNeeded, Answer::Impossible]),
+        json!(["given", "awaited", "notNeeded", "impossible"])
+    );
+    assert_eq!(json!([Role::Producer, Ending::NothingToDo]), json!(["producer", "nothingToDo"]));
+}

@@ -1,0 +1,92 @@
+//! Every public path of version 0.1.0. This file stops compiling when one is removed.
+
+#![allow(unused_imports, deprecated, reason = "resolving the imports is the test")]
+
+mod root {
+    use zms_sdk::{
+        CloseError, ClusterName, ConnectError, Delivery, GroupName, Header, HeaderRef, Headers, HeadersIter,
+        Health, Message, NameError, NotReady, Outcome, Producer, Receipt, ResolveError, RetryPolicy,
+        SendError, Sending, ShutdownError, Status, SubscribeError, Subscriber, Subscription,
+        SubscriptionHealth, TopicName, UnusableTopic, Zms, ZmsBuilder, ZmsHealth,
+    };
+}
+
+mod admin {
+    use zms_sdk::admin::{
+        Admin, AdminError, BrokerKind, ClusterMeta, ConsumeFrom, Entry, Format, Gate, GroupMeta, LiveClient,
+        MetaError, Safety, StatisticsLogger, TopicMeta, shown_properties,
+    };
+}
+
+mod config {
+    use zms_sdk::config::{ConfigError, ConfigFault};
+}
+
+mod consumer {
+    use zms_sdk::consumer::{
+        AssignmentStrategy, Batch, Behind, BesideView, Buried, BuryError, Cause, ConsumeFrom, Counts,
+        DeadLetters, Delivery, Exhausted, Failure, Failures, Fault, Health, Inspection, IntoOutcome,
+        IntoOutcomes, LastingKind, Letter, MoveView, MoveWait, NotReady, OldestView, Ordering, Outcome,
+        Outcomes, PartitionView, PauseReason, ResizeError, RetryPolicy, SeekError, SeekTo, ShutdownError,
+        State, SubscribeError, Subscriber, Subscription, Trouble, UnknownAnswer, ZmsAnswer, check_overrides,
+    };
+}
+
+mod engine_moving {
+    use zms_sdk::engine::moving::{MoveClient, MoveEngine};
+}
+
+mod engine_port {
+    use zms_sdk::engine::port::{
+        AssignmentListener, Batch, BrokerSettings, COPIED, ClusterAdmin, Completion, ConsumerClient,
+        ConsumerControl, ConsumerSpec, Engine, EngineError, FailureKind, GroupMember, LogRange, Membership,
+        NewTopic, OpenError, Outcome, Position, ProducerClient, ProducerSpec, PutOff, Record, Records,
+        RecordsBuilder, Refused, Start, Ticket, TopicInfo,
+    };
+}
+
+mod kafka {
+    use zms_sdk::kafka::{KafkaEngine, Token};
+}
+
+mod moves {
+    use zms_sdk::moves::{
+        Access, Acl, Answer, ClientProgress, ClusterDrain, DrainOptions, DrainProgress, Ending, Followed,
+        GroupProgress, GroupState, Mode, MoveError, MoveOptions, Moves, Obstacle, Operation, PastMove,
+        PastOutcome, Permits, Phase, Progress, Report, Right, Role, Run, Settings, Survey, TopicDrain,
+        TopicPlan, TopicState, Warning,
+    };
+}
+
+mod producer {
+    use zms_sdk::producer::{
+        ClientStats, ClusterUse, FullCause, HeldTopic, Limits, PoolStats, Producer, ProducerConfig,
+        ProducerConfigError, ProducerOptions, ProducerStats, Profile, Returned, SendError, SendOutcome,
+        SendWaits, Sending, WaitTimes, check_overrides, limits,
+    };
+}
+
+mod registry {
+    use zms_sdk::registry::{Fault, MemoryRegistry, NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls};
+}
+
+mod registry_port {
+    use zms_sdk::registry::port::{
+        BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session, SessionState, SharedRegistry,
+    };
+}
+
+mod routing {
+    use zms_sdk::routing::{ResolveError, RoutingCounters};
+}
+
+mod routing_probe {
+    use zms_sdk::routing::probe::{Probe, ProbedGroup, ProbedTopic};
+}
+
+mod testing {
+    use zms_sdk::testing::{
+        Api, BrokerError, FAST_CONSUMER_PROTOCOL_PROPERTIES, FAST_GROUP_PROPERTIES, MockCluster,
+        MockClusterError, Sandbox, SandboxError,
+    };
+}
