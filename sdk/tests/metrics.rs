@@ -122,13 +122,29 @@ impl Recorder for Seen {
 
 /// The table of docs/operations.md: metric, kind with unit, labels.
 fn documented() -> Described {
-    let text = include_str!("../../docs/operations.md");
+    table(include_str!("../../docs/operations.md"))
+}
+
+fn table(text: &str) -> Described {
     let rows = text.lines().filter(|line| line.starts_with("| `zms.") || line.starts_with("| `messaging."));
     let cells = rows.map(|row| row.split('|').map(str::trim).collect::<Vec<_>>());
     let labels = |cell: &str| cell.split('`').skip(1).step_by(2).map(ToOwned::to_owned).collect();
     cells
         .map(|cells| (cells[1].trim_matches('`').to_owned(), (cells[2].to_owned(), labels(cells[3]))))
         .collect()
+}
+
+/// The other test of this file checks that the documented metrics are exactly those recorded.
+#[test]
+fn released_metrics_keep_their_names_kinds_and_labels() {
+    let (released, current) = (table(include_str!("fixtures/0.1.0/metrics.txt")), documented());
+    assert_eq!(released.len(), 33);
+    for (name, (kind, labels)) in released {
+        let (current_kind, current_labels) =
+            current.get(&name).unwrap_or_else(|| panic!("{name} was removed"));
+        assert_eq!(*current_kind, kind, "{name}");
+        assert!(labels.is_subset(current_labels), "{name} lost one of {labels:?}");
+    }
 }
 
 async fn until(what: &str, mut condition: impl FnMut() -> bool) {

@@ -104,4 +104,6 @@ fn variable(name: &str) -> Option<OsString> {
 }
 
 #[cfg(test)]
+mod compatibility;
+#[cfg(test)]
 mod tests;

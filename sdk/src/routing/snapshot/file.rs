@@ -234,6 +234,24 @@ mod tests {
     }
 
     #[test]
+    fn a_released_snapshot_is_found_read_and_written_unchanged() {
+        use super::super::path::{fingerprint, path_in};
+
+        // The connect string with which version 0.1.0 wrote the file.
+        let connect = "127.0.0.1:2181/compat-stored";
+        let (released, registry) =
+            (path_in(Path::new("tests/fixtures/0.1.0"), connect), fingerprint(connect));
+        let Loaded::Contents(saved) = load(&released, &registry) else { panic!("it is not understood") };
+        assert_eq!(saved.nodes["/zms/topic/compat-orders"].data, r#"{"schema":1,"cluster":"a"}"#);
+
+        let dir = tempfile::tempdir().unwrap();
+        let path = path_in(dir.path(), connect);
+        let nodes: Nodes = saved.nodes.into_iter().map(|(path, node)| (path.into(), Some(node))).collect();
+        save(&path, &registry, saved.written_at_ms, Change { adopted: &nodes, news: &nodes }).unwrap();
+        assert_eq!(fs::read_to_string(path).unwrap(), fs::read_to_string(released).unwrap());
+    }
+
+    #[test]
     fn damaged_and_foreign_files_are_ignored_with_a_reason() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("snapshot.json");

@@ -1,0 +1,18 @@
+//! The `zms1` metadata of committed offsets, as read back from a broker.
+
+use zms_core::progress::{DoneSet, Progress, StartTag};
+
+#[test]
+fn released_metadata_is_read_whole_and_written_unchanged() {
+    let runs = (11..300).filter(|&offset| offset != 200).collect();
+    let bits = (270..300).filter(|offset| offset % 3 != 0).collect();
+    for (offset, text, start, done) in [
+        (10, "zms1 done:AXl049MBvQEBYw", None, runs),
+        (270, "zms1 done:AIZX4GK2bds2", None, bits),
+        (0, "zms1 start:m50d3e5864f7308a6", StartTag::new("m50d3e5864f7308a6").ok(), DoneSet::default()),
+    ] {
+        let progress = Progress { start, done };
+        assert_eq!(progress.encode(offset, 4_000), text);
+        assert_eq!(Progress::decode(offset, text), Some(progress));
+    }
+}

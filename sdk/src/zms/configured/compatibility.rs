@@ -1,0 +1,43 @@
+//! Checks that every configuration key of version 0.1.0 is still read, from a file and from the environment.
+
+use std::{cell::RefCell, collections::BTreeMap, path::Path};
+
+use crate::{
+    ZmsBuilder,
+    config::{ConfigFault, Sheet},
+};
+
+#[track_caller]
+fn assert_accepted(sheet: Sheet<'_>) {
+    let Err(error) = ZmsBuilder::bare().fill(sheet) else { return };
+    // A key that needs a feature which this build lacks is still a known key.
+    assert!(error.faults().iter().all(|fault| matches!(fault, ConfigFault::Feature { .. })), "{error}");
+}
+
+#[test]
+fn released_file_keys_are_accepted() {
+    assert_accepted(Sheet::read(Path::new("tests/fixtures/0.1.0/zms.toml"), &|_| None));
+}
+
+#[test]
+fn released_environment_variables_are_read() {
+    let lines = include_str!("../../../tests/fixtures/0.1.0/environment.txt").lines();
+    let unread: BTreeMap<_, _> = lines.map(|line| line.split_once('=').unwrap()).collect();
+    let unread = RefCell::new(unread);
+    assert_accepted(Sheet::new(&|name| unread.borrow_mut().remove(name).map(Into::into)));
+    assert_eq!(unread.into_inner(), BTreeMap::new());
+}
+
+#[test]
+fn released_keywords_are_accepted() {
+    for (variable, keywords) in [
+        ("ZMS_STATISTICS", &["off"][..]),
+        ("ZMS_PRODUCER_PROFILE", &["durable", "throughput", "latency", "custom"]),
+        ("ZMS_CONSUMER_ORDERING", &["partition", "key", "unordered"]),
+        ("ZMS_CONSUMER_EXHAUSTED", &["block", "skip", "dead-letter"]),
+    ] {
+        for &keyword in keywords {
+            assert_accepted(Sheet::new(&|name| (name == variable).then(|| keyword.into())));
+        }
+    }
+}
