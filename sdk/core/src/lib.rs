@@ -12,6 +12,7 @@ pub mod gradient;
 pub mod histogram;
 pub mod hold;
 pub mod input;
+mod json;
 pub mod meta;
 pub mod migration;
 pub mod name;

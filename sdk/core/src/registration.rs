@@ -5,9 +5,10 @@
 
 use std::fmt;
 
-use serde_json::{Value, json};
-
-use crate::migration::{Ack, PROTO};
+use crate::{
+    json::{Map, Value, parse_object},
+    migration::{Ack, PROTO},
+};
 
 /// Between the parts of a name.
 const SEPARATOR: &str = "||";
@@ -187,23 +188,26 @@ impl RegistrationData {
             Role::Member => "member",
             Role::Other => "other",
         };
-        let mut fields = json!({ "proto": self.proto, "role": role });
+        let mut fields = Map::new();
+        let mut put = |name: &str, value: Value| fields.insert(name.to_owned(), value);
+        put("proto", self.proto.into());
+        put("role", role.into());
         if self.broadcast {
-            fields["broadcast"] = json!(true);
+            put("broadcast", true.into());
         }
         if let Some(ack) = &self.ack {
-            fields["ack"] = ack.to_value();
+            put("ack", ack.to_value());
         }
         if !self.max_acked.is_empty() {
-            fields["maxAcked"] = json!(self.max_acked);
+            put("maxAcked", self.max_acked.clone().into());
         }
         if self.delivery_timeout_ms > 0 {
-            fields["deliveryTimeoutMs"] = json!(self.delivery_timeout_ms);
+            put("deliveryTimeoutMs", self.delivery_timeout_ms.into());
         }
         if self.oldest_in_flight_ms > 0 {
-            fields["oldestInflightMs"] = json!(self.oldest_in_flight_ms);
+            put("oldestInflightMs", self.oldest_in_flight_ms.into());
         }
-        fields.to_string()
+        Value::Object(fields).to_string()
     }
 
     /// Reads a node's data; unknown fields are ignored. `None` for a client that is not of this SDK: it has no data, or
@@ -213,7 +217,7 @@ impl RegistrationData {
         if data.len() > MAX_DATA {
             return None;
         }
-        let fields: Value = serde_json::from_slice(data).ok()?;
+        let fields = parse_object(data).ok()?;
         let proto = fields.get("proto")?.as_u64()?;
         let role = match fields.get("role")?.as_str()? {
             "producer" => Role::Producer,

@@ -7,13 +7,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use serde_json::{Map, Value};
 
 use super::{
     error::{MetaError, shown},
     json,
     properties::Properties,
 };
+use crate::json::{Map, Value, parse_object};
 
 /// The largest node data accepted, in bytes. `ZooKeeper`'s own limit is about 1 MiB.
 pub const MAX_SIZE: usize = 256 * 1024;
@@ -57,7 +57,7 @@ pub(crate) struct Document {
 
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Body {
-    Json(Map<String, Value>),
+    Json(Map),
     Properties(Properties),
 }
 
@@ -219,7 +219,7 @@ impl Document {
     }
 
     /// A JSON document's fields but for these.
-    pub(crate) fn fields_but(&self, known: &[&str]) -> Map<String, Value> {
+    pub(crate) fn fields_but(&self, known: &[&str]) -> Map {
         let Body::Json(object) = &self.body else { return Map::new() };
         let others = object.iter().filter(|(name, _)| !known.contains(&name.as_str()));
         others.map(|(name, value)| (name.clone(), value.clone())).collect()
@@ -237,7 +237,6 @@ impl Document {
             return original.clone();
         }
         match &self.body {
-            // Display of a JSON value cannot fail, unlike `to_vec` by its signature.
             Body::Json(object) => Value::Object(object.clone()).to_string().into(),
             Body::Properties(properties) => properties.encode().into(),
         }
@@ -292,8 +291,8 @@ impl fmt::Debug for Document {
     }
 }
 
-fn parse_json(path: &str, data: &[u8]) -> Result<Map<String, Value>, MetaError> {
-    serde_json::from_slice(data).map_err(|error| MetaError::Syntax {
+fn parse_json(path: &str, data: &[u8]) -> Result<Map, MetaError> {
+    parse_object(data).map_err(|error| MetaError::Syntax {
         path: path.to_owned(),
         format: Format::Json,
         reason: error.to_string(),
@@ -310,8 +309,7 @@ fn parse_properties(path: &str, data: &[u8]) -> Result<Properties, MetaError> {
 
 fn scalar(value: &Value) -> Option<String> {
     match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Number(number) => Some(number.to_string()),
+        Value::String(text) | Value::Number(text) => Some(text.clone()),
         Value::Bool(flag) => Some(flag.to_string()),
         Value::Null | Value::Array(_) | Value::Object(_) => None,
     }

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
 use super::{
     document::{Body, Document, Key},
     json,
 };
+use crate::json::Value;
 
 impl Document {
     pub(crate) fn set_text(&mut self, key: &Key, text: Option<&str>) {

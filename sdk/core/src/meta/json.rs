@@ -1,26 +1,26 @@
 //! JSON node data: an object whose fields are kept in their order, numbers digit by digit.
 
-use serde_json::{Map, Value};
+use crate::json::{Map, Value};
 
 /// The JSON schema that this version writes, and the highest that it reads.
 pub(super) const SCHEMA: u64 = 1;
 
 /// The value at a path of object fields; `null` counts as missing.
-pub(super) fn at<'a>(object: &'a Map<String, Value>, path: &[&str]) -> Option<&'a Value> {
+pub(super) fn at<'a>(object: &'a Map, path: &[&str]) -> Option<&'a Value> {
     let (first, rest) = path.split_first()?;
     let value = object.get(*first).filter(|value| !value.is_null())?;
     if rest.is_empty() { Some(value) } else { at(value.as_object()?, rest) }
 }
 
 /// Sets the value at a path, making objects on the way where there are none.
-pub(super) fn set(object: &mut Map<String, Value>, path: &[&str], value: Value) {
+pub(super) fn set(object: &mut Map, path: &[&str], value: Value) {
     let Some((first, rest)) = path.split_first() else { return };
     if rest.is_empty() {
         object.insert((*first).to_owned(), value);
         return;
     }
-    let inner = object.entry(*first).or_insert_with(|| Value::Object(Map::new()));
-    if !inner.is_object() {
+    let inner = object.entry((*first).to_owned()).or_insert_with(|| Value::Object(Map::new()));
+    if inner.as_object().is_none() {
         *inner = Value::Object(Map::new());
     }
     if let Some(inner) = inner.as_object_mut() {
@@ -29,7 +29,7 @@ pub(super) fn set(object: &mut Map<String, Value>, path: &[&str], value: Value) 
 }
 
 /// Removes the value at a path, and an object on the way that is empty then.
-pub(super) fn remove(object: &mut Map<String, Value>, path: &[&str]) {
+pub(super) fn remove(object: &mut Map, path: &[&str]) {
     let Some((first, rest)) = path.split_first() else { return };
     if !rest.is_empty() {
         let Some(inner) = object.get_mut(*first).and_then(Value::as_object_mut) else { return };

@@ -1,8 +1,7 @@
 //! What a client says, in its registration, about its part in a move.
 
-use serde_json::{Value, json};
-
 use super::{Phase, Record};
+use crate::json::{Value, object};
 
 /// The phase that an acknowledgement is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -86,7 +85,7 @@ impl Ack {
     }
 
     pub(crate) fn to_value(&self) -> Value {
-        json!({ "id": self.round.id, "round": self.round.round, "phase": self.phase.as_str() })
+        object!({ "id": self.round.id.as_str(), "round": self.round.round, "phase": self.phase.as_str() })
     }
 
     /// `None` for anything that this version cannot read: then nothing is acknowledged.

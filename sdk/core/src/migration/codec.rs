@@ -1,11 +1,13 @@
 //! The JSON of a move's nodes: read field by field, written whole, with the fields that are not known here kept.
 
-use std::{str::FromStr, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use serde_json::{Map, Value};
 
-use crate::meta::{Document, MetaError};
+use crate::{
+    json::{Map, Value, parse_object},
+    meta::{Document, MetaError},
+};
 
 /// Fields of a node that this version does not know, as they were read. They are written again with the node.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
@@ -31,7 +33,7 @@ impl std::fmt::Debug for OtherFields {
 }
 
 /// Builds a node's data.
-pub(super) struct Writing(Map<String, Value>);
+pub(super) struct Writing(Map);
 
 impl Writing {
     pub(super) fn new() -> Self {
@@ -52,7 +54,7 @@ impl Writing {
     }
 
     pub(super) fn finish(mut self, others: &OtherFields) -> Bytes {
-        let others = others.0.as_deref().and_then(|text| Map::from_str(text).ok());
+        let others = others.0.as_deref().and_then(|text| parse_object(text.as_bytes()).ok());
         for (name, value) in others.unwrap_or_default() {
             self.0.entry(name).or_insert(value);
         }

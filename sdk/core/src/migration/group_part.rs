@@ -94,7 +94,7 @@ impl GroupPart {
             .put("id", self.id.as_str())
             .put("kind", kind)
             .put("startAt", self.start_at.clone())
-            .put("fromAt", serde_json::json!(self.from_at))
+            .put("fromAt", self.from_at.clone())
             .put("state", state)
             .finish(&self.others)
     }

@@ -1,10 +1,13 @@
 //! The offsets of a move, and those of moves that have ended.
 
 use bytes::Bytes;
-use serde_json::{Value, json};
 
 use super::codec::{self, OtherFields, Writing};
-use crate::{meta::MetaError, name::ClusterName};
+use crate::{
+    json::{Value, object},
+    meta::MetaError,
+    name::ClusterName,
+};
 
 const KNOWN: &[&str] = &["schema", "id", "drainTo", "finalTo", "baseStart"];
 
@@ -122,9 +125,13 @@ impl History {
 
 impl PastMarks {
     fn to_value(&self) -> Value {
-        json!({
-            "id": self.id, "from": self.from.as_str(), "to": self.to.as_str(),
-            "drainTo": self.drain_to, "finalTo": self.final_to, "baseStart": self.base_start,
+        object!({
+            "id": self.id.as_str(),
+            "from": self.from.as_str(),
+            "to": self.to.as_str(),
+            "drainTo": self.drain_to.clone(),
+            "finalTo": self.final_to.clone(),
+            "baseStart": self.base_start.clone(),
         })
     }
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use serde_json::{Map, Value, json};
 
 use super::{
     Mode, Phase, SCHEMA,
     codec::{OtherFields, Writing},
 };
 use crate::{
+    json::{Value, object},
     meta::{Document, Key, MetaError},
     name::ClusterName,
     progress::StartTag,
@@ -159,8 +159,12 @@ impl Record {
     /// A record with an unknown phase or schema is never written by the machines here.
     pub fn encode(&self) -> Bytes {
         let cluster = |name: &Option<ClusterName>| name.as_ref().map(ClusterName::to_string);
-        let previous: Map<String, Value> =
-            self.closed.previous.iter().map(|(cluster, value)| (cluster.to_string(), json!(value))).collect();
+        let previous = self
+            .closed
+            .previous
+            .iter()
+            .map(|(cluster, value)| (cluster.to_string(), value.as_deref().into()));
+        let previous = Value::Object(previous.collect());
         let past: Vec<Value> = self.past.iter().map(Past::to_value).collect();
         Writing::new()
             .put("id", self.id.as_str())
@@ -173,7 +177,7 @@ impl Record {
             .put_some("toKafkaId", self.to_kafka_id.as_deref())
             .put("topicVersion", self.topic_version)
             .put_some("tail", cluster(&self.tail))
-            .put("closed", json!({ "from": self.closed.from, "to": self.closed.to, "prev": previous }))
+            .put("closed", object!({ "from": self.closed.from, "to": self.closed.to, "prev": previous }))
             .put("wasClosed", self.was_closed)
             .put("legacy", self.legacy)
             .put("holdLimitMs", self.hold_limit_ms)
@@ -301,7 +305,7 @@ impl Past {
             PastOutcome::Moved => "moved",
             PastOutcome::Aborted => "aborted",
         };
-        json!({ "id": self.id, "end": outcome, "at": self.ended_at_ms })
+        object!({ "id": self.id.as_str(), "end": outcome, "at": self.ended_at_ms })
     }
 
     fn read(value: &Value) -> Option<Self> {

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
-
 use super::Meter;
-use crate::histogram::Counted;
+use crate::{
+    histogram::Counted,
+    json::{Value, object},
+};
 
 /// Who reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,12 +73,12 @@ impl Account {
         let times = self.update(now, &sends.totals);
         let latencies = distribution("distribution", &mut self.latencies, sends.latencies);
         let sizes = distribution("msgBody", &mut self.sizes, sends.sizes);
-        json!({
+        object!({
             "clientInfo": client_info(heading),
             "timestamp": heading.at_ms,
-            "meters": [meter("messageSuccessRate", &self.succeeded), meter("messageFailureRate", &self.failed)],
-            "timers": [timer("sendCostRate", &times)],
-            "distributions": [latencies, sizes],
+            "meters": vec![meter("messageSuccessRate", &self.succeeded), meter("messageFailureRate", &self.failed)],
+            "timers": vec![timer("sendCostRate", &times)],
+            "distributions": vec![latencies, sizes],
         })
         .to_string()
     }
@@ -85,11 +86,11 @@ impl Account {
     /// What the member of a group reports now.
     pub fn consumer(&mut self, now: Duration, totals: &Totals, heading: Heading<'_>) -> String {
         let times = self.update(now, totals);
-        json!({
+        object!({
             "clientInfo": client_info(heading),
             "timestamp": heading.at_ms,
-            "meters": [meter("consumeSuccessRate", &self.succeeded), meter("consumeFailureRate", &self.failed)],
-            "timers": [timer("userCostTimeMs", &times)],
+            "meters": vec![meter("consumeSuccessRate", &self.succeeded), meter("consumeFailureRate", &self.failed)],
+            "timers": vec![timer("userCostTimeMs", &times)],
         })
         .to_string()
     }
@@ -106,12 +107,12 @@ impl Account {
 }
 
 fn client_info(Heading { client, reporter, .. }: Heading<'_>) -> Value {
-    json!({ "clientName": client, "zmsName": reporter.instance, "ip": reporter.ip })
+    object!({ "clientName": client, "zmsName": reporter.instance.as_str(), "ip": reporter.ip.as_str() })
 }
 
 fn meter(of: &str, meter: &Meter) -> Value {
     let [one, five, fifteen] = meter.rates();
-    json!({
+    object!({
         "type": of,
         "count": meter.count(),
         "mean": meter.mean(),
@@ -125,7 +126,7 @@ fn meter(of: &str, meter: &Meter) -> Value {
 fn timer(of: &str, times: &Counted) -> Value {
     let ms = |micros: u64| micros as f64 / 1000.0;
     let share = |per_mille| ms(times.per_mille(per_mille));
-    json!({
+    object!({
         "type": of,
         "min": ms(times.smallest()),
         "max": ms(times.largest()),
@@ -147,7 +148,7 @@ fn distribution(of: &str, before: &mut [u64; 8], now: [u64; 8]) -> Value {
     for (count, before) in steps.iter_mut().zip(std::mem::replace(before, now)) {
         *count = count.saturating_sub(before);
     }
-    json!({
+    object!({
         "type": of,
         "lessThan1Ms": steps[0],
         "lessThan5Ms": steps[1],
@@ -234,9 +235,9 @@ mod tests {
         let mut account = Account::new(Duration::ZERO);
         account.producer(Duration::from_secs(10), &sends, heading("orders", &reporter()));
         let second = account.producer(Duration::from_secs(20), &sends, heading("orders", &reporter()));
-        let second: Value = serde_json::from_str(&second).unwrap();
+        let second: serde_json::Value = serde_json::from_str(&second).unwrap();
         assert_eq!(second["meters"][0]["count"], 1);
-        assert_eq!(second["timers"][0]["max"], json!(0.0));
+        assert_eq!(second["timers"][0]["max"], 0.0);
         assert_eq!(second["distributions"][0]["moreThan1000Ms"], 0);
     }
 
