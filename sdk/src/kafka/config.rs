@@ -160,7 +160,7 @@ impl Settings {
     }
 
     fn new(cluster: &ClusterSpec) -> Self {
-        let mut config = ClientConfig::new();
+        let mut config = super::base_config();
         config.set_log_level(RDKafkaLogLevel::Info);
         Self { cluster: cluster.name.to_string(), config, secret: Vec::new() }
     }

@@ -115,3 +115,13 @@ impl MoveEngine for KafkaEngine {
         Ok(Arc::new(moving::KafkaMoves::open(cluster, &self.tokens)?))
     }
 }
+
+/// Returns the configuration that every librdkafka client starts from.
+fn base_config() -> rdkafka::ClientConfig {
+    let mut config = rdkafka::ClientConfig::new();
+    // By default the first client calls `srand` for the whole process. On Unix librdkafka itself uses `rand_r`.
+    if cfg!(unix) {
+        config.set("enable.random.seed", "false");
+    }
+    config
+}

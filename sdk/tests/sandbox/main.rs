@@ -13,6 +13,7 @@ mod ending;
 mod faults;
 mod fences;
 mod first_route;
+mod host;
 mod many;
 mod members;
 mod moves;

@@ -1,0 +1,133 @@
+//! Linking and using the SDK must not change the behaviour of the rest of the program.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    process::Command,
+};
+
+/// Features that change a crate's behaviour for every user in the program, by prefix.
+const FORBIDDEN: &[(&str, &[&str])] = &[
+    ("serde_json", &["arbitrary_precision", "preserve_order", "raw_value", "float_roundtrip"]),
+    ("toml", &["preserve_order", "fast_hash", "unbounded"]),
+    ("tracing", &["log", "max_level_", "release_max_level_"]),
+    ("log", &["max_level_", "release_max_level_"]),
+    ("tokio", &["test-util", "parking_lot", "tracing", "signal", "process"]),
+    ("rdkafka", &["tracing"]),
+    ("rdkafka-sys", &["dynamic-linking", "static-linking", "cmake"]),
+    ("openssl-sys", &["vendored"]),
+    ("libz-sys", &["static", "zlib-ng"]),
+    ("rustls", &["ring", "fips", "custom-provider"]),
+    ("parking_lot_core", &["deadlock_detection"]),
+    ("spawns-core", &["compat", "panic-multiple-global-spawners"]),
+    ("zookeeper-client", &["tokio", "smol", "async-global-executor"]),
+];
+
+/// Returns the crates that a dependent of the SDK links, with their features. The rest of the workspace has no say.
+fn linked_crates(features: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let output = Command::new(env!("CARGO"))
+        .args(["tree", "--locked", "--package=zms-sdk", "--edges=normal,no-proc-macro", features])
+        .args(["--prefix=none", "--format={p}|{f}|"])
+        .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let mut crates: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for line in String::from_utf8(output.stdout).unwrap().lines() {
+        let (name, features) = (line.split(' ').next().unwrap(), line.rsplit('|').nth(1).unwrap());
+        crates.entry(name.to_owned()).or_default().extend(features.split(',').map(str::to_owned));
+    }
+    assert!(crates["serde_json"].contains("std") && crates.contains_key("zms-core"), "{crates:?}");
+    crates
+}
+
+#[test]
+fn no_dependency_feature_changes_a_shared_crate() {
+    let crates = linked_crates("--all-features");
+    for &(name, prefixes) in FORBIDDEN {
+        for feature in crates.get(name).into_iter().flatten() {
+            assert!(!prefixes.iter().any(|it| feature.starts_with(it)), "the SDK enables {name}/{feature}");
+        }
+    }
+}
+
+/// rustls selects its process-wide crypto provider by the features that are enabled.
+#[test]
+fn only_zookeeper_tls_links_rustls() {
+    let crates = linked_crates("--features=testing,opentelemetry,ssl,zstd,zookeeper-sasl");
+    assert!(!crates.contains_key("rustls"));
+}
+
+#[cfg(target_os = "linux")]
+mod process {
+    use std::{
+        env,
+        ffi::{c_int, c_uint},
+        fs, panic,
+        process::Command,
+        ptr,
+    };
+
+    use zms_sdk::Message;
+
+    use crate::common::{LIMIT, sandbox, until};
+
+    #[expect(unsafe_code, reason = "these two functions of the C library have no preconditions")]
+    unsafe extern "C" {
+        safe fn srand(seed: c_uint);
+        safe fn rand() -> c_int;
+    }
+
+    #[test]
+    fn process_wide_state_is_left_alone() {
+        const CHILD: &str = "HOST_TEST_CHILD";
+        if env::var_os(CHILD).is_none() {
+            // The other tests of this binary share a process and change its state.
+            let mut child = Command::new(env::current_exe().unwrap());
+            let output = child.arg("process_wide_state_is_left_alone").env(CHILD, "1").output().unwrap();
+            let report = String::from_utf8_lossy(&output.stdout);
+            assert!(output.status.success() && report.contains("1 passed"), "{report}");
+            return;
+        }
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let (settings, hook) = (process_settings(), panic_hook_address());
+        let environment: Vec<_> = env::vars_os().collect();
+        srand(7);
+        let first_random = rand();
+        srand(7);
+
+        runtime.block_on(send_and_handle());
+
+        assert_eq!(process_settings(), settings);
+        assert_eq!(panic_hook_address(), hook);
+        assert!(env::vars_os().eq(environment), "the environment was changed");
+        assert!(!tracing::dispatcher::has_been_set());
+        assert!(metrics::set_global_recorder(metrics::NoopRecorder).is_ok());
+        assert_eq!(rand(), first_random, "the C library's random generator was seeded or used");
+    }
+
+    async fn send_and_handle() {
+        let sandbox = sandbox(1, &[("orders", "a")]).await;
+        sandbox.group("billing", "orders").await.unwrap();
+        let zms = sandbox.connect().await.unwrap();
+        zms.send("orders", Message::new("paid")).await.unwrap();
+        let billing = zms.subscribe("billing").handle_blocking(|_| ()).await.unwrap();
+        until("the message is handled", || billing.inspect().counts.handled == 1).await;
+        zms.close(LIMIT).await.unwrap();
+    }
+
+    /// Signal dispositions, this thread's signal mask, the umask and resource limits.
+    fn process_settings() -> Vec<String> {
+        let status = fs::read_to_string("/proc/thread-self/status").unwrap();
+        let is_setting =
+            |line: &&str| ["SigBlk", "SigIgn", "SigCgt", "Umask"].iter().any(|it| line.starts_with(it));
+        let limits = fs::read_to_string("/proc/self/limits").unwrap();
+        status.lines().filter(is_setting).chain(limits.lines()).map(str::to_owned).collect()
+    }
+
+    fn panic_hook_address() -> usize {
+        let hook = panic::take_hook();
+        let address = ptr::from_ref(&*hook).addr();
+        panic::set_hook(hook);
+        address
+    }
+}
