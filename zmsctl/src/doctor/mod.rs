@@ -5,6 +5,7 @@ mod finding;
 mod kafka;
 mod limits;
 mod registry;
+mod spelling;
 mod topic;
 
 use clap::Args;
@@ -59,6 +60,7 @@ impl DoctorArgs {
         let admin = context.admin().await?;
         let (estate, mut findings) = Estate::read(&admin, self).await?;
         findings.extend(registry::check(&estate));
+        findings.extend(spelling::check(&estate));
         findings.extend(kafka::check(&estate, context.wait()).await);
         findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));
         Ok((estate.scope, findings))

@@ -39,6 +39,28 @@ pub(crate) fn assert_found(report: &Value, severity: &str, subject: &str, words:
 }
 
 #[test]
+fn misspelled_keys_and_encodings_are_named() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::new();
+    let misspelled = r#"{"schema":1,"topic":"t","cluster":"a","suspended":true,"consume_from":"latest"}"#;
+    write(
+        &operator,
+        &[
+            ("/zms/consumergroup/g", misspelled),
+            ("/zms/topic/t", "\u{feff}clusterName=a"),
+            ("/zms/cluster/a", "{\0}\0"),
+        ],
+    );
+    let report = operator.run(&["doctor", "-o", "json"]).expect(20).json(&[]);
+    assert_found(&report, "warning", "group g", r#""suspended"; did you mean "suspend"?"#);
+    assert_found(&report, "warning", "group g", r#""consume_from"; did you mean "consumeFrom"?"#);
+    assert_found(&report, "warning", "topic t", "byte order mark");
+    assert_found(&report, "error", "cluster a", "UTF-16");
+}
+
+#[test]
 fn a_sound_estate_has_no_error_and_no_warning() {
     if !require_services() {
         return;

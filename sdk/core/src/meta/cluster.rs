@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 
-use super::{Document, Format, Key, MetaError};
+use super::{Document, Format, Key, MetaError, MetaWarning};
 
 const BOOTSTRAP: Key = Key { properties: "bootAddr", json: &["bootstrap"] };
 const BROKER: Key = Key { properties: "brokerType", json: &["broker"] };
@@ -108,6 +108,11 @@ impl ClusterMeta {
         document.set_text(&KAFKA_ID, self.kafka_id.as_deref());
         document.set_table(&PROPERTIES, &self.properties);
         document.encode()
+    }
+
+    /// Returns likely mistakes in the node as it was read.
+    pub fn warnings(&self) -> Vec<MetaWarning> {
+        self.document.warnings(&[BOOTSTRAP, BROKER, KAFKA_ID, PROPERTIES])
     }
 
     /// The node's format.

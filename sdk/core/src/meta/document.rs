@@ -18,6 +18,8 @@ use crate::json::{Map, Value, parse_object};
 /// The largest node data accepted, in bytes. `ZooKeeper`'s own limit is about 1 MiB.
 pub const MAX_SIZE: usize = 256 * 1024;
 
+pub(super) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
 /// How a node's data is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Format {
@@ -46,6 +48,23 @@ pub(crate) struct Key {
     pub(crate) json: &'static [&'static str],
 }
 
+impl Key {
+    pub(super) fn is_table(&self) -> bool {
+        self.properties.ends_with('.')
+    }
+
+    /// Shows how the key is written in `format`.
+    pub(super) fn example(&self, format: Format) -> String {
+        match (format, self.json) {
+            (Format::Properties, _) if self.is_table() => format!("{}NAME", self.properties),
+            (Format::Properties, _) => self.properties.to_owned(),
+            (Format::Json, [table]) if self.is_table() => format!(r#""{table}": {{"NAME": …}}"#),
+            (Format::Json, [parent, field]) => format!(r#""{parent}": {{"{field}": …}}"#),
+            (Format::Json, path) => format!(r#""{}""#, path.join(".")),
+        }
+    }
+}
+
 /// A node's data.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Document {
@@ -67,10 +86,16 @@ impl Document {
         if data.len() > MAX_SIZE {
             return Err(MetaError::TooLarge { path: path.to_owned(), size: data.len(), limit: MAX_SIZE });
         }
-        let body = match data.iter().find(|byte| !byte.is_ascii_whitespace()) {
-            None => return Ok(None),
-            Some(b'{') => Body::Json(parse_json(path, data)?),
-            Some(_) => Body::Properties(parse_properties(path, data)?),
+        if data.trim_ascii().is_empty() {
+            return Ok(None);
+        }
+        if let Some(encoding) = wide_encoding(data) {
+            return Err(MetaError::Encoding { path: path.to_owned(), encoding });
+        }
+        let text = data.strip_prefix(BYTE_ORDER_MARK).unwrap_or(data);
+        let body = match text.trim_ascii_start() {
+            [b'{', ..] => Body::Json(parse_json(path, text)?),
+            _ => Body::Properties(parse_properties(path, text)?),
         };
         Ok(Some(Self { path: path.to_owned(), original: Some(Bytes::copy_from_slice(data)), body }))
     }
@@ -288,6 +313,17 @@ impl fmt::Debug for Document {
             .field("path", &self.path)
             .field("format", &self.format())
             .finish_non_exhaustive()
+    }
+}
+
+/// Detects UTF-16 and UTF-32 by the byte order mark, or by the zero bytes of leading ASCII characters.
+fn wide_encoding(data: &[u8]) -> Option<&'static str> {
+    match data {
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] | [_, 0, 0, 0, ..] | [0, 0, 0, _, ..] => {
+            Some("UTF-32")
+        }
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, _, 0, ..] | [0, _, 0, _, ..] => Some("UTF-16"),
+        _ => None,
     }
 }
 

@@ -59,6 +59,14 @@ pub enum MetaError {
         /// What is accepted.
         accepted: String,
     },
+    /// The data is in an encoding that neither this SDK nor ZMS reads.
+    #[error("{path}: the data is encoded as {encoding}; save it as UTF-8")]
+    Encoding {
+        /// The node.
+        path: String,
+        /// The encoding detected.
+        encoding: &'static str,
+    },
 }
 
 /// A value as an error shows it: quoted, and not longer than a line.

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use super::{Document, Key, MetaError};
 use crate::name::ClusterName;
 
-const ADDRESSES: Key = Key { properties: "gatedIps", json: &["gate", "addresses"] };
-const CLUSTER: Key = Key { properties: "gatedCluster", json: &["gate", "cluster"] };
+pub(super) const ADDRESSES: Key = Key { properties: "gatedIps", json: &["gate", "addresses"] };
+pub(super) const CLUSTER: Key = Key { properties: "gatedCluster", json: &["gate", "cluster"] };
 
 /// Clients at these addresses use this cluster in place of the node's own.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

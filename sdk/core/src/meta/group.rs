@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Document, Format, Gate, Key, MetaError, gate::cluster_name};
+use super::{
+    Document, Format, Gate, Key, MetaError, MetaWarning,
+    gate::{self, cluster_name},
+};
 use crate::{
     name::{ClusterName, TopicName},
     route::ConsumeFrom,
@@ -111,6 +114,20 @@ impl GroupMeta {
         }
         document.set_table(&CONSUMER, &self.consumer);
         document.encode()
+    }
+
+    /// Returns likely mistakes in the node as it was read.
+    pub fn warnings(&self) -> Vec<MetaWarning> {
+        self.document.warnings(&[
+            CLUSTER,
+            TOPIC,
+            BROADCAST,
+            CONSUME_FROM,
+            SUSPEND,
+            CONSUMER,
+            gate::ADDRESSES,
+            gate::CLUSTER,
+        ])
     }
 
     /// The node's format.

@@ -3,7 +3,7 @@
 //! A node is read by `ClusterMeta::parse`, `TopicMeta::parse` or `GroupMeta::parse`; its fields may then be changed and
 //! it is written by `encode`. What this crate does not know of a node survives that: unknown fields, comments, the
 //! order of lines, the spelling of values that were not changed, and the format itself. A node that was not changed
-//! is written byte for byte as it was read.
+//! is written byte for byte as it was read. A UTF-8 byte order mark is skipped, and removed by the first change.
 
 mod cluster;
 mod document;
@@ -16,6 +16,7 @@ mod properties;
 #[cfg(test)]
 mod tests;
 mod topic;
+mod warning;
 
 pub use cluster::{BrokerKind, ClusterMeta};
 pub use document::{Format, MAX_SIZE};
@@ -23,5 +24,6 @@ pub use error::MetaError;
 pub use gate::Gate;
 pub use group::GroupMeta;
 pub use topic::{StatisticsLogger, TopicMeta};
+pub use warning::MetaWarning;
 
 pub(crate) use document::{Document, Key};

@@ -93,6 +93,39 @@ fn empty_data_is_not_there_yet() {
 }
 
 #[test]
+fn a_byte_order_mark_is_skipped_and_removed_by_the_first_change() {
+    for plain in [
+        "suspend=true\nclusterName=a\nbindingTopic=t",
+        r#"{"suspend":true,"schema":1,"topic":"t","cluster":"a"}"#,
+    ] {
+        let data = format!("\u{feff}{plain}");
+        let mut meta = group(&data).unwrap();
+        assert!(meta.suspend);
+        assert_eq!(meta.warnings(), [MetaWarning::ByteOrderMark]);
+        assert_eq!(text(&meta.encode()), data);
+        meta.suspend = false;
+        assert_eq!(text(&meta.encode()), plain.replace("true", "false"));
+    }
+    assert_eq!(cluster("\u{feff}bootAddr=h:1").unwrap().bootstrap, "h:1");
+}
+
+#[test]
+fn utf_16_and_utf_32_are_named_in_the_error() {
+    for text in ["bootAddr=h:1", "\u{feff}bootAddr=h:1", r#"{"schema":1}"#, "\u{feff}{}"] {
+        let encoded: [(&str, Vec<u8>); 4] = [
+            ("UTF-16", text.encode_utf16().flat_map(u16::to_le_bytes).collect()),
+            ("UTF-16", text.encode_utf16().flat_map(u16::to_be_bytes).collect()),
+            ("UTF-32", text.chars().map(u32::from).flat_map(u32::to_le_bytes).collect()),
+            ("UTF-32", text.chars().map(u32::from).flat_map(u32::to_be_bytes).collect()),
+        ];
+        for (encoding, data) in encoded {
+            let expected = MetaError::Encoding { path: CLUSTER.to_owned(), encoding };
+            assert_eq!(ClusterMeta::parse(CLUSTER, &data), Err(expected));
+        }
+    }
+}
+
+#[test]
 fn a_gate_matches_whole_entries_only() {
     let meta = topic("clusterName=a\ngatedIps=10.1.1.10 10.2.0.1\ngatedCluster=b").unwrap();
     let gate = meta.gate.unwrap();

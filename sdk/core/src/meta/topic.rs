@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Document, Format, Gate, Key, MetaError, gate::cluster_name};
+use super::{
+    Document, Format, Gate, Key, MetaError, MetaWarning,
+    gate::{self, cluster_name},
+};
 use crate::name::ClusterName;
 
 const CLUSTER: Key = Key { properties: "clusterName", json: &["cluster"] };
@@ -102,6 +105,11 @@ impl TopicMeta {
         }
         document.set_table(&PRODUCER, &self.producer);
         document.encode()
+    }
+
+    /// Returns likely mistakes in the node as it was read.
+    pub fn warnings(&self) -> Vec<MetaWarning> {
+        self.document.warnings(&[CLUSTER, STATISTICS, PRODUCER, gate::ADDRESSES, gate::CLUSTER])
     }
 
     /// The node's format.
