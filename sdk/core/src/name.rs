@@ -4,8 +4,10 @@ use std::{borrow::Borrow, fmt, sync::Arc};
 
 /// Kafka's limit on the length of a topic name, in bytes.
 pub const MAX_TOPIC_LENGTH: usize = 249;
-/// Limit on the length of a cluster or group name, in bytes; they become `ZooKeeper` path segments.
+/// Limit on the length of a cluster name, in bytes.
 pub const MAX_NAME_LENGTH: usize = 255;
+/// Limit on the length of a group name, in bytes. The names of all groups must fit into one `ZooKeeper` response.
+pub const MAX_GROUP_LENGTH: usize = 1_024;
 
 /// Why a text is not a name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -59,7 +61,8 @@ macro_rules! name {
                     return Err(NameError::TooLong { what: $what, length: name.len(), limit: $limit });
                 }
                 let valid: fn(char) -> bool = $valid;
-                if name == "." || name == ".." || !name.chars().all(valid) {
+                // librdkafka trims leading spaces from `group.id`, and would join a different group.
+                if name == "." || name == ".." || name.starts_with(' ') || !name.chars().all(valid) {
                     return Err(NameError::Invalid { what: $what, name: name.to_owned(), allowed: $allowed });
                 }
                 Ok(Self(name.into()))
@@ -121,9 +124,22 @@ name!(
 );
 name!(
     /// A consumer group's name, the same in the registry and on every cluster.
-    GroupName, "group", MAX_NAME_LENGTH, |c| c != '/' && !c.is_control() && !c.is_whitespace(),
-    "no '/', white space or control characters"
+    GroupName, "group", MAX_GROUP_LENGTH, |c| c != '/' && !c.is_control(),
+    "no '/', no control characters and no leading space"
 );
+
+/// Quotes a name, if necessary, for a suggested command that is to be pasted into a POSIX shell.
+///
+/// ```
+/// use zms_core::name::shell_quoted;
+///
+/// assert_eq!(shell_quoted("billing-v1.2_a"), "billing-v1.2_a");
+/// assert_eq!(shell_quoted("order service"), "'order service'");
+/// ```
+pub fn shell_quoted(name: impl AsRef<str>) -> String {
+    // Quoting fails only on NUL, which no name contains.
+    shlex::try_quote(name.as_ref()).unwrap_or_default().into_owned()
+}
 
 #[cfg(test)]
 mod tests {
@@ -137,6 +153,16 @@ mod tests {
         assert!(matches!(TopicName::new(".."), Err(NameError::Invalid { .. })));
         assert!(TopicName::new("x".repeat(249)).is_ok());
         assert!(matches!(TopicName::new("x".repeat(250)), Err(NameError::TooLong { length: 250, .. })));
+    }
+
+    #[test]
+    fn group_names_accept_what_kafka_and_zookeeper_accept() {
+        for name in ["order service", "billing ", "计费\u{3000}服务", "a:b (c)", &"x".repeat(1_024)] {
+            assert_eq!(GroupName::new(name).unwrap().as_str(), name);
+        }
+        for name in [" billing", " ", "a\tb", "a\n", &"x".repeat(1_025)] {
+            assert!(GroupName::new(name).is_err(), "{name:?}");
+        }
     }
 
     #[test]

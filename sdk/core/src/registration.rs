@@ -80,10 +80,9 @@ impl fmt::Display for RegistrationName {
 }
 
 fn clean(part: &str) -> String {
+    // `ZooKeeper` refuses surrogates, and with them every character beyond U+FFFF.
     let is_bad = |c: char| {
-        matches!(c, '/' | '|' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}')
-            || c.is_control()
-            || c.is_whitespace()
+        matches!(c, '/' | '|' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..) || c.is_control() || c.is_whitespace()
     };
     part.chars().map(|c| if is_bad(c) { '_' } else { c }).collect()
 }
@@ -354,6 +353,7 @@ mod tests {
             let name = RegistrationName::new(&ip, &instance, "0.1.0", StartedAt::from_unix_ms(ms), random);
             let text = name.to_string();
             prop_assert!(!text.contains('/') && !text.chars().any(char::is_control));
+            prop_assert!(text.chars().all(|char| char.len_utf16() == 1));
             prop_assert!(name.number.is_some_and(|number| number < 100_000));
             prop_assert_eq!(RegistrationName::parse(&text), name);
         }

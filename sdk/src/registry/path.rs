@@ -12,7 +12,10 @@ pub(super) fn check_path(path: &str) -> Result<(), RegistryError> {
         return Err(invalid(path, "does not start with '/'"));
     };
     if path.chars().any(is_refused) {
-        return Err(invalid(path, "has control or private-use characters"));
+        return Err(invalid(
+            path,
+            "has characters that ZooKeeper refuses: control, private-use, or from U+FFF0 up, such as emoji",
+        ));
     }
     let is_bad = |segment: &str| matches!(segment, "" | "." | "..");
     if !rest.is_empty() && rest.split('/').any(is_bad) {
@@ -44,7 +47,7 @@ pub(super) fn parent(path: &str) -> Option<&str> {
 }
 
 fn is_refused(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}')
+    c.is_control() || matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..)
 }
 
 fn invalid(path: &str, what: &str) -> RegistryError {
@@ -60,9 +63,18 @@ mod tests {
         for good in ["/", "/zms", "/zms/topic/a.b", "/zms/topic/x||y"] {
             assert!(check_path(good).is_ok(), "{good}");
         }
-        for bad in
-            ["", "zms", "/zms/", "//zms", "/zms/./a", "/zms/..", "/zms/a\0b", "/zms/a\nb", "/zms/\u{e000}"]
-        {
+        for bad in [
+            "",
+            "zms",
+            "/zms/",
+            "//zms",
+            "/zms/./a",
+            "/zms/..",
+            "/zms/a\0b",
+            "/zms/a\nb",
+            "/zms/\u{e000}",
+            "/😀",
+        ] {
             assert!(matches!(check_path(bad), Err(RegistryError::Invalid { .. })), "{bad:?}");
         }
     }

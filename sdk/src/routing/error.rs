@@ -23,7 +23,8 @@ pub enum ResolveError {
     },
     /// The registry has no such group.
     #[error(
-        "group {group} is not in the registry (waited {waited:?}); add it with `zmsctl group add {group} --topic <topic>`"
+        "group {group} is not in the registry (waited {waited:?}); add it with `zmsctl group add {} --topic <topic>`",
+        zms_core::name::shell_quoted(group)
     )]
     UnknownGroup {
         /// The group asked for.

@@ -213,3 +213,20 @@ async fn a_letter_that_its_topic_never_takes_holds_its_partition_visibly() {
     assert_eq!(counts(&billing).handled, 0);
     zms.close(LIMIT).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_name_that_is_not_valid_in_a_topic_name_needs_an_explicit_dead_letter_topic() {
+    let sandbox = billing().await;
+    sandbox.group("order service", "orders").await.unwrap();
+    sandbox.topic("rejected", 1, "a").await.unwrap();
+    let zms = connect(&sandbox).await;
+    let error = zms.subscribe("order service").retry(QUICK).handle(digest).await.unwrap_err();
+    assert!(error.to_string().contains("RetryPolicy::dead_letter_topic"), "{error}");
+
+    let policy = QUICK.dead_letter_topic("rejected");
+    let _subscription = zms.subscribe("order service").retry(policy).handle(digest).await.unwrap();
+    zms.send("orders", poison("paid")).await.unwrap();
+    let (_reader, letters) = read(&sandbox, &zms, "rejected").await;
+    until("the dead letter arrives", || !letters.lock().unwrap().is_empty()).await;
+    assert!(letters.lock().unwrap()[0].2.contains(&("__zms.dlq.group".into(), "order service".into())));
+}

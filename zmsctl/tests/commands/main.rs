@@ -6,6 +6,7 @@ mod access;
 mod compatibility;
 mod doctor;
 mod escaping;
+mod group_names;
 mod live;
 mod messages;
 mod moves;
