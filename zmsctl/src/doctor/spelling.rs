@@ -1,4 +1,4 @@
-//! Misspelled keys and byte order marks in entries.
+//! Misspelled keys and encoding mistakes in entries.
 
 use zms_core::meta::{ClusterMeta, GroupMeta, MetaWarning, TopicMeta};
 
@@ -23,16 +23,19 @@ pub(super) fn check(estate: &Estate) -> Vec<Finding> {
 
 fn finding(kind: &str, name: &str, warning: &MetaWarning) -> Finding {
     let finding = Finding::warning(format!("{kind} {name}"), warning.to_string());
-    if *warning == MetaWarning::ByteOrderMark {
-        return finding
+    match warning {
+        MetaWarning::ByteOrderMark => finding
             .means(
                 "Java clients and version 0.1.0 of this SDK ignore the first key, or cannot read the entry",
             )
             .todo(format!(
-                "save the node as UTF-8 without the mark; any change with `zmsctl {kind} set` removes it too"
-            ));
+                "save the node without the mark; any change with `zmsctl {kind} set` removes it too"
+            )),
+        MetaWarning::InvalidUtf8 => finding
+            .means("clients of this SDK read the invalid bytes as U+FFFD")
+            .todo("write characters outside ASCII as \\uXXXX escapes, which Java clients read too"),
+        _ => finding
+            .means("clients ignore the key, so its value has no effect")
+            .todo("correct or remove the key in the node"),
     }
-    finding
-        .means("clients ignore the key, so its value has no effect")
-        .todo("correct or remove the key in the node")
 }

@@ -145,7 +145,7 @@ impl Document {
         match object.get("schema") {
             None => Err(self.missing_field("schema", &format!("the number {}", json::SCHEMA))),
             Some(value) => match value.as_u64() {
-                None | Some(0) => Err(self.invalid_field("schema", "is not a positive number", "1")),
+                None | Some(0) => Err(self.invalid_field("schema", "is not a positive integer", "1")),
                 schema => Ok(schema),
             },
         }
@@ -336,11 +336,19 @@ fn parse_json(path: &str, data: &[u8]) -> Result<Map, MetaError> {
 }
 
 fn parse_properties(path: &str, data: &[u8]) -> Result<Properties, MetaError> {
-    Properties::parse(data).map_err(|malformed| MetaError::Syntax {
+    let properties = Properties::parse(data).map_err(|malformed| MetaError::Syntax {
         path: path.to_owned(),
         format: Format::Properties,
         reason: format!("line {}: \\u is not followed by four hexadecimal digits", malformed.line),
-    })
+    })?;
+    // Almost any text is valid `.properties`, including JSON after a comment or inside a Markdown fence.
+    let is_json = properties.pairs().any(|(key, _)| key.starts_with('{'))
+        && properties.pairs().all(|(key, _)| !key.starts_with(char::is_alphabetic));
+    if is_json {
+        let reason = "remove the text before '{'; JSON has no comments".to_owned();
+        return Err(MetaError::Syntax { path: path.to_owned(), format: Format::Json, reason });
+    }
+    Ok(properties)
 }
 
 fn scalar(value: &Value) -> Option<String> {

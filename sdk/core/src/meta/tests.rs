@@ -126,6 +126,21 @@ fn utf_16_and_utf_32_are_named_in_the_error() {
 }
 
 #[test]
+fn latin_1_is_reported() {
+    let meta = ClusterMeta::parse(CLUSTER, b"bootAddr=h\nproperties.sasl.username=Jos\xe9").unwrap().unwrap();
+    assert_eq!(meta.warnings(), [MetaWarning::InvalidUtf8]);
+}
+
+#[test]
+fn json_after_a_comment_is_not_read_as_properties() {
+    for before in ["// owner: x", "# owner: x", "```json"] {
+        let error = cluster(&format!("{before}\n{{\n  \"schema\": 1\n}}")).unwrap_err();
+        assert!(error.to_string().contains("text before '{'"), "{error}");
+    }
+    assert_eq!(cluster("bootAddr=h\n{\"note\":1}").unwrap().bootstrap, "h");
+}
+
+#[test]
 fn a_gate_matches_whole_entries_only() {
     let meta = topic("clusterName=a\ngatedIps=10.1.1.10 10.2.0.1\ngatedCluster=b").unwrap();
     let gate = meta.gate.unwrap();

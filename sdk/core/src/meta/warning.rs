@@ -10,6 +10,9 @@ pub enum MetaWarning {
     /// The data starts with a UTF-8 byte order mark. This crate skips it; Java reads it as part of the first key.
     #[error("the node starts with a byte order mark")]
     ByteOrderMark,
+    /// A `.properties` node contains bytes that are not UTF-8. They are read as U+FFFD.
+    #[error("the node is not valid UTF-8")]
+    InvalidUtf8,
     /// Clients ignore a key that resembles a known one, or is its name in the other format.
     #[error("unknown key {found:?}; did you mean {expected}?")]
     MisspelledKey {
@@ -23,14 +26,16 @@ pub enum MetaWarning {
 impl Document {
     /// Checks a node whose fields are `known`.
     pub(super) fn warnings(&self, known: &[Key]) -> Vec<MetaWarning> {
-        let has_mark = self.original.as_ref().is_some_and(|data| data.starts_with(BYTE_ORDER_MARK));
+        let data = self.original.as_deref().unwrap_or_default();
+        let mark = data.starts_with(BYTE_ORDER_MARK).then_some(MetaWarning::ByteOrderMark);
+        let encoding = str::from_utf8(data).is_err().then_some(MetaWarning::InvalidUtf8);
         let misspelled = self.unknown_keys(known).into_iter().filter_map(|found| {
             // In `Producer.linger` only the name of the table can be compared.
             let key = similar_key(&found, known)
                 .or_else(|| similar_key(found.split_once('.')?.0, known).filter(|key| key.is_table()))?;
             Some(MetaWarning::MisspelledKey { expected: key.example(self.format()), found })
         });
-        has_mark.then_some(MetaWarning::ByteOrderMark).into_iter().chain(misspelled).collect()
+        mark.into_iter().chain(encoding).chain(misspelled).collect()
     }
 
     fn unknown_keys(&self, known: &[Key]) -> Vec<String> {
