@@ -27,5 +27,6 @@ mod rfc3339;
 pub mod route;
 pub mod run_queue;
 pub mod sequence;
+pub mod start_offset;
 pub mod statistics;
 pub mod tracker;

@@ -5,7 +5,7 @@
 //! with members of other versions, and `docs/compatibility.md` states it:
 //!
 //! ```text
-//! zms1 start:<id> done:<base64url>
+//! zms1 start:<id> done:<base64url> topic:<id>@<offset> since:<ms>/<partitions>
 //! ```
 //!
 //! Words stand apart by spaces. The first names the version; words that a reader does not know are passed over. Other
@@ -14,9 +14,11 @@
 //! alone counts, and some messages are handled again.
 
 mod base64;
+mod context;
 mod done_set;
 mod done_word;
 
+pub use context::{CommitContext, GroupStart, TopicId};
 pub use done_set::DoneSet;
 
 /// The first word: the format's version.

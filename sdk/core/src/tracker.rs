@@ -235,6 +235,14 @@ impl Tracker {
         news.then_some(Mark { offset: self.position, metadata, completions: self.completions })
     }
 
+    /// The current commit, even if the broker already has it. Committing it again keeps the offset from expiring.
+    /// Returns `None` once closed.
+    pub fn current(&self, limit: usize) -> Option<Mark> {
+        let mark =
+            || Mark { offset: self.position, metadata: self.metadata(limit), completions: self.completions };
+        (self.stage != Stage::Closed).then(mark)
+    }
+
     /// The assignment's number.
     pub fn epoch(&self) -> Epoch {
         self.epoch
