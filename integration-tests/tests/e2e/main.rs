@@ -12,6 +12,7 @@ mod migration;
 mod modes;
 mod moves;
 mod names;
+mod offsets;
 mod pool;
 mod producer;
 mod properties_interop;

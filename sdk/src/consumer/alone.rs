@@ -12,7 +12,7 @@ use crate::engine::{
     controlled::Controlled,
     port::{
         AssignmentListener, ConsumerClient, ConsumerSpec, Engine, EngineError, FailureKind, OpenError,
-        Position, Records,
+        Position, Records, TopicId,
     },
 };
 
@@ -126,6 +126,18 @@ impl ConsumerClient for AloneClient {
 
     fn known_end(&self, partition: i32) -> Option<i64> {
         self.client.known_end(partition)
+    }
+
+    fn known_start(&self, partition: i32) -> Option<i64> {
+        self.client.known_start(partition)
+    }
+
+    fn known_topic_id(&self) -> Option<TopicId> {
+        self.client.known_topic_id()
+    }
+
+    fn fetch_position(&self, partition: i32) -> Option<i64> {
+        self.client.fetch_position(partition)
     }
 
     fn close(self: Box<Self>) {

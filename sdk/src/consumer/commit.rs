@@ -2,14 +2,14 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
 
 use tracing::{debug, warn};
-use zms_core::tracker::Mark;
+use zms_core::{progress::CommitContext, tracker::Mark};
 
 use super::{assignment::Assignment, holdings::Holdings, pace::Timer, stats::Stats};
 use crate::engine::port::{ConsumerClient, ConsumerControl, EngineError, FailureKind, Position};
@@ -19,6 +19,9 @@ const METADATA_LIMIT: usize = 4000;
 /// After this long a commit between polls counts as failed. It does not hold the poll thread, so that it may be longer
 /// than a slow coordinator takes.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+/// Unchanged offsets are committed again at this interval. Brokers expire an offset by the time of its last commit if
+/// it was committed without group membership, and before Kafka 2.1 always. The shortest retention is one minute.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(20);
 
 /// After this many commits in a row that failed, the client counts as failing.
 const MANY_FAILURES: u32 = 3;
@@ -29,26 +32,25 @@ pub(super) struct Committer {
     stats: Arc<Stats>,
     /// The cluster's brokers take no texts as long as ours: positions alone are committed.
     plain: AtomicBool,
+    context: Mutex<CommitContext>,
 }
 
 /// What is committed in one request.
 #[derive(Default)]
-pub(super) struct Round(Vec<(Arc<Assignment>, Mark)>);
-
-impl Round {
-    fn positions(&self) -> Vec<Position> {
-        let position = |(assignment, mark): &(Arc<Assignment>, Mark)| Position {
-            partition: assignment.partition,
-            offset: mark.offset,
-            metadata: mark.metadata.clone(),
-        };
-        self.0.iter().map(position).collect()
-    }
+pub(super) struct Round {
+    marks: Vec<(Arc<Assignment>, Mark)>,
+    /// It includes unchanged offsets.
+    is_refresh: bool,
 }
 
 impl Committer {
     pub(super) fn new(stats: Arc<Stats>) -> Self {
-        Self { stats, plain: AtomicBool::new(false) }
+        Self { stats, plain: AtomicBool::new(false), context: Mutex::default() }
+    }
+
+    /// The metadata that is added to every commit.
+    pub(super) fn context(&self) -> MutexGuard<'_, CommitContext> {
+        self.context.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Commits what is due of these assignments, in one request, and waits for the answer.
@@ -67,25 +69,45 @@ impl Committer {
         control: &dyn ConsumerControl,
         assignments: &[Arc<Assignment>],
     ) -> Result<(), EngineError> {
-        let round = self.due(assignments);
-        if round.0.is_empty() {
+        let round = self.due(assignments, false);
+        if round.marks.is_empty() {
             return Ok(());
         }
-        let answer = control.commit(&round.positions());
+        let answer = control.commit(&self.positions(&round));
         self.book(round, answer)
     }
 
-    fn due(&self, assignments: &[Arc<Assignment>]) -> Round {
-        let limit = if self.plain.load(Relaxed) { 0 } else { METADATA_LIMIT };
-        Round(
-            assignments.iter().filter_map(|a| Some((Arc::clone(a), a.book().tracker.due(limit)?))).collect(),
-        )
+    /// Whether the broker has every offset of these assignments.
+    pub(super) fn is_up_to_date(&self, assignments: &[Arc<Assignment>]) -> bool {
+        self.due(assignments, false).marks.is_empty()
+    }
+
+    fn due(&self, assignments: &[Arc<Assignment>], is_refresh: bool) -> Round {
+        let limit = if self.plain.load(Relaxed) { 0 } else { METADATA_LIMIT - CommitContext::MAX_LEN };
+        let mark = |assignment: &Arc<Assignment>| {
+            let tracker = &assignment.book().tracker;
+            // An offset beyond the log end may belong to a deleted topic. It must not be stored for the new one.
+            let is_in_log = assignment.known_end().is_none_or(|end| tracker.position() <= end);
+            let mark = if is_refresh && is_in_log { tracker.current(limit) } else { tracker.due(limit) };
+            Some((Arc::clone(assignment), mark?))
+        };
+        Round { marks: assignments.iter().filter_map(mark).collect(), is_refresh }
+    }
+
+    fn positions(&self, round: &Round) -> Vec<Position> {
+        let context = if self.plain.load(Relaxed) { CommitContext::default() } else { *self.context() };
+        let position = |(assignment, mark): &(Arc<Assignment>, Mark)| Position {
+            partition: assignment.partition,
+            offset: mark.offset,
+            metadata: context.append_to(mark.offset, &mark.metadata),
+        };
+        round.marks.iter().map(position).collect()
     }
 
     fn book(&self, round: Round, answer: Result<(), EngineError>) -> Result<(), EngineError> {
         if let Err(error) = answer {
             self.stats.commit_failures.one();
-            debug!(%error, partitions = round.0.len(), "commit failed; the newest positions are committed again");
+            debug!(%error, partitions = round.marks.len(), "commit failed; the newest positions are committed again");
             if error.kind == FailureKind::TooLarge && !self.plain.swap(true, Relaxed) {
                 warn!(%error, limit = METADATA_LIMIT, "the brokers' offset.metadata.max.bytes is too small to note what \
                       is done above a position; positions alone are committed, and a crash repeats more");
@@ -93,7 +115,7 @@ impl Committer {
             return Err(error);
         }
         self.stats.commits.one();
-        for (assignment, mark) in round.0 {
+        for (assignment, mark) in round.marks {
             assignment.book().tracker.committed_to(mark);
         }
         Ok(())
@@ -104,11 +126,18 @@ impl Committer {
 pub(super) struct Rounds {
     timer: Timer,
     under_way: Option<(Round, Instant)>,
+    /// From this time on, the next commit includes unchanged offsets.
+    refresh_at: Instant,
 }
 
 impl Rounds {
     pub(super) fn new(first: Instant) -> Self {
-        Self { timer: Timer::new(first), under_way: None }
+        Self { timer: Timer::new(first), under_way: None, refresh_at: Instant::now() + REFRESH_INTERVAL }
+    }
+
+    /// Includes unchanged offsets in the next commit.
+    pub(super) fn refresh(&mut self) {
+        self.refresh_at = Instant::now();
     }
 
     /// Whether the last commit failed.
@@ -124,15 +153,16 @@ impl Rounds {
     /// Takes in the answer to the last commit and, `interval` after that, begins the next.
     pub(super) fn turn(&mut self, client: &mut dyn ConsumerClient, holdings: &Holdings, interval: Duration) {
         self.settle(client, holdings, interval);
+        self.timer.not_later_than(self.refresh_at);
         if self.under_way.is_some() || !self.timer.is_due(Instant::now()) {
             return;
         }
-        let round = holdings.committer.due(&holdings.assignments());
-        if round.0.is_empty() {
+        let round = self.next_round(holdings);
+        if round.marks.is_empty() {
             self.timer.succeed(Instant::now() + interval);
             return;
         }
-        let begun = client.begin_commit(&round.positions());
+        let begun = client.begin_commit(&holdings.committer.positions(&round));
         self.under_way = Some((round, Instant::now() + ANSWER_LIMIT));
         match begun {
             Ok(()) => self.settle(client, holdings, interval),
@@ -157,11 +187,11 @@ impl Rounds {
                 }
             }
         }
-        let round = holdings.committer.due(&holdings.assignments());
-        if round.0.is_empty() {
+        let round = self.next_round(holdings);
+        if round.marks.is_empty() {
             return Some(Ok(()));
         }
-        match client.begin_commit(&round.positions()) {
+        match client.begin_commit(&holdings.committer.positions(&round)) {
             Ok(()) => {
                 self.under_way = Some((round, Instant::now() + ANSWER_LIMIT));
                 None
@@ -184,13 +214,30 @@ impl Rounds {
         }
     }
 
+    fn next_round(&mut self, holdings: &Holdings) -> Round {
+        if holdings.new_topic_id.get().is_some() {
+            // The offsets belong to the deleted topic.
+            return Round::default();
+        }
+        let now = Instant::now();
+        let refresh = now >= self.refresh_at;
+        if refresh {
+            self.refresh_at = now + REFRESH_INTERVAL;
+        }
+        holdings.committer.due(&holdings.assignments(), refresh)
+    }
+
     fn end(&mut self, holdings: &Holdings, answer: Result<(), EngineError>, interval: Duration) {
         let Some((round, _)) = self.under_way.take() else { return };
         let now = Instant::now();
+        let round_was_refresh = round.is_refresh;
         match holdings.committer.book(round, answer) {
             Ok(()) => self.timer.succeed(now + interval),
             Err(error) => {
                 self.timer.fail(now);
+                if round_was_refresh {
+                    self.refresh();
+                }
                 // One that fails while the group forms anew is nothing to tell of.
                 if error.kind.is_lasting() || self.timer.failures() >= MANY_FAILURES {
                     holdings.keep_error(Some(error));

@@ -1,6 +1,7 @@
 //! Drives one client: keeps it on the cluster that the route names. It goes to another one by itself when the route was
 //! changed by hand.
 
+mod detour;
 mod failing;
 mod last;
 mod leaving;
@@ -29,6 +30,7 @@ use super::{
     opening::Away,
     options::Options,
     pool::{Plan, Pool},
+    route_feed::RouteFeed,
     switch::Departure,
 };
 use crate::engine::port::{Engine, FailureKind};
@@ -47,7 +49,7 @@ pub(super) struct Driver {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) options: Options,
     plan: Plan,
-    route: watch::Receiver<Arc<GroupRoute>>,
+    route: RouteFeed,
     pub(super) latest: Arc<GroupRoute>,
     itinerary: Itinerary,
     closers: Closers,
@@ -89,6 +91,7 @@ pub(super) struct Joined {
     departure: Option<Departure>,
     /// Opened for the first look at the cluster that is to be left.
     observer: Option<Observer>,
+    detour: Option<detour::DetourProbe>,
     next_reading: Instant,
 }
 
@@ -106,7 +109,7 @@ impl Driver {
             engine,
             options,
             plan,
-            route,
+            route: RouteFeed::new(route),
             latest,
             itinerary,
             closers,
@@ -181,6 +184,7 @@ impl Driver {
                     since: now,
                     departure: None,
                     observer: None,
+                    detour: None,
                     next_reading: now,
                 }))
             }
@@ -205,6 +209,9 @@ impl Driver {
                 _ => self.replace(*joined, &error),
             };
         }
+        if joined.member.holdings.new_topic_id.get().is_some() {
+            return self.reopen_on_new_topic(joined.member);
+        }
         if joined.member.holdings.is_joined() {
             // First, so that whoever waited for it finds it healthy.
             self.context.view().has_run = true;
@@ -228,6 +235,7 @@ impl Driver {
 
     /// Leaves the group, by the deadline of the order to stop; how many handlers still run.
     pub(super) fn end(mut self, station: Station) -> usize {
+        self.abandon_itinerary(&station, "the subscription is shutting down");
         let stop = &self.context.stop;
         let fallback = Instant::now();
         let end = || stop.deadline().map_or(fallback, |deadline| deadline.end);

@@ -4,18 +4,18 @@ use std::{
     collections::BTreeMap,
     ops::Range,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
-use tracing::{debug, warn};
+use tracing::warn;
 use zms_core::{
     flow::Valve,
     migration::StartRule,
-    progress::StartTag,
-    route::ConsumeFrom,
+    progress::{StartTag, TopicId},
+    start_offset::StartOffset,
     tracker::{Epoch, Tracker},
 };
 
@@ -27,7 +27,7 @@ use super::{
     inspect::PauseReason,
     ledger::Ledgers,
     past::Past,
-    start::{Begin, Rule},
+    start::StartOffsetPolicy,
     stats::{Gauge, Stats},
     tags::Tags,
 };
@@ -62,10 +62,12 @@ pub(super) struct Holdings {
     pub(super) origin: Arc<Origin>,
     pub(super) books: Arc<Books>,
     pub(super) committer: Committer,
+    /// Set once the topic has been recreated. The client must then be replaced.
+    pub(super) new_topic_id: OnceLock<TopicId>,
     /// How long handlers are waited for when partitions are taken.
     drain_limit: Duration,
     /// Copied out: whoever follows it asks the cluster.
-    rule: Mutex<Rule>,
+    policy: Mutex<StartOffsetPolicy>,
     /// Why nothing at all may flow now; partitions that are given meanwhile must not flow for an instant.
     hold: Mutex<Option<PauseReason>>,
     // Never held across a call to the client: such calls block, and call back into this listener.
@@ -100,6 +102,8 @@ pub(super) struct Slot {
     pub(super) fresh: bool,
     /// Records were dropped: the client has to move back before it goes on.
     pub(super) seek: bool,
+    /// The log start offset that the client last reported.
+    pub(super) log_start: i64,
     pub(super) valve: Valve,
     /// Closes when the work is too far ahead of the position.
     pub(super) ahead: Valve,
@@ -114,6 +118,7 @@ impl Slot {
             assignment,
             fresh: true,
             seek: false,
+            log_start: 0,
             valve: Valve::default(),
             ahead: Valve::default(),
             paused,
@@ -123,7 +128,12 @@ impl Slot {
 
 impl Holdings {
     /// `expelled`: after how long without a poll the group takes the member for dead.
-    pub(super) fn new(origin: Arc<Origin>, books: Arc<Books>, rule: Rule, expelled: Duration) -> Self {
+    pub(super) fn new(
+        origin: Arc<Origin>,
+        books: Arc<Books>,
+        policy: StartOffsetPolicy,
+        expelled: Duration,
+    ) -> Self {
         let committer = Committer::new(Arc::clone(&books.stats));
         // What the registry says of the group may be stricter than what the application has set.
         let drain_limit = books.drain_limit.min(expelled / 2);
@@ -131,8 +141,9 @@ impl Holdings {
             origin,
             books,
             committer,
+            new_topic_id: OnceLock::new(),
             drain_limit,
-            rule: Mutex::new(rule),
+            policy: Mutex::new(policy),
             hold: Mutex::default(),
             slots: Mutex::default(),
             joined: AtomicBool::new(false),
@@ -146,13 +157,13 @@ impl Holdings {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn rule(&self) -> MutexGuard<'_, Rule> {
-        self.rule.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn policy(&self) -> MutexGuard<'_, StartOffsetPolicy> {
+        self.policy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What a move has fixed for partitions that come from now on; nothing when it is over.
     pub(super) fn start_by(&self, start: Option<StartRule>) {
-        self.rule().start = start;
+        self.policy().migration = start;
     }
 
     /// Sets why nothing at all may flow.
@@ -167,7 +178,7 @@ impl Holdings {
 
     /// Whether the start of everything that is held is committed, as the move of this name has fixed it.
     pub(super) fn has_started(&self, tag: &StartTag) -> bool {
-        let is_of_it = self.rule().start.as_ref().is_some_and(|start| start.tag == *tag);
+        let is_of_it = self.policy().migration.as_ref().is_some_and(|start| start.tag == *tag);
         let is_committed = |slot: &Slot| {
             slot.assignment.as_ref().is_some_and(|assignment| assignment.book().tracker.committed().is_some())
         };
@@ -243,10 +254,11 @@ impl Holdings {
 
     /// Partitions that had no start begin: the client has to move there before they flow. One that was sought meanwhile
     /// stays where it was put.
-    pub(super) fn begin_late(&self, begins: BTreeMap<i32, Begin>) {
+    pub(super) fn begin_late(&self, begins: BTreeMap<i32, StartOffset>) {
         let mut slots = self.slots();
         for (partition, begin) in begins {
             if let Some(slot) = slots.get_mut(&partition).filter(|slot| slot.assignment.is_none()) {
+                self.report_starts([(&partition, &begin)]);
                 slot.assignment = Some(self.open(partition, begin));
                 slot.seek = true;
             }
@@ -256,20 +268,6 @@ impl Holdings {
     /// Changes whenever partitions are given or taken.
     pub(super) fn revision(&self) -> u64 {
         self.revision.load(Relaxed)
-    }
-
-    /// A new assignment of a partition whose log has started over at `offset`. The earlier one ends.
-    pub(super) fn rewind(&self, slot: &mut Slot, partition: i32, offset: i64) {
-        if let Some(old) = slot.assignment.take() {
-            old.stop();
-            let mut book = old.book();
-            book.tracker.close();
-            warn!(cluster = %self.origin.cluster, topic = %self.origin.topic, partition,
-                  expected = book.tracker.next(), offset, "log started over; handling again from there");
-        }
-        self.books.stats.rewinds.one();
-        slot.assignment = Some(self.open(partition, Begin::anew(offset)));
-        self.untidy.store(true, Relaxed);
     }
 
     /// Nothing begins any more.
@@ -283,52 +281,13 @@ impl Holdings {
     pub(super) fn abandon(&self) -> Vec<Arc<Assignment>> {
         let slots = std::mem::take(&mut *self.slots());
         let mut held: Vec<_> = slots.into_values().filter_map(|slot| slot.assignment).collect();
-        self.end(&held);
+        Self::end(&held);
         self.untidy.store(true, Relaxed);
         held.retain(|assignment| assignment.running() > 0);
         held
     }
 
-    /// Asks where these partitions begin; those that the cluster does not answer for are left out.
-    pub(super) fn begins(
-        &self,
-        control: &dyn ConsumerControl,
-        partitions: &[i32],
-        limit: Duration,
-    ) -> BTreeMap<i32, Begin> {
-        let (now, until, rule) = (now_ms(), Instant::now() + limit, self.rule().clone());
-        // Partitions that were added since the first assignment: members learn of them some minutes after senders do.
-        let (mut added, since) = self.books.past.added(&self.origin.topic, partitions);
-        if rule.consume_from != ConsumeFrom::Latest {
-            added.clear();
-        }
-        let others: Vec<i32> = partitions.iter().copied().filter(|it| !added.contains(it)).collect();
-        let (mut begins, mut failure, all) = (BTreeMap::new(), None, partitions.len());
-        for (partitions, from) in [(others, rule.consume_from), (added, ConsumeFrom::Timestamp(since))] {
-            if !partitions.is_empty() {
-                let rule = Rule { consume_from: from, ..rule.clone() };
-                // Some is left for those that come second.
-                let share = if partitions.len() < all { limit / 2 } else { limit };
-                let left = share.min(until.saturating_duration_since(Instant::now()));
-                let (found, failed) = rule.resolve(control, &partitions, left);
-                begins.extend(found);
-                failure = failure.or(failed);
-            }
-        }
-        let committed = begins.iter().filter(|(_, begin)| begin.committed.is_some());
-        self.books.past.join(&self.origin.topic, now);
-        self.books.past.have_begun(&self.origin.topic, committed.map(|(partition, _)| *partition));
-        for (partition, begin) in begins.iter().filter(|(_, begin)| begin.committed.is_none()) {
-            debug!(group = %self.origin.group, cluster = %self.origin.cluster, topic = %self.origin.topic, partition,
-                   offset = begin.offset, "start of the partition fixed");
-        }
-        if failure.is_some() {
-            self.keep_error(failure);
-        }
-        begins
-    }
-
-    pub(super) fn open(&self, partition: i32, begin: Begin) -> Arc<Assignment> {
+    pub(super) fn open(&self, partition: i32, begin: StartOffset) -> Arc<Assignment> {
         let epoch = Epoch(self.books.epochs.fetch_add(1, Relaxed));
         let mut tracker = Tracker::new(epoch, begin.offset, begin.committed);
         tracker.resume(begin.done);
@@ -348,15 +307,11 @@ impl Holdings {
     }
 
     /// Stops and closes: what still runs completes too late.
-    fn end(&self, assignments: &[Arc<Assignment>]) {
-        let mut committed = Vec::new();
+    fn end(assignments: &[Arc<Assignment>]) {
         for assignment in assignments {
             assignment.stop();
-            let tracker = &mut assignment.book().tracker;
-            committed.extend(tracker.committed().map(|_| assignment.partition));
-            tracker.close();
+            assignment.book().tracker.close();
         }
-        self.books.past.have_begun(&self.origin.topic, committed);
     }
 
     fn commit(&self, control: &dyn ConsumerControl, assignments: &[Arc<Assignment>]) {
@@ -379,13 +334,14 @@ impl AssignmentListener for Holdings {
         self.revision.fetch_add(1, Relaxed);
         self.books.stats.assignments.one();
         if partitions.is_empty() {
-            self.books.past.join(&self.origin.topic, now_ms());
+            self.books.past.record_assignment(&self.origin.topic);
             self.joined.store(true, Relaxed);
             return Vec::new();
         }
         // Given without having been taken: what was in work under the earlier assignment must not count in this one.
-        self.end(&self.take(partitions));
-        let begins = self.begins(control, partitions, self.drain_limit);
+        Self::end(&self.take(partitions));
+        let begins = self.start_offsets(control, partitions, self.drain_limit);
+        self.report_starts(&begins);
         let hold = *self.hold.lock().unwrap_or_else(PoisonError::into_inner);
         let paused = self.books.pauses.now();
         let (mut assignments, mut pause) = (Vec::new(), Vec::new());
@@ -425,14 +381,9 @@ impl AssignmentListener for Holdings {
             }
             self.commit(control, &taken);
         }
-        self.end(&taken);
+        Self::end(&taken);
         self.untidy.store(true, Relaxed);
     }
-}
-
-fn now_ms() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_millis()).unwrap_or(i64::MAX)
 }
 
 fn mark_of(marks: &[i64], partition: i32) -> Option<i64> {

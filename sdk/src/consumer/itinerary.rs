@@ -44,41 +44,114 @@ fn same_stay(here: &GroupRoute, there: &GroupRoute) -> bool {
 }
 
 /// Kafka's own id tells clusters apart where both are known; a name can be given to another cluster.
-fn same_cluster(here: &ClusterSpec, there: &ClusterSpec) -> bool {
+pub(super) fn same_cluster(here: &ClusterSpec, there: &ClusterSpec) -> bool {
     match (&here.kafka_id, &there.kafka_id) {
         (Some(here), Some(there)) => here == there,
         _ => here.name == there.name,
     }
 }
 
-/// Clusters still to visit, in order. When a route changes again during a move, messages may have been sent to each
-/// cluster on the way, so that none is left out.
+/// Whether a migration of the route's topic is running.
+pub(super) fn is_migrating(route: &GroupRoute) -> bool {
+    route.moving.as_ref().is_some_and(|moving| moving.record.value.is_running())
+}
+
+/// The clusters still to visit, in order, each at most twice. Producers may have sent to every cluster that the route
+/// has named, so none is left out, even if the route returns to an earlier one.
 #[derive(Debug, Default)]
-pub(super) struct Itinerary(VecDeque<Arc<GroupRoute>>);
+pub(super) struct Itinerary {
+    visits: VecDeque<Visit>,
+    is_on_detour: bool,
+}
+
+#[derive(Debug)]
+struct Visit {
+    route: Arc<GroupRoute>,
+    /// The switch to this cluster was reverted before the consumer got there.
+    is_detour: bool,
+}
+
+impl Visit {
+    fn is_to(&self, route: &GroupRoute) -> bool {
+        same_cluster(&self.route.cluster, &route.cluster)
+    }
+}
 
 impl Itinerary {
-    /// Adds a destination; one that is on the way already becomes the last.
+    /// Makes `route` the last destination.
     pub(super) fn add(&mut self, route: Arc<GroupRoute>) {
-        let known = self.0.iter().position(|stop| same_cluster(&stop.cluster, &route.cluster));
-        self.0.truncate(known.unwrap_or(self.0.len()));
-        self.0.push_back(route);
+        if let Some(first) = self.visits.iter().position(|visit| visit.is_to(&route)) {
+            let mut detours = self.visits.split_off(first);
+            remove_cluster(&mut detours, &route);
+            if !detours.is_empty() {
+                self.visits.push_back(Visit { route: Arc::clone(&route), is_detour: false });
+                self.visits.extend(detours.into_iter().map(|visit| Visit { is_detour: true, ..visit }));
+            }
+        }
+        self.visits.push_back(Visit { route, is_detour: false });
+    }
+
+    /// Makes the consumer's current cluster the last destination. Pending visits become detours.
+    pub(super) fn return_to(&mut self, here: &Arc<GroupRoute>) {
+        self.is_on_detour = false;
+        remove_cluster(&mut self.visits, here);
+        for visit in &mut self.visits {
+            visit.is_detour = true;
+        }
+        if !self.visits.is_empty() {
+            self.visits.push_back(Visit { route: Arc::clone(here), is_detour: false });
+        }
     }
 
     pub(super) fn next(&mut self) -> Option<Arc<GroupRoute>> {
-        self.0.pop_front()
+        let visit = self.visits.pop_front()?;
+        self.is_on_detour = visit.is_detour;
+        Some(visit.route)
     }
 
     pub(super) fn next_if(&mut self, wanted: bool) -> Option<Arc<GroupRoute>> {
         wanted.then(|| self.next()).flatten()
     }
 
-    pub(super) fn clear(&mut self) {
-        self.0.clear();
+    /// The next cluster, if it is a detour.
+    pub(super) fn next_detour(&self) -> Option<&Arc<GroupRoute>> {
+        self.visits.front().filter(|visit| visit.is_detour).map(|visit| &visit.route)
+    }
+
+    /// Removes the next visit, and a return to the current cluster that directly follows it.
+    pub(super) fn skip_next(&mut self, here: &GroupRoute) {
+        self.visits.pop_front();
+        if self.visits.front().is_some_and(|visit| visit.is_to(here)) {
+            self.next();
+        }
+    }
+
+    /// Removes all visits. Returns the clusters that stay undrained: `here` and the others, except the destination.
+    pub(super) fn abandon(&mut self, here: &Arc<GroupRoute>) -> Vec<Arc<GroupRoute>> {
+        let mut visits = std::mem::take(self).visits;
+        let Some(last) = visits.pop_back() else { return Vec::new() };
+        let others = visits.into_iter().filter(|visit| !visit.is_to(here)).map(|visit| visit.route);
+        [Arc::clone(here)].into_iter().chain(others).filter(|route| !last.is_to(route)).collect()
+    }
+
+    pub(super) fn includes(&self, route: &GroupRoute) -> bool {
+        self.visits.iter().any(|visit| visit.is_to(route))
+    }
+
+    pub(super) fn is_on_detour(&self) -> bool {
+        self.is_on_detour
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.visits.is_empty()
     }
+}
+
+/// Removes the visits to the cluster of `route`, and merges visits to one cluster that become adjacent.
+fn remove_cluster(visits: &mut VecDeque<Visit>, route: &GroupRoute) {
+    let mut kept: Vec<_> = visits.drain(..).filter(|visit| !visit.is_to(route)).collect();
+    kept.dedup_by(|later, earlier| later.is_to(&earlier.route));
+    *visits = kept.into();
 }
 
 #[cfg(test)]
@@ -139,13 +212,29 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn clusters_on_the_way_are_visited_and_detours_dropped() {
-        let mut itinerary = Itinerary::default();
-        for cluster in ["b", "c", "d", "c"] {
-            itinerary.add(route(cluster, None, "h:1"));
+    fn every_cluster_that_the_route_named_is_visited_and_flapping_adds_no_visits() {
+        // The consumer is on `a`.
+        for (routes, expected) in [
+            ("a", ""),
+            ("bb", "b"),
+            ("ba", "ba"),
+            ("bcdc", "bcdc"),
+            ("bcbcbcb", "bcb"),
+            ("bababa", "ba"),
+            ("bac", "bac"),
+        ] {
+            let mut itinerary = Itinerary::default();
+            for cluster in routes.chars() {
+                let route = route(&cluster.to_string(), None, "h:1");
+                if cluster == 'a' {
+                    itinerary.return_to(&route);
+                } else {
+                    itinerary.add(route);
+                }
+            }
+            let visited: String =
+                std::iter::from_fn(|| itinerary.next()).map(|r| r.cluster.name.to_string()).collect();
+            assert_eq!(visited, expected, "{routes}");
         }
-        let visited: Vec<String> =
-            std::iter::from_fn(|| itinerary.next()).map(|r| r.cluster.name.to_string()).collect();
-        assert_eq!(visited, ["b", "c"]);
     }
 }

@@ -8,7 +8,9 @@ use std::{
 
 use zms_core::name::ClusterName;
 
-use crate::engine::port::{AssignmentListener, ConsumerControl, EngineError, LogRange, Position, Start};
+use crate::engine::port::{
+    AssignmentListener, ConsumerControl, EngineError, LogRange, Position, Start, TopicMetadata,
+};
 
 /// The positions of one cluster. They outlive its clients, so that one that is replaced goes on where the last one was.
 #[derive(Debug, Default)]
@@ -22,6 +24,11 @@ impl Ledgers {
     pub(super) fn of(&self, cluster: &ClusterName) -> Arc<Ledger> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(all.entry(cluster.clone()).or_default())
+    }
+
+    /// Forgets all offsets. They do not apply to another topic.
+    pub(super) fn clear(&self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 }
 
@@ -79,6 +86,10 @@ impl ConsumerControl for Kept<'_> {
 
     fn log_ranges(&self, partitions: &[i32], limit: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
         self.control.log_ranges(partitions, limit)
+    }
+
+    fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
+        self.control.topic_metadata(timeout)
     }
 
     fn offsets_for_times(

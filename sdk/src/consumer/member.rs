@@ -48,6 +48,8 @@ const HURRIED_COMMIT: Duration = Duration::from_millis(50);
 
 /// How long the last commit may take in any case.
 const LAST_CHANCE: Duration = Duration::from_secs(2);
+/// How long the last commit may take if it holds only unchanged offsets.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The limits that a member keeps.
 #[derive(Debug, Clone, Copy)]
@@ -131,7 +133,9 @@ impl Member {
     pub(super) fn turn(&mut self, wish: Wish) -> Result<(), EngineError> {
         self.serve(wish)?;
         self.commit_on_time(wish);
-        self.note_ends();
+        if Instant::now() >= self.ends_at {
+            self.track_logs();
+        }
         Ok(())
     }
 
@@ -141,6 +145,10 @@ impl Member {
         let batch = marks.batch(load, self.typical, self.limits.batch);
         self.holdings.hold(wish.hold(!marks.has_room(load)));
         let polled = self.client.poll(self.poll_limit, batch, &mut self.records);
+        if self.holdings.detect_recreated_topic(self.client.known_topic_id()) {
+            // They were fetched at offsets of the deleted topic.
+            self.records.clear();
+        }
         self.fetched = !self.records.is_empty();
         self.dispatch();
         self.note(polled)?;
@@ -158,6 +166,7 @@ impl Member {
         let running = |assignments: &[Arc<Assignment>]| {
             assignments.iter().map(|assignment| assignment.running()).sum::<usize>()
         };
+        self.track_logs();
         self.holdings.stop_all();
         self.regulate(Wish::LEAVE);
         self.poll_limit = FULL_POLL;
@@ -179,12 +188,21 @@ impl Member {
     pub(super) fn last_commit(&mut self, deadline: impl Fn() -> Instant) {
         let begun = Instant::now();
         self.poll_limit = FULL_POLL;
+        if self.failure().is_none() {
+            self.commits.refresh();
+        }
         let error = loop {
             let answer = self.commits.finish(&mut *self.client, &self.holdings);
             let waited = begun.elapsed();
             let in_time = Instant::now() < deadline();
             match answer {
                 Some(Ok(())) => return,
+                // Only the refresh of unchanged offsets is outstanding, so no progress is lost.
+                _ if (answer.is_some() || waited > REFRESH_TIMEOUT || !in_time)
+                    && self.holdings.committer.is_up_to_date(&self.holdings.assignments()) =>
+                {
+                    return;
+                }
                 Some(Err(error)) if error.kind != FailureKind::Superseded || !in_time => break error,
                 None if waited > LAST_CHANCE && (!in_time || self.failure().is_some()) => {
                     break unanswered(waited);
@@ -302,18 +320,39 @@ impl Member {
         }
     }
 
-    /// For those who ask for the lag.
-    fn note_ends(&mut self) {
-        let now = Instant::now();
-        if now < self.ends_at {
+    /// Records each partition's log range, and advances idle partitions over offsets that hold no record to handle.
+    fn track_logs(&mut self) {
+        self.ends_at = Instant::now() + ENDS_EVERY;
+        if self.holdings.new_topic_id.get().is_some() {
             return;
         }
-        self.ends_at = now + ENDS_EVERY;
         for assignment in self.holdings.assignments() {
-            if let Some(end) = self.client.known_end(assignment.partition) {
+            let partition = assignment.partition;
+            if let Some(end) = self.client.known_end(partition) {
                 assignment.note_end(end);
             }
+            let (fetched, log_start) = (self.client.fetch_position(partition), self.log_start(partition));
+            // Until a pending seek is done, the client's position is unrelated to the assignment's.
+            let is_positioned =
+                self.holdings.slots().get(&partition).is_some_and(|slot| !slot.seek && !slot.fresh);
+            let Some(fetched) = fetched.filter(|_| is_positioned) else { continue };
+            let mut book = assignment.book();
+            let gap = book.tracker.next()..fetched;
+            if !gap.is_empty() && book.tracker.span() == 0 && !book.tracker.is_stopped() {
+                book.tracker.pass_to(fetched);
+                drop(book);
+                self.holdings.report_gaps(partition, &[gap], log_start);
+            }
         }
+    }
+
+    /// The last known log start offset. The client forgets it whenever a fetch fails.
+    fn log_start(&self, partition: i32) -> i64 {
+        let known = self.client.known_start(partition);
+        self.holdings.slots().get_mut(&partition).map_or(0, |slot| {
+            slot.log_start = known.unwrap_or(slot.log_start);
+            slot.log_start
+        })
     }
 
     fn commit_on_time(&mut self, wish: Wish) {

@@ -25,7 +25,8 @@ impl AssignmentStrategy {
 }
 
 impl Subscriber {
-    /// Where a group begins on a partition that it has no position on. Wins over the registry, whose default is the
+    /// Where a group without offsets on the topic starts. A partition that is added later starts at its beginning.
+    /// Wins over the registry, whose default is the
     /// oldest message. Whatever is said here, a group whose topic was moved by `zmsctl topic migrate` begins on the new cluster
     /// where the move began, and one that was put there by hand at the oldest message.
     #[must_use]

@@ -54,19 +54,24 @@ impl Observer {
     }
 
     /// Blocking: one look, each question for `limit` at most. Ends are left out as long as a partition does not tell
-    /// its own.
-    pub(super) fn look(&self, holdings: &Holdings, limit: Duration) -> Result<Reading, EngineError> {
+    /// its own. `holdings` is `None` if the consumer is on another cluster.
+    pub(super) fn look(&self, holdings: Option<&Holdings>, limit: Duration) -> Result<Reading, EngineError> {
         let partitions = self.admin.topic(&self.topic, limit)?.map_or(0, |info| info.partitions);
+        if partitions == 0 {
+            return Ok(Reading::default());
+        }
         let positions = match &self.whose {
             Whose::Group(group) => self.committed(group, limit)?,
-            Whose::Own(_) => holdings.positions(),
+            Whose::Own(_) => holdings.map(Holdings::positions).unwrap_or_default(),
         };
         let mut reading = Reading { partitions, positions, ..Reading::default() };
         let logs = self.admin.log_ranges(&self.topic, limit).unwrap_or_default();
         for (partition, log) in (0..partitions).zip(logs) {
             reading.ends.insert(partition, log.high);
-            if log.low == log.high {
-                reading.positions.entry(partition).or_insert(log.high);
+            // The consumer resets an offset beyond the log end, so it says nothing about this log.
+            let position = reading.positions.entry(partition).or_insert(log.low);
+            if *position > log.high && holdings.is_none() {
+                *position = log.low;
             }
         }
         if let Whose::Own(Some(only)) = &self.whose {

@@ -20,7 +20,7 @@ use super::{
     overrides::properties,
     pool::Pool,
     search::Inquirer,
-    start::Rule,
+    start::StartOffsetPolicy,
 };
 use crate::engine::port::{ConsumerClient, ConsumerSpec, Engine, Membership};
 
@@ -101,10 +101,16 @@ impl Away {
         let consume_from = told.consume_from.unwrap_or(route.consume_from);
         let moved = self.moved || elsewhere || self.heritage.is_some();
         let arrival = self.heritage.clone().unwrap_or(arrival);
-        let rule = Rule { start: place_on(route).start, consume_from, moved, arrival };
+        let policy = StartOffsetPolicy {
+            migration: place_on(route).start,
+            consume_from,
+            arrival: moved.then_some(arrival),
+            explicit: told.start_at.get(route.cluster.name.as_str()).cloned().unwrap_or_default(),
+            topic_recreated: false,
+        };
         let properties = client_properties(route, options, &mode)?;
         let holdings =
-            Holdings::new(origin, Arc::clone(&context.books), rule, max_poll_interval(&properties));
+            Holdings::new(origin, Arc::clone(&context.books), policy, max_poll_interval(&properties));
         let holdings = Arc::new(holdings);
         let spec = ConsumerSpec {
             cluster: Arc::clone(&route.cluster),

@@ -1,52 +1,59 @@
-//! What a subscription was assigned before, so that it knows partitions which were added since.
+//! The assignment history of a subscription, which outlives its clients.
 
 use std::{
-    collections::BTreeSet,
-    sync::{Mutex, MutexGuard, PoisonError},
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
-use zms_core::name::TopicName;
+use zms_core::{
+    name::{ClusterName, TopicName},
+    progress::TopicId,
+};
 
-/// Since the first assignment of the topic.
+use super::delivery::Origin;
+
+/// The history of the topic that the subscription currently reads.
 #[derive(Debug, Default)]
-pub(super) struct Past(Mutex<Option<Assigned>>);
+pub(super) struct Past(Mutex<Option<TopicHistory>>);
 
 #[derive(Debug)]
-struct Assigned {
+struct TopicHistory {
     topic: TopicName,
-    /// When something was assigned for the first time, be it nothing, in milliseconds since the Unix epoch.
-    since: i64,
-    /// Partitions that have had a position.
-    begun: BTreeSet<i32>,
+    first_assigned_ms: i64,
+    topic_ids: BTreeMap<ClusterName, TopicId>,
+}
+
+/// The subscription's first assignment of a topic, which may have been empty.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct FirstAssignment {
+    pub(super) timestamp_ms: i64,
+    /// It is the assignment that was just recorded.
+    pub(super) is_current: bool,
 }
 
 impl Past {
-    // Short: a set is looked at or added to.
-    fn lock(&self) -> MutexGuard<'_, Option<Assigned>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Which of these partitions come for the first time, and since when their messages are to be handled. None in the first
-    /// assignment.
-    pub(super) fn added(&self, topic: &TopicName, partitions: &[i32]) -> (Vec<i32>, i64) {
-        let past = self.lock();
-        let Some(past) = past.as_ref().filter(|past| past.topic == *topic) else { return (Vec::new(), 0) };
-        let added = partitions.iter().copied().filter(|partition| !past.begun.contains(partition));
-        (added.collect(), past.since)
-    }
-
-    /// Something is assigned at the time `now`.
-    pub(super) fn join(&self, topic: &TopicName, now: i64) {
-        let mut past = self.lock();
-        if past.as_ref().is_none_or(|past| past.topic != *topic) {
-            *past = Some(Assigned { topic: topic.clone(), since: now, begun: BTreeSet::new() });
+    pub(super) fn record_assignment(&self, topic: &TopicName) -> FirstAssignment {
+        let mut past = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(history) = past.as_ref().filter(|history| history.topic == *topic) {
+            return FirstAssignment { timestamp_ms: history.first_assigned_ms, is_current: false };
         }
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let timestamp_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
+        *past = Some(TopicHistory {
+            topic: topic.clone(),
+            first_assigned_ms: timestamp_ms,
+            topic_ids: BTreeMap::new(),
+        });
+        FirstAssignment { timestamp_ms, is_current: true }
     }
 
-    /// These partitions have positions.
-    pub(super) fn have_begun(&self, topic: &TopicName, partitions: impl IntoIterator<Item = i32>) {
-        if let Some(past) = self.lock().as_mut().filter(|past| past.topic == *topic) {
-            past.begun.extend(partitions);
-        }
+    /// Records the topic's id on a cluster. Returns whether it replaces a different one.
+    pub(super) fn record_topic_id(&self, origin: &Origin, id: TopicId) -> bool {
+        let mut past = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        past.as_mut()
+            .filter(|history| history.topic == origin.topic)
+            .and_then(|history| history.topic_ids.insert(origin.cluster.clone(), id))
+            .is_some_and(|previous| previous != id)
     }
 }

@@ -9,8 +9,9 @@ use std::{
 };
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use zms_core::start_offset::StartOffset;
 
-use super::{alone::AloneClient, holdings::Holdings, ledger::Ledger, pace::Timer, start::Begin};
+use super::{alone::AloneClient, holdings::Holdings, ledger::Ledger, pace::Timer};
 use crate::engine::port::{
     AssignmentListener, ConsumerClient, ConsumerControl, ConsumerSpec, Engine, EngineError, FailureKind,
     Start,
@@ -54,7 +55,7 @@ impl AssignmentListener for Nobody {
 pub(super) struct Search {
     /// Of the holdings, when it began: what is found later counts for these alone.
     pub(super) revision: u64,
-    found: Receiver<BTreeMap<i32, Begin>>,
+    found: Receiver<BTreeMap<i32, StartOffset>>,
     thread: JoinHandle<()>,
     _wanted: Sender<()>,
 }
@@ -78,7 +79,7 @@ impl Search {
     }
 
     /// What was found since the last call.
-    pub(super) fn found(&self) -> impl Iterator<Item = BTreeMap<i32, Begin>> {
+    pub(super) fn found(&self) -> impl Iterator<Item = BTreeMap<i32, StartOffset>> {
         self.found.try_iter()
     }
 }
@@ -86,7 +87,7 @@ impl Search {
 struct Asking {
     holdings: Arc<Holdings>,
     open: Vec<i32>,
-    found: Sender<BTreeMap<i32, Begin>>,
+    found: Sender<BTreeMap<i32, StartOffset>>,
     /// Closed when nobody waits for an answer any more.
     unwanted: Receiver<()>,
 }
@@ -114,7 +115,7 @@ impl Asking {
     }
 
     fn ask(&mut self, client: &AloneClient, limit: Duration) {
-        let begins = self.holdings.begins(client, &self.open, limit);
+        let begins = self.holdings.start_offsets(client, &self.open, limit);
         self.open.retain(|partition| !begins.contains_key(partition));
         if !begins.is_empty() {
             // Fails when nobody waits for it any more, which ends the search.

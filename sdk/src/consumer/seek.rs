@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use tracing::info;
+use tracing::{info, warn};
+use zms_core::start_offset::StartOffset;
 
 use super::{
     control::{SeekError, SeekOrder, SeekTo},
     holdings::Holdings,
     logs::log_ranges,
     member::{Member, Wish},
-    start::Begin,
 };
 use crate::engine::port::{ConsumerControl, EngineError, FailureKind, LogRange};
 
@@ -74,8 +74,15 @@ impl Holdings {
         if let Some(old) = slot.assignment.take() {
             old.stop();
             old.book().tracker.close();
+            let position = old.book().tracker.position();
+            if offset > position {
+                let records = offset.abs_diff(position);
+                self.books.stats.passed_over_seek.add_u64(records);
+                warn!(group = %self.origin.group, cluster = %self.origin.cluster, topic = %self.origin.topic, partition,
+                      offset, records, "the seek passes over unhandled records");
+            }
         }
-        slot.assignment = Some(self.open(partition, Begin::anew(offset)));
+        slot.assignment = Some(self.open(partition, StartOffset::uncommitted(offset)));
         slot.seek = true;
         self.mark_untidy();
         true

@@ -73,6 +73,18 @@ counters! {
     drain_timeouts,
     /// Logs that started over below what was read.
     rewinds,
+    /// Times that a partition's offset was reset: it was outside the log, or the topic was recreated.
+    offset_resets,
+    /// Offsets that were deleted, usually by retention, before they were handled.
+    passed_over_retention,
+    /// Offsets known to be unhandled when their log was truncated or their topic was recreated.
+    passed_over_truncated,
+    /// Offsets left on a cluster whose drain was abandoned. Each member counts the backlog of the whole group.
+    passed_over_abandoned,
+    /// Offsets below the start that `consumeFrom` or `start_at` chose for a partition without a committed offset.
+    passed_over_at_start,
+    /// Offsets passed over by [`Subscription::seek`](super::Subscription::seek).
+    passed_over_seek,
     /// Errors that a client reported while polling.
     poll_errors,
     /// Openings of a client that failed.
@@ -101,6 +113,10 @@ pub(super) struct Counter(AtomicU64);
 impl Counter {
     pub(super) fn add(&self, n: usize) {
         self.0.fetch_add(n as u64, Relaxed);
+    }
+
+    pub(super) fn add_u64(&self, n: u64) {
+        self.0.fetch_add(n, Relaxed);
     }
 
     pub(super) fn one(&self) {

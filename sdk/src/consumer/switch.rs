@@ -17,6 +17,10 @@ pub(super) struct Departure {
     limits: DepartureLimits,
     /// Ends of the last complete reading.
     ends: Option<BTreeMap<i32, i64>>,
+    /// Log end offsets of the first complete reading.
+    first_ends: Option<BTreeMap<i32, i64>>,
+    /// When the group was first seen to have reached `first_ends`.
+    caught_up_at: Option<Instant>,
     handled: i64,
     left: Option<i64>,
     progress_at: Instant,
@@ -38,7 +42,7 @@ pub(super) struct Reading {
     pub(super) partitions: i32,
     /// Log ends, where the broker told.
     pub(super) ends: BTreeMap<i32, i64>,
-    /// Committed positions; empty partitions without one count as handled.
+    /// Committed offsets; the log start offset for a partition without one.
     pub(super) positions: BTreeMap<i32, i64>,
 }
 
@@ -47,6 +51,11 @@ pub(super) struct Reading {
 pub(super) enum Leave {
     /// Everything on the old cluster is handled.
     Drained,
+    /// The group has handled the records that were there at the start of the drain, but producers keep sending.
+    CaughtUp {
+        /// Messages left, where known.
+        left: Option<i64>,
+    },
     /// The group makes no progress there.
     Stalled {
         /// Messages left, where known.
@@ -59,10 +68,21 @@ pub(super) enum Leave {
     },
 }
 
+impl Leave {
+    /// The number of unhandled offsets, if known.
+    pub(super) fn backlog(self) -> Option<i64> {
+        match self {
+            Self::Drained => Some(0),
+            Self::CaughtUp { left } | Self::Stalled { left } | Self::Unreachable { left } => left,
+        }
+    }
+}
+
 impl fmt::Display for Leave {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (what, left) = match self {
             Self::Drained => return f.write_str("everything there is handled"),
+            Self::CaughtUp { left } => ("producers still send to it", left),
             Self::Stalled { left } => ("the group made no progress there", left),
             Self::Unreachable { left } => ("it does not answer", left),
         };
@@ -75,7 +95,16 @@ impl fmt::Display for Leave {
 
 impl Departure {
     pub(super) fn new(now: Instant, limits: DepartureLimits) -> Self {
-        Self { limits, ends: None, handled: i64::MIN, left: None, progress_at: now, answered_at: now }
+        Self {
+            limits,
+            ends: None,
+            first_ends: None,
+            caught_up_at: None,
+            handled: i64::MIN,
+            left: None,
+            progress_at: now,
+            answered_at: now,
+        }
     }
 
     /// Takes in a reading made after the route changed; whether to leave.
@@ -92,6 +121,12 @@ impl Departure {
             self.progress_at = now;
         }
         self.left = reading.left();
+        if reading.is_complete() {
+            let first_ends = self.first_ends.get_or_insert_with(|| reading.ends.clone());
+            if first_ends.iter().all(|(partition, end)| reading.positions.get(partition) >= Some(end)) {
+                self.caught_up_at.get_or_insert(now);
+            }
+        }
         let ends = reading.is_complete().then_some(reading.ends);
         let still = ends.is_some() && ends == self.ends;
         self.ends = ends;
@@ -100,6 +135,16 @@ impl Departure {
         }
         let stalled = now.duration_since(self.progress_at) >= self.limits.stalled;
         stalled.then_some(Leave::Stalled { left: self.left })
+    }
+
+    /// Ends the drain of a log that may never stop growing, `grace` after the group has handled its initial backlog.
+    pub(super) fn caught_up(&self, now: Instant, grace: Duration) -> Option<Leave> {
+        (now >= self.caught_up_at? + grace).then_some(Leave::CaughtUp { left: self.left })
+    }
+
+    /// The number of unhandled offsets at the last reading, if known.
+    pub(super) fn backlog(&self) -> Option<i64> {
+        self.left
     }
 
     /// No progress can be expected now, and its absence is no reason to leave.

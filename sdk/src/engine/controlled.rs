@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::port::{ConsumerControl, EngineError, LogRange, Position, Start};
+use super::port::{ConsumerControl, EngineError, LogRange, Position, Start, TopicMetadata};
 
 /// A client whose questions and orders all go through another control, made for the call.
 pub(crate) trait Controlled {
@@ -38,6 +38,10 @@ impl<T: Controlled> ConsumerControl for T {
 
     fn log_ranges(&self, partitions: &[i32], limit: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
         self.control().log_ranges(partitions, limit)
+    }
+
+    fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
+        self.control().topic_metadata(timeout)
     }
 
     fn offsets_for_times(

@@ -27,12 +27,13 @@ use super::{
     native::{self, ClientError, Consumer, ErrorCode, Rebalance, RebalanceHandler, WatchedQueue},
     record::next_records,
     tokens::{Tokens, Wallet},
+    topic_id::{TopicIdLookup, TopicIdMonitor},
 };
 use crate::engine::{
     controlled::Controlled,
     port::{
         self, AssignmentListener, ConsumerClient, ConsumerSpec, EngineError, FailureKind, OpenError,
-        Position, Records, Start,
+        Position, Records, Start, TopicId,
     },
 };
 
@@ -41,6 +42,7 @@ pub(super) struct KafkaConsumer {
     // Before the client that they belong to: none of its queues may outlive it.
     events: WatchedQueue<Doorbell>,
     commit: Option<native::Commit>,
+    topic_id: TopicIdMonitor,
     native: Native,
     topic: String,
     monitor: ConnectionMonitor,
@@ -67,6 +69,7 @@ impl KafkaConsumer {
             listener,
             log,
             intake,
+            topic_ids: TopicIdLookup::default(),
             rebalanced,
             closing: AtomicBool::new(false),
             says_goodbye: spec.membership == port::Membership::Group
@@ -87,6 +90,7 @@ impl KafkaConsumer {
         Ok(Self {
             events,
             commit: None,
+            topic_id: TopicIdMonitor::default(),
             native: Native(Some(native)),
             topic,
             monitor: settings.monitor(),
@@ -160,17 +164,21 @@ impl ConsumerClient for KafkaConsumer {
         self.control().park();
         loop {
             // What comes with a rebalance may be from before it, so that it is left for the next call.
-            if !self.serve(into)? {
+            if !self.serve(into).inspect_err(|_| self.topic_id.interrupt_all())? {
                 return Ok(());
             }
-            let intake = &self.native.context().intake;
-            let taken = intake.take(max, &mut self.last, into).map_err(|error| self.fetch_failed(&error));
+            let Membership { intake, topic_ids, .. } = &**self.native.context();
+            self.topic_id.update(self.native.client(), &self.topic, topic_ids, intake);
+            let taken = intake
+                .take(max, &mut self.last, into, |partition| self.topic_id.admit(partition))
+                .map_err(|error| self.fetch_failed(&error));
             if !into.is_empty() {
                 self.pending = taken.err();
                 return Ok(());
             }
             taken?;
-            if !intake.bell.wait(deadline) {
+            let wake_at = self.topic_id.next_update(deadline);
+            if !intake.bell.wait(wake_at) && wake_at == deadline {
                 // A queue that did not knock would never be heard of again.
                 intake.suspect_all();
                 return Ok(());
@@ -196,6 +204,25 @@ impl ConsumerClient for KafkaConsumer {
         native::known_log_end(self.native.client(), &self.topic, partition)
     }
 
+    fn known_start(&self, partition: i32) -> Option<i64> {
+        native::known_log_start(self.native.client(), &self.topic, partition)
+    }
+
+    fn known_topic_id(&self) -> Option<TopicId> {
+        self.topic_id.id()
+    }
+
+    fn fetch_position(&self, partition: i32) -> Option<i64> {
+        // Read before the queue is checked: any record below this log start was queued by an earlier fetch.
+        let (start, end) = (self.known_start(partition), self.known_end(partition)?);
+        if !self.native.context().intake.is_drained(partition) {
+            return None;
+        }
+        native::position(self.native.client(), &self.topic, partition)
+            .max(start)
+            .filter(|offset| *offset <= end)
+    }
+
     fn begin_commit(&mut self, positions: &[Position]) -> Result<(), EngineError> {
         self.commit = None;
         self.commit = Some(self.control().begin_commit(positions)?);
@@ -209,8 +236,8 @@ impl ConsumerClient for KafkaConsumer {
     }
 
     fn close(self: Box<Self>) {
-        let Self { events, commit, mut native, .. } = *self;
-        drop((events, commit));
+        let Self { events, commit, topic_id, mut native, .. } = *self;
+        drop((events, commit, topic_id));
         if let Some(native) = native.0.take() {
             take_leave(&native);
         }
@@ -259,6 +286,7 @@ pub(super) struct Membership {
     listener: Arc<dyn AssignmentListener>,
     pub(super) log: ClientLog,
     pub(super) intake: Intake,
+    pub(super) topic_ids: TopicIdLookup,
     /// Since the last poll.
     rebalanced: AtomicBool,
     /// What is given now is taken away at once.

@@ -11,7 +11,9 @@ use super::{
     log_range::known_log_ranges,
     native::{self, Consumer, ErrorCode, ListEntry, RebalanceHandler},
 };
-use crate::engine::port::{ConsumerControl, EngineError, FailureKind, LogRange, Position, Start};
+use crate::engine::port::{
+    ConsumerControl, EngineError, FailureKind, LogRange, Position, Start, TopicMetadata,
+};
 
 /// How long a commit waits for the broker's answer. It may still succeed after that. Short, as the client is not polled
 /// meanwhile: a coordinator that is down must not keep messages of other brokers, nor news of a move, waiting.
@@ -128,6 +130,14 @@ impl ConsumerControl for Control<'_> {
             (found, Some(failure)) if found.is_empty() => Err(failure),
             (found, _) => Ok(found.into_iter().collect()),
         }
+    }
+
+    fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
+        self.consumer
+            .context()
+            .topic_ids
+            .topic_metadata(self.consumer.client(), self.topic, timeout)
+            .map(Some)
     }
 
     fn offsets_for_times(

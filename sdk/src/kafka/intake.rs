@@ -79,6 +79,8 @@ struct Partition {
     flow: Flow,
     /// Where reading goes on; `None` while only the library knows.
     next: Cell<Option<i64>>,
+    /// The last batch held an error, so librdkafka's position may be past records that were not delivered.
+    failed: Cell<bool>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,7 +116,13 @@ impl Intake {
             let queue = WatchedQueue::of_partition(client, topic, partition, Arc::clone(&knock));
             // Without a queue of its own it is delivered through the consumer's.
             if let Some(queue) = queue {
-                let opened = Partition { queue, knock, flow: Flow::Open, next: Cell::new(None) };
+                let opened = Partition {
+                    queue,
+                    knock,
+                    flow: Flow::Open,
+                    next: Cell::new(None),
+                    failed: Cell::new(false),
+                };
                 self.partitions().insert(partition, opened);
             }
         }
@@ -210,6 +218,21 @@ impl Intake {
         self.partitions()[&partition].queue.len()
     }
 
+    /// The assigned partitions, and whether each is parked.
+    pub(super) fn assigned(&self) -> Vec<(i32, bool)> {
+        self.partitions()
+            .iter()
+            .map(|(number, partition)| (*number, partition.flow == Flow::Parked))
+            .collect()
+    }
+
+    /// Whether a partition is open and everything fetched for it was delivered without an error.
+    pub(super) fn is_drained(&self, partition: i32) -> bool {
+        self.partitions()
+            .get(&partition)
+            .is_some_and(|held| held.flow == Flow::Open && !held.failed.get() && held.queue.len() == 0)
+    }
+
     /// Has every queue looked at next time, whether it knocked or not.
     pub(super) fn suspect_all(&self) {
         for partition in self.partitions().values() {
@@ -218,13 +241,28 @@ impl Intake {
     }
 
     /// Takes what is there, up to `max`, beginning with the partitions after `last`, the one that came last the time
-    /// before. An error comes alone, or with the records before it.
-    pub(super) fn take(&self, max: usize, last: &mut i32, into: &mut Vec<Records>) -> Result<(), FetchError> {
+    /// before. An error comes alone, or with the records before it. Records stay queued while `admit` refuses their
+    /// partition.
+    pub(super) fn take(
+        &self,
+        max: usize,
+        last: &mut i32,
+        into: &mut Vec<Records>,
+        mut admit: impl FnMut(i32) -> bool,
+    ) -> Result<(), FetchError> {
         let held = self.partitions();
         let after = last.saturating_add(1);
         let mut left = max;
         for (&partition, from) in held.range(after..).chain(held.range(..after)) {
             while from.flow == Flow::Open && left > 0 && from.knock.waiting.swap(false, Ordering::AcqRel) {
+                // An empty queue is not read: a record that arrives meanwhile would bypass `admit`.
+                if from.queue.len() == 0 {
+                    break;
+                }
+                if !admit(partition) {
+                    from.knock.waiting.store(true, Ordering::Release);
+                    break;
+                }
                 *last = partition;
                 left -= from.take(left, into)?;
             }
@@ -260,9 +298,11 @@ impl Partition {
         let mut good = messages.iter().take(end).filter(|message| !message.is_error());
         if let Some(last) = good.clone().last() {
             self.next.set(Some(last.offset() + 1));
+            self.failed.set(false);
         }
         into.extend(std::iter::from_fn(|| next_records(&mut good)));
         let Some((_, mut error)) = error else { return Ok(messages.len()) };
+        self.failed.set(true);
         if error.skips_batch() {
             // Reading may have started inside the batch.
             error.offset = self.next.get().unwrap_or(error.offset);

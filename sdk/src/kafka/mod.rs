@@ -27,6 +27,7 @@ mod record;
 #[cfg(feature = "testing")]
 mod tests;
 mod tokens;
+mod topic_id;
 
 use std::{error::Error, sync::Arc};
 

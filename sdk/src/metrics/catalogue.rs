@@ -69,6 +69,8 @@ catalogue! {
         "How long calls of the handler took";
     FAILURES: "zms.consumer.failures", Counter, Count, [GROUP], "Calls of the handler that failed";
     GIVEN_UP: "zms.consumer.given_up", Counter, Count, [GROUP, REASON], "Messages given up: skipped or dead-lettered";
+    PASSED_OVER: "zms.consumer.passed_over", Counter, Count, [GROUP, REASON], "Offsets passed over without being handled";
+    OFFSET_RESETS: "zms.consumer.offset.resets", Counter, Count, [GROUP], "Offsets reset because they were outside the log or the topic was recreated";
     BLOCKED: "zms.consumer.blocked", Gauge, Count, [GROUP], "Messages that used up their attempts and hold others up";
     LAG: "zms.consumer.lag", Gauge, Count, [GROUP, TOPIC, CLUSTER], "Messages of the partitions held here that are not over";
     QUEUE: "zms.consumer.queue.messages", Gauge, Count, [GROUP], "Messages in memory";

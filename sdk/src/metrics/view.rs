@@ -120,7 +120,13 @@ fn handled(to: &mut Round<'_>, Member { figures, inspection, is_ready }: Member)
     to.times(&c::HANDLE_TIME, &labels, figures.totals.times);
     to.count(&c::FAILURES, of_group, counts.failures);
     to.count(&c::COMMIT_FAILURES, of_group, counts.commit_failures);
+    to.count(&c::OFFSET_RESETS, of_group, counts.offset_resets);
     for (metric, reason, count) in [
+        (&c::PASSED_OVER, "retention", counts.passed_over_retention),
+        (&c::PASSED_OVER, "truncated", counts.passed_over_truncated),
+        (&c::PASSED_OVER, "abandoned", counts.passed_over_abandoned),
+        (&c::PASSED_OVER, "atStart", counts.passed_over_at_start),
+        (&c::PASSED_OVER, "seek", counts.passed_over_seek),
         (&c::GIVEN_UP, "skipped", counts.skipped),
         (&c::GIVEN_UP, "deadLettered", counts.dead_lettered),
         (&c::REBALANCES, "assigned", counts.assignments),

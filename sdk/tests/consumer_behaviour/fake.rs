@@ -17,7 +17,7 @@ use zms_sdk::{
     engine::port::{
         AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerControl, ConsumerSpec, Engine, EngineError,
         FailureKind, LogRange, Membership, NewTopic, OpenError, Position, ProducerClient, ProducerSpec,
-        Records, RecordsBuilder, Start, TopicInfo,
+        Records, RecordsBuilder, Start, TopicId, TopicInfo, TopicMetadata,
     },
 };
 
@@ -146,6 +146,7 @@ pub(crate) struct FakeCluster {
 #[expect(clippy::struct_excessive_bools, reason = "each is a fault that a test can order")]
 pub(crate) struct State {
     logs: Vec<Log>,
+    pub(crate) topic_id: Option<TopicId>,
     pub(crate) committed: BTreeMap<i32, i64>,
     /// What was committed beside the positions.
     pub(crate) texts: BTreeMap<i32, String>,
@@ -283,6 +284,17 @@ impl FakeCluster {
         log.records.retain(|record| record.offset >= low);
         log.low = low;
         log.high = log.high.max(low);
+    }
+
+    /// Removes the records from `end` on and moves members back there, as after an unclean leader election.
+    pub(crate) fn truncate_end(&self, partition: i32, end: i64) {
+        let mut state = self.state();
+        let log = &mut state.logs[usize::try_from(partition).unwrap()];
+        log.records.retain(|record| record.offset < end);
+        log.high = end;
+        for member in &mut state.members {
+            member.held.entry(partition).and_modify(|position| *position = end.min(*position));
+        }
     }
 
     /// Replaces the log by one that begins at 0, and members are moved there.
@@ -438,6 +450,15 @@ impl FakeControl {
 }
 
 impl ConsumerControl for FakeControl {
+    fn topic_metadata(&self, _: Duration) -> Result<Option<TopicMetadata>, EngineError> {
+        self.answer(|state| {
+            Ok(Some(TopicMetadata {
+                id: state.topic_id,
+                partitions: i32::try_from(state.logs.len()).unwrap(),
+            }))
+        })
+    }
+
     fn pause(&self, partitions: &[i32]) {
         self.cluster.state().members[self.member].paused.extend(partitions);
     }
@@ -546,6 +567,9 @@ impl FakeClient {
 }
 
 impl ConsumerControl for FakeClient {
+    fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
+        self.control.topic_metadata(timeout)
+    }
     fn pause(&self, partitions: &[i32]) {
         self.control.pause(partitions);
     }
@@ -631,6 +655,10 @@ impl ConsumerClient for FakeClient {
     fn partitions(&self, _: Duration) -> Result<i32, EngineError> {
         self.control.cluster.state().questions += 1;
         self.control.answer(|state| Ok(i32::try_from(state.logs.len()).unwrap()))
+    }
+
+    fn known_start(&self, partition: i32) -> Option<i64> {
+        Some(self.control.cluster.state().logs[usize::try_from(partition).unwrap()].low)
     }
 
     fn begin_commit(&mut self, positions: &[Position]) -> Result<(), EngineError> {

@@ -18,6 +18,7 @@ mod offsets;
 mod ordering;
 mod pace;
 mod rebalance;
+mod resets;
 mod resize;
 mod retry;
 mod rig;

@@ -104,7 +104,7 @@ async fn a_new_group_that_begins_at_the_end_commits_that_end_before_any_message(
 }
 
 #[tokio::test]
-async fn a_position_outside_the_log_starts_at_its_nearest_end() {
+async fn a_position_outside_the_log_is_reset_to_the_log_start() {
     let (rig, cluster) = Rig::new(2);
     rig.change(|route| route.consume_from = ConsumeFrom::Latest);
     (0..2).for_each(|p| cluster.fill(p, 20));
@@ -116,7 +116,8 @@ async fn a_position_outside_the_log_starts_at_its_nearest_end() {
     assert_eq!(script.begun(0), [15, 16, 17, 18, 19]);
     cluster.fill(1, 1);
     until("the next message of the other is handled", || cluster.committed(1) == Some(21)).await;
-    assert_eq!(script.begun(1), [20]);
+    assert_eq!(script.begun(1), (0..21).collect::<Vec<_>>());
+    assert_eq!((counts(&sub).offset_resets, counts(&sub).passed_over_retention), (2, 12));
     sub.shutdown(LIMIT).await.unwrap();
 }
 

@@ -95,6 +95,7 @@ async fn a_group_without_progress_moves_at_the_limit_and_says_so() {
     until("the new cluster is handled", || new.committed(0) == Some(5)).await;
     let counts = counts(&sub);
     assert_eq!((counts.switches, counts.forced_switches, counts.late_completions), (1, 1, 1));
+    assert_eq!(counts.passed_over_abandoned, 3);
     assert_eq!(old.committed(0), Some(2), "the late end is not committed");
     sub.shutdown(LIMIT).await.unwrap();
 }
@@ -217,4 +218,79 @@ async fn a_client_that_fails_during_a_move_is_replaced_on_the_old_cluster_first(
     until("both are handled", || old.committed(0) == Some(5) && new.committed(0) == Some(5)).await;
     assert_eq!(counts(&sub).forced_switches, 0);
     sub.shutdown(LIMIT).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_switch_reverted_between_two_polls_is_drained_while_producers_keep_sending() {
+    let (rig, a) = Rig::new(1);
+    let b = rig.engine.cluster("b", 1);
+    let script = Script::new();
+    let sub = script.subscribe(rig.subscriber().switch_limit(NEVER));
+    sub.ready().await.unwrap();
+    rig.move_to("b");
+    b.fill(0, 5);
+    tokio::task::yield_now().await;
+    rig.move_to("a");
+    let mut sent = 0;
+    until("the member has drained b and returned", || {
+        a.fill(0, 1);
+        sent += 1;
+        counts(&sub).switches == 2
+    })
+    .await;
+    until("a is handled", || a.committed(0) == Some(sent)).await;
+    let on =
+        |name| script.history().iter().filter(|call| call.0 == name).map(|call| call.1).collect::<Vec<_>>();
+    assert_eq!((on("a"), on("b")), ((0..sent).collect(), (0..5).collect()));
+    assert_eq!(counts(&sub).forced_switches, 0);
+    sub.shutdown(LIMIT).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_reverted_switch_ends_although_producers_stay_on_the_other_cluster() {
+    let (rig, _a) = Rig::new(1);
+    let b = rig.engine.cluster("b", 1);
+    let sub = Script::new().subscribe(rig.subscriber().switch_limit(NEVER));
+    sub.ready().await.unwrap();
+    rig.move_to("b");
+    b.fill(0, 5);
+    tokio::task::yield_now().await;
+    rig.move_to("a");
+    until("the member has returned", || {
+        b.fill(0, 1);
+        counts(&sub).switches == 2
+    })
+    .await;
+    assert!(b.committed(0) >= Some(5));
+    sub.shutdown(LIMIT).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_reverted_switch_to_an_unreachable_cluster_is_reported_and_the_member_stays() {
+    let (rig, a) = Rig::new(1);
+    rig.engine.cluster("b", 1).state().down = true;
+    let sub = Script::new().subscribe(rig.subscriber().unreachable_limit(Duration::from_millis(500)));
+    sub.ready().await.unwrap();
+    rig.move_to("b");
+    tokio::task::yield_now().await;
+    rig.move_to("a");
+    until("b is given up", || counts(&sub).forced_switches == 1).await;
+    a.fill(0, 5);
+    until("a is handled", || a.committed(0) == Some(5)).await;
+    sub.shutdown(LIMIT).await.unwrap();
+    assert_eq!((a.state().members.len(), counts(&sub).forced_switches), (1, 1));
+}
+
+#[tokio::test]
+async fn a_shutdown_during_a_drain_counts_the_backlog() {
+    let (rig, a) = Rig::new(1);
+    rig.engine.cluster("b", 1);
+    rig.change(|route| route.suspended = true);
+    a.fill(0, 5);
+    let sub = Script::new().subscribe(rig.subscriber());
+    sub.ready().await.unwrap();
+    rig.move_to("b");
+    until("it is switching", || sub.inspect().state == State::Switching).await;
+    sub.shutdown(LIMIT).await.unwrap();
+    assert_eq!(counts(&sub).passed_over_abandoned, 5);
 }

@@ -161,8 +161,7 @@ async fn a_topic_that_is_deleted_and_created_again_is_handled_from_its_new_begin
     let (estate, topic, group, zms) = estate().await;
     let seen = Seen::default();
     let sub = seen.subscribe(&zms, &group, &watch::Sender::new(None)).await;
-    // Each new log ends below the old position. One that has grown past it before the reader looks cannot be told from
-    // the old one.
+    // Each new log ends below the old position.
     for (round, count) in [100, 50, 10].into_iter().enumerate() {
         if round > 0 {
             let (cluster, name) = (estate.clusters()[0].1.clone(), topic.to_string());
@@ -210,6 +209,8 @@ async fn a_reader_that_retention_overtakes_goes_on_with_the_first_message_that_i
     let left: Vec<i64> = offsets.into_iter().filter(|offset| *offset >= LEFT).collect();
     assert_eq!(left, (LEFT..MANY).collect::<Vec<_>>());
     eventually("all is committed", || committed(&sub) == Some(MANY)).await;
+    let counts = sub.inspect().counts;
+    assert_eq!(counts.handled + counts.passed_over_retention, MANY.unsigned_abs());
     zms.close(CLOSE_LIMIT).await.unwrap();
 }
 

@@ -5,20 +5,15 @@ use std::{
 
 use zms_core::{
     name::{ClusterName, GroupName, TopicName},
-    route::ConsumeFrom,
+    start_offset::StartOffset,
     tracker::{Completed, Delivered},
 };
 
 use super::*;
 use crate::{
     consumer::{
-        control::Pauses,
-        delivery::Origin,
-        holdings::Books,
-        ledger::Ledgers,
-        past::Past,
-        start::{Begin, Rule},
-        stats::Gauge,
+        control::Pauses, delivery::Origin, holdings::Books, ledger::Ledgers, past::Past,
+        start::StartOffsetPolicy, stats::Gauge,
     },
     engine::port::{AssignmentListener, LogRange, Records, Start},
 };
@@ -134,8 +129,7 @@ fn member(client: &Client) -> Holdings {
         cluster: ClusterName::new("a").unwrap(),
         topic: TopicName::new("orders").unwrap(),
     };
-    let rule = Rule { start: None, consume_from: ConsumeFrom::Earliest, moved: false, arrival: Vec::new() };
-    let holdings = Holdings::new(Arc::new(origin), Arc::new(books), rule, HOUR);
+    let holdings = Holdings::new(Arc::new(origin), Arc::new(books), StartOffsetPolicy::default(), HOUR);
     holdings.assigned(client, &[0]);
     holdings
 }
@@ -162,7 +156,7 @@ fn a_start_that_is_told_late_does_not_undo_a_seek() {
     let client = Client::default();
     let member = member(&client);
     deliver(&member, 0..3);
-    member.begin_late(BTreeMap::from([(0, Begin::anew(50))]));
+    member.begin_late(BTreeMap::from([(0, StartOffset::uncommitted(50))]));
     assert_eq!(member.assignments()[0].book().tracker.next(), 3);
 }
 
@@ -281,4 +275,20 @@ fn a_commit_that_fails_or_is_never_answered_is_followed_by_the_newest() {
     assert_eq!(first.assignments()[0].book().tracker.committed(), Some(2));
     assert!(client.broker(|broker| broker.history.is_sorted()));
     assert_eq!(deliver(&member(&client), 2..8), [2, 3, 4, 6, 7]);
+}
+
+#[test]
+fn an_unchanged_offset_is_committed_again_with_its_metadata_whatever_the_commit_interval() {
+    let mut client = Client::default();
+    let first = member(&client);
+    deliver(&first, 0..6);
+    handle(&first, [0, 4]);
+    commit(&first, &client).unwrap();
+    let second = member(&client);
+    let expired = client.broker(|broker| broker.stored.remove(&0));
+    let mut rounds = Rounds::new(Instant::now() + HOUR);
+    rounds.refresh_at = Instant::now();
+    rounds.turn(&mut client, &second, HOUR);
+    rounds.turn(&mut client, &second, HOUR);
+    assert_eq!((client.stored(), client.broker(|broker| broker.begun)), (expired, 1));
 }

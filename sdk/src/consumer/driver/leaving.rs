@@ -1,6 +1,10 @@
 //! Leaving a cluster.
 
-use std::time::Instant;
+use std::{
+    fmt,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use tracing::{error, info, warn};
 use zms_core::route::GroupRoute;
@@ -8,19 +12,30 @@ use zms_core::route::GroupRoute;
 use super::{Driver, Joined, READING_INTERVAL, READING_LIMIT, Station};
 use crate::{
     consumer::{
+        closing::SUCCESSION,
         context::Phase,
+        itinerary::is_migrating,
         member::Member,
         mode::Mode,
         observer::Observer,
         opening::Away,
         pool::Pool,
-        switch::{Leave, Reading},
+        switch::{Departure, Leave, Reading},
     },
     engine::port::Membership,
 };
 
+/// How long a consumer on a detour waits for the log to stop growing after it has handled the initial backlog.
+const DETOUR_GRACE: Duration = Duration::from_secs(5);
+
 impl Driver {
-    pub(super) fn may_leave(&self, joined: &mut Joined) -> Option<Leave> {
+    pub(super) fn may_leave(&mut self, joined: &mut Joined) -> Option<Leave> {
+        // A migration that began after the route returned needs the member here. The detour waits for its end.
+        let returns = self.itinerary.includes(&joined.member.route);
+        let is_home = joined.member.route.cluster.name == self.latest.cluster.name;
+        if self.itinerary.is_empty() || (returns && is_home && is_migrating(&self.latest)) {
+            (joined.departure, joined.observer, joined.detour) = (None, None, None);
+        }
         let departure = joined.departure.as_mut()?;
         let now = Instant::now();
         if self.latest.suspended || self.context.books.pauses.now().is_any() {
@@ -35,9 +50,17 @@ impl Driver {
         };
         let holdings = &joined.member.holdings;
         let reading =
-            reading.and_then(|observer| joined.observer.insert(observer).look(holdings, READING_LIMIT));
+            reading.and_then(|observer| joined.observer.insert(observer).look(Some(holdings), READING_LIMIT));
+        let now = Instant::now();
+        let grace = if returns {
+            Some(Duration::ZERO)
+        } else {
+            self.itinerary.is_on_detour().then_some(DETOUR_GRACE)
+        };
+        let leave = departure.observe(now, reading).or_else(|| departure.caught_up(now, grace?));
+        let is_confirmed = self.confirm_next_cluster(joined);
         joined.next_reading = Instant::now() + READING_INTERVAL;
-        departure.observe(Instant::now(), reading)
+        leave.filter(|_| is_confirmed)
     }
 
     pub(super) fn depart(&mut self, joined: Joined, leave: Leave) -> Station {
@@ -57,13 +80,61 @@ impl Driver {
     pub(super) fn count_switch(&self, from: &GroupRoute, to: &GroupRoute, leave: Leave) {
         let stats = &self.context.books.stats;
         stats.switches.one();
+        let returns = self.itinerary.includes(from);
         let (group, from, to) = (&from.group, &from.cluster.name, &to.cluster.name);
         if leave == Leave::Drained {
             info!(%group, %from, %to, "moving to the new cluster: {leave}");
+        } else if returns {
+            info!(%group, %from, %to, "leaving the cluster to drain another; the consumer returns afterwards");
         } else {
-            stats.forced_switches.one();
+            self.count_abandoned_drain(leave.backlog());
             error!(%group, %from, %to, "moving to the new cluster although the old one is not finished: {leave}");
         }
+    }
+
+    /// Gives up the pending visits, and reports each cluster that stays undrained. A restarted consumer reads only the
+    /// cluster that the route names.
+    pub(super) fn abandon_itinerary(&mut self, station: &Station, cause: &str) {
+        for route in self.itinerary.abandon(station.route()) {
+            let departure = match station {
+                Station::Joined(joined) if Arc::ptr_eq(&route, station.route()) => joined.departure.as_ref(),
+                _ => None,
+            };
+            let backlog = departure.and_then(Departure::backlog);
+            if backlog != Some(0) {
+                self.report_abandoned_drain(&route, backlog, &cause);
+            }
+        }
+    }
+
+    pub(super) fn report_abandoned_drain(
+        &self,
+        route: &GroupRoute,
+        records: Option<i64>,
+        cause: &dyn fmt::Display,
+    ) {
+        self.count_abandoned_drain(records);
+        let (group, cluster) = (&route.group, &route.cluster.name);
+        warn!(%group, %cluster, topic = %route.topic, records,
+              "the cluster was not drained: {cause}; check `zmsctl group lag {group} --cluster {cluster}`");
+    }
+
+    fn count_abandoned_drain(&self, records: Option<i64>) {
+        let stats = &self.context.books.stats;
+        stats.forced_switches.one();
+        stats.passed_over_abandoned.add_u64(records.map_or(0, i64::unsigned_abs));
+    }
+
+    /// Replaces the client of a recreated topic. librdkafka would ignore the new leaders if their epochs are lower
+    /// than those of the deleted topic.
+    pub(super) fn reopen_on_new_topic(&mut self, mut member: Member) -> Station {
+        self.wind_up(&mut member);
+        member.holdings.reset_for_new_topic(member.control());
+        self.context.books.stats.rebuilds.one();
+        self.context.enter(Phase::Opening);
+        let away = Away::towards(Arc::clone(&member.route), member.moved);
+        let pool = Some(Box::new(self.part_from(member, Instant::now() + SUCCESSION)));
+        Station::Away(Away { resumes: true, pool, ..away })
     }
 
     /// Ends a membership in good order; waits for the client's end at most until `patience` ends.
@@ -101,7 +172,7 @@ impl Driver {
             warn!(%group, "the registry has made it a group that shares its messages: what was handled since it last did may be handled again");
         }
         let observer = Observer::open(&*self.engine, &member.route, options);
-        let reading = observer.and_then(|observer| observer.look(&member.holdings, READING_LIMIT));
+        let reading = observer.and_then(|observer| observer.look(Some(&member.holdings), READING_LIMIT));
         let reading = reading.unwrap_or_else(|error| {
             warn!(%group, %error, "where the group was is not known; what has no position begins at the oldest message");
             Reading::default()

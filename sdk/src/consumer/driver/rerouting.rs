@@ -10,16 +10,16 @@ use crate::consumer::{closing::SUCCESSION, itinerary::Relation, opening::Away};
 
 impl Driver {
     pub(in crate::consumer) fn news(&mut self) -> Option<Arc<GroupRoute>> {
-        // A registry handle that is gone brings no news; the last route stands.
-        if !self.route.has_changed().unwrap_or(false) {
-            return None;
-        }
-        let route = Arc::clone(&self.route.borrow_and_update());
+        let route = self.route.next()?;
         self.latest = Arc::clone(&route);
         Some(route)
     }
 
     pub(in crate::consumer) fn reroute(&mut self, station: Station, route: Arc<GroupRoute>) -> Station {
+        if station.route().topic != route.topic {
+            self.abandon_itinerary(&station, "the group is bound to another topic");
+            self.context.books.ledgers.clear();
+        }
         match station {
             Station::Away(away) => Station::Away(self.redirect(away, route)),
             Station::Joined(joined) => self.reconsider(joined, route),
@@ -29,7 +29,7 @@ impl Driver {
     pub(super) fn redirect(&mut self, away: Away, route: Arc<GroupRoute>) -> Away {
         match Relation::of(&away.target, &route) {
             Relation::Same | Relation::Reopen => {
-                self.itinerary.clear();
+                self.itinerary.return_to(&route);
                 away.redirected(route)
             }
             // Messages may wait on the cluster that it was on its way to.
@@ -42,7 +42,6 @@ impl Driver {
                 Away::towards(route, false)
             }
             Relation::Rebound => {
-                self.itinerary.clear();
                 self.pools.extend(away.pool.map(|pool| *pool));
                 Away::towards(route, false)
             }
@@ -54,10 +53,11 @@ impl Driver {
         let group = &route.group;
         match Relation::of(&member.route, &route) {
             Relation::Same => {
-                if joined.departure.take().is_some() {
-                    info!(%group, cluster = %route.cluster.name, "the group's route is back on this cluster; staying");
+                if !self.itinerary.includes(&route) {
+                    // The drain now ends at the offsets that the log has when the route returns.
+                    joined.departure = None;
                 }
-                self.itinerary.clear();
+                self.itinerary.return_to(&route);
                 member.follow(route);
                 Station::Joined(joined)
             }
@@ -69,7 +69,7 @@ impl Driver {
             }
             Relation::Reopen => {
                 info!(%group, cluster = %route.cluster.name, "other settings, or another stay on the cluster; connecting anew");
-                self.itinerary.clear();
+                self.itinerary.return_to(&route);
                 self.context.books.stats.rebuilds.one();
                 let moved = member.moved;
                 self.finish(member);
@@ -79,7 +79,6 @@ impl Driver {
             }
             Relation::Rebound => {
                 info!(%group, from = %member.route.topic, to = %route.topic, "the group is bound to another topic");
-                self.itinerary.clear();
                 let pool = self.leave(joined.member, Instant::now());
                 self.retire(pool);
                 Station::Away(Away::towards(route, false))

@@ -1,6 +1,6 @@
 //! From the client to the workers.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use zms_core::{flow::Load, tracker::Delivered};
 
@@ -25,11 +25,12 @@ impl Member {
             self.records.iter().flat_map(|records| (0..records.len()).map(|index| records.size(index)));
         self.typical = sizes.max().unwrap_or(1).max(1);
         let now = self.holdings.books.now_ms();
+        let mut gaps = BTreeMap::new();
         let mut slots = self.holdings.slots();
         for records in self.records.drain(..) {
             let dropped = match slots.get_mut(&records.partition()) {
                 Some(slot) if !slot.fresh && slot.assignment.is_some() => {
-                    deliver(&self.holdings, slot, records, &mut self.pool, now)
+                    deliver(&self.holdings, slot, records, &mut self.pool, now, &mut gaps)
                 }
                 Some(slot) => {
                     slot.seek = true;
@@ -41,30 +42,40 @@ impl Member {
         }
         drop(slots);
         self.pool.send();
+        for (partition, gaps) in gaps {
+            self.holdings.report_gaps(partition, &gaps, self.log_start(partition));
+        }
     }
 }
 
 /// Books records of one partition and adds them to the pool. How many were dropped.
-fn deliver(holdings: &Holdings, slot: &mut Slot, records: Records, pool: &mut Pool, now: u64) -> usize {
-    let (mut dropped, mut next) = (0, Some(records));
-    while let (Some(mut records), Some(assignment)) = (next.take(), slot.assignment.clone()) {
-        let booked = book(&assignment, &mut records, (holdings.books.tags.as_ref(), now));
-        dropped += booked.dropped;
-        holdings.books.stats.already_done.add(booked.already_done);
-        holdings.books.stats.filtered.add(booked.filtered);
-        next = booked.backwards;
-        if !records.is_empty() {
-            let load = Load { messages: records.len(), bytes: booked.bytes };
-            // Before the workers see it: an item must not give back what was not taken yet.
-            assignment.take(load);
-            let parcel = Parcel::new(Arc::clone(&assignment.origin), records);
-            pool.add(Item { assignment, parcel, load });
-        }
-        if let Some(records) = &next {
-            holdings.rewind(slot, records.partition(), records.offset(0));
-        }
+fn deliver(
+    holdings: &Holdings,
+    slot: &mut Slot,
+    mut records: Records,
+    pool: &mut Pool,
+    now: u64,
+    gaps: &mut BTreeMap<i32, Vec<Range<i64>>>,
+) -> usize {
+    let Some(assignment) = slot.assignment.clone() else { return records.len() };
+    let partition = assignment.partition;
+    let booked = book(&assignment, &mut records, (holdings.books.tags.as_ref(), now));
+    holdings.books.stats.already_done.add(booked.already_done);
+    holdings.books.stats.filtered.add(booked.filtered);
+    if !booked.gaps.is_empty() {
+        gaps.entry(partition).or_default().extend(booked.gaps);
     }
-    dropped
+    if !records.is_empty() {
+        let load = Load { messages: records.len(), bytes: booked.bytes };
+        // Before the workers see it: an item must not give back what was not taken yet.
+        assignment.take(load);
+        let parcel = Parcel::new(Arc::clone(&assignment.origin), records);
+        pool.add(Item { assignment, parcel, load });
+    }
+    if let Some(offset) = booked.backwards {
+        holdings.rewind(slot, partition, offset);
+    }
+    booked.dropped
 }
 
 /// What an assignment took in at once.
@@ -74,18 +85,23 @@ struct Booked {
     dropped: usize,
     already_done: usize,
     filtered: usize,
-    /// Where the log started over, these and what follows them are still to be booked.
-    backwards: Option<Records>,
+    /// The offset that the client went back to. The records from there on are dropped.
+    backwards: Option<i64>,
+    /// Ranges of offsets that the client did not deliver.
+    gaps: Vec<Range<i64>>,
 }
 
 /// Books records under one lock, and leaves in `records` those that are to be handled.
 fn book(assignment: &Assignment, records: &mut Records, (tags, now): (Option<&Tags>, u64)) -> Booked {
     let mut booked = Booked::default();
-    let (mut kept, mut backwards) = (0, None);
     let mut book = assignment.book();
     records.retain(|offset, bytes, headers| {
-        if backwards.is_some() {
-            return true;
+        if booked.backwards.is_some() {
+            booked.dropped += 1;
+            return false;
+        }
+        if offset > book.tracker.next() && !book.tracker.is_stopped() {
+            booked.gaps.push(book.tracker.next()..offset);
         }
         match book.tracker.deliver(offset, bytes, now) {
             Delivered::Accepted if tags.is_some_and(|tags| !tags.admit(headers)) => {
@@ -95,7 +111,6 @@ fn book(assignment: &Assignment, records: &mut Records, (tags, now): (Option<&Ta
                 false
             }
             Delivered::Accepted => {
-                kept += 1;
                 booked.bytes += bytes;
                 true
             }
@@ -108,11 +123,11 @@ fn book(assignment: &Assignment, records: &mut Records, (tags, now): (Option<&Ta
                 false
             }
             Delivered::Backwards => {
-                backwards = Some(kept);
-                true
+                booked.backwards = Some(offset);
+                booked.dropped += 1;
+                false
             }
         }
     });
-    booked.backwards = backwards.map(|index| records.split_off(index));
     booked
 }

@@ -63,7 +63,7 @@ impl Home {
         let mut station = self.driver.begin();
         let mut monitor = WorkerMonitor::new();
         while self.driver.context.stop.deadline().is_none() {
-            if let Some(route) = self.driver.news() {
+            while let Some(route) = self.driver.news() {
                 station = self.follow(station, route);
             }
             station = self.arrange(station);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{EngineError, Records};
+use super::{EngineError, Records, TopicId};
 
 /// A committed position: the offset of the next message to handle.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +33,15 @@ pub struct LogRange {
     pub low: i64,
     /// High watermark: the offset that the next message will get.
     pub high: i64,
+}
+
+/// The identity and size of a consumer's topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TopicMetadata {
+    /// `None` if the broker has no topic ids.
+    pub id: Option<TopicId>,
+    /// The partition count.
+    pub partitions: i32,
 }
 
 /// Learns of assignments. Called inside [`ConsumerClient::poll`], [`ConsumerClient::assign`] and
@@ -93,6 +102,14 @@ pub trait ConsumerControl {
         timestamp_ms: i64,
         limit: Duration,
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError>;
+
+    /// Blocking: requests the topic's metadata from the cluster. Returns `None` if the engine does not support this.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the topic does not exist or no broker responds in time.
+    fn topic_metadata(&self, _timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
+        Ok(None)
+    }
 }
 
 /// A consumer of one topic on one cluster, a member of a group or not. Belongs to one thread.
@@ -134,6 +151,22 @@ pub trait ConsumerClient: ConsumerControl + Send {
     /// The end of a partition's log (the offset that the next message will get) as the last fetch found it. Asks nobody;
     /// `None` when it is not known, or the engine does not tell.
     fn known_end(&self, _partition: i32) -> Option<i64> {
+        None
+    }
+
+    /// A partition's log start offset as of the last fetch, if known. Does not block.
+    fn known_start(&self, _partition: i32) -> Option<i64> {
+        None
+    }
+
+    /// The topic's id as of the last [`poll`](Self::poll), if known. Does not block.
+    fn known_topic_id(&self) -> Option<TopicId> {
+        None
+    }
+
+    /// The offset below which [`poll`](Self::poll) has no more records to return, if known. It advances over
+    /// transaction markers, aborted records and deleted records. Does not block.
+    fn fetch_position(&self, _partition: i32) -> Option<i64> {
         None
     }
 

@@ -15,9 +15,13 @@ use zms_core::{
     route::ClusterSpec,
 };
 
+pub use zms_core::progress::TopicId;
+
 pub use self::{
     admin::{BrokerSettings, ClusterAdmin, GroupMember, NewTopic, TopicInfo},
-    consumer::{AssignmentListener, ConsumerClient, ConsumerControl, LogRange, Position, Start},
+    consumer::{
+        AssignmentListener, ConsumerClient, ConsumerControl, LogRange, Position, Start, TopicMetadata,
+    },
     failure::{EngineError, FailureKind},
     producer::{Batch, COPIED, Completion, Outcome, ProducerClient, PutOff, Refused, Ticket},
 };

@@ -115,6 +115,32 @@ pub(in crate::kafka) fn known_log_end<C: ClientContext>(
     topic: &str,
     partition: i32,
 ) -> Option<i64> {
+    Some(watermarks(client, topic, partition)?.1)
+}
+
+/// The log start offset of the last fetch response.
+pub(in crate::kafka) fn known_log_start<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    partition: i32,
+) -> Option<i64> {
+    Some(watermarks(client, topic, partition)?.0).filter(|low| *low >= 0)
+}
+
+/// The offset after the last record or transaction marker that was taken from a partition's queue.
+pub(in crate::kafka) fn position<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    partition: i32,
+) -> Option<i64> {
+    let mut list = TopicPartitionList::with_capacity(1);
+    list.add_partition(topic, partition);
+    // SAFETY: the client and the list are alive, and the list is not shared. A failure leaves the offset negative.
+    let _ = unsafe { sys::rd_kafka_position(client.native_ptr(), list.ptr()) };
+    Some(entries(&list).first()?.offset).filter(|offset| *offset >= 0)
+}
+
+fn watermarks<C: ClientContext>(client: &Client<C>, topic: &str, partition: i32) -> Option<(i64, i64)> {
     let topic = CString::new(topic).ok()?;
     let (mut low, mut high) = (-1, -1);
     // SAFETY: the client is alive, and the call reads the name and writes both numbers before it returns.
@@ -127,7 +153,7 @@ pub(in crate::kafka) fn known_log_end<C: ClientContext>(
             &raw mut high,
         )
     };
-    (error == ErrorCode::NO_ERROR && high >= 0).then_some(high)
+    (error == ErrorCode::NO_ERROR && high >= 0).then_some((low, high))
 }
 
 /// A question for one end of each of some logs, under way.

@@ -22,7 +22,31 @@ pub(in crate::kafka) fn topic_partitions<C: ClientContext>(
     topic: &str,
     timeout: Duration,
 ) -> Result<Vec<PartitionMetadata>, ErrorCode> {
+    partitions(&Metadata::fetch(client, Some(topic), timeout)?, topic)
+}
+
+/// A topic's size and the brokers that can describe it.
+pub(in crate::kafka) struct TopicOverview {
+    pub(in crate::kafka) partitions: usize,
+    /// The live brokers, starting with the one that responded.
+    pub(in crate::kafka) brokers: Vec<i32>,
+}
+
+/// Fetches a topic's overview. The error is that of the request or of the topic.
+pub(in crate::kafka) fn topic_overview<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    timeout: Duration,
+) -> Result<TopicOverview, ErrorCode> {
     let metadata = Metadata::fetch(client, Some(topic), timeout)?;
+    // SAFETY: the response is alive.
+    let responder = unsafe { (*metadata.0).orig_broker_id };
+    let mut brokers = brokers(&metadata);
+    brokers.sort_by_key(|broker| *broker != responder);
+    Ok(TopicOverview { partitions: partitions(&metadata, topic)?.len(), brokers })
+}
+
+fn partitions(metadata: &Metadata, topic: &str) -> Result<Vec<PartitionMetadata>, ErrorCode> {
     // SAFETY: the arrays have the stated lengths and live as long as the response. No `err` field is read as an enum.
     unsafe {
         let mut topics = pointers((*metadata.0).topics, (*metadata.0).topic_cnt);
@@ -41,9 +65,12 @@ pub(in crate::kafka) fn broker_ids<C: ClientContext>(
     client: &Client<C>,
     timeout: Duration,
 ) -> Result<Vec<i32>, ErrorCode> {
-    let metadata = Metadata::fetch(client, None, timeout)?;
+    Ok(brokers(&Metadata::fetch(client, None, timeout)?))
+}
+
+fn brokers(metadata: &Metadata) -> Vec<i32> {
     // SAFETY: the array has the stated length and lives as long as the response.
-    Ok(unsafe { pointers((*metadata.0).brokers, (*metadata.0).broker_cnt).map(|it| (*it).id).collect() })
+    unsafe { pointers((*metadata.0).brokers, (*metadata.0).broker_cnt).map(|it| (*it).id).collect() }
 }
 
 struct Metadata(*const sys::rd_kafka_metadata_t);

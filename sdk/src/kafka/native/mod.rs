@@ -25,6 +25,7 @@ mod settings;
 mod still;
 mod sys;
 mod token;
+mod topic_id;
 mod topics;
 
 use std::time::Duration;
@@ -40,14 +41,18 @@ pub(super) use self::{
     create::create_topic,
     event::ClientError,
     groups::{describe_group, is_member},
-    list::{Commit, End, ListEntry, LogEnds, ask_log_ends, commit, entries, known_log_end},
-    metadata::{PartitionMetadata, broker_ids, topic_partitions},
+    list::{
+        Commit, End, ListEntry, LogEnds, ask_log_ends, commit, entries, known_log_end, known_log_start,
+        position,
+    },
+    metadata::{PartitionMetadata, TopicOverview, broker_ids, topic_overview, topic_partitions},
     positions::{group_positions, set_group_positions},
     produce::{Freight, FreightProducer, Outline, Rejected, Report},
     queue::{Messages, Wake, WatchedQueue},
     record::{MessageRef, Persistence, flush_slice},
     settings::{ConfigEntry, Resource, describe_configs, set_topic_setting},
     token::give_token,
+    topic_id::TopicIdRequest,
 };
 pub(crate) use self::{
     code::ErrorCode,

@@ -123,6 +123,10 @@ unsafe extern "C" {
         partitions: *mut rd_kafka_topic_partition_list_t,
     ) -> ErrorCode;
     pub(super) fn rd_kafka_poll_set_consumer(rk: *mut rd_kafka_t) -> ErrorCode;
+    pub(super) fn rd_kafka_position(
+        rk: *mut rd_kafka_t,
+        partitions: *mut rd_kafka_topic_partition_list_t,
+    ) -> ErrorCode;
     pub(super) fn rd_kafka_producev(rk: *mut rd_kafka_t, ...) -> ErrorCode;
     pub(super) fn rd_kafka_purge(rk: *mut rd_kafka_t, purge_flags: c_int) -> ErrorCode;
     pub(super) fn rd_kafka_resume_partitions(
