@@ -253,7 +253,7 @@ async fn a_member_that_was_given_nothing_holds_up_nobody_after_it_has_left() {
         assert!(join(&idle).await.inspect().partitions.is_empty() || holder.inspect().partitions.is_empty());
         idle.close(CLOSE_LIMIT).await.unwrap();
         let last = estate.open("last").await;
-        join(&last).await;
+        join(&last).await.shutdown(CLOSE_LIMIT).await.unwrap();
         send(&zms, &topic, 0, 0..1).await;
         eventually("the message is handled", || seen.count() == 1).await;
         for zms in [&zms, &last] {
@@ -279,7 +279,7 @@ async fn a_member_that_ends_at_any_moment_of_its_joining_holds_up_nobody() {
     timeout(LIMIT, holder.ready()).await.unwrap().unwrap();
     for moment in (0..700).step_by(20) {
         let brief = estate.open("brief").await;
-        join(&brief).await;
+        let _joining = join(&brief).await;
         tokio::time::sleep(Duration::from_millis(moment)).await;
         let closed = brief.close(CLOSE_LIMIT).await;
         assert!(closed.is_ok(), "ended after {moment} ms: {closed:?}");
