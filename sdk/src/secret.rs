@@ -1,7 +1,12 @@
 //! References in property values: `${env:NAME}` and `${file:/path}`. Secrets live where the process runs, never in the
 //! registry.
 
-use std::{env::VarError, path::Path};
+use std::{
+    collections::BTreeSet,
+    env::VarError,
+    path::Path,
+    sync::{Mutex, PoisonError},
+};
 
 use crate::user_file;
 
@@ -68,8 +73,30 @@ fn read(reference: &str) -> Result<String, Unreadable> {
     }
     let text = user_file::read_text(Path::new(target.trim()), MAX_FILE_BYTES)
         .map_err(|error| Unreadable::new(reference, &error.to_string()))?;
-    // Editors and `echo` append a line ending.
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+    let secret = without_trailing_lines(&text);
+    if secret.is_empty() {
+        warn_once(reference, "the secret file is empty");
+    } else if secret.trim() != secret && !secret.contains("-----BEGIN") {
+        warn_once(
+            reference,
+            "the secret file begins or ends with whitespace, which counts as part of the secret",
+        );
+    }
+    Ok(secret.to_owned())
+}
+
+/// Removes the final line ending and any blank lines after it. Spaces on the last line may belong to a password.
+fn without_trailing_lines(text: &str) -> &str {
+    let content = text.trim_end().len();
+    text[content..].find(['\r', '\n']).map_or(text, |spaces| &text[..content + spaces])
+}
+
+/// Warns once per reference, since files are read again for every connection and every check for new credentials.
+fn warn_once(reference: &str, problem: &str) {
+    static WARNED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(reference.to_owned()) {
+        tracing::warn!(reference, "{problem}");
+    }
 }
 
 #[cfg(test)]
@@ -100,9 +127,25 @@ mod tests {
         let windows = "\u{feff}s3crét \r\n";
         let utf16 =
             |to_bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(to_bytes).collect::<Vec<_>>();
-        for content in ["s3crét \n".into(), windows.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
+        for content in
+            ["s3crét \n  \n".into(), windows.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
         {
             assert_eq!(resolve_file(&content).as_deref(), Ok("s3crét "), "{content:?}");
+        }
+    }
+
+    #[test]
+    fn an_empty_or_padded_file_is_logged_once() {
+        for (content, warnings) in [("", 1), ("hunter2 \n", 1), ("hunter2\n", 0)] {
+            let [file, log] = [(); 2].map(|()| tempfile::NamedTempFile::new().unwrap());
+            std::fs::write(file.path(), content).unwrap();
+            let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish();
+            // With a single subscriber, tracing disables a call site that another thread reaches first.
+            let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
+            let _guard = tracing::subscriber::set_default(subscriber);
+            resolve(&format!("${{file:{}}}", file.path().display()).repeat(2)).unwrap();
+            let log = std::fs::read_to_string(log.path()).unwrap();
+            assert!(log.lines().count() == warnings && !log.contains("hunter2"), "{content:?}: {log}");
         }
     }
 

@@ -17,12 +17,27 @@ pub(super) fn entries(text: &str) -> Result<Vec<Entry>, (usize, String)> {
     let line_ends: Vec<usize> = text.match_indices('\n').map(|(offset, _)| offset).collect();
     let line = |offset: usize| line_ends.partition_point(|end| *end < offset) + 1;
     // The message alone: with its surroundings it would show a secret.
-    let table = DeTable::parse(text)
-        .map_err(|error| (error.span().map_or(1, |span| line(span.start)), error.message().to_owned()))?;
+    let table = DeTable::parse(text).map_err(|error| {
+        let line = error.span().map_or(1, |span| line(span.start));
+        let hint = text.lines().nth(line - 1).and_then(lookalike_hint).unwrap_or_default();
+        (line, format!("{}{hint}", error.message()))
+    })?;
     let mut entries = Vec::new();
     gather(table.get_ref(), &mut Vec::new(), &line, &mut entries);
     entries.sort_by_key(|entry| entry.line);
     Ok(entries)
+}
+
+/// Names a character that looks like TOML syntax but is not, as in text pasted from a web page.
+fn lookalike_hint(line: &str) -> Option<&'static str> {
+    line.chars().find_map(|char| match char {
+        '“' | '”' | '‘' | '’' => Some("; the line has typographic quotes"),
+        '\u{200b}' | '\u{feff}' => Some("; the line has a zero-width space"),
+        _ if char.is_whitespace() && !char.is_ascii() => {
+            Some("; the line has a non-breaking or other non-ASCII space")
+        }
+        _ => None,
+    })
 }
 
 fn gather(
@@ -70,6 +85,18 @@ mod tests {
         let shown = |entry: &Entry| format!("{}:{}={}", entry.line, entry.path.join("/"), entry.value);
         let entries: Vec<String> = entries(text).unwrap().iter().map(shown).collect();
         assert_eq!(entries, ["1:a=5", "3:s/b=x,y", "5:s/p/linger.ms=true"]);
+    }
+
+    #[test]
+    fn a_syntax_error_names_lookalike_characters() {
+        for (text, hint) in [
+            ("a = 1\nb =\u{a0}'x'", "non-breaking"),
+            ("a = “x”", "typographic"),
+            ("a\u{200b} = 1", "zero-width"),
+        ] {
+            let (_, reason) = entries(text).unwrap_err();
+            assert!(reason.contains(hint), "{reason}");
+        }
     }
 
     #[test]

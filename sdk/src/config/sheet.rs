@@ -68,7 +68,7 @@ impl<'a> Sheet<'a> {
                 Some(value) if value.trim().is_empty() => {}
                 // Environment files with CRLF, and secrets made with `echo`, leave a line ending behind.
                 Some(value) => {
-                    self.give(key, section, target, (variable, value.trim_end_matches(['\r', '\n'])))
+                    self.give(key, section, target, (variable, value.trim_end_matches(['\r', '\n'])));
                 }
                 None => self.faults.push(ConfigFault::Value {
                     place: variable,

@@ -97,7 +97,9 @@ pub enum RegistryError {
         reason: String,
     },
     /// The server does not allow this identity the request.
-    #[error("no permission for {path} in the registry")]
+    #[error(
+        "no permission for {path} in the registry; check its ACL and the ZooKeeper password (spaces in a password file count)"
+    )]
     Denied {
         /// The path asked for.
         path: String,
