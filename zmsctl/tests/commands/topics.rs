@@ -124,7 +124,7 @@ fn many_topics_are_changed_by_one_command() {
     assert!(rows[0]["problem"].as_str().unwrap().contains("in use by group billing"), "{rows}");
     assert!(rows[1]["problem"].as_str().unwrap().contains("not in the registry"), "{rows}");
     assert_eq!((&rows[2]["name"], &rows[2]["cluster"]), (&"refunds".into(), &"b".into()));
-    let done = operator.run(&["topic", "set", "orders", "refunds", "--producer", "linger=20ms"]).expect(0);
+    let done = operator.run(&["topic", "set", "orders", "refunds", "--producer", "linger=0.02s"]).expect(0);
     assert_eq!(done.stdout.matches("linger=20").count(), 2, "{done:?}");
 }
 
