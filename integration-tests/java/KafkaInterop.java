@@ -32,6 +32,7 @@ import org.apache.zookeeper.ZooKeeper;
  *
  * <ul>
  *   <li>{@code produce BOOTSTRAP TOPIC}: sends the messages on standard input, answers {@code PARTITION} for each.
+ *   <li>{@code compress BOOTSTRAP TOPIC CODEC}: the same with compression.
  *   <li>{@code consume BOOTSTRAP TOPIC COUNT}: answers {@code PARTITION MESSAGE} for each.
  *   <li>{@code route CONNECT GROUP}: follows the registry as a Java service does, and answers {@code BOOTSTRAP TOPIC},
  *       the group's own cluster and the topic that it is bound to; then, in the second line, the topic's cluster.
@@ -49,6 +50,7 @@ public final class KafkaInterop {
         Map<String, Object> config = Map.of("bootstrap.servers", args[1]);
         switch (args[0]) {
             case "produce" -> produce(config, args[2]);
+            case "compress" -> produce(Map.of("bootstrap.servers", args[1], "compression.type", args[3]), args[2]);
             case "consume" -> consume(config, args[2], Integer.parseInt(args[3]));
             default -> throw new IllegalArgumentException(args[0]);
         }

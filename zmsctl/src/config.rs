@@ -4,9 +4,12 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use serde_json::json;
-use zms_sdk::{ZmsBuilder, config::ConfigFault};
+use zms_sdk::{
+    ZmsBuilder,
+    config::{ConfigError, ConfigFault},
+};
 
-use crate::{failure::Failure, text::counted, view::View};
+use crate::{failure::Failure, print::note, text::counted, view::View};
 
 /// The exit code for a file that no service would start with.
 const WRONG: u8 = 21;
@@ -25,14 +28,16 @@ impl Command {
     pub(crate) fn run(self) -> View {
         let Self::Check { file } = self;
         let file_name = file.display().to_string();
-        let faults: Vec<String> = match ZmsBuilder::from_config(file) {
-            Ok(_) => Vec::new(),
-            Err(error) => {
+        let mut faults = Vec::new();
+        for fault in ZmsBuilder::from_config(file).err().iter().flat_map(ConfigError::faults) {
+            match fault {
                 // A service may have features that this program lacks.
-                let faults = error.faults().iter().filter(|it| !matches!(it, ConfigFault::Feature { .. }));
-                faults.map(ToString::to_string).collect()
+                ConfigFault::Feature { place, key, feature } => {
+                    note(&format!("{place}: {key}: not checked; the service needs the feature {feature}"));
+                }
+                fault => faults.push(fault.to_string()),
             }
-        };
+        }
         let wrong = || Failure::Found {
             what: format!("{} in {file_name}", counted(faults.len() as u64, "fault")),
             code: WRONG,

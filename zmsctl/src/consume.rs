@@ -13,7 +13,7 @@ use tokio::{
 };
 use zms_sdk::{
     Delivery, GroupName, Outcome, RetryPolicy, Subscription, Zms,
-    consumer::{Inspection, State},
+    consumer::{Inspection, LastingKind, State},
 };
 
 use crate::{
@@ -104,6 +104,7 @@ impl ConsumeArgs {
         interrupt: &mut Interrupt,
     ) -> Result<(), Failure> {
         let mut look = interval(LOOK);
+        let mut failures = subscription.failures();
         let mut told = Told::default();
         let mut is_joining = true;
         loop {
@@ -121,6 +122,13 @@ impl ConsumeArgs {
                 () = sleep_until(idle.unwrap_or_else(Instant::now)), if idle.is_some() => {
                     if printer.state().last + timeout.unwrap_or_default() <= Instant::now() {
                         return joined(&subscription.inspect(), &self.group);
+                    }
+                }
+                Some(failure) = failures.next() => {
+                    // The SDK replaces a failed client, and a topic may yet be created. The rest needs an operator.
+                    if failure.kind != LastingKind::Fatal && failure.kind != LastingKind::UnknownTopic {
+                        let (group, cluster, reason) = (&self.group, failure.cluster, failure.reason);
+                        return Err(Failure::Refused(format!("group {group} on cluster {cluster}: {reason}")));
                     }
                 }
                 _ = look.tick() => told.tell(&subscription.inspect()),

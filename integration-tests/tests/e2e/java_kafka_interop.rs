@@ -77,6 +77,24 @@ async fn a_java_service_follows_what_the_operator_wrote_in_its_own_format() {
     assert_eq!(route(), expected(&shared.b().bootstrap(), &shared.b().bootstrap()));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn zstd_batches_of_a_java_producer_are_read_between_plain_ones() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let estate = Estate::shared().await;
+    let (topic, zms) = (estate.topic("zstd", 1).await, estate.open("zstd").await);
+    let sent = &messages()[..9];
+    rust_produce(&zms, topic.as_str(), &sent[..3]).await;
+    let lines: Vec<_> = sent[3..6].iter().map(write_line).collect();
+    java(&["compress", &Shared::get().a().bootstrap(), topic.as_str(), "zstd"], &lines.join("\n"));
+    rust_produce(&zms, topic.as_str(), &sent[6..]).await;
+
+    let read = rust_consume(&zms, estate.group(&topic).await.as_str(), sent.len()).await;
+    assert_eq!(read.into_iter().map(|(_, message)| message).collect::<Vec<_>>(), sent);
+    zms.close(CLOSE_LIMIT).await.unwrap();
+}
+
 fn messages() -> Vec<Message> {
     let keys: [&[u8]; 8] = [
         b"",

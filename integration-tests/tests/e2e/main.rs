@@ -7,6 +7,7 @@ mod assumptions;
 mod brokers;
 mod cluster_outage;
 mod crashes;
+mod group_settings;
 mod java_kafka_interop;
 mod migration;
 mod modes;

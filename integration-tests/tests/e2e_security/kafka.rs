@@ -9,10 +9,14 @@ use std::{
 };
 
 use tempfile::TempDir;
-use zms_integration_tests::services::{KafkaCluster, ZooKeeperServer, require_services};
+use zms_integration_tests::{
+    services::{KafkaCluster, ZooKeeperServer, require_services},
+    wait::eventually,
+};
 use zms_sdk::{
-    ClusterName, Delivery, GroupName, Message, Outcome, TopicName, Zms,
+    ClusterName, Delivery, GroupName, Health, Message, Outcome, TopicName, Zms,
     admin::{Admin, Format},
+    consumer::Cause,
     kafka::{KafkaEngine, Token},
     producer::ProducerOptions,
     registry::{ZooKeeper, ZooKeeperOptions, port::Registry},
@@ -151,6 +155,8 @@ async fn credentials_change_while_services_run_and_are_shown_nowhere() {
         let subscription = subscription.await.unwrap();
         // The brokers refuse this password, and the clients that were opened with it for good.
         let refused = zms.send(name, Message::new("refused")).await.unwrap_err();
+        let cause = if name == "token" { "no login yet" } else { "authentication failed" };
+        assert!(refused.to_string().contains(cause), "{refused}");
         let _ = write!(shown, "{refused} {refused:?} {:?} {:?}", subscription.inspect(), zms.status());
 
         fs::write(&file, right).unwrap();
@@ -166,9 +172,26 @@ async fn credentials_change_while_services_run_and_are_shown_nowhere() {
         };
         let payload = tokio::time::timeout(LIMIT, accepted).await.expect("the new password is used");
         assert_eq!(payload.as_deref(), Some(&b"accepted"[..]), "{mechanism}");
+        if name == "plain" {
+            fs::write(&file, WRONG).unwrap();
+            let is_it = |cause: &Cause| matches!(cause, Cause::Settings { reason } if reason.contains("authentication failed"));
+            eventually(
+                "the wrong password is reported",
+                || matches!(subscription.health(), Health::Degraded { causes } if causes.iter().any(is_it)),
+            )
+            .await;
+            assert_eq!(subscription.inspect().partitions.len(), 1, "the consumer keeps its client");
+        }
         let _ = write!(shown, "{zms:?} {:?} {:?} {:?}", zms.health(), subscription.inspect(), zms.status());
         zms.close(LIMIT).await.unwrap();
     }
+
+    ground.register("untrusted", "PLAIN").await;
+    let admin = Admin::new(Arc::clone(&ground.registry) as Arc<dyn Registry>);
+    let untrusted = ClusterName::new("untrusted").unwrap();
+    admin.set_cluster(&untrusted, |meta| drop(meta.properties.remove("ssl.ca.location"))).await.unwrap();
+    let refused = ground.connect().await.send("untrusted", Message::new("refused")).await.unwrap_err();
+    assert!(refused.to_string().contains("TLS handshake failed"), "{refused}");
 
     shown += &nodes(&*ground.registry, "/zms").await;
     assert!(

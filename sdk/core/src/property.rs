@@ -3,6 +3,7 @@
 //! Registry data is untrusted. A property that is not listed here is dropped with a reason and never fatal: one bad
 //! line must not stop a service that worked without it. A service's own configuration is not bound by this list.
 
+pub mod combination;
 pub mod value;
 
 use std::{collections::BTreeMap, fmt, time::Duration};
@@ -33,7 +34,7 @@ impl fmt::Display for Scope {
 pub struct Dropped {
     /// Its name.
     pub name: String,
-    /// Why, in words; never shows the value.
+    /// Why, in words; never shows a secret.
     pub reason: String,
 }
 
@@ -44,6 +45,9 @@ impl fmt::Display for Dropped {
 }
 
 /// Splits settings into those that the registry may make and those that it may not.
+///
+/// Cluster properties that librdkafka would refuse, alone or combined, are dropped too, except for
+/// [security properties](is_security).
 pub fn screen(scope: Scope, settings: &BTreeMap<String, String>) -> (BTreeMap<String, String>, Vec<Dropped>) {
     let mut accepted = BTreeMap::new();
     let mut dropped = Vec::new();
@@ -55,7 +59,46 @@ pub fn screen(scope: Scope, settings: &BTreeMap<String, String>) -> (BTreeMap<St
             Err(refused) => dropped.push(refused),
         }
     }
+    if scope == Scope::Cluster {
+        dropped.extend(drop_refused(&mut accepted, |properties| {
+            let mut tuning = properties.clone();
+            tuning.retain(|name, _| !is_security(name));
+            combination::check_cluster(&tuning)
+        }));
+    }
     (accepted, dropped)
+}
+
+/// Removes the settings that make `check` fail and returns them. Of two that conflict, the first by name stays.
+pub fn drop_refused<E: fmt::Display>(
+    settings: &mut BTreeMap<String, String>,
+    check: impl Fn(&BTreeMap<String, String>) -> Result<(), E>,
+) -> Vec<Dropped> {
+    if check(settings).is_ok() {
+        return Vec::new();
+    }
+    let mut candidates = std::mem::take(settings);
+    // A setting may be valid only beside a later one, so repeat until a pass accepts none.
+    loop {
+        let (count, mut dropped) = (candidates.len(), Vec::new());
+        candidates.retain(|name, value| {
+            settings.insert(name.clone(), value.clone());
+            let Err(reason) = check(settings) else { return false };
+            settings.remove(name);
+            dropped.push(Dropped { name: name.clone(), reason: reason.to_string() });
+            true
+        });
+        if dropped.len() == count {
+            return dropped;
+        }
+    }
+}
+
+/// Whether a property configures encryption or authentication. Clients never drop one because of its value.
+pub fn is_security(name: &str) -> bool {
+    ["security.", "sasl.", "ssl.", "https.", "enable.ssl.", "enable.sasl."]
+        .iter()
+        .any(|prefix| name.starts_with(prefix))
 }
 
 /// Whether the registry may make a setting.
@@ -447,6 +490,22 @@ mod tests {
         {
             assert_eq!((distance(one, other), distance(other, one)), (expected, expected), "{one} {other}");
         }
+    }
+
+    #[test]
+    fn refused_cluster_properties_are_dropped_but_never_a_security_property() {
+        let settings = [
+            ("message.max.bytes", "2000"),
+            ("receive.message.max.bytes", "3000"),
+            ("reconnect.backoff.max.ms", "50"),
+            ("reconnect.backoff.ms", "10"),
+            ("security.protocol", "TLS"),
+            ("socket.timeout.ms", "1"),
+        ];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let (accepted, dropped) = screen(Scope::Cluster, &settings);
+        assert_eq!(dropped.iter().map(|it| &it.name).collect::<Vec<_>>(), ["socket.timeout.ms"]);
+        assert_eq!((accepted.len(), accepted["security.protocol"].as_str()), (5, "TLS"));
     }
 
     #[test]

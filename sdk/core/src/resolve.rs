@@ -94,6 +94,14 @@ pub enum ClusterFault {
         /// The kind found.
         kind: BrokerKind,
     },
+    /// The node misspells `security.protocol`. Without that property a client would connect in plain text.
+    #[error("cluster {cluster} has the unknown property {property}; did you mean security.protocol?")]
+    MisspeltSecurityProtocol {
+        /// The cluster.
+        cluster: ClusterName,
+        /// The name found.
+        property: String,
+    },
 }
 
 /// Turns a cluster's node into what clients are opened with. Properties that the registry may not set are left out
@@ -115,6 +123,14 @@ pub fn cluster_spec(
         return Err(ClusterFault::NoBootstrap { cluster: name.clone() });
     }
     let (properties, dropped) = property::screen(Scope::Cluster, &meta.properties);
+    let misspelt =
+        dropped.iter().find(|it| property::nearest(["security.protocol"].into_iter(), &it.name).is_some());
+    if let Some(misspelt) = misspelt.filter(|_| !properties.contains_key("security.protocol")) {
+        return Err(ClusterFault::MisspeltSecurityProtocol {
+            cluster: name.clone(),
+            property: misspelt.name.clone(),
+        });
+    }
     let spec = ClusterSpec {
         name: name.clone(),
         bootstrap: servers.join(","),

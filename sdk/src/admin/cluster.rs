@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use zms_core::{
     meta::{ClusterMeta, Format, Gate, GroupMeta, TopicMeta},
     name::ClusterName,
-    property::{self, Scope},
+    property::{self, Scope, combination::check_cluster},
 };
 
 use super::{
     Admin, AdminError, Entry, Safety,
+    group::refused_settings,
     store::{ATTEMPTS, Kind, contended},
 };
 use crate::address;
@@ -69,6 +70,7 @@ impl Admin {
             let mut meta = found.meta.clone();
             change(&mut meta);
             check(&found.meta, &meta)?;
+            self.check_groups_on(name, &found.meta, &meta).await?;
             if self.store.replace(name.as_str(), &found, &meta, &[]).await? {
                 return Ok(meta);
             }
@@ -90,6 +92,36 @@ impl Admin {
             }
         }
         Err(contended::<ClusterMeta>(name.as_str(), ATTEMPTS))
+    }
+
+    /// Refuses size limits that conflict with the settings of a group on the cluster.
+    async fn check_groups_on(
+        &self,
+        name: &ClusterName,
+        before: &ClusterMeta,
+        after: &ClusterMeta,
+    ) -> Result<(), AdminError> {
+        let (before, after) = (&before.properties, &after.properties);
+        if ["message.max.bytes", "receive.message.max.bytes"]
+            .iter()
+            .all(|it| before.get(*it) == after.get(*it))
+        {
+            return Ok(());
+        }
+        let groups = self.store.list::<GroupMeta>().await?;
+        for entry in
+            groups.iter().filter(|entry| may_use(entry, name, |group| (&group.cluster, group.gate.as_ref())))
+        {
+            let Ok(Some(group)) = &entry.meta else { continue };
+            let known = refused_settings(group, before);
+            if let Some(new) =
+                refused_settings(group, after).iter().find(|new| known.iter().all(|it| it.name != new.name))
+            {
+                let reason = format!("change group {} first: {}", entry.name, new.reason);
+                return Err(AdminError::Invalid { field: "properties".to_owned(), reason });
+            }
+        }
+        Ok(())
     }
 
     async fn refuse_if_used(&self, name: &ClusterName) -> Result<(), AdminError> {
@@ -183,5 +215,11 @@ fn check(before: &ClusterMeta, after: &ClusterMeta) -> Result<(), AdminError> {
             return Err(AdminError::Secret { property: name.clone() });
         }
     }
-    Ok(())
+    let [known, refused] =
+        [before, after].map(|meta| property::drop_refused(&mut meta.properties.clone(), check_cluster));
+    let is_changed = |name: &str| before.properties.get(name) != after.properties.get(name);
+    match refused.into_iter().find(|it| is_changed(&it.name) || !known.contains(it)) {
+        None => Ok(()),
+        Some(refused) => Err(AdminError::Invalid { field: "properties".to_owned(), reason: refused.reason }),
+    }
 }

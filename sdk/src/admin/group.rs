@@ -1,17 +1,17 @@
 //! Consumer groups: `/zms/consumergroup/<group>`.
 
 use zms_core::{
-    meta::{Format, GroupMeta, TopicMeta},
+    meta::{ClusterMeta, Format, GroupMeta, TopicMeta},
     name::{GroupName, TopicName},
-    property::{self, Scope},
+    property::{self, Dropped, Scope},
 };
 
 use super::{
     Admin, AdminError, Entry, LiveClient, Safety,
     cluster::{check_gate, refuse_used},
-    store::{ATTEMPTS, Kind, contended},
+    store::{ATTEMPTS, Kind, Properties, contended},
 };
-use crate::{consumer::check_overrides, registry::port::Op};
+use crate::{consumer::check_overrides_on, registry::port::Op};
 
 impl Admin {
     /// Adds a group bound to a topic, on the topic's cluster, as `fill` completes it. `fill` is called
@@ -32,7 +32,7 @@ impl Admin {
             let empty = GroupMeta::new(&GroupMeta::path(name.as_str()), format, topic.clone(), cluster);
             let mut meta = empty.clone();
             fill(&mut meta);
-            check(&empty, &meta)?;
+            self.check_group(&empty, &meta).await?;
             let guards = self.placement_guards(name, &meta, Safety::Checked).await?;
             if self.store.add(name.as_str(), &meta, &guards).await? {
                 return Ok(meta);
@@ -75,7 +75,7 @@ impl Admin {
             let found = self.store.find::<GroupMeta>(name.as_str()).await?;
             let mut meta = found.meta.clone();
             change(&mut meta);
-            check(&found.meta, &meta)?;
+            self.check_group(&found.meta, &meta).await?;
             let guards = self.change_guards(name, &found.meta, &meta, safety).await?;
             if self.store.replace(name.as_str(), &found, &meta, &guards).await? {
                 return Ok(meta);
@@ -164,17 +164,43 @@ impl Admin {
         let members = self.store.registered::<GroupMeta>(name.as_str()).await?;
         refuse_used::<GroupMeta>(name.as_str(), members.into_iter().map(|node| format!("member {node}")))
     }
+
+    /// Refuses only new faults: an existing one must not block the fix of another.
+    async fn check_group(&self, before: &GroupMeta, after: &GroupMeta) -> Result<(), AdminError> {
+        check_gate(after.gate.as_ref())?;
+        for (name, _) in
+            after.consumer.iter().filter(|(name, value)| before.consumer.get(*name) != Some(value))
+        {
+            property::check(Scope::Consumer, name)?;
+        }
+        let known = self.refused_on_clusters(before).await?;
+        match self.refused_on_clusters(after).await?.into_iter().find(|refused| !known.contains(refused)) {
+            None => Ok(()),
+            Some(refused) => {
+                Err(AdminError::Invalid { field: "consumer".to_owned(), reason: refused.reason })
+            }
+        }
+    }
+
+    async fn refused_on_clusters(&self, group: &GroupMeta) -> Result<Vec<Dropped>, AdminError> {
+        let mut refused = Vec::new();
+        if group.consumer.is_empty() {
+            return Ok(refused);
+        }
+        let gated = group.gate.as_ref().map(|gate| &gate.cluster);
+        for cluster in std::iter::once(&group.cluster).chain(gated) {
+            let properties = match self.store.find::<ClusterMeta>(cluster.as_str()).await {
+                Ok(found) => found.meta.properties,
+                Err(error @ AdminError::Registry(_)) => return Err(error),
+                Err(_) => Properties::new(),
+            };
+            refused.extend(refused_settings(group, &properties));
+        }
+        Ok(refused)
+    }
 }
 
-fn check(before: &GroupMeta, after: &GroupMeta) -> Result<(), AdminError> {
-    check_gate(after.gate.as_ref())?;
-    for (name, _) in after.consumer.iter().filter(|(name, value)| before.consumer.get(*name) != Some(value)) {
-        property::check(Scope::Consumer, name)?;
-    }
-    // What could not work before must not stand in the way of mending something else.
-    let known = check_overrides(&before.consumer).err();
-    match check_overrides(&after.consumer).err().filter(|reason| known.as_ref() != Some(reason)) {
-        None => Ok(()),
-        Some(reason) => Err(AdminError::Invalid { field: "consumer".to_owned(), reason }),
-    }
+/// The group's settings that librdkafka would refuse on a cluster with these properties.
+pub(super) fn refused_settings(group: &GroupMeta, cluster: &Properties) -> Vec<Dropped> {
+    property::drop_refused(&mut group.consumer.clone(), |settings| check_overrides_on(settings, cluster))
 }

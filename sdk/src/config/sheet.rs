@@ -99,7 +99,12 @@ impl<'a> Sheet<'a> {
     }
 
     /// The properties of the Kafka client in a section: names with their values.
-    pub(crate) fn properties(&mut self, section: &[&str]) -> Vec<(String, String)> {
+    /// One for which `missing_feature` names a feature becomes a fault instead.
+    pub(crate) fn properties(
+        &mut self,
+        section: &[&str],
+        missing_feature: impl Fn(&str, &str) -> Option<&'static str>,
+    ) -> Vec<(String, String)> {
         self.known.push((section.join("."), "properties"));
         let section: Vec<&str> = section.iter().copied().chain(["properties"]).collect();
         let (taken, left) = std::mem::take(&mut self.entries).into_iter().partition(|entry: &Entry| {
@@ -107,13 +112,21 @@ impl<'a> Sheet<'a> {
         });
         self.entries = left;
         let taken: Vec<Entry> = taken;
-        let property = |entry: Entry| {
+        let mut properties = Vec::new();
+        for entry in taken {
             // Without quotes TOML makes tables of a name's parts.
             let name = entry.path[section.len()..].join(".");
             let value = input::property_value(&name, &entry.value).to_owned();
-            (name, value)
-        };
-        taken.into_iter().map(property).collect()
+            match missing_feature(&name, &value) {
+                Some(feature) => self.faults.push(ConfigFault::Feature {
+                    place: self.place(entry.line),
+                    key: entry.path.join("."),
+                    feature,
+                }),
+                None => properties.push((name, value)),
+            }
+        }
+        properties
     }
 
     /// Names of the sections within a section.

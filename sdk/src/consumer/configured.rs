@@ -50,7 +50,7 @@ impl Configured {
 }
 
 fn finish(sheet: &mut Sheet<'_>, section: &[&str], options: &mut Options, engine: &dyn Engine) {
-    options.properties.extend(sheet.properties(section));
+    options.properties.extend(sheet.properties(section, |name, value| engine.missing_feature(name, value)));
     let checked = options.check().and_then(|_| engine.check_consumer_properties(&options.properties));
     if let Err(reason) = checked {
         sheet.unfit(section, reason);

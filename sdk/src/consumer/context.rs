@@ -61,6 +61,8 @@ pub(super) struct View {
     pub(super) route: ClusterName,
     pub(super) holdings: Option<Arc<Holdings>>,
     pub(super) failure: Option<String>,
+    /// Why settings from the registry are not in use.
+    pub(super) unused_settings: Option<String>,
     pub(super) journey: Journey,
     /// It has had an assignment at some time.
     pub(super) has_run: bool,
@@ -94,6 +96,7 @@ impl Context {
                 route: route.cluster.name.clone(),
                 holdings: None,
                 failure: None,
+                unused_settings: None,
                 journey: Journey::default(),
                 has_run: false,
                 without: Some(SystemTime::now()),

@@ -5,6 +5,7 @@ mod detour;
 mod failing;
 mod last;
 mod leaving;
+mod replacement;
 mod rerouting;
 
 pub(super) use last::ClosedAtLast;
@@ -18,6 +19,7 @@ use tokio::sync::watch;
 use tracing::warn;
 use zms_core::{migration::Guest, name::ClusterName, route::GroupRoute};
 
+use self::replacement::Replacement;
 use super::{
     closing::Closers,
     context::{Context, Phase},
@@ -29,6 +31,7 @@ use super::{
     observer::Observer,
     opening::Away,
     options::Options,
+    overrides::{describe_refused, usable},
     pool::{Plan, Pool},
     route_feed::RouteFeed,
     switch::Departure,
@@ -57,6 +60,7 @@ pub(super) struct Driver {
     pools: Vec<Pool>,
     /// Clients in a row that failed for good.
     fatalities: u32,
+    replacement: Option<Replacement>,
 }
 
 pub(super) enum Station {
@@ -88,6 +92,8 @@ impl Station {
 pub(super) struct Joined {
     member: Member,
     since: Instant,
+    /// Why the client was opened without some of the group's settings.
+    refused_settings: Option<String>,
     departure: Option<Departure>,
     /// Opened for the first look at the cluster that is to be left.
     observer: Option<Observer>,
@@ -115,6 +121,7 @@ impl Driver {
             closers,
             pools: Vec::new(),
             fatalities: 0,
+            replacement: None,
         }
     }
 
@@ -141,7 +148,7 @@ impl Driver {
             Station::Joined(joined) => self.turn(joined),
         };
         self.show(&station);
-        station
+        self.advance_replacement(station)
     }
 
     /// Clients that are still closing.
@@ -180,6 +187,7 @@ impl Driver {
                 let now = Instant::now();
                 self.context.enter(Phase::Joining);
                 Station::Joined(Box::new(Joined {
+                    refused_settings: describe_refused(&usable(&member.route, &self.options.properties).1),
                     member,
                     since: now,
                     departure: None,
@@ -288,6 +296,8 @@ impl Driver {
         view.topic = route.topic.clone();
         view.holdings = holdings.cloned();
         if let Station::Joined(joined) = station {
+            let rejected = self.replacement.as_ref().and_then(Replacement::failure);
+            view.unused_settings = rejected.or_else(|| joined.refused_settings.clone());
             view.failure = joined.member.failure().map(|(error, _)| error.to_string());
         }
         if holdings.is_some_and(|holdings| holdings.is_joined()) {

@@ -108,6 +108,11 @@ pub enum Cause {
         #[serde(rename = "sinceMs", serialize_with = "serial::time")]
         since: SystemTime,
     },
+    /// Settings in the registry do not work. The subscription keeps its previous settings, or runs without the refused ones.
+    Settings {
+        /// Why they do not work.
+        reason: String,
+    },
 }
 
 /// A failure that lasts until somebody mends its cause.

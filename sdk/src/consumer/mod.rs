@@ -88,7 +88,7 @@ pub use inspect::{
 pub use modes::AssignmentStrategy;
 pub(crate) use moving::Answering;
 pub use outcome::{IntoOutcome, Outcome};
-pub use overrides::check_overrides;
+pub use overrides::{check_overrides, check_overrides_on};
 pub use pool::{Ordering, ResizeError};
 pub use retry::{Exhausted, RetryPolicy};
 pub use stats::Counts;

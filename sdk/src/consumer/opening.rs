@@ -7,7 +7,11 @@ use std::{
 };
 
 use tracing::warn;
-use zms_core::{backoff::Backoff, route::GroupRoute};
+use zms_core::{
+    backoff::Backoff,
+    property::{Scope, screen},
+    route::GroupRoute,
+};
 
 use super::{
     alone::AloneClient,
@@ -17,7 +21,7 @@ use super::{
     mode::Mode,
     moving::{arrival_on, place_on},
     options::{Options, max_poll_interval},
-    overrides::properties,
+    overrides::{properties, usable},
     pool::Pool,
     search::Inquirer,
     start::StartOffsetPolicy,
@@ -25,7 +29,7 @@ use super::{
 use crate::engine::port::{ConsumerClient, ConsumerSpec, Engine, Membership};
 
 /// Between attempts to open a client.
-const AGAIN: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
+pub(super) const AGAIN: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
 
 /// No client is open; one is to be.
 pub(super) struct Away {
@@ -108,18 +112,15 @@ impl Away {
             explicit: told.start_at.get(route.cluster.name.as_str()).cloned().unwrap_or_default(),
             topic_recreated: false,
         };
-        let properties = client_properties(route, options, &mode)?;
+        for dropped in
+            screen(Scope::Consumer, &route.consumer).1.into_iter().chain(usable(route, &options.properties).1)
+        {
+            warn!(group = %route.group, %dropped, "the registry has a consumer setting that is not used");
+        }
+        let spec = consumer_spec(route, options, &mode)?;
         let holdings =
-            Holdings::new(origin, Arc::clone(&context.books), policy, max_poll_interval(&properties));
+            Holdings::new(origin, Arc::clone(&context.books), policy, max_poll_interval(&spec.properties));
         let holdings = Arc::new(holdings);
-        let spec = ConsumerSpec {
-            cluster: Arc::clone(&route.cluster),
-            client_id: options.client_id.clone(),
-            group: mode.group(route).clone(),
-            topic: route.topic.clone(),
-            membership: mode.membership(),
-            properties,
-        };
         let ledger = match &mode {
             Mode::Alone(alone) if alone.positions.is_none() => {
                 Some(context.books.ledgers.of(&route.cluster.name))
@@ -140,14 +141,22 @@ impl Away {
     }
 }
 
-fn client_properties(
+/// The consumer for a route, without the registry settings that librdkafka would refuse.
+pub(super) fn consumer_spec(
     route: &GroupRoute,
     options: &Options,
     mode: &Mode,
-) -> Result<Vec<(String, String)>, String> {
-    let mut properties = properties(&route.consumer, &options.properties)?;
+) -> Result<ConsumerSpec, String> {
+    let mut properties = properties(&usable(route, &options.properties).0, &options.properties)?;
     if let (Mode::Member, Some(instance)) = (mode, &options.mode.instance) {
         properties.push(("group.instance.id".to_owned(), instance.clone()));
     }
-    Ok(properties)
+    Ok(ConsumerSpec {
+        cluster: Arc::clone(&route.cluster),
+        client_id: options.client_id.clone(),
+        group: mode.group(route).clone(),
+        topic: route.topic.clone(),
+        membership: mode.membership(),
+        properties,
+    })
 }

@@ -2,33 +2,82 @@
 
 use std::collections::BTreeMap;
 
-use zms_core::property::{Scope, check, parse_duration, value};
+use zms_core::{
+    property::{
+        Dropped, Scope, check, combination::check_fetch_size, drop_refused, parse_duration, screen, value,
+    },
+    route::GroupRoute,
+};
 
 /// The SDK's own names of durations in a group's node, and the properties that they stand for.
 const DURATIONS: [(&str, &str); 2] =
     [("maxPollInterval", "max.poll.interval.ms"), ("sessionTimeout", "session.timeout.ms")];
 
-/// Checks what a group's registry entry sets for its consumers, as far as that can be told without a client: with what it
-/// refuses, no member can be opened, while running ones keep the client that they have. Names that the registry may not
-/// set are passed over, as members do.
+/// Checks the consumer settings of a group's registry entry, as far as they do not depend on its cluster. Ignores names
+/// that the registry may not set, as consumers do.
 ///
 /// # Errors
 /// Which setting cannot be read, and what is accepted.
 pub fn check_overrides(group: &BTreeMap<String, String>) -> Result<(), String> {
-    let properties = properties(group, &[])?;
-    for (name, value) in &properties {
-        if let Some(expected) = value::refused(name, value) {
+    check_values(group)?;
+    check_session(&properties(group, &[])?)
+}
+
+/// As [`check_overrides`], and also against the properties of the group's cluster.
+///
+/// # Errors
+/// The setting that librdkafka would refuse, and what it expects.
+pub fn check_overrides_on(
+    group: &BTreeMap<String, String>,
+    cluster: &BTreeMap<String, String>,
+) -> Result<(), String> {
+    check_combined(group, &screen(Scope::Cluster, cluster).0, &[])
+}
+
+/// Splits a group's settings into those that librdkafka accepts beside the cluster's and the subscription's own, and those
+/// that it would refuse.
+pub(super) fn usable(
+    route: &GroupRoute,
+    own: &[(String, String)],
+) -> (BTreeMap<String, String>, Vec<Dropped>) {
+    let mut settings = route.consumer.clone();
+    let refused = drop_refused(&mut settings, |group| check_combined(group, &route.cluster.properties, own));
+    (settings, refused)
+}
+
+/// One line about refused settings; `None` when there are none.
+pub(super) fn describe_refused(refused: &[Dropped]) -> Option<String> {
+    let reasons: Vec<&str> = refused.iter().map(|it| it.reason.as_str()).collect();
+    (!reasons.is_empty()).then(|| reasons.join("; "))
+}
+
+fn check_combined(
+    group: &BTreeMap<String, String>,
+    cluster: &BTreeMap<String, String>,
+    own: &[(String, String)],
+) -> Result<(), String> {
+    check_values(group)?;
+    let properties = properties(group, own)?;
+    check_session(&properties)?;
+    let mut all = cluster.clone();
+    all.extend(properties);
+    check_fetch_size(&all)
+}
+
+fn check_values(group: &BTreeMap<String, String>) -> Result<(), String> {
+    for (name, value) in properties(group, &[])? {
+        if let Some(expected) = value::refused(&name, &value) {
             return Err(format!("{name}={value}: expected {expected}"));
         }
     }
-    check_session(&properties)
+    Ok(())
 }
 
 /// librdkafka opens no consumer whose session outlasts the longest time between two polls. With the group protocol
 /// `consumer`, where sessions and assignment are the broker's, it takes no word about them.
 fn check_session(properties: &[(String, String)]) -> Result<(), String> {
     let set =
-        |name: &str| properties.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+        |name: &str| properties.iter().rfind(|(known, _)| known == name).map(|(_, value)| value.as_str());
     let millis = |name: &str, default: u64| set(name).map_or(Some(default), |value| value.parse().ok());
     if set("group.protocol").is_some_and(|protocol| protocol.eq_ignore_ascii_case("consumer")) {
         let brokers = ["heartbeat.interval.ms", "partition.assignment.strategy", "session.timeout.ms"];
@@ -59,8 +108,7 @@ pub(super) fn properties(
 ) -> Result<Vec<(String, String)>, String> {
     let mut properties = Vec::new();
     for (name, value) in group {
-        if let Err(dropped) = check(Scope::Consumer, name) {
-            tracing::warn!(%dropped, "the registry has a consumer setting that is not used");
+        if check(Scope::Consumer, name).is_err() {
             continue;
         }
         let Some((_, property)) = DURATIONS.iter().find(|(known, _)| known == name) else {

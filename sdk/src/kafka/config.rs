@@ -8,9 +8,9 @@ use rdkafka::{
     config::{FromClientConfigAndContext, RDKafkaLogLevel},
     error::KafkaError,
 };
-use zms_core::route::ClusterSpec;
+use zms_core::{property::combination::FETCH_OVERHEAD, route::ClusterSpec};
 
-use super::connection::ConnectionMonitor;
+use super::{connection::ConnectionMonitor, features};
 use crate::{
     engine::port::{ConsumerSpec, OpenError, ProducerSpec},
     secret,
@@ -69,6 +69,7 @@ impl Settings {
         }
         settings.layer(&spec.cluster, &spec.properties)?;
         settings.default_assignment();
+        settings.fit_fetch_size();
         settings.put("client.id", &spec.client_id);
         settings.put("group.id", spec.group.as_str());
         settings.put("enable.auto.commit", "false");
@@ -99,13 +100,25 @@ impl Settings {
         settings.put("client.id", "zms-admin");
         settings.layer(cluster, &[])?;
         settings.put("isolation.level", "read_uncommitted");
-        settings.config.set_log_level(RDKafkaLogLevel::Emerg);
-        Ok(settings)
+        Ok(settings.without_logs())
+    }
+
+    /// For a client that reports through return values only.
+    pub(super) fn without_logs(mut self) -> Self {
+        self.config.set_log_level(RDKafkaLogLevel::Emerg);
+        self
+    }
+
+    /// Whether the application has to supply an `OAUTHBEARER` token.
+    pub(super) fn needs_token(&self) -> bool {
+        let is = |property, value| self.value(property).is_some_and(|found: String| found == value);
+        is("sasl.mechanisms", "OAUTHBEARER") && !is("sasl.oauthbearer.method", "oidc")
     }
 
     /// The same under a group's name.
     pub(super) fn for_group(mut self, group: &str) -> Self {
         self.put("group.id", group);
+        self.fit_fetch_size();
         self.put("enable.auto.commit", "false");
         self
     }
@@ -143,7 +156,7 @@ impl Settings {
     }
 
     fn reason(&self, error: &KafkaError) -> String {
-        match error {
+        let reason = match error {
             KafkaError::ClientConfig(_, words, property, _) if self.may_show(property) => {
                 format!("property {property}: {words}")
             }
@@ -151,6 +164,13 @@ impl Settings {
                 format!("property {property} has an invalid value")
             }
             other => self.without_secrets(other.to_string()),
+        };
+        match features::missing(error) {
+            Some("gssapi") => {
+                format!("{reason}; set another sasl.mechanism, or rebuild with the cargo feature `gssapi`")
+            }
+            Some(feature) => format!("{reason}; rebuild with the cargo feature `{feature}`"),
+            None => reason,
         }
     }
 
@@ -201,6 +221,21 @@ impl Settings {
     fn default_reconnect(&mut self) {
         if [RECONNECT.0, "reconnect.backoff.ms"].iter().all(|set| self.config.get(set).is_none()) {
             self.put(RECONNECT.0, RECONNECT.1);
+        }
+    }
+
+    /// librdkafka refuses a `receive.message.max.bytes` below its own default fetch size, so the default is lowered.
+    fn fit_fetch_size(&mut self) {
+        if self.config.get("fetch.max.bytes").is_some()
+            || self.config.get("receive.message.max.bytes").is_none()
+        {
+            return;
+        }
+        let number = |property| self.value::<u64>(property).unwrap_or(0);
+        let default = number("fetch.max.bytes").min(number("queued.max.messages.kbytes") * 1024);
+        let largest = number("receive.message.max.bytes").saturating_sub(FETCH_OVERHEAD);
+        if largest < default {
+            self.put("fetch.max.bytes", &largest.to_string());
         }
     }
 

@@ -13,6 +13,7 @@ mod connection;
 mod consumer;
 mod control;
 mod error;
+mod features;
 mod fetch_error;
 mod identity;
 mod intake;
@@ -21,6 +22,7 @@ mod log_range;
 mod logging;
 mod moving;
 pub(crate) mod native;
+mod probe;
 mod producer;
 mod record;
 #[cfg(test)]
@@ -29,7 +31,7 @@ mod tests;
 mod tokens;
 mod topic_id;
 
-use std::{error::Error, sync::Arc};
+use std::{error::Error, sync::Arc, time::Duration};
 
 use zms_core::{name::ClusterName, route::ClusterSpec};
 
@@ -39,8 +41,8 @@ use self::tokens::Tokens;
 use crate::engine::{
     moving::{MoveClient, MoveEngine},
     port::{
-        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, OpenError, ProducerClient,
-        ProducerSpec,
+        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, OpenError,
+        ProducerClient, ProducerSpec,
     },
 };
 
@@ -104,6 +106,14 @@ impl Engine for KafkaEngine {
 
     fn check_consumer_properties(&self, properties: &[(String, String)]) -> Result<(), String> {
         config::Settings::check(properties)
+    }
+
+    fn missing_feature(&self, property: &str, value: &str) -> Option<&'static str> {
+        features::needed_by(property, value)
+    }
+
+    fn probe_consumer(&self, spec: &ConsumerSpec, timeout: Duration) -> Result<(), EngineError> {
+        probe::consumer(spec, &self.tokens, timeout)
     }
 
     fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {

@@ -105,7 +105,7 @@ pub(super) enum NoClient {
 }
 
 pub(super) struct Clients {
-    engine: Arc<dyn Engine>,
+    pub(super) engine: Arc<dyn Engine>,
     client_id: String,
     slots: DashMap<ClientKey, Arc<Slot>>,
     closed: AtomicBool,

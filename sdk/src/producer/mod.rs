@@ -24,6 +24,7 @@ mod map;
 mod memory;
 mod moves;
 mod options;
+mod overrides;
 mod producers;
 mod profile;
 mod reach;

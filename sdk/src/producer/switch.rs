@@ -16,13 +16,11 @@ use zms_core::{
 
 use super::{
     clients::Lease,
-    config_error::ProducerConfigError,
     holding::Why,
     moves::Moves,
     replacement::RejectedClient,
     stats::Counters,
     topic::{Active, Link, Topic},
-    wish::Settings,
 };
 use crate::{
     engine::port::{EngineError, FailureKind},
@@ -305,14 +303,6 @@ impl Topic {
             Some(previous) => self.change(turn, previous).await,
             None => self.give_up(cluster, reason),
         }
-    }
-
-    pub(super) fn settings(&self, route: &TopicRoute) -> Result<Settings, ProducerConfigError> {
-        let config = &self.core.config;
-        let wish = config.options.wish.with_overrides(&route.producer, |name| {
-            tracing::warn!(topic = %self.name, name, "the registry has a producer setting that is not known; passed over");
-        })?;
-        wish.settle(&route.cluster.properties, self.core.pool.largest())
     }
 
     /// The topic's use of a client: the present one, if it is the same client.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-use zms_core::property::{Scope, check, parse_duration};
+use zms_core::property::{Scope, check, is_security, parse_duration};
 
 use super::{
     config_error::{ProducerConfigError, invalid},
@@ -66,16 +66,18 @@ impl Wish {
 
     /// This wish with a topic's overrides from the registry; names that the registry may not set are handed to `unknown`.
     ///
-    /// A profile named there replaces the application's profile *and* its properties: they were chosen for another.
+    /// A profile named there replaces the application's profile *and* its properties: they were chosen for another. Its
+    /// security properties stay.
     pub(super) fn with_overrides(
         &self,
         overrides: &BTreeMap<String, String>,
         mut unknown: impl FnMut(&str),
     ) -> Result<Self, ProducerConfigError> {
-        let mut wish = match overrides.get("profile") {
-            Some(profile) => Self { profile: profile.parse()?, properties: BTreeMap::new() },
-            None => self.clone(),
-        };
+        let mut wish = self.clone();
+        if let Some(profile) = overrides.get("profile") {
+            wish.profile = profile.parse()?;
+            wish.properties.retain(|name, _| is_security(name));
+        }
         for (name, value) in overrides.iter().filter(|(name, _)| *name != "profile") {
             match OVERRIDES.iter().find(|(known, ..)| known == name) {
                 Some((_, property, Kind::Text)) => wish.set(property, value)?,

@@ -8,6 +8,7 @@ use super::{ZmsBuilder, builder::STATISTICS_INTERVAL};
 use crate::{
     config::{ConfigError, Key, Sheet},
     consumer::Configured,
+    engine::port::Engine,
     kafka::KafkaEngine,
     producer, registry, user_file,
 };
@@ -80,7 +81,9 @@ impl ZmsBuilder {
             sheet.unfit(&["zookeeper"], fault);
         }
         sheet.fill(&["producer"], producer::KEYS, &mut self.producer);
-        for (name, value) in sheet.properties(&["producer"]) {
+        for (name, value) in
+            sheet.properties(&["producer"], |name, value| engine.missing_feature(name, value))
+        {
             self.producer = std::mem::take(&mut self.producer).property(&name, &value);
         }
         let checked = self.producer.clone().build().and_then(|config| config.check_with(&engine));

@@ -21,5 +21,6 @@ mod names;
 mod panics;
 mod pool;
 mod registry;
+mod settings;
 mod storm;
 mod ways;

@@ -85,10 +85,15 @@ impl Question {
         let client = match open_cluster(&name, &self.meta) {
             Ok(client) => client,
             Err(failure) => {
+                let action = if failure.to_string().contains("cargo feature") {
+                    "install zmsctl with that feature (`--features`); services that use this cluster need it too"
+                } else {
+                    "set what it refers to in this shell too, or correct the property"
+                };
                 checked.findings.push(
                     Finding::warning(&subject, failure.to_string())
                         .means("the cluster could not be checked from here; services elsewhere may be able to use it")
-                        .todo("set what it refers to in this shell too, or correct the property"),
+                        .todo(action),
                 );
                 return checked;
             }
@@ -181,6 +186,11 @@ fn unreachable(subject: &str, question: &Question, error: &EngineError, limit: D
     let bootstrap = &question.meta.bootstrap;
     let topics = question.topics.len();
     let live = if topics == 1 { "1 topic lives".to_owned() } else { format!("{topics} topics live") };
+    if error.kind == FailureKind::Denied {
+        return Finding::error(subject, error.to_string())
+            .means(format!("its brokers answer, but clients with these settings cannot connect; {live} on it"))
+            .todo("correct the cluster's sasl.* and ssl.* properties, or the files and variables that they refer to");
+    }
     Finding::error(subject, format!("does not answer within {limit:?} at {bootstrap}: {error}"))
         .means(format!("from here nothing can be sent to it or read from it; {live} on it"))
         .todo("look whether it runs, whether its servers can be reached from here, and whether security.protocol and credentials fit")

@@ -85,7 +85,17 @@ fn cluster(name: &str, meta: &ClusterMeta) -> Vec<Finding> {
         findings.push(
             Finding::error(&subject, fault.to_string())
                 .means("no client of this SDK can use the cluster, and so none of its topics and groups")
-                .todo("state bootstrap servers of a Kafka cluster; topics of other brokers stay with their own clients"),
+                .todo("correct the entry with `zmsctl cluster set`; topics of other brokers stay with their own clients"),
+        );
+    }
+    // Screening leaves only refused security properties, which clients never drop.
+    if let Err(reason) =
+        property::combination::check_cluster(&property::screen(Settings::Cluster, &meta.properties).0)
+    {
+        findings.push(
+            Finding::error(&subject, reason)
+                .means("services that start now cannot connect; running ones keep the clients that they have")
+                .todo("correct it with `zmsctl cluster set --property`"),
         );
     }
     findings.extend(large_messages(&subject, meta));
@@ -127,10 +137,16 @@ fn topic(name: &str, meta: &TopicMeta, estate: &Estate) -> Vec<Finding> {
 fn group(name: &str, meta: &GroupMeta, estate: &Estate) -> Vec<Finding> {
     let subject = format!("group {name}");
     let mut findings = dropped(&subject, "group", Settings::Consumer, &meta.consumer);
-    if let Err(error) = consumer::check_overrides(&meta.consumer) {
+    let none = BTreeMap::new();
+    let mut clusters = std::iter::once(&meta.cluster).chain(meta.gate.as_ref().map(|gate| &gate.cluster));
+    let refused = clusters.find_map(|cluster| {
+        let properties = estate.cluster(cluster.as_str()).map_or(&none, |cluster| &cluster.properties);
+        consumer::check_overrides_on(&meta.consumer, properties).err()
+    });
+    if let Some(error) = refused {
         findings.push(
-            Finding::error(&subject, format!("no member can be opened for it: {error}"))
-                .means("services that start now cannot read from it; running ones keep the settings that they have")
+            Finding::error(&subject, format!("a consumer setting is refused: {error}"))
+                .means("services that start now run without it; running ones keep the settings that they have")
                 .todo(format!(
                     "correct the settings: `zmsctl group set {name} --consumer NAME=VALUE` or `--unset-consumer NAME`"
                 )),
@@ -192,7 +208,7 @@ fn unfit(name: &str, meta: &TopicMeta, estate: &Estate) -> Option<Finding> {
             format!("topic {name}"),
             format!("no producer can be opened for it on cluster {cluster}: {error}"),
         )
-        .means("services that start now cannot send to it; running ones keep the settings that they have")
+        .means("services that start now run without the topic's refused settings, if that is enough; running ones keep the settings that they have")
         .todo(format!(
             "correct the settings: `zmsctl topic set {name} --producer NAME=VALUE` or `--unset-producer NAME`"
         )),

@@ -124,7 +124,7 @@ fn create_new(
     let name = &topic.topic;
     let failed = |error: EngineError| Failure::Cluster {
         cluster: cluster.clone(),
-        what: format!("topic {name} was not created{}", hint(error.kind)),
+        what: format!("topic {name} was not created{}", hint(&error)),
         error,
     };
     let found = client.topic(name, limit).map_err(failed)?;
@@ -138,12 +138,14 @@ fn create_new(
     client.create_topic(topic, limit).map_err(failed)
 }
 
-fn hint(kind: FailureKind) -> &'static str {
-    match kind {
+fn hint(error: &EngineError) -> &'static str {
+    match error.kind {
         FailureKind::Unreachable => {
             " (look whether the cluster runs and its bootstrap servers are right; when in doubt try again, which tells \
              if it exists)"
         }
+        // A failed authentication or TLS handshake explains itself.
+        FailureKind::Denied if !error.reason.contains("AuthorizationFailed") => "",
         FailureKind::Denied => " (the identity in the cluster's properties needs the right to create topics)",
         _ => " (look at --config, and whether --replication is at most the number of brokers)",
     }

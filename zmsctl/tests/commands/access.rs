@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// A broker that checks everybody but those who come by its direct listener. Whom it knows as `ops` may do what ACLs say.
-fn guarded() -> KafkaCluster {
+pub(crate) fn guarded() -> KafkaCluster {
     let login = "org.apache.kafka.common.security.plain.PlainLoginModule";
     let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let listeners = "CLIENT:SASL_PLAINTEXT,DIRECT:PLAINTEXT,CONTROLLER:PLAINTEXT";
@@ -37,7 +37,7 @@ fn allow(cluster: &KafkaCluster, acls: &[[&str; 4]]) {
 }
 
 /// Adds a cluster of which an operator may do what `ops` may.
-fn add_as_ops(operator: &Operator, name: &str, cluster: &KafkaCluster) {
+pub(crate) fn add_as_ops(operator: &Operator, name: &str, cluster: &KafkaCluster) {
     let properties = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=ops"];
     let mut add = vec!["cluster", "add", name, "--no-kafka-id", "--bootstrap"];
     let bootstrap = cluster.bootstrap();

@@ -79,8 +79,10 @@ impl Context {
         let joining = without.filter(|_| has_run).map(|since| Cause::Joining { since });
         let away = self.registry.as_ref().and_then(|away| away());
         let stalled = seen.0.elapsed() >= ABSENCE + self.books.drain_limit;
+        let settings = self.view().unused_settings.clone().map(|reason| Cause::Settings { reason });
         let causes: Vec<Cause> = [
             error,
+            settings,
             blocked,
             stuck_handler(&self.crew),
             journey.failure().map(|(cluster, reason)| Cause::Move { cluster, reason }),

@@ -20,6 +20,11 @@ impl Driver {
             self.abandon_itinerary(&station, "the group is bound to another topic");
             self.context.books.ledgers.clear();
         }
+        let route = self.defer_new_settings(&station, route);
+        self.apply_route(station, route)
+    }
+
+    pub(super) fn apply_route(&mut self, station: Station, route: Arc<GroupRoute>) -> Station {
         match station {
             Station::Away(away) => Station::Away(self.redirect(away, route)),
             Station::Joined(joined) => self.reconsider(joined, route),

@@ -8,7 +8,7 @@ mod consumer;
 mod failure;
 mod producer;
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use zms_core::{
     name::{GroupName, TopicName},
@@ -61,6 +61,20 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// # Errors
     /// In words, the first property that no consumer can be opened with, whatever the cluster's properties are.
     fn check_consumer_properties(&self, _properties: &[(String, String)]) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// The cargo feature that this build needs to accept a property and lacks. Does not block.
+    fn missing_feature(&self, _property: &str, _value: &str) -> Option<&'static str> {
+        None
+    }
+
+    /// Blocking: checks, without joining the group, that a consumer can be created, connects and finds its topic. A
+    /// subscription calls this before it gives up a working client.
+    ///
+    /// # Errors
+    /// [`EngineError`] with the reason why such a consumer would not work now.
+    fn probe_consumer(&self, _spec: &ConsumerSpec, _timeout: Duration) -> Result<(), EngineError> {
         Ok(())
     }
 

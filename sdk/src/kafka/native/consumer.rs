@@ -1,6 +1,6 @@
 //! A librdkafka consumer.
 
-use std::{ptr, sync::Arc, time::Duration};
+use std::{iter, ptr, sync::Arc, time::Duration};
 
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
@@ -198,6 +198,13 @@ impl<C: RebalanceHandler> Consumer<C> {
         let topic = topic_handle(&self.client, topic)?;
         // SAFETY: the topic handle is alive during the call.
         succeeded(unsafe { sys::rd_kafka_seek(topic.0, partition, offset, milliseconds(timeout)) })
+    }
+}
+
+impl Consumer<DefaultClientContext> {
+    /// Takes the errors reported since the last call. Only for a consumer without partitions.
+    pub(in crate::kafka) fn errors(&self) -> impl Iterator<Item = ClientError> {
+        iter::from_fn(|| self.events.poll(Duration::ZERO)).filter_map(|event| event.serve(&self.client).err())
     }
 }
 

@@ -9,6 +9,7 @@ mod outage;
 mod parking;
 mod questions;
 mod round_trip;
+mod settings;
 mod undecodable;
 mod unknown_codes;
 

@@ -201,3 +201,13 @@ fn durations_are_read_with_their_unit() {
     assert_eq!(parse_duration("18446744073709551615h"), None);
     assert_eq!(parse_duration("-1s"), None);
 }
+
+#[test]
+fn a_profile_from_the_registry_keeps_the_security_properties_of_the_service() {
+    let own = Wish {
+        properties: overrides(&[("security.protocol", "SSL"), ("linger.ms", "7")]),
+        ..Wish::default()
+    };
+    let wish = own.with_overrides(&overrides(&[("profile", "throughput")]), |_| ()).unwrap();
+    assert_eq!(wish.properties, overrides(&[("security.protocol", "SSL")]));
+}

@@ -1,0 +1,93 @@
+//! The checks of registry settings, compared with librdkafka's own.
+
+use rdkafka::client::DefaultClientContext;
+use zms_core::property::{self, Scope, combination::check_cluster};
+
+use super::{
+    super::{config::Settings, native::Consumer},
+    *,
+};
+use crate::{consumer::check_overrides_on, engine::port::OpenError};
+
+fn scoped(scope: Scope, settings: &str) -> BTreeMap<String, String> {
+    let all = settings.split(' ').filter_map(|setting| setting.split_once('='));
+    let known = all.filter(|(name, _)| property::check(scope, name).is_ok());
+    known.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+/// Creates every kind of client.
+fn create(mock: &MockCluster, settings: &str) -> Result<(), OpenError> {
+    let cluster =
+        Arc::new(ClusterSpec { properties: scoped(Scope::Cluster, settings), ..(*spec(mock)).clone() });
+    let (client_id, own) = ("test".to_owned(), |scope| scoped(scope, settings).into_iter().collect());
+    let producer = ProducerSpec { cluster, client_id, properties: own(Scope::Producer) };
+    KafkaEngine::new().open_producer(&producer)?;
+    let ProducerSpec { cluster, client_id, .. } = producer;
+    Settings::questions(&cluster)?.for_group("g").open::<_, Consumer<_>>(DefaultClientContext)?;
+    let consumer = ConsumerSpec {
+        cluster,
+        client_id,
+        group: group(),
+        topic: topic("orders"),
+        membership: Membership::Alone,
+        properties: own(Scope::Consumer),
+    };
+    KafkaEngine::new().open_consumer(&consumer, Listener::passive()).map(drop)
+}
+
+#[test]
+fn the_registry_refuses_what_librdkafka_refuses() {
+    let mock = cluster_with("orders", 1);
+    for (settings, works) in [
+        ("fetch.max.bytes=999999", false),
+        ("fetch.max.bytes=1000000", true),
+        ("fetch.max.bytes=600000 message.max.bytes=600000", true),
+        ("fetch.max.bytes=1000000 message.max.bytes=1000001", false),
+        ("receive.message.max.bytes=1000511", false),
+        ("receive.message.max.bytes=1000512", true),
+        ("receive.message.max.bytes=2000511 fetch.max.bytes=2000000", false),
+        ("receive.message.max.bytes=2000512 fetch.max.bytes=2000000", true),
+        ("reconnect.backoff.ms=10000", true),
+        ("reconnect.backoff.ms=10001", false),
+        ("reconnect.backoff.max.ms=99", false),
+        ("reconnect.backoff.max.ms=99 reconnect.backoff.ms=99", true),
+        ("partition.assignment.strategy=range,cooperative-sticky", false),
+        ("partition.assignment.strategy=roundrobin,range", true),
+        ("partitioner=Murmur2", false),
+        ("partitioner=murmur2", true),
+        ("socket.timeout.ms=9", false),
+        ("socket.keepalive.enable=yes", false),
+        ("broker.address.family=V4", true),
+        ("security.protocol=TLS", false),
+        ("security.protocol=SASL_PLAINTEXT sasl.mechanism=plain", false),
+    ] {
+        assert_eq!(create(&mock, settings).is_ok(), works, "librdkafka: {settings}");
+        let cluster = scoped(Scope::Cluster, settings);
+        let accepted = check_cluster(&cluster).is_ok()
+            && check_overrides_on(&scoped(Scope::Consumer, settings), &cluster).is_ok()
+            && crate::producer::check_overrides(&scoped(Scope::Producer, settings), &cluster).is_ok();
+        assert_eq!(accepted, works, "{settings}");
+    }
+}
+
+#[test]
+fn each_feature_that_this_build_lacks_is_named() {
+    let mock = cluster_with("orders", 1);
+    let built = rdkafka::ClientConfig::new().create_native_config().unwrap().get("builtin.features").unwrap();
+    for (settings, feature) in [
+        ("compression.type=zstd", "zstd"),
+        ("security.protocol=SSL", "ssl"),
+        ("security.protocol=SASL_PLAINTEXT sasl.mechanism=SCRAM-SHA-256", "ssl"),
+        ("security.protocol=SASL_PLAINTEXT", "gssapi"),
+        ("sasl.oauthbearer.method=oidc", "oidc"),
+        ("sasl.oauthbearer.client.secret=hunter2", "oidc"),
+    ] {
+        if !built.contains(feature) {
+            let error = create(&mock, settings).unwrap_err().to_string();
+            assert!(
+                error.contains(&format!("cargo feature `{feature}`")) && !error.contains("hunter2"),
+                "{error}"
+            );
+        }
+    }
+}

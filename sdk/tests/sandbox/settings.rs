@@ -1,0 +1,205 @@
+//! Registry edits that do not work must not stop a service.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use zms_sdk::{
+    ClusterName, Delivery, GroupName, Health, Message, Outcome, Subscription, Zms,
+    admin::{AdminError, ClusterMeta, GroupMeta, Safety, TopicMeta},
+    consumer::Cause,
+    registry::port::{Op, Registry},
+    testing::Sandbox,
+};
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Changes an entry without the checks of the admin API, as another tool would.
+macro_rules! edit {
+    ($sandbox:expr, $meta:ty, $path:expr, $change:expr) => {{
+        let node = $sandbox.registry().read($path).await.unwrap().unwrap();
+        let mut meta = <$meta>::parse($path, &node.data).unwrap().unwrap();
+        $change(&mut meta);
+        let write = Op::Set { path: $path.to_owned(), data: meta.encode(), version: node.version };
+        $sandbox.registry().commit(vec![write]).await.unwrap();
+    }};
+}
+
+async fn edit_cluster(sandbox: &Sandbox, change: impl FnOnce(&mut ClusterMeta)) {
+    edit!(sandbox, ClusterMeta, "/zms/cluster/a", change);
+}
+
+async fn edit_group(sandbox: &Sandbox, change: impl FnOnce(&mut GroupMeta)) {
+    edit!(sandbox, GroupMeta, "/zms/consumergroup/billing", change);
+}
+
+fn pairs(text: &str) -> impl Iterator<Item = (String, String)> {
+    text.split(' ')
+        .filter_map(|it| it.split_once('='))
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+}
+
+async fn sandbox() -> Sandbox {
+    let sandbox = Sandbox::start(["a", "b"]).await.unwrap();
+    sandbox.topic("orders", 1, "a").await.unwrap();
+    sandbox.group("billing", "orders").await.unwrap();
+    sandbox
+}
+
+struct Service {
+    zms: Zms,
+    subscription: Subscription,
+    handled: Arc<Mutex<Vec<Vec<u8>>>>,
+}
+
+impl Service {
+    async fn start(sandbox: &Sandbox) -> Self {
+        let zms = sandbox.connect().await.unwrap();
+        let handled = Arc::<Mutex<Vec<_>>>::default();
+        let sink = Arc::clone(&handled);
+        let subscription = zms.subscribe("billing").handle(move |delivery: Delivery| {
+            sink.lock().unwrap().push(delivery.payload().unwrap().to_vec());
+            std::future::ready(Outcome::Done)
+        });
+        let service = Self { subscription: subscription.await.unwrap(), zms, handled };
+        service.round_trip("first").await;
+        service
+    }
+
+    async fn until(&self, what: &str, holds: impl Fn(&Subscription) -> bool) {
+        let deadline = tokio::time::Instant::now() + LIMIT;
+        while !holds(&self.subscription) {
+            assert!(tokio::time::Instant::now() < deadline, "{what}: {:?}", self.subscription.health());
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    async fn round_trip(&self, text: &'static str) {
+        self.zms.send("orders", Message::new(text)).await.expect(text);
+        self.until(text, |_| self.handled.lock().unwrap().iter().any(|it| it == text.as_bytes())).await;
+    }
+
+    async fn reports(&self, text: &str) {
+        let is_it = |cause: &Cause| matches!(cause, Cause::Settings { reason } if reason.contains(text));
+        self.until(text, |it| matches!(it.health(), Health::Degraded { causes } if causes.iter().any(is_it)))
+            .await;
+    }
+
+    async fn is_healthy_after(&self, rebuilds: u64) {
+        self.until("healthy", |it| {
+            it.inspect().counts.rebuilds == rebuilds && it.health() == Health::Healthy
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_service_keeps_its_clients_through_bad_edits() {
+    let sandbox = sandbox().await;
+    let service = Service::start(&sandbox).await;
+    let group = sandbox.admin().group(&GroupName::new("billing").unwrap()).await.unwrap();
+    for (setting, reported) in [
+        ("fetch.max.bytes=500000", "fetch.max.bytes (500000)"),
+        ("partition.assignment.strategy=range,cooperative-sticky", "cooperative-sticky alone"),
+        ("maxPollInterval=soon", "maxPollInterval=soon"),
+    ] {
+        edit_group(&sandbox, |meta| {
+            meta.consumer = group.consumer.clone().into_iter().chain(pairs(setting)).collect();
+        })
+        .await;
+        service.reports(reported).await;
+        service.round_trip(setting).await;
+    }
+    edit_group(&sandbox, |meta| *meta = group).await;
+    let cluster = sandbox.admin().cluster(&ClusterName::new("a").unwrap()).await.unwrap();
+    for (setting, reported) in [
+        ("security.protocol=TLS", "security.protocol"),
+        ("sasl.password=${env:ZMS_SURELY_NOT_SET}", "cannot be read"),
+    ] {
+        edit_cluster(&sandbox, |meta| meta.properties = pairs(setting).collect()).await;
+        service.reports(reported).await;
+        service.round_trip(setting).await;
+    }
+    edit_cluster(&sandbox, |meta| {
+        *meta = cluster.clone();
+        meta.kafka_id = Some("mistyped".to_owned());
+    })
+    .await;
+    service.reports("mistyped").await;
+    service.round_trip("wrong id").await;
+    sandbox.cluster("b").unwrap().hide_topic("orders").unwrap();
+    edit_cluster(&sandbox, |meta| {
+        meta.kafka_id = None;
+        sandbox.cluster("b").unwrap().bootstrap().clone_into(&mut meta.bootstrap);
+    })
+    .await;
+    service.reports("topic orders does not exist").await;
+    sandbox.cluster("b").unwrap().all_brokers_down().unwrap();
+    service.reports("Connection refused").await;
+    service.round_trip("wrong servers").await;
+    edit_cluster(&sandbox, |meta| *meta = cluster).await;
+    service.is_healthy_after(0).await;
+    service.zms.close(LIMIT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_settings_are_adopted_once_they_work() {
+    let (sandbox, directory) = (sandbox().await, tempfile::tempdir().unwrap());
+    let service = Service::start(&sandbox).await;
+    let file = directory.path().join("password");
+    let secret = ("sasl.password".to_owned(), format!("${{file:{}}}", file.display()));
+    edit_cluster(&sandbox, |meta| meta.properties.extend([secret])).await;
+    service.reports("cannot be read").await;
+    std::fs::write(file, "hunter2").unwrap();
+    service.is_healthy_after(1).await;
+    service.round_trip("second").await;
+    service.zms.close(LIMIT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_service_runs_without_refused_settings_and_follows_a_migration() {
+    let sandbox = sandbox().await;
+    edit_cluster(&sandbox, |meta| {
+        meta.properties.extend(pairs("socket.timeout.ms=1 reconnect.backoff.ms=20000"));
+    })
+    .await;
+    edit_group(&sandbox, |meta| meta.consumer.extend(pairs("fetch.max.bytes=500000"))).await;
+    let change =
+        |meta: &mut TopicMeta| meta.producer.extend(pairs("partitioner=Murmur2 linger=1h compression=zstd"));
+    edit!(sandbox, TopicMeta, "/zms/topic/orders", change);
+    let service = Service::start(&sandbox).await;
+    service.reports("fetch.max.bytes").await;
+    sandbox.migrate("orders", "b").await.unwrap();
+    service.round_trip("second").await;
+    service.zms.close(LIMIT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bad_security_setting_never_leads_to_a_plain_connection() {
+    for setting in ["security.protocol=TLS", "security.protocl=SSL"] {
+        let sandbox = sandbox().await;
+        edit_cluster(&sandbox, |meta| meta.properties.extend(pairs(setting))).await;
+        let zms = sandbox.connect().await.unwrap();
+        let error = zms.send("orders", Message::new("confidential")).await.unwrap_err();
+        assert!(error.to_string().contains("security.protocol"), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conflicts_between_a_group_and_its_cluster_are_refused_from_both_sides() {
+    let sandbox = sandbox().await;
+    let (admin, cluster, group) =
+        (sandbox.admin(), ClusterName::new("a").unwrap(), GroupName::new("billing").unwrap());
+    let set_group = |text: &'static str| {
+        admin.set_group(&group, Safety::Checked, move |meta| meta.consumer.extend(pairs(text)))
+    };
+    let set_cluster =
+        |text: &'static str| admin.set_cluster(&cluster, move |meta| meta.properties.extend(pairs(text)));
+    assert!(matches!(set_group("fetch.max.bytes=500000").await, Err(AdminError::Invalid { .. })));
+    assert!(matches!(set_cluster("security.protocol=TLS").await, Err(AdminError::Invalid { .. })));
+    set_cluster("message.max.bytes=500000").await.unwrap();
+    set_group("fetch.max.bytes=500000").await.unwrap();
+    let error = set_cluster("message.max.bytes=500001").await.unwrap_err().to_string();
+    assert!(error.contains("group billing") && error.contains("fetch.max.bytes"), "{error}");
+}

@@ -1,0 +1,110 @@
+//! Errors of Kafka clients name their cause.
+
+use std::{io::Write, process::Stdio};
+
+use rdkafka::{
+    mocking::MockCluster,
+    types::{RDKafkaApiKey, RDKafkaRespErr},
+};
+use zms_integration_tests::services::{Shared, require_services};
+
+use crate::{
+    access::{add_as_ops, guarded},
+    doctor::{assert_found, write},
+    operator::{Operator, end},
+};
+
+#[test]
+fn a_wrong_password_is_a_failed_authentication_in_every_command() {
+    if !require_services() {
+        return;
+    }
+    let (operator, cluster) = (Operator::new(), guarded());
+    add_as_ops(&operator, "a", &cluster);
+    // These timeouts and `--wait` exceed the time that a test gives a command.
+    operator.done(&["topic", "add", "orders", "--cluster", "a", "--producer", "deliveryTimeout=10m"]);
+    operator.done(&["group", "add", "billing", "--topic", "orders"]);
+    for (line, code, password) in [
+        ("doctor", 20, "hunter2"),
+        ("doctor", 20, "hunter2 "),
+        ("topic create orders --partitions 1", 5, "hunter2"),
+        ("produce orders", 9, "hunter2 "),
+        ("consume billing", 5, " hunter2"),
+    ] {
+        let mut command = operator.command(&line.split(' ').chain(["--wait", "10m"]).collect::<Vec<_>>());
+        let mut child = command
+            .env("ZMSCTL_TEST_PASSWORD", password)
+            .env("RUST_LOG", "off")
+            .stdin(Stdio::piped())
+            .spawn()
+            .unwrap();
+        child.stdin.take().unwrap().write_all(b"message\n").unwrap();
+        let ended = end(child).expect(code);
+        let output = ended.stdout + &ended.stderr;
+        assert!(output.contains("authentication failed") && !output.contains("hunter2"), "{line}: {output}");
+        assert_eq!(output.contains("whitespace"), password.contains(' '), "{line}: {output}");
+    }
+}
+
+#[test]
+fn settings_that_librdkafka_refuses_are_not_written_and_are_found() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    operator.done(&["topic", "add", "orders", "--cluster", "a"]);
+    operator.done(&["group", "add", "billing", "--topic", "orders"]);
+    for (line, expected) in [
+        ("group set billing --consumer fetch.max.bytes=500000", "message.max.bytes"),
+        ("group set billing --consumer partition.assignment.strategy=range,cooperative-sticky", "alone"),
+        ("topic set orders --producer partitioner=Murmur2", "murmur2"),
+        ("cluster set a --property reconnect.backoff.ms=20000", "reconnect.backoff.max.ms"),
+    ] {
+        let ended = operator.run(&line.split(' ').collect::<Vec<_>>()).expect(2);
+        assert!(ended.stderr.contains(expected), "{ended:?}");
+    }
+
+    let group = "clusterName=a\nbindingTopic=orders\nconsumer.fetch.max.bytes=500000";
+    let bootstrap = Shared::get().a().bootstrap();
+    let cluster = format!(
+        "brokerType=KAFKA\nbootAddr={bootstrap}\nproperties.security.protocol=TLS\nproperties.socket.timeout.ms=1"
+    );
+    write(&operator, &[("/zms/consumergroup/small", group), ("/zms/cluster/c", &cluster)]);
+    let report = operator.run(&["doctor", "-o", "json"]).expect(20).json(&["doctor"]);
+    assert_found(&report, "error", "group small", "fetch.max.bytes");
+    assert_found(&report, "error", "cluster c", "security.protocol");
+    assert_found(&report, "warning", "cluster c", "socket.timeout.ms");
+}
+
+#[test]
+#[cfg_attr(feature = "oidc", ignore = "needs a build without the feature oidc")]
+fn a_feature_that_only_this_build_lacks_is_named_and_is_no_error() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    operator.done(&["cluster", "set", "a", "--property", "sasl.oauthbearer.method=oidc"]);
+    assert_found(&operator.json(&["doctor", "-o", "json"]), "warning", "cluster a", "cargo feature `oidc`");
+
+    let file = format!("{}/{}.toml", env!("CARGO_TARGET_TMPDIR"), Shared::unique("oidc"));
+    std::fs::write(&file, "[consumer.properties]\n\"sasl.oauthbearer.method\" = \"oidc\"\n").unwrap();
+    let output = operator.run(&["config", "check", &file]).expect(0).stderr;
+    std::fs::remove_file(file).unwrap();
+    assert!(output.contains("feature oidc"), "{output}");
+}
+
+#[test]
+fn consume_fails_at_a_batch_that_it_cannot_decode() {
+    if !require_services() {
+        return;
+    }
+    // A real broker does not store a corrupt batch.
+    let (operator, mock) = (Operator::new(), MockCluster::new(1).unwrap());
+    mock.create_topic("orders", 1, 1).unwrap();
+    mock.request_errors(RDKafkaApiKey::Fetch, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR__BAD_COMPRESSION]);
+    operator.done(&["cluster", "add", "a", "--bootstrap", &mock.bootstrap_servers()]);
+    operator.done(&["topic", "add", "orders", "--cluster", "a"]);
+    operator.done(&["group", "add", "billing", "--topic", "orders"]);
+    let ended = operator.run(&["consume", "billing", "--timeout", "60s"]).expect(5);
+    assert!(ended.stderr.contains("cannot decode topic orders, partition 0 at offset 0"), "{ended:?}");
+}
