@@ -68,6 +68,34 @@ impl KafkaAdmin {
         })
     }
 
+    /// Runs a request to a group's coordinator.
+    ///
+    /// librdkafka 2.16 discards its broker handles during an outage but keeps them in its coordinator cache, so that later
+    /// requests time out although the cluster is back. The client is therefore replaced after an outage or a timeout.
+    pub(super) fn group_request<T>(
+        &self,
+        timeout: Duration,
+        send: impl FnOnce(&Client, Duration) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        self.request(timeout, |_, left| {
+            let mut asker = self.asker()?;
+            if asker.errors().any(|error| error.code == ErrorCode::ALL_BROKERS_DOWN) {
+                self.discard(asker);
+                asker = self.asker()?;
+            }
+            let result = send(asker.client(), left);
+            if result.as_ref().is_err_and(|error| error.kind == FailureKind::Unreachable) {
+                self.discard(asker);
+            }
+            result
+        })
+    }
+
+    fn discard(&self, asker: Asker) {
+        self.asker.lock().unwrap_or_else(PoisonError::into_inner).take_if(|open| Arc::ptr_eq(open, &asker));
+        drop_in_background(asker);
+    }
+
     /// The client that asks about groups.
     pub(super) fn asker(&self) -> Result<Asker, EngineError> {
         let mut open = self.asker.lock().unwrap_or_else(PoisonError::into_inner);
@@ -216,9 +244,9 @@ impl ClusterAdmin for KafkaAdmin {
         let mut list = TopicPartitionList::new();
         list.add_partition_range(topic.as_str(), 0, partitions - 1);
         let left = deadline.saturating_duration_since(Instant::now());
-        control::committed(
-            group_positions(self.asker()?.client(), group.as_str(), &list, left).map_err(coded)?,
-        )
+        self.group_request(left, |client, left| {
+            control::committed(group_positions(client, group.as_str(), &list, left).map_err(coded)?)
+        })
     }
 
     fn offsets_for_times(
@@ -242,11 +270,8 @@ impl ClusterAdmin for KafkaAdmin {
         limit: Duration,
     ) -> Result<(), EngineError> {
         let list = control::positions_list(topic.as_str(), positions)?;
-        self.request(limit, |_, left| {
-            control::ended(
-                topic.as_str(),
-                set_group_positions(self.asker()?.client(), group.as_str(), &list, left),
-            )
+        self.group_request(limit, |client, left| {
+            control::ended(topic.as_str(), set_group_positions(client, group.as_str(), &list, left))
         })
     }
 
@@ -256,7 +281,7 @@ impl ClusterAdmin for KafkaAdmin {
         topic: &TopicName,
         limit: Duration,
     ) -> Result<Vec<GroupMember>, EngineError> {
-        self.request(limit, |client, left| {
+        self.group_request(limit, |client, left| {
             native::describe_group(client, group.as_str(), Some(topic.as_str()), left).map_err(coded)
         })
     }
@@ -310,7 +335,11 @@ impl Drop for KafkaAdmin {
     fn drop(&mut self) {
         let native = self.native.0.take();
         let asker = self.asker.get_mut().unwrap_or_else(PoisonError::into_inner).take();
-        // Without a thread they are destroyed here, which takes longer and does no harm.
-        let _ = thread::Builder::new().name("zms-admin-drop".to_owned()).spawn(move || drop((native, asker)));
+        drop_in_background((native, asker));
     }
+}
+
+fn drop_in_background(clients: impl Send + 'static) {
+    // Without a thread they are destroyed here, which takes longer and does no harm.
+    let _ = thread::Builder::new().name("zms-admin-drop".to_owned()).spawn(move || drop(clients));
 }

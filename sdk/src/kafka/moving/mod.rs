@@ -77,9 +77,11 @@ impl KafkaMoves {
         let info = self.admin.known(topic, limit)?;
         let mut asked = TopicPartitionList::new();
         asked.add_partition_range(topic.as_str(), 0, info.partitions - 1);
-        let found = native::group_positions(self.admin.asker()?.client(), group.as_str(), &asked, limit);
+        let found = self.admin.group_request(limit, |client, left| {
+            native::group_positions(client, group.as_str(), &asked, left).map_err(coded)
+        });
         let mut commits = vec![None; count(&info)];
-        for entry in found.map_err(coded)? {
+        for entry in found? {
             if entry.error != ErrorCode::NO_ERROR {
                 return Err(coded(entry.error));
             }
@@ -93,7 +95,7 @@ impl KafkaMoves {
     }
 
     fn members(&self, group: &GroupName, limit: Duration) -> Result<Members, EngineError> {
-        let found = self.admin.request(limit, |client, left| {
+        let found = self.admin.group_request(limit, |client, left| {
             native::describe_group(client, group.as_str(), None, left).map_err(coded)
         })?;
         let names = found.iter().map(|member| format!("{} at {}", member.client_id, member.host));

@@ -13,6 +13,7 @@ use rdkafka::{error::RDKafkaErrorCode as Known, types::RDKafkaRespErr};
 pub(crate) struct ErrorCode(pub(crate) i32);
 
 impl ErrorCode {
+    pub(crate) const ALL_BROKERS_DOWN: Self = Self(Known::AllBrokersDown as i32);
     pub(crate) const ASSIGN_PARTITIONS: Self = Self(Known::AssignPartitions as i32);
     pub(crate) const AUTHENTICATION: Self = Self(Known::Authentication as i32);
     pub(crate) const BAD_COMPRESSION: Self = Self(Known::BadCompression as i32);
