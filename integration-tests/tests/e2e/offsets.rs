@@ -46,12 +46,12 @@ impl Fixture {
 
     async fn start(&self, subscriber: Subscriber) -> Subscription {
         let handled = Arc::clone(&self.handled);
-        let handler = move |delivery: Delivery| {
+        let record = move |delivery: Delivery| {
             let number = str::from_utf8(delivery.payload().unwrap()).unwrap().parse().unwrap();
             handled.lock().unwrap().push(number);
             async {}
         };
-        let sub = subscriber.commit_interval(Duration::from_millis(100)).handle(handler).await.unwrap();
+        let sub = subscriber.commit_interval(Duration::from_millis(100)).handle(record).await.unwrap();
         sub.ready().await.unwrap();
         eventually("the start offsets are committed", || {
             sub.inspect().partitions.iter().all(|partition| partition.committed.is_some())
