@@ -11,6 +11,7 @@ use tokio::{
     sync::Notify,
     time::{Instant, interval, sleep_until},
 };
+use zms_core::name::shell_quoted;
 use zms_sdk::{
     Delivery, GroupName, Outcome, RetryPolicy, Subscription, Zms,
     consumer::{Inspection, LastingKind, State},
@@ -66,8 +67,9 @@ impl ConsumeArgs {
         if context.admin().await?.group(&self.group).await?.suspend {
             let group = &self.group;
             return Err(Failure::Refused(format!(
-                "group {group} is suspended, so that nothing is handled; `zmsctl group set {group} --suspend false` \
-                 resumes it"
+                "group {group} is suspended, so that nothing is handled; `zmsctl group set {} --suspend false` \
+                 resumes it",
+                shell_quoted(group)
             )));
         }
         let zms = context.zms().await?;

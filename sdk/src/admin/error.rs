@@ -23,7 +23,10 @@ pub enum AdminError {
         name: String,
     },
     /// An entry to add is there already.
-    #[error("{what} {name} exists already; change it with `zmsctl {what} set {name}`")]
+    #[error(
+        "{what} {name} exists already; change it with `zmsctl {what} set {}`",
+        zms_core::name::shell_quoted(name)
+    )]
     Exists {
         /// `cluster`, `topic` or `group`.
         what: &'static str,

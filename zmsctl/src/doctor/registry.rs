@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use zms_core::{
     migration::MigrationRecord,
+    name::shell_quoted,
     property::{self, Scope as Settings},
     resolve::cluster_spec,
     route::ChangeId,
@@ -65,7 +66,10 @@ fn node<M>(
         Ok(None) => Some(
             Finding::warning(&subject, "the node is empty")
                 .means("whoever created it has not filled it; until then clients take it for missing")
-                .todo(format!("look again; if it stays empty, add it with `zmsctl {what} add {name} …`")),
+                .todo(format!(
+                    "look again; if it stays empty, add it with `zmsctl {what} add {} …`",
+                    shell_quoted(name)
+                )),
         ),
         Err(error) => Some(unreadable(&subject, what, name, error)),
     }
@@ -74,7 +78,10 @@ fn node<M>(
 fn unreadable(subject: &str, what: &str, name: &str, error: &MetaError) -> Finding {
     Finding::error(subject, error.to_string())
         .means("running clients stay with the last value that they could read; new ones fail")
-        .todo(format!("mend the node by hand, or `zmsctl {what} remove {name} --force` and add it again"))
+        .todo(format!(
+            "mend the node by hand, or `zmsctl {what} remove {} --force` and add it again",
+            shell_quoted(name)
+        ))
 }
 
 fn cluster(name: &str, meta: &ClusterMeta) -> Vec<Finding> {
@@ -148,7 +155,8 @@ fn group(name: &str, meta: &GroupMeta, estate: &Estate) -> Vec<Finding> {
             Finding::error(&subject, format!("a consumer setting is refused: {error}"))
                 .means("services that start now run without it; running ones keep the settings that they have")
                 .todo(format!(
-                    "correct the settings: `zmsctl group set {name} --consumer NAME=VALUE` or `--unset-consumer NAME`"
+                    "correct the settings: `zmsctl group set {} --consumer NAME=VALUE` or `--unset-consumer NAME`",
+                    shell_quoted(name)
                 )),
         );
     }
@@ -172,7 +180,8 @@ fn group(name: &str, meta: &GroupMeta, estate: &Estate) -> Vec<Finding> {
                 )
                 .means("new messages of the topic do not reach the group")
                 .todo(format!(
-                    "`zmsctl group set {name} --cluster {there}`, once it has read what is left on {here}"
+                    "`zmsctl group set {} --cluster {there}`, once it has read what is left on {here}",
+                    shell_quoted(name)
                 )),
             );
         }
@@ -186,11 +195,12 @@ fn group(name: &str, meta: &GroupMeta, estate: &Estate) -> Vec<Finding> {
         );
     }
     if meta.suspend {
-        findings.push(
-            Finding::note(&subject, "is suspended")
-                .means("its members handle nothing")
-                .todo(format!("`zmsctl group set {name} --suspend false`, if that is not wanted any more")),
-        );
+        findings.push(Finding::note(&subject, "is suspended").means("its members handle nothing").todo(
+            format!(
+                "`zmsctl group set {} --suspend false`, if that is not wanted any more",
+                shell_quoted(name)
+            ),
+        ));
     }
     findings
 }
@@ -235,7 +245,7 @@ fn missing_gate(subject: &str, what: &str, gate: Option<&Gate>, estate: &Estate)
     Some(
         Finding::error(subject, format!("its gate leads to cluster {cluster}, which is not in the registry"))
             .means("the clients at the gate's addresses fail, all others work")
-            .todo(format!("`zmsctl cluster add {cluster} --bootstrap <host:port,…>`, or `zmsctl {what} set {name} --no-gate`")),
+            .todo(format!("`zmsctl cluster add {cluster} --bootstrap <host:port,…>`, or `zmsctl {what} set {} --no-gate`", shell_quoted(name))),
     )
 }
 
@@ -250,7 +260,7 @@ fn dropped(subject: &str, what: &str, scope: Settings, settings: &BTreeMap<Strin
     let finding = |dropped: property::Dropped| {
         Finding::warning(subject, format!("the setting {} is not used: {}", dropped.name, dropped.reason))
             .means("clients leave it out and go on with their own value")
-            .todo(format!("`zmsctl {what} set {name} {flag} {}`", dropped.name))
+            .todo(format!("`zmsctl {what} set {} {flag} {}`", shell_quoted(name), dropped.name))
     };
     dropped.into_iter().map(finding).collect()
 }

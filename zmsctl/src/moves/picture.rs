@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use zms_core::name::shell_quoted;
 use zms_sdk::moves::{Answer, GroupProgress, Obstacle, Phase, Progress, Role};
 
 use super::words::{now, remedy};
@@ -62,7 +63,7 @@ fn with_remedy(progress: &Progress, obstacle: &Obstacle) -> String {
     if let Obstacle::GroupBehind { group, suspended: false, .. } = obstacle
         && progress.groups.iter().any(|of| of.name == *group && of.members == 0)
     {
-        let skip = format!("zmsctl migrate skip-group {} {group}", progress.topic);
+        let skip = format!("zmsctl migrate skip-group {} {}", progress.topic, shell_quoted(group));
         return format!(
             "{words}, and no registered consumer; do: start one, or leave them unread with {skip}"
         );

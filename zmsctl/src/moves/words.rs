@@ -1,5 +1,6 @@
 //! What a move does, in words.
 
+use zms_core::name::shell_quoted;
 use zms_sdk::{
     TopicName,
     moves::{Mode, Obstacle, Phase, Progress},
@@ -116,11 +117,11 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
         }
         Obstacle::NoTopic => "zmsctl topic list".to_owned(),
         Obstacle::GroupElsewhere { group, topic_on, .. } => {
-            format!("zmsctl group set {group} --cluster {topic_on}")
+            format!("zmsctl group set {} --cluster {topic_on}", shell_quoted(group))
         }
         Obstacle::Gated { path } => match path.rsplit_once('/') {
             Some(("/zms/topic", name)) => format!("zmsctl topic set {name} --no-gate"),
-            Some((_, name)) => format!("zmsctl group set {name} --no-gate"),
+            Some((_, name)) => format!("zmsctl group set {} --no-gate", shell_quoted(name)),
             None => return None,
         },
         Obstacle::NoSuchTopic { cluster } => {
@@ -149,10 +150,10 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
         }
         Obstacle::OpenTransaction { .. } => "end the transaction, or wait for its timeout".to_owned(),
         Obstacle::GroupBehind { group, suspended: true, .. } => {
-            format!("zmsctl group set {group} --suspend false")
+            format!("zmsctl group set {} --suspend false", shell_quoted(group))
         }
         Obstacle::GroupBehind { group, cluster, .. } => {
-            format!("zmsctl group lag {group} --cluster {cluster}")
+            format!("zmsctl group lag {} --cluster {cluster}", shell_quoted(group))
         }
         Obstacle::ForeignMembers { .. } | Obstacle::GroupBusy { .. } => "stop those consumers".to_owned(),
         _ => return None,

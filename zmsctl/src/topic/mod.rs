@@ -4,6 +4,7 @@ mod create;
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
+use zms_core::name::shell_quoted;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError, StatisticsLogger, TopicMeta},
@@ -214,8 +215,9 @@ fn answer(
 /// What uses the topic need not end: producers follow by themselves, and each group when it is told.
 fn in_use(name: &TopicName, users: &[String], cluster: &ClusterName, behind: &[Behind]) -> Failure {
     let groups = behind.iter().filter(|behind| behind.topic == *name);
-    let commands: Vec<_> =
-        groups.map(|it| format!("`zmsctl group set {} --cluster {cluster}`", it.group)).collect();
+    let commands: Vec<_> = groups
+        .map(|it| format!("`zmsctl group set {} --cluster {cluster}`", shell_quoted(&it.group)))
+        .collect();
     let then = if commands.is_empty() { String::new() } else { format!(", then {}", commands.join(", ")) };
     let users = users.join(", ");
     Failure::Refused(format!(
@@ -231,7 +233,8 @@ fn say_what_is_next(name: &TopicName, cluster: &ClusterName, behind: Result<&[Be
         Ok(behind) => {
             for Behind { group, old, .. } in behind.iter().filter(|behind| behind.topic == *name) {
                 note(&format!(
-                    "group {group} still reads from {old}; next: zmsctl group set {group} --cluster {cluster}"
+                    "group {group} still reads from {old}; next: zmsctl group set {} --cluster {cluster}",
+                    shell_quoted(group)
                 ));
             }
         }

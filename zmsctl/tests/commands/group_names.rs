@@ -33,3 +33,17 @@ fn groups_with_spaces_or_long_names_consume_and_migrate() {
     deliver("b");
     operator.done(&["watch", "--once", "--every", "100ms", "--rule", &format!("lag({}) > 0", groups[0])]);
 }
+
+#[test]
+fn suggested_commands_quote_the_name() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let topic = operator.topic_and_group("1");
+    let add = ["group", "add", "order service", "--topic", &topic, "--suspend"];
+    operator.done(&add);
+    for advice in [operator.run(&add).expect(4).stderr, operator.run(&["doctor"]).stdout] {
+        assert!(advice.contains("zmsctl group set 'order service'"), "{advice}");
+    }
+}

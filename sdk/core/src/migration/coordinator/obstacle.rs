@@ -82,7 +82,8 @@ pub enum Obstacle {
     /// Some members of a group handle every message, and others share them.
     #[error(
         "group {group}: {handles_all} handles every message, as its code says, while {shares} shares them with others; \
-         give one of them a group of its own, or make it a broadcast group (zmsctl group set {group} --broadcast)"
+         give one of them a group of its own, or make it a broadcast group (zmsctl group set {} --broadcast)",
+        crate::name::shell_quoted(group)
     )]
     MixedGroup {
         /// The group.
