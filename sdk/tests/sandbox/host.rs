@@ -50,6 +50,18 @@ fn no_dependency_feature_changes_a_shared_crate() {
     }
 }
 
+#[test]
+fn the_application_parses_its_own_tagged_json() {
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    #[serde(tag = "type")]
+    enum Event {
+        Paid { amount: f64 },
+    }
+
+    let event: Event = serde_json::from_str(r#"{"type":"Paid","amount":19.99}"#).unwrap();
+    assert_eq!(event, Event::Paid { amount: 19.99 });
+}
+
 /// rustls selects its process-wide crypto provider by the features that are enabled.
 #[test]
 fn only_zookeeper_tls_links_rustls() {
