@@ -29,6 +29,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(50);
 const BUSY: Duration = Duration::from_secs(1);
 /// The least time between two checks of a busy topic, and after a check that failed.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// Short, because checks run one at a time and a runtime that shuts down waits for the current one.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Checks topics until the handle is dropped. `first_use` fires when a client has learned a topic's metadata.
 pub(super) async fn monitor(first_use: Arc<Notify>, topics: Weak<TopicMap>) {
@@ -45,8 +47,7 @@ pub(super) async fn monitor(first_use: Arc<Notify>, topics: Weak<TopicMap>) {
                 continue;
             }
             let (client, name) = (link.lease.client().clone(), topic.name.clone());
-            let limit = topic.core.config.options.warm_limit;
-            match spawn_blocking(move || client.was_recreated(&name, limit)).await {
+            match spawn_blocking(move || client.was_recreated(&name, CHECK_TIMEOUT)).await {
                 Ok(Ok(true)) => replace_client(&topic, &link),
                 Ok(Ok(false)) => {
                     // The first check only records the topic's id, and does not delay the next.

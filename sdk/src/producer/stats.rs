@@ -90,7 +90,8 @@ pub struct ProducerStats {
     /// Messages that a cluster refused for good because their topic had left it, and that were sent where it lives now;
     /// also those that turned out to be too large for their topic.
     pub returned: u64,
-    /// Messages that were taken back from a dead cluster and sent to the one that their topic moved to.
+    /// Messages that were taken back from a dead cluster and sent to the one that their topic moved to, or resent
+    /// because their topic was deleted and created again.
     pub recalled: u64,
     /// Rounds of moves that this handle ended, because it had held sends for as long as it may.
     pub ended_rounds: u64,

@@ -6,6 +6,7 @@ mod dead_cluster;
 mod ground;
 mod invalid_records;
 mod large_dead_letter;
+mod recreated_topic;
 mod refused_batch;
 mod registry_edits;
 mod soak;

@@ -22,6 +22,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
+use dashmap::DashMap;
 use zms_core::name::TopicName;
 
 use self::{
@@ -40,11 +41,12 @@ use super::{
     logging::ClientLog,
     native::{self, FreightProducer},
     tokens::Tokens,
+    topic_id::TopicIdLookup,
 };
 use crate::{
     engine::port::{
         Batch, Completion, EngineError, FailureKind, OpenError, ProducerClient, ProducerSpec, Refused,
-        Ticket, TopicInfo,
+        Ticket, TopicInfo, TopicMetadata,
     },
     message::Message,
 };
@@ -66,6 +68,8 @@ pub(super) struct KafkaProducer {
     loads: Arc<Loads>,
     outbox: Arc<Outbox>,
     size_limit: SizeLimit,
+    /// Each topic as [`ProducerClient::was_recreated`] first found it.
+    first_seen: DashMap<TopicName, TopicMetadata>,
     worker: ThreadId,
 }
 
@@ -129,6 +133,7 @@ impl KafkaProducer {
             loads,
             outbox,
             size_limit,
+            first_seen: DashMap::new(),
             worker: thread.thread().id(),
         })
     }
@@ -238,6 +243,17 @@ impl ProducerClient for KafkaProducer {
         let all: Vec<_> = (0..info.partitions).collect();
         // A question that only leaders answer. The answer is of no use, and without one the first record waits.
         drop(known_log_ranges(native.client(), topic.as_str(), &all, limit));
+    }
+
+    fn was_recreated(&self, topic: &TopicName, limit: Duration) -> Result<bool, EngineError> {
+        let native = self.native.load_full().ok_or_else(closed)?;
+        let now = TopicIdLookup::default().topic_metadata(native.client(), topic.as_str(), limit)?;
+        let first = *self.first_seen.entry(topic.clone()).or_insert(now);
+        Ok(match first.id.zip(now.id) {
+            Some((first, now)) => first != now,
+            // Brokers before Kafka 2.8 have no topic ids. Only a new topic can have fewer partitions.
+            None => now.partitions < first.partitions,
+        })
     }
 
     fn outstanding(&self) -> usize {

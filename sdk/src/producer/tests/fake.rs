@@ -67,6 +67,8 @@ pub(super) struct FakeCluster {
     pub(super) dead: AtomicBool,
     /// Clients with this bootstrap address get no metadata.
     pub(super) unreachable_address: Mutex<Option<&'static str>>,
+    /// The next check finds its topic created again.
+    pub(super) recreated: AtomicBool,
     /// The topics are closed: every record is refused when it gets there.
     pub(super) refusing: AtomicBool,
     /// Records above this are refused when they get there.
@@ -115,6 +117,7 @@ impl FakeEngine {
                 refusing: AtomicBool::new(false),
                 largest: AtomicUsize::new(usize::MAX),
                 refusals: Mutex::default(),
+                recreated: AtomicBool::new(false),
                 unreachable_address: Mutex::default(),
                 clients: Mutex::default(),
                 warmed: Mutex::default(),
@@ -340,6 +343,10 @@ impl ProducerClient for FakeClient {
 
     fn outstanding(&self) -> usize {
         self.outstanding.load(Ordering::SeqCst)
+    }
+
+    fn was_recreated(&self, _: &TopicName, _: Duration) -> Result<bool, EngineError> {
+        Ok(self.cluster.recreated.swap(false, Ordering::SeqCst))
     }
 
     fn fatal(&self) -> Option<EngineError> {

@@ -65,3 +65,18 @@ async fn a_client_that_cannot_be_opened_leaves_the_previous_one_in_use() {
     bench.adopt(route("orders", "a")).await;
     assert!(bench.producers.rejected_edits().is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_recreated_topic_resends_through_a_new_client_and_other_topics_keep_theirs() {
+    let bench = Bench::new();
+    let (orders, other) = (bench.producer("orders", "a").await, bench.producer("other", "a").await);
+    let (first, second) = (start(&bench, &orders, "1").await, start(&bench, &orders, "2").await);
+    bench.engine.cluster("a").recreated.store(true, std::sync::atomic::Ordering::SeqCst);
+    until(|| bench.producers.stats().switches == 1).await;
+    bench.pump_for_ever(Duration::from_millis(10));
+    assert!(first.await.unwrap().unwrap().offset < second.await.unwrap().unwrap().offset);
+    other.send(message("3")).await.unwrap();
+    let stats = bench.producers.stats();
+    assert_eq!((stats.recalled, stats.switches, stats.late_switches, stats.clients), (2, 1, 0, 2));
+    bench.assert_everything_returned();
+}
