@@ -9,6 +9,7 @@ use zms_core::hold::Held;
 
 use super::{
     flush::CompletionGuard,
+    handle::cost,
     holding::{Holding, Why},
     report::{Parcel, Reply},
     stats::Counters,
@@ -68,6 +69,21 @@ impl Topic {
                 parcel.claim.accepted = now;
             }
             let deadline = self.deadline(&parcel);
+            holding.queue.push(parcel, deadline);
+        }
+    }
+
+    /// Moves the buffer space of held messages to the topic's first cluster, as far as the cluster's ceiling allows.
+    pub(super) fn charge_held_to_cluster(&self) {
+        let mut holding = self.holding();
+        let mut has_room = true;
+        for Held { item: mut parcel, deadline } in holding.queue.take_all() {
+            if has_room && !parcel.claim.room.is_in_block() {
+                match self.account.try_take(cost(&parcel.message)) {
+                    Ok(room) => parcel.claim.room = room,
+                    Err(_) => has_room = false,
+                }
+            }
             holding.queue.push(parcel, deadline);
         }
     }

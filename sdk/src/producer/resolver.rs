@@ -1,6 +1,6 @@
 //! Looks up the first route of each topic.
 //!
-//! A send never waits here. It gets its topic at once, and the topic's hold queue keeps messages in call order until the
+//! A send gets its topic at once, and the topic's hold queue keeps messages in call order until the
 //! route arrives. One task per topic makes numbered attempts of up to `resolve_timeout` each. A request lasts until the
 //! end of the first attempt that starts after it, so every caller gets the full timeout. A topic without a route is
 //! removed when its last request ends.
@@ -21,15 +21,22 @@ use zms_core::{backoff::Backoff, name::TopicName};
 use super::{
     Producer, Producers,
     first_route::FailedAttempt,
+    handle::cost,
     reach::{LazyTopic, Reach},
     topic::Topic,
 };
-use crate::routing::{ResolveError, Router, TopicLease};
+use crate::{
+    message::Message,
+    routing::{ResolveError, Router, TopicLease},
+};
 
 /// Topics that [`Resolver::open`] watches at once. Further topics are watched from their first message.
 const EAGER_TOPICS: usize = 100;
 /// Names that calls without back-pressure may have under resolution at a time.
 const BACKGROUND_NAMES: usize = 1_000;
+/// Sends that can wait use an eighth of the send buffer before their topics have routes. No cluster's ceiling applies to
+/// those bytes yet, so more would let unknown topics or a dead cluster fill the buffer.
+const UNROUTED_DIVISOR: usize = 8;
 /// Between attempts for a lazy topic.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 
@@ -63,6 +70,8 @@ pub(crate) enum Demand {
 struct Lookup {
     topic: Arc<Topic>,
     state: watch::Sender<LookupState>,
+    /// A FIFO queue of the sends that wait for the route outside the send buffer.
+    overflow: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
@@ -97,6 +106,34 @@ impl Resolver {
         match self.producers.lookup(topic) {
             Some(producer) => Ok(producer),
             None => self.request(&TopicName::new(topic)?, demand),
+        }
+    }
+
+    /// As [`producer`](Self::producer), for a call that can wait. Waits for the route if `messages` exceed the part of the
+    /// send buffer that is open to topics without one.
+    pub(crate) async fn producer_for(
+        self: &Arc<Self>,
+        topic: &str,
+        messages: &[Message],
+        demand: Demand,
+    ) -> Result<Producer, ResolveError> {
+        let producer = self.producer(topic, demand)?;
+        if let Reach::Pending(request) = &producer.topic {
+            // Boxed to keep the future of every send small.
+            Box::pin(request.wait_unless_buffered(messages)).await?;
+        }
+        Ok(producer)
+    }
+
+    /// The same for a thread outside a runtime.
+    pub(crate) fn producer_blocking(
+        self: &Arc<Self>,
+        topic: &str,
+        messages: &[Message],
+    ) -> Result<Producer, ResolveError> {
+        match self.producers.lookup(topic) {
+            Some(producer) => Ok(producer),
+            None => self.producers.core.runtime.block_on(self.producer_for(topic, messages, Demand::Awaited)),
         }
     }
 
@@ -135,7 +172,11 @@ impl Resolver {
             .transpose()
             .map_err(|_| ResolveError::NotYet { topic: name.to_string() })?;
         let state = watch::Sender::new(LookupState::default());
-        let lookup = Arc::new(Lookup { topic: self.producers.topic(name), state });
+        let lookup = Arc::new(Lookup {
+            topic: self.producers.topic(name),
+            state,
+            overflow: tokio::sync::Mutex::new(()),
+        });
         let producer = lookup.join(demand);
         topics.insert(name.clone(), TopicEntry::Pending(Arc::clone(&lookup)));
         // A runtime that has shut down drops the task inside `spawn`, and the task takes this lock when it is dropped.
@@ -147,7 +188,7 @@ impl Resolver {
 
     /// Makes one attempt. Returns whether the lookup is over.
     async fn attempt(&self, lookup: &Lookup) -> Result<bool, HandleClosed> {
-        let Lookup { topic, state } = lookup;
+        let Lookup { topic, state, .. } = lookup;
         state.send_modify(|state| state.attempt += 1);
         let sink = Arc::clone(&self.producers) as _;
         match self.router.topic_unless(&topic.name, sink, lookup.until(LookupState::is_abandoned)).await {
@@ -237,6 +278,19 @@ impl LookupState {
 impl RouteRequest {
     pub(super) fn topic(&self) -> &Arc<Topic> {
         &self.lookup.topic
+    }
+
+    async fn wait_unless_buffered(&self, messages: &[Message]) -> Result<(), ResolveError> {
+        let core = &self.topic().core;
+        let (usage, _) = core.pool.usage();
+        let unrouted = usage.clusters.iter().find(|it| it.cluster.is_none()).map_or(0, |it| it.used);
+        let needed = messages.iter().map(cost).fold(unrouted, usize::saturating_add);
+        if needed <= usage.total / UNROUTED_DIVISOR && self.lookup.overflow.try_lock().is_ok() {
+            return Ok(());
+        }
+        let _wait = core.counters.waits.route.wait();
+        let _first_in_queue = self.lookup.overflow.lock().await;
+        self.finished().await
     }
 
     /// Waits until the topic follows its first route or this request has failed.

@@ -162,6 +162,10 @@ impl Room {
         Self(Taken::Part(block))
     }
 
+    pub(super) fn is_in_block(&self) -> bool {
+        matches!(self.0, Taken::Part(_))
+    }
+
     /// Takes a part out, which returns by itself: as many bytes as asked for, or all there are.
     pub(super) fn split(&mut self, bytes: usize) -> Self {
         Self(match &mut self.0 {

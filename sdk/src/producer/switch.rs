@@ -152,6 +152,9 @@ impl Topic {
             Counters::count(&self.core.counters.switches);
         }
         self.account.house(next.cluster());
+        if self.active.load().is_none() {
+            self.charge_held_to_cluster();
+        }
         // Whoever looks where refused messages go releases the topic, unless it has changed its client since.
         let waits_for_news = self.why() == Why::Refused(next.cluster().clone());
         self.active.store(Some(Arc::new(next)));

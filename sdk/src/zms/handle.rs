@@ -1,6 +1,6 @@
 //! What services hold.
 
-use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
+use std::{fmt, path::PathBuf, slice, sync::Arc, time::Duration};
 
 use tokio::{runtime::Handle, time::Instant};
 use zms_core::{
@@ -119,7 +119,7 @@ impl Zms {
     /// # Errors
     /// [`SendError`]; it tells whether the message may have arrived, and gives it back if it was not handed over.
     pub async fn send(&self, topic: &str, message: Message) -> Result<Receipt, SendError> {
-        match self.find(topic) {
+        match self.find(topic, slice::from_ref(&message)).await {
             Ok(producer) => producer.send(message).await,
             Err(error) => Err(SendError::unresolved(topic, error, message)),
         }
@@ -133,7 +133,7 @@ impl Zms {
         message: Message,
         callback: impl FnOnce(Result<Receipt, SendError>) + Send + 'static,
     ) {
-        match self.inner.resolver.producer(topic, Demand::Detached) {
+        match self.inner.resolver.producer_for(topic, slice::from_ref(&message), Demand::Detached).await {
             Ok(producer) => producer.send_with(message, callback).await,
             Err(error) => callback(Err(SendError::unresolved(topic, error, message))),
         }
@@ -255,8 +255,8 @@ impl Zms {
     }
 
     /// The producer for one send whose caller waits for the result.
-    pub(super) fn find(&self, topic: &str) -> Result<Producer, ResolveError> {
-        self.inner.resolver.producer(topic, Demand::Awaited)
+    pub(super) async fn find(&self, topic: &str, messages: &[Message]) -> Result<Producer, ResolveError> {
+        self.inner.resolver.producer_for(topic, messages, Demand::Awaited).await
     }
 
     fn registry_away(&self) -> RegistryAway {

@@ -1,6 +1,6 @@
 //! More ways to send by topic name. Each finds the topic's producer and goes on as that does.
 
-use std::io;
+use std::{io, slice};
 
 use serde::Serialize;
 
@@ -76,7 +76,7 @@ impl Zms {
     /// # fn main() {}
     /// ```
     pub async fn send_batch(&self, topic: &str, messages: Vec<Message>) -> Vec<Result<Receipt, SendError>> {
-        match self.find(topic) {
+        match self.find(topic, &messages).await {
             Ok(producer) => producer.send_batch(messages).await,
             Err(error) => {
                 let unresolved = |message| Err(SendError::unresolved(topic, error.clone(), message));
@@ -116,7 +116,7 @@ impl Zms {
         message: Message,
         value: &T,
     ) -> Result<Receipt, SendError> {
-        match self.find(topic) {
+        match self.find(topic, slice::from_ref(&message)).await {
             Ok(producer) => producer.send_json(message, value).await,
             Err(error) => Err(SendError::unresolved(topic, error, message)),
         }
@@ -133,7 +133,7 @@ impl Zms {
         message: Message,
         write: impl FnMut(&mut dyn io::Write) -> io::Result<()> + Send,
     ) -> Result<Receipt, SendError> {
-        match self.find(topic) {
+        match self.find(topic, slice::from_ref(&message)).await {
             Ok(producer) => producer.send_written(message, write).await,
             Err(error) => Err(SendError::unresolved(topic, error, message)),
         }
@@ -172,7 +172,7 @@ impl Zms {
     /// As [`Producer::send_blocking`](crate::Producer::send_blocking).
     pub fn send_blocking(&self, topic: &str, message: Message) -> Result<Receipt, SendError> {
         let message = may_block(topic, message)?;
-        match self.find(topic) {
+        match self.inner.resolver.producer_blocking(topic, slice::from_ref(&message)) {
             Ok(producer) => producer.send_blocking(message),
             Err(error) => Err(SendError::unresolved(topic, error, message)),
         }

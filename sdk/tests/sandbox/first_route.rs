@@ -116,3 +116,30 @@ async fn an_unknown_topic_is_reported_as_unknown_despite_a_shorter_delivery_time
         "{error}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn awaited_sends_without_a_route_leave_the_buffer_to_others_and_keep_their_order() {
+    let sandbox = sandbox(1, &[]).await;
+    let zms = connect(&sandbox).await;
+    let sizes = [900_000, 10].into_iter().cycle().take(20);
+    let mut sends = Box::pin(join_all(sizes.map(|size| zms.send("orders", Message::new(vec![7; size])))));
+    assert!(sends.as_mut().now_or_never().is_none());
+    let pool = zms.status().sends.pool;
+    assert!(pool.total - pool.free <= pool.total / 8, "{pool:?}");
+    sandbox.topic("orders", 1, "a").await.unwrap();
+    for (offset, result) in (0..).zip(within("all results", sends).await) {
+        assert_eq!(result.unwrap().offset, Some(offset));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_messages_count_against_their_cluster_once_it_is_known() {
+    let sandbox = sandbox(1, &[]).await;
+    let zms = connect(&sandbox).await;
+    sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
+    (0..100).for_each(|number| zms.send_oneway("orders", numbered(number)));
+    sandbox.topic("orders", 1, "a").await.unwrap();
+    until("all are in flight", || zms.status().sends.held == 0).await;
+    let clusters = zms.status().sends.pool.clusters;
+    assert!(matches!(&clusters[..], [only] if only.cluster.is_some() && only.used > 0), "{clusters:?}");
+}
