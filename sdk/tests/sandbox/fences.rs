@@ -161,7 +161,7 @@ type Receipts = BTreeMap<usize, Vec<Receipt>>;
 /// Sends of 64 tasks, several of each under way at a time, until told to stop.
 struct Load {
     stop: Arc<AtomicBool>,
-    acknowledged: Arc<AtomicUsize>,
+    acknowledged: Arc<[AtomicUsize; TASKS]>,
     tasks: Vec<JoinHandle<Vec<Receipt>>>,
 }
 
@@ -169,7 +169,8 @@ const TASKS: usize = 64;
 
 impl Load {
     fn start(zms: &Zms) -> Self {
-        let (stop, acknowledged) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
+        let stop = Arc::<AtomicBool>::default();
+        let acknowledged = Arc::new([const { AtomicUsize::new(0) }; TASKS]);
         let tasks = (0..TASKS).map(|key| {
             let (zms, stop, acknowledged) = (zms.clone(), stop.clone(), acknowledged.clone());
             tokio::spawn(async move {
@@ -181,7 +182,7 @@ impl Load {
                         .collect();
                     for sending in sendings {
                         receipts.push(sending.await.unwrap());
-                        acknowledged.fetch_add(1, Ordering::SeqCst);
+                        acknowledged[key].fetch_add(1, Ordering::SeqCst);
                     }
                 }
                 receipts
@@ -191,11 +192,12 @@ impl Load {
         Self { stop, acknowledged, tasks }
     }
 
-    /// Some more sends of everybody have ended.
+    /// Waits until every task has a receipt for a message that it sent after this call.
     async fn goes_on(&self) {
-        let before = self.acknowledged.load(Ordering::SeqCst);
-        until("sends go on", || async { self.acknowledged.load(Ordering::SeqCst) > before + 4 * TASKS })
-            .await;
+        let before = self.acknowledged.each_ref().map(|count| count.load(Ordering::SeqCst));
+        for (count, before) in self.acknowledged.iter().zip(before) {
+            until("sends go on", || async { count.load(Ordering::SeqCst) > before + 4 }).await;
+        }
     }
 
     async fn end(self) -> Receipts {
