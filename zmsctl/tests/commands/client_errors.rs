@@ -98,10 +98,10 @@ fn consume_fails_at_a_batch_that_it_cannot_decode() {
     if !require_services() {
         return;
     }
-    // A real broker does not store a corrupt batch.
+    // A real broker does not store a corrupt batch, so the mock fails every fetch as such a batch would.
     let (operator, mock) = (Operator::new(), MockCluster::new(1).unwrap());
     mock.create_topic("orders", 1, 1).unwrap();
-    mock.request_errors(RDKafkaApiKey::Fetch, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR__BAD_COMPRESSION]);
+    mock.request_errors(RDKafkaApiKey::Fetch, &[RDKafkaRespErr::RD_KAFKA_RESP_ERR__BAD_COMPRESSION; 100]);
     operator.done(&["cluster", "add", "a", "--bootstrap", &mock.bootstrap_servers()]);
     operator.done(&["topic", "add", "orders", "--cluster", "a"]);
     operator.done(&["group", "add", "billing", "--topic", "orders"]);

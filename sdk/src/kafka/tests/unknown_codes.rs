@@ -51,6 +51,8 @@ fn a_consumer_joins_fetches_and_leaves_in_spite_of_them() {
         ] {
             cluster.native().push_errors(api.key(), &[code]);
         }
+        // The error of the very first fetch does not always reach the application.
+        cluster.native().push_errors(Api::Fetch.key(), &[code; 2]);
         let mut member = Member::join(&cluster, "orders", Listener::passive());
         member.receive(3);
         for request in ["JoinGroup", "Fetch"] {
