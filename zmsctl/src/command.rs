@@ -142,7 +142,7 @@ impl Command {
         match self {
             Self::Cluster(command) => command.run(context).await,
             Self::Topic(command) => command.run(context).await,
-            Self::Group(command) => command.run(&context.admin().await?, context.wait()).await,
+            Self::Group(command) => command.run(context).await,
             Self::Migrate(command) => command.run(context).await,
             Self::Config(command) => Ok(command.run()),
             Self::Clients(args) => args.run(&context.admin().await?).await,

@@ -86,6 +86,19 @@ impl Context {
         Ok(builder.connect().await?)
     }
 
+    /// Opens an admin client for one of the registry's clusters.
+    pub(crate) fn cluster_admin(
+        &self,
+        name: &ClusterName,
+        meta: &ClusterMeta,
+    ) -> Result<Arc<dyn ClusterAdmin>, Failure> {
+        match &self.source {
+            Source::ZooKeeper(_) => open_cluster(name, meta),
+            #[cfg(test)]
+            Source::Memory(_) => Err(Failure::Other("an in-memory registry has no brokers".to_owned())),
+        }
+    }
+
     /// Ends the registry's session.
     pub(crate) async fn close(&self) {
         if let Some(registry) = self.registry.get() {

@@ -3,8 +3,6 @@
 pub(crate) mod lag;
 mod reset;
 
-use std::time::Duration;
-
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 use zms_sdk::{
@@ -14,9 +12,10 @@ use zms_sdk::{
 
 use crate::{
     argument::{ForceArgs, GateArgs, GateChangeArgs, NewArgs, apply, gate_json, setting},
+    context::Context,
     failure::Failure,
     print::note,
-    time,
+    time, unread,
     view::View,
 };
 
@@ -139,11 +138,11 @@ struct SettingArgs {
 }
 
 impl Command {
-    /// `limit` is for each answer of a cluster.
-    pub(crate) async fn run(self, admin: &Admin, limit: Duration) -> Result<View, Failure> {
+    pub(crate) async fn run(self, context: &Context) -> Result<View, Failure> {
+        let (admin, limit) = (&context.admin().await?, context.wait());
         match self {
             Self::Add(args) => args.run(admin).await,
-            Self::Set(args) => args.run(admin).await,
+            Self::Set(args) => args.run(context).await,
             Self::Show { name } => {
                 let group = admin.group(&name).await?;
                 Ok(View::One(json(name.as_str(), &group)))
@@ -171,12 +170,15 @@ impl AddArgs {
 }
 
 impl SetArgs {
-    async fn run(self, admin: &Admin) -> Result<View, Failure> {
+    async fn run(self, context: &Context) -> Result<View, Failure> {
+        let admin = context.admin().await?;
         let cluster = match (&self.cluster, &self.topic) {
             (None, Some(topic)) => Some(admin.topic(topic).await?.cluster),
             (cluster, _) => cluster.clone(),
         };
+        let mut before = None;
         let change = |group: &mut GroupMeta| {
+            before = Some(group.clone());
             if let Some(topic) = &self.topic {
                 group.topic = topic.clone();
             }
@@ -189,9 +191,12 @@ impl SetArgs {
         let group = admin.set_group(&self.name, self.force.safety(), change).await?;
         if cluster.is_some() {
             note(&format!(
-                "members of {} finish what is left on their present cluster, then read from {}",
+                "running members of {} finish what is left on their present cluster, then read from {}",
                 self.name, group.cluster
             ));
+        }
+        if let Some(before) = &before {
+            unread::warn_after_group_change(context, &self.name, before, &group).await;
         }
         Ok(View::One(json(self.name.as_str(), &group)))
     }

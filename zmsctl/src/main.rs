@@ -32,6 +32,7 @@ mod text;
 mod time;
 mod top;
 mod topic;
+mod unread;
 mod verify;
 mod view;
 mod watch;

@@ -7,6 +7,7 @@ mod limits;
 mod registry;
 mod spelling;
 mod topic;
+mod unread;
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -22,6 +23,7 @@ pub(crate) const ABOUT: &str = "\
 Checks that entries can be read, refer to things that exist and agree with one another; that every cluster answers and
 is the one that is meant; that clients can be opened with the settings of every topic and group; and that every topic
 exists on its cluster, has leaders, and has limits that fit: those of brokers, topics, and producers by the registry.
+Also reports unread records on clusters that neither a topic nor its group points to.
 Nothing is changed. A finding that applies to several entries is printed once; --output json lists each.
 
 Clusters are asked in parallel, each with --wait for an answer, so that dead ones cost that time once.
@@ -61,7 +63,12 @@ impl DoctorArgs {
         let (estate, mut findings) = Estate::read(&admin, self).await?;
         findings.extend(registry::check(&estate));
         findings.extend(spelling::check(&estate));
-        findings.extend(kafka::check(&estate, context.wait()).await);
+        let (clusters, unread) = futures_util::future::join(
+            kafka::check(&estate, context.wait()),
+            unread::check(context, &estate, self),
+        )
+        .await;
+        findings.extend(clusters.into_iter().chain(unread));
         findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));
         Ok((estate.scope, findings))
     }

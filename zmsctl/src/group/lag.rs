@@ -60,8 +60,8 @@ pub(crate) fn no_position(group: &GroupName) -> String {
 
 /// Where a group stands on a topic.
 pub(crate) struct Standing {
-    committed: BTreeMap<i32, i64>,
-    logs: Vec<LogRange>,
+    pub(crate) committed: BTreeMap<i32, i64>,
+    pub(crate) logs: Vec<LogRange>,
 }
 
 impl Standing {

@@ -2,6 +2,8 @@
 
 mod create;
 
+use std::collections::BTreeMap;
+
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use zms_core::name::shell_quoted;
@@ -17,6 +19,7 @@ use crate::{
     failure::Failure,
     moves::begin::{self, MigrateArgs},
     print::note,
+    unread::{self, TopicChange, clusters_of},
     view::{PROBLEM, View, list},
 };
 
@@ -130,7 +133,7 @@ impl Command {
         match self {
             Self::Create(args) => args.run(context).await,
             Self::Add(args) => args.run(&admin.await?).await,
-            Self::Set(args) => args.run(&admin.await?).await,
+            Self::Set(args) => args.run(context).await,
             Self::Migrate(args) => args.run(context).await,
             Self::Show { name } => {
                 let topic = admin.await?.topic(&name).await?;
@@ -157,8 +160,11 @@ impl AddArgs {
 }
 
 impl SetArgs {
-    async fn run(self, admin: &Admin) -> Result<View, Failure> {
-        let change = |_: &TopicName, topic: &mut TopicMeta| {
+    async fn run(self, context: &Context) -> Result<View, Failure> {
+        let admin = context.admin().await?;
+        let mut before = BTreeMap::new();
+        let change = |name: &TopicName, topic: &mut TopicMeta| {
+            before.insert(name.clone(), clusters_of(&topic.cluster, topic.gate.as_ref()));
             if let Some(cluster) = &self.cluster {
                 topic.cluster = cluster.clone();
             }
@@ -166,6 +172,22 @@ impl SetArgs {
             self.settings.apply(topic, &self.unset_producer);
         };
         let results = admin.set_topics(&self.names, self.force.safety(), change).await;
+        let changes = self.names.iter().zip(&results).filter_map(|(name, result)| {
+            let meta = result.as_ref().ok()?.clone();
+            let left = before.get(name)? - &clusters_of(&meta.cluster, meta.gate.as_ref());
+            Some((name.clone(), TopicChange { meta, left }))
+        });
+        let changes = changes.collect();
+        let view = self.report(&admin, results).await;
+        unread::warn_after_topic_change(context, &changes).await;
+        view
+    }
+
+    async fn report(
+        &self,
+        admin: &Admin,
+        results: Vec<Result<TopicMeta, AdminError>>,
+    ) -> Result<View, Failure> {
         let Some(cluster) = &self.cluster else { return answer(&self.names, results.into_iter().map(told)) };
         let behind = left_behind(admin, &self.names, cluster).await;
         let results = self.names.iter().zip(results).map(|(name, result)| match (result, &behind) {

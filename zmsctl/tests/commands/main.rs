@@ -15,4 +15,5 @@ mod operator;
 mod readme;
 mod secured;
 mod topics;
+mod unread;
 mod verify;

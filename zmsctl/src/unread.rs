@@ -1,0 +1,377 @@
+//! Finds records that a group has not read on a cluster that its route does not name.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures_util::{StreamExt, future::join_all, stream};
+use zms_core::{migration::History, name::shell_quoted, path};
+use zms_sdk::{
+    ClusterName, GroupName, TopicName,
+    admin::{AdminError, ClusterMeta, Gate, GroupMeta, TopicMeta},
+    engine::port::{ClusterAdmin, EngineError, FailureKind},
+};
+
+use crate::{
+    context::{Context, ask},
+    failure::Failure,
+    group::lag::Standing,
+    print::note,
+    text::{counted, first_few},
+};
+
+/// The request timeout after a route change, which may be a failover from a dead cluster.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// All requests to one cluster share this many request timeouts.
+const TIMEOUTS_PER_CLUSTER: u32 = 4;
+const CONCURRENT_REGISTRY_READS: usize = 32;
+
+/// A group, and a cluster to search for its unread records.
+#[derive(Clone)]
+pub(crate) struct Query {
+    pub(crate) cluster: ClusterName,
+    pub(crate) group: GroupName,
+    pub(crate) meta: GroupMeta,
+    pub(crate) topic_cluster: ClusterName,
+}
+
+/// The result of [`search`].
+#[derive(Default)]
+pub(crate) struct Report {
+    pub(crate) unread: Vec<Unread>,
+    pub(crate) unknown: BTreeMap<ClusterName, Unknown>,
+}
+
+/// The clusters that a route names.
+pub(crate) fn clusters_of(cluster: &ClusterName, gate: Option<&Gate>) -> BTreeSet<ClusterName> {
+    std::iter::once(cluster).chain(gate.map(|gate| &gate.cluster)).cloned().collect()
+}
+
+/// A topic after a change, with the clusters that it no longer names.
+pub(crate) struct TopicChange {
+    pub(crate) meta: TopicMeta,
+    pub(crate) left: BTreeSet<ClusterName>,
+}
+
+/// Warns about the groups of `topics` that will not read the clusters that those have left.
+pub(crate) async fn warn_after_topic_change(context: &Context, topics: &BTreeMap<TopicName, TopicChange>) {
+    if topics.values().all(|topic| topic.left.is_empty()) {
+        return;
+    }
+    let groups = match async { Ok::<_, Failure>(context.admin().await?.groups().await?) }.await {
+        Ok(groups) => groups,
+        Err(failure) => return warn_unchecked(&failure),
+    };
+    let mut queries = Vec::new();
+    for entry in groups {
+        let meta = entry.meta.inspect_err(|error| warn_unchecked(error));
+        let (Ok(group), Ok(Some(meta))) = (GroupName::new(&entry.name), meta) else { continue };
+        let Some(topic) = topics.get(&meta.topic) else { continue };
+        queries.extend(Query::for_clusters(&group, &meta, &topic.meta, &topic.left));
+    }
+    if !queries.is_empty() {
+        warn(context, queries).await;
+        note("sends in flight may still reach the previous cluster; `zmsctl doctor` finds those records");
+    }
+}
+
+/// Warns about unread records on the clusters that a group has left.
+pub(crate) async fn warn_after_group_change(
+    context: &Context,
+    group: &GroupName,
+    before: &GroupMeta,
+    after: &GroupMeta,
+) {
+    let left = &clusters_of(&before.cluster, before.gate.as_ref())
+        - &clusters_of(&after.cluster, after.gate.as_ref());
+    if left.is_empty() || before.topic != after.topic {
+        return;
+    }
+    match async { Ok::<_, Failure>(context.admin().await?.topic(&after.topic).await?) }.await {
+        Ok(topic) => warn(context, Query::for_clusters(group, after, &topic, &left)).await,
+        Err(failure) => warn_unchecked(&failure),
+    }
+}
+
+async fn warn(context: &Context, queries: Vec<Query>) {
+    let report = search(context, queries, context.wait().min(SHORT_TIMEOUT)).await;
+    for unread in &report.unread {
+        let level = if unread.is_stranded() { "warning" } else { "note" };
+        note(&format!("{level}: group {} {}", unread.query.group, unread.summary()));
+        note(&format!("  {}", unread.meaning()));
+        note(&format!("  do: {}", unread.action()));
+    }
+    for (cluster, unknown) in &report.unknown {
+        note(&format!("warning: cluster {cluster}: {}; `zmsctl doctor` checks again", unknown.summary()));
+    }
+}
+
+fn warn_unchecked(error: &dyn std::fmt::Display) {
+    note(&format!(
+        "warning: unread records on the previous cluster are unknown: {error}; `zmsctl doctor` checks again"
+    ));
+}
+
+/// Queries the clusters in parallel, with `timeout` for each request. Skips topics with a running migration.
+pub(crate) async fn search(context: &Context, queries: Vec<Query>, timeout: Duration) -> Report {
+    let topics: BTreeSet<_> = queries.iter().map(|query| query.meta.topic.clone()).collect();
+    let histories: BTreeMap<_, _> = stream::iter(topics)
+        .map(|topic| async move { (topic.clone(), migrated_ends(context, &topic).await) })
+        .buffer_unordered(CONCURRENT_REGISTRY_READS)
+        .collect()
+        .await;
+    let mut report = Report::default();
+    let mut by_cluster: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for query in queries {
+        match &histories[&query.meta.topic] {
+            Ok(None) => {}
+            Ok(Some(ends)) => {
+                let ends = ends.get(&query.cluster).cloned().unwrap_or(MigratedEnds::Offsets(Vec::new()));
+                by_cluster.entry(query.cluster.clone()).or_default().push((query, ends));
+            }
+            Err(failure) => report.add_unknown(&query, failure),
+        }
+    }
+    let searches = by_cluster
+        .iter()
+        .map(|(cluster, queries)| search_cluster(context, cluster, queries.clone(), timeout));
+    for (queries, answers) in by_cluster.values().zip(join_all(searches).await) {
+        for (index, (query, _)) in queries.iter().enumerate() {
+            match answers.as_ref().map(|answers| &answers[index]) {
+                Ok(Ok(unread)) => report.unread.extend(unread.clone()),
+                Ok(Err(error)) => report.add_unknown(query, error),
+                Err(failure) => report.add_unknown(query, failure),
+            }
+        }
+    }
+    report
+}
+
+impl Query {
+    /// One query for each of `clusters` that the group does not read.
+    pub(crate) fn for_clusters(
+        group: &GroupName,
+        meta: &GroupMeta,
+        topic: &TopicMeta,
+        clusters: &BTreeSet<ClusterName>,
+    ) -> Vec<Self> {
+        let query = |cluster| Self {
+            cluster,
+            group: group.clone(),
+            meta: meta.clone(),
+            topic_cluster: topic.cluster.clone(),
+        };
+        (clusters - &clusters_of(&meta.cluster, meta.gate.as_ref())).into_iter().map(query).collect()
+    }
+}
+
+impl Report {
+    fn add_unknown(&mut self, query: &Query, error: &dyn std::fmt::Display) {
+        let first = || Unknown { groups: Vec::new(), first_error: error.to_string() };
+        self.unknown.entry(query.cluster.clone()).or_insert_with(first).groups.push(query.group.clone());
+    }
+}
+
+/// The groups that could not be checked on one cluster.
+pub(crate) struct Unknown {
+    groups: Vec<GroupName>,
+    first_error: String,
+}
+
+impl Unknown {
+    pub(crate) fn summary(&self) -> String {
+        let names: Vec<_> = self.groups.iter().map(GroupName::as_str).collect();
+        let groups = counted(names.len() as u64, "group");
+        format!("unread records are unknown for {groups} ({}): {}", first_few(&names), self.first_error)
+    }
+}
+
+/// A group's backlog on a cluster that its route does not name.
+#[derive(Clone)]
+pub(crate) struct Unread {
+    pub(crate) query: Query,
+    records: u64,
+    has_members: bool,
+    has_offsets: bool,
+    /// The partitions without a committed offset, by the offset at which the group has to start.
+    start_offsets: BTreeMap<i64, Vec<i32>>,
+}
+
+impl Unread {
+    /// Whether the records are known to stay unread unless the operator acts.
+    pub(crate) fn is_stranded(&self) -> bool {
+        !self.has_members && !self.query.meta.broadcast
+    }
+
+    pub(crate) fn summary(&self) -> String {
+        let Query { cluster, meta, .. } = &self.query;
+        let verb = if meta.broadcast { "may have up to" } else { "has" };
+        format!(
+            "{verb} {} of topic {} on cluster {cluster}",
+            counted(self.records, "unread record"),
+            meta.topic
+        )
+    }
+
+    pub(crate) fn meaning(&self) -> &'static str {
+        if self.query.meta.broadcast {
+            "the number is unknown because each instance of a broadcast group keeps its own offsets"
+        } else if self.has_members {
+            "members are still connected there; records that remain when they leave are not handled"
+        } else if self.has_offsets {
+            "the group does not point to that cluster and has no members there"
+        } else {
+            "the group does not point to that cluster; it has no offsets there, so records older than the group count too"
+        }
+    }
+
+    pub(crate) fn action(&self) -> String {
+        let Query { cluster, group, meta, topic_cluster } = &self.query;
+        let group = shell_quoted(group.as_str());
+        let lag = format!("`zmsctl group lag {group} --cluster {cluster}`");
+        let visit = format!("`zmsctl group set {group} --cluster {cluster} --force`");
+        let back = format!("`zmsctl group set {group} --cluster {topic_cluster}`");
+        if cluster == topic_cluster {
+            return format!("{back} returns the group to its topic's cluster");
+        }
+        if meta.broadcast {
+            return format!("if instances missed them, run {visit} while all are running, then {back}");
+        }
+        if self.has_members {
+            return format!("check that {lag} reaches 0");
+        }
+        // Without committed offsets, a member that starts there would follow `consumeFrom`.
+        let reset = format!("zmsctl group reset-offsets {group} --cluster {cluster} --to");
+        let mut resets = String::new();
+        for (offset, partitions) in &self.start_offsets {
+            let is_all = !self.has_offsets && self.start_offsets.len() == 1;
+            let flags: Vec<_> =
+                partitions.iter().filter(|_| !is_all).map(|id| format!(" --partition {id}")).collect();
+            let _ = write!(resets, "`{reset} {offset}{}`, ", flags.concat());
+        }
+        format!(
+            "run {resets}{visit}, let the service run until {lag} shows 0, then run {back}. To skip them instead: `{reset} latest`"
+        )
+    }
+}
+
+/// The end of the records that a completed migration left on its source. Groups added later are not meant to read them.
+#[derive(Clone)]
+enum MigratedEnds {
+    Offsets(Vec<i64>),
+    /// The migration's end offsets are not recorded.
+    WholeLog,
+}
+
+/// Returns `None` while a migration is running.
+async fn migrated_ends(
+    context: &Context,
+    topic: &TopicName,
+) -> Result<Option<BTreeMap<ClusterName, MigratedEnds>>, Failure> {
+    let Some(record) = context.admin().await?.migration(topic).await? else {
+        return Ok(Some(BTreeMap::new()));
+    };
+    if record.is_running() {
+        return Ok(None);
+    }
+    let path = path::migration_history(topic);
+    let node = context.registry().await?.read(&path).await.map_err(AdminError::from)?;
+    let history =
+        node.map_or(Ok(None), |node| History::parse(&path, &node.data)).map_err(AdminError::Unreadable)?;
+    let closed = record.closed.previous.into_keys().map(|cluster| (cluster, MigratedEnds::WholeLog));
+    let mut ends: BTreeMap<_, _> = closed.collect();
+    for past in history.into_iter().flat_map(|history| history.moves) {
+        let offsets = [past.final_to, past.drain_to].into_iter().find(|offsets| !offsets.is_empty());
+        ends.extend(offsets.map(|offsets| (past.from, MigratedEnds::Offsets(offsets))));
+    }
+    Ok(Some(ends))
+}
+
+/// Returns one answer for each query.
+async fn search_cluster(
+    context: &Context,
+    cluster: &ClusterName,
+    queries: Vec<(Query, MigratedEnds)>,
+    timeout: Duration,
+) -> Result<Vec<Result<Option<Unread>, EngineError>>, Failure> {
+    let admin = context.admin().await?;
+    let (meta, clusters) = (admin.cluster(cluster).await?, admin.clusters().await?);
+    let client = context.cluster_admin(cluster, &meta)?;
+    let probe = Probe { client, timeout, deadline: Instant::now() + timeout * TIMEOUTS_PER_CLUSTER };
+    ask(move || {
+        let id = probe.client.cluster_id(timeout).map_err(|error| Failure::Other(error.to_string()))?;
+        if meta.kafka_id.as_ref().is_some_and(|expected| *expected != id) {
+            return Err(Failure::Other(format!("its address leads to another Kafka cluster, {id}")));
+        }
+        // A group may read this Kafka cluster under another name.
+        let is_same =
+            |other: &ClusterMeta| other.kafka_id.as_ref() == Some(&id) || other.bootstrap == meta.bootstrap;
+        let aliases =
+            clusters.iter().filter(|entry| matches!(&entry.meta, Ok(Some(other)) if is_same(other)));
+        let aliases: BTreeSet<_> = aliases.map(|entry| entry.name.as_str()).collect();
+        let answer = |(query, ends): (Query, _)| {
+            if aliases.contains(query.meta.cluster.as_str()) { Ok(None) } else { probe.unread(query, &ends) }
+        };
+        Ok(queries.into_iter().map(answer).collect())
+    })
+    .await
+}
+
+/// Sends blocking requests to one cluster until a deadline.
+struct Probe {
+    client: Arc<dyn ClusterAdmin>,
+    timeout: Duration,
+    deadline: Instant,
+}
+
+impl Probe {
+    fn unread(&self, query: Query, migrated: &MigratedEnds) -> Result<Option<Unread>, EngineError> {
+        let (group, topic) = (&query.group, &query.meta.topic);
+        if self.client.topic(topic, self.timeout()?)?.is_none() {
+            return Ok(None);
+        }
+        let standing = Standing::ask(&self.client, group, topic, self.timeout()?)?;
+        let mut start_offsets: BTreeMap<i64, Vec<i32>> = BTreeMap::new();
+        let (mut records, mut has_records) = (0, false);
+        for (index, (partition, log)) in (0..).zip(&standing.logs).enumerate() {
+            let committed = standing.committed.get(&partition).copied();
+            let start = committed.or(match migrated {
+                MigratedEnds::Offsets(ends) => ends.get(index).copied(),
+                MigratedEnds::WholeLog => Some(log.high),
+            });
+            // Like a consumer, fall back to the log start if the offset is out of range.
+            let start = start.filter(|start| (log.low..=log.high).contains(start)).unwrap_or(log.low);
+            if committed.is_none() {
+                start_offsets.entry(start).or_default().push(partition);
+            }
+            records += log.high.abs_diff(start);
+            if !has_records && start < log.high {
+                // The range may hold only transaction markers. If it cannot be fetched, its offsets count.
+                let fetched = self.client.has_messages(topic, (partition, start..log.high), self.timeout()?);
+                has_records = fetched.unwrap_or(true);
+            }
+        }
+        if !has_records {
+            return Ok(None);
+        }
+        let has_members = !self.client.members(group, topic, self.timeout()?)?.is_empty();
+        Ok(Some(Unread {
+            query,
+            records,
+            has_members,
+            has_offsets: !standing.committed.is_empty(),
+            start_offsets,
+        }))
+    }
+
+    fn timeout(&self) -> Result<Duration, EngineError> {
+        let remaining = self.deadline.checked_duration_since(Instant::now());
+        remaining.map(|remaining| remaining.min(self.timeout)).ok_or_else(|| EngineError {
+            kind: FailureKind::Unreachable,
+            reason: format!("the check timed out after {:?}", self.timeout * TIMEOUTS_PER_CLUSTER),
+        })
+    }
+}

@@ -1,0 +1,185 @@
+//! Records that a manual switch leaves on a cluster.
+
+use std::{
+    net::TcpListener,
+    time::{Duration, Instant},
+};
+
+use zms_integration_tests::services::require_services;
+
+use crate::{
+    doctor::write,
+    operator::{Ended, Operator, end, interrupt},
+};
+
+#[track_caller]
+fn run(operator: &Operator, line: &str) -> Ended {
+    operator.run(&line.split_whitespace().collect::<Vec<_>>()).expect(0)
+}
+
+/// Adds a topic and a group on cluster a, and creates the topic on b too.
+fn topic_on_both(operator: &Operator) -> String {
+    let name = operator.topic_and_group("2");
+    run(operator, &format!("topic create {name} --cluster b --partitions 2"));
+    for cluster in ["a", "b"] {
+        // Waits for the group coordinator.
+        run(operator, &format!("group lag {name} --cluster {cluster} --wait 60s"));
+    }
+    name
+}
+
+fn wait_for_no_lag(operator: &Operator, command: &str) {
+    let deadline = Instant::now() + Duration::from_secs(90);
+    while !run(operator, command).stderr.contains(": 0 messages behind") {
+        assert!(Instant::now() < deadline, "{command} does not reach 0");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}
+
+/// The printed commands that recover the records, and the one that skips them.
+fn advice(stderr: &str) -> (Vec<&str>, &str) {
+    let line = stderr.lines().find(|line| line.starts_with("  do: ")).expect(stderr);
+    let mut commands: Vec<_> = line.split('`').filter_map(|part| part.strip_prefix("zmsctl ")).collect();
+    let skip = commands.pop().unwrap();
+    (commands, skip)
+}
+
+#[track_caller]
+fn assert_contains(text: &str, expected: &str) {
+    assert!(text.contains(expected), "no {expected:?} in {text}");
+}
+
+#[track_caller]
+fn assert_nothing_unread(operator: &Operator) {
+    let report = run(operator, "doctor").stdout;
+    assert!(!report.contains("unread record"), "{report}");
+}
+
+#[test]
+fn printed_commands_make_a_running_group_handle_the_records_of_a_reverted_switch() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let name = topic_on_both(&operator);
+    let consumer = operator.spawn(&["consume", &name, "--timeout", "100s", "-o", "json"]);
+    run(&operator, &format!("produce {name} before"));
+    wait_for_no_lag(&operator, &format!("group lag {name}"));
+    run(&operator, &format!("topic set {name} --cluster b --force"));
+    run(&operator, &format!("produce {name} during --count 3"));
+
+    let warning = run(&operator, &format!("topic set {name} --cluster a --force")).stderr;
+    let expected = format!("has 3 unread records of topic {name} on cluster b");
+    assert_contains(&warning, &format!("warning: group {name} {expected}"));
+    for scope in ["", "--cluster b", &format!("--topic {name}")] {
+        assert_contains(&run(&operator, &format!("doctor {scope}")).stdout, &expected);
+    }
+    for command in advice(&warning).0 {
+        if command.starts_with("group lag") {
+            wait_for_no_lag(&operator, command);
+        } else {
+            run(&operator, command);
+        }
+    }
+    run(&operator, &format!("produce {name} after"));
+    wait_for_no_lag(&operator, &format!("group lag {name}"));
+    interrupt(&consumer);
+    let payloads: Vec<_> = end(consumer).json_lines().iter().map(|line| line["payload"].clone()).collect();
+    assert_eq!(payloads, ["before", "during", "during", "during", "after"]);
+    assert_nothing_unread(&operator);
+}
+
+#[test]
+fn stopped_group_that_starts_at_latest_recovers_its_records() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let name = topic_on_both(&operator);
+    run(&operator, &format!("topic set {name} --cluster b --force"));
+    run(&operator, &format!("group set {name} --cluster b --consume-from latest"));
+    run(&operator, &format!("produce {name} during --count 2"));
+    let still_reading = run(&operator, &format!("topic set {name} --cluster a --force")).stderr;
+    assert!(!still_reading.contains("unread"), "{still_reading}");
+
+    let warning = run(&operator, &format!("group set {name} --cluster a")).stderr;
+    assert_contains(&warning, "has 2 unread records");
+    for command in advice(&warning).0 {
+        if command.starts_with("group lag") {
+            let handled = run(&operator, &format!("consume {name} --max 2 --timeout 60s")).stdout;
+            assert_eq!(handled.matches("during").count(), 2);
+        }
+        run(&operator, command);
+    }
+    assert_nothing_unread(&operator);
+}
+
+#[test]
+fn records_of_a_removed_gray_release_are_reported_until_skipped() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let name = topic_on_both(&operator);
+    run(&operator, &format!("topic set {name} --gate-addresses 127.0.0.1 --gate-cluster b"));
+    end(operator.command(&["produce", &name, "gray"]).env("ZMS_IP", "127.0.0.1").spawn().unwrap()).expect(0);
+    let warning = run(&operator, &format!("topic set {name} --no-gate")).stderr;
+    assert_contains(&warning, "has 1 unread record of");
+    run(&operator, advice(&warning).1);
+    assert_nothing_unread(&operator);
+}
+
+#[test]
+fn unreachable_cluster_is_reported_as_unknown() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let name = operator.topic_and_group("1");
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    run(&operator, &format!("cluster add c --bootstrap {} --no-kafka-id", silent.local_addr().unwrap()));
+    run(&operator, &format!("topic set {name} --cluster c --force"));
+    let expected = "cluster c: unread records are unknown for 1 group";
+    assert_contains(&run(&operator, &format!("topic set {name} --cluster a --force")).stderr, expected);
+    assert_contains(&run(&operator, &format!("doctor --topic {name} --wait 5s")).stdout, expected);
+}
+
+#[test]
+fn history_of_a_completed_migration_is_not_reported() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let name = topic_on_both(&operator);
+    run(&operator, &format!("produce {name} old --count 3"));
+    run(&operator, &format!("group reset-offsets {name} --to latest"));
+    run(&operator, &format!("topic migrate {name} --to b --replica-lag 1s --linger 1s"));
+    run(&operator, &format!("group add {name}-later --topic {name}"));
+    assert_nothing_unread(&operator);
+
+    run(&operator, &format!("group reset-offsets {name} --cluster a --to earliest"));
+    assert_contains(&run(&operator, "doctor").stdout, &format!("group {name}: has 3 unread records"));
+}
+
+#[test]
+fn source_of_a_running_migration_is_not_reported() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let name = topic_on_both(&operator);
+    run(&operator, &format!("produce {name} late"));
+
+    // A second registry, in which the topic and the group are already on b.
+    let operator = Operator::with_clusters();
+    let group = format!(r#"{{"schema":1,"topic":"{name}","cluster":"b"}}"#);
+    write(
+        &operator,
+        &[(&format!("/zms/topic/{name}"), "clusterName=b"), (&format!("/zms/consumergroup/{name}"), &group)],
+    );
+    assert_contains(&run(&operator, "doctor").stdout, "has 1 unread record");
+    let record =
+        r#"{"schema":1,"id":"m1","phase":"closing","mode":"ordered","from":"a","to":"b","tail":"a"}"#;
+    write(&operator, &[(&format!("/zms/migration/{name}"), record)]);
+    assert_nothing_unread(&operator);
+}
