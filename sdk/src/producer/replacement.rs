@@ -105,11 +105,15 @@ impl Topic {
         }
     }
 
-    /// The route in use, if it leads to this cluster. Different Kafka cluster ids mean that the name was reassigned.
+    /// The route in use, if it leads to this cluster. The name counts as reassigned to another cluster only if both the
+    /// address and the Kafka cluster id have changed: either alone may be a typing error.
     fn active_on(&self, cluster: &ClusterSpec) -> Option<Arc<Active>> {
         self.active.load_full().filter(|active| {
-            let ids = active.route.cluster.kafka_id.as_ref().zip(cluster.kafka_id.as_ref());
-            *active.cluster() == cluster.name && ids.is_none_or(|(current, new)| current == new)
+            let current = &active.route.cluster;
+            let ids = current.kafka_id.as_ref().zip(cluster.kafka_id.as_ref());
+            let is_reassigned =
+                current.bootstrap != cluster.bootstrap && ids.is_some_and(|(old, new)| old != new);
+            current.name == cluster.name && !is_reassigned
         })
     }
 }

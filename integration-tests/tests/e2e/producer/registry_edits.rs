@@ -65,5 +65,12 @@ async fn a_bad_cluster_entry_is_reported_and_sends_continue() {
     write(entry(&a.bootstrap(), r#""message.max.bytes":"500000""#)).await;
     eventually("a valid edit is applied", || zms.status().sends.switches == 1).await;
     assert_eq!(send().await.unwrap().offset, Some(8));
+
+    let with_id = |id: &str| format!(r#"{{"schema":1,"bootstrap":"{}","clusterId":"{id}"}}"#, a.bootstrap());
+    write(with_id(a.id())).await;
+    eventually("the cluster id is applied", || zms.status().sends.switches == 2).await;
+    write(with_id("mistyped")).await;
+    eventually("a wrong cluster id is reported", || !zms.status().troubles.is_empty()).await;
+    assert_eq!(send().await.unwrap().offset, Some(9));
     zms.close(CLOSE_LIMIT).await.unwrap();
 }
