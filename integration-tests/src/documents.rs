@@ -14,13 +14,14 @@ pub struct Line {
     pub is_mention: bool,
 }
 
-const DOCUMENTS: [&str; 7] = [
+const DOCUMENTS: [&str; 8] = [
     "README.md",
     "CHANGELOG.md",
     "benchmarks/RESULTS.md",
     "docs/compatibility.md",
     "docs/design.md",
     "docs/operations.md",
+    "docs/testing.md",
     "docs/tuning.md",
 ];
 
