@@ -254,7 +254,7 @@ mod tests {
             ("lag billing > 1", 4, "( and a group"),
             ("lag() > 1", 4, "the name of a group"),
             ("send_rate(a b) > 1", 10, "the name of a topic"),
-            ("lag(billing > 1", 4, "the name of a group"),
+            ("lag(billing > 1", 15, ")"),
             ("lag(billing) 1", 13, "one of > >= < <="),
             ("lag(billing) > many for 2m", 15, "a number"),
             ("age(billing) > 5", 15, "a duration"),
