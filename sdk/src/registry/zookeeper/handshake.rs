@@ -9,7 +9,7 @@ use std::{
 
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, Stream,
-    crypto::aws_lc_rs,
+    crypto::{CryptoProvider, aws_lc_rs},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
 };
 use zookeeper_client::{Client, Connector, Error, TlsOptions};
@@ -104,7 +104,11 @@ fn converse(tls: &ZooKeeperTls, host: &str, mut stream: TcpStream) -> io::Result
 fn client_config(tls: &ZooKeeperTls) -> Result<ClientConfig, rustls::Error> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(tls.ca.as_deref()));
-    let builder = ClientConfig::builder().with_root_certificates(roots);
+    let provider =
+        CryptoProvider::get_default().map_or_else(|| Arc::new(aws_lc_rs::default_provider()), Arc::clone);
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots);
     match PrivateKeyDer::from_pem_slice(tls.key.as_deref().unwrap_or_default().as_bytes()) {
         Ok(key) => builder.with_client_auth_cert(certificates(tls.certificate.as_deref()).collect(), key),
         Err(_) => Ok(builder.with_no_client_auth()),
