@@ -18,6 +18,7 @@ const KEPT: [Kept; 4] = [Kept::NoLoss, Kept::AtLeastOnce, Kept::KeyOrder, Kept::
 const OFFSETS: &str = "__consumer_offsets";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test full"]
 async fn a_group_outlives_the_broker_that_leads_its_partitions_and_the_one_that_coordinates_it() {
     if !require_services() {
         return;

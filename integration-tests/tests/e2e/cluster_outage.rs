@@ -16,6 +16,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(40);
 const NEVER: Duration = Duration::from_secs(3600);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test full"]
 async fn services_leave_a_dead_cluster_and_its_remainder_is_handled_when_it_is_back() {
     if !require_services() {
         return;

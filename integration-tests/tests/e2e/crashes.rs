@@ -56,6 +56,7 @@ async fn after_a_member_is_killed_only_uncommitted_work_is_delivered_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test full"]
 async fn a_broker_restart_loses_nothing_and_keeps_the_order() {
     if !require_services() {
         return;

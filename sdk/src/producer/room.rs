@@ -286,6 +286,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "slow: ./dev test full"]
     async fn giving_up_in_the_instant_of_the_grant_loses_nothing() {
         let account = undivided(100);
         for _ in 0..10_000 {

@@ -39,6 +39,7 @@ fn ends_count_what_an_open_transaction_has_written_and_tell_where_it_begins() {
 }
 
 #[test]
+#[ignore = "slow: ./dev test full"]
 fn what_was_acknowledged_is_below_the_end_also_after_its_leader_died() {
     if !require_services() {
         return;

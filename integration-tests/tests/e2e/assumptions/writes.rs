@@ -27,6 +27,7 @@ const PRODUCERS: [&[(&str, &str)]; 5] = [
 ];
 
 #[test]
+#[ignore = "slow: ./dev test full"]
 fn a_closed_topic_takes_no_record_while_reading_and_replication_go_on_and_it_opens_again() {
     if !require_services() {
         return;

@@ -6,16 +6,19 @@ use zms_integration_tests::services::require_services;
 use super::program;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test full"]
 async fn nothing_is_lost_or_reordered_when_a_producer_a_member_and_the_coordinator_are_killed() {
     attack_often(Kind::Kill).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test full"]
 async fn nothing_is_lost_when_the_registry_restarts_or_cannot_be_reached() {
     attack_often(Kind::Registry).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test full"]
 async fn a_strict_move_keeps_the_order_even_then() {
     attack_often(Kind::RegistryStrict).await;
 }

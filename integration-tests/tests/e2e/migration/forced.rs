@@ -14,6 +14,7 @@ use super::program;
 const SOME: u64 = 500;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test full"]
 async fn sends_go_on_without_the_dead_cluster_and_what_it_held_is_handled_when_it_is_back() {
     if !require_services() {
         return;

@@ -17,6 +17,7 @@ use super::program;
 const SOME: u64 = 300;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test full"]
 async fn a_topic_with_java_clients_moves_there_and_back_without_loss() {
     if !require_services_and_jdk() {
         return;

@@ -16,6 +16,7 @@ const SOME: u64 = 500;
 const OUTAGE: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test full"]
 async fn members_that_wait_on_the_target_handle_it_after_it_was_away() {
     if !require_services() {
         return;

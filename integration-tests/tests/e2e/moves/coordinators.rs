@@ -9,6 +9,7 @@ use super::ground::{Running, cluster, moves, told};
 const PHASES: [Phase; 4] = [Phase::Prepare, Phase::Fence, Phase::Drain, Phase::Closing];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test full"]
 async fn a_run_that_ends_in_any_phase_is_gone_on_with_by_two_others_at_once() {
     if !require_services() {
         return;

@@ -17,6 +17,7 @@ const LARGE: usize = 60_000;
 const ORDERED: u64 = 400;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: ./dev test full"]
 async fn a_partition_without_a_leader_and_one_with_too_few_replicas_delay_only_their_own_messages() {
     let Some(ground) = Ground::take().await else { return };
     let uneven = ground.topic(&[&[1], &[2], &[3]], &[]).await;

@@ -16,6 +16,7 @@ const EACH: u64 = 250;
 const DEAD_TOPICS: usize = 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: ./dev test full"]
 async fn a_dead_cluster_costs_a_live_one_nothing_and_is_left_by_all_its_topics_at_once() {
     let Some(ground) = Ground::take().await else { return };
     let lively = ground.topic(&[&[1], &[2], &[3]], &[]).await;

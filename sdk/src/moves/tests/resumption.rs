@@ -3,6 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: ./dev test full"]
 async fn a_move_whose_run_is_killed_at_any_write_is_seen_through_by_another() {
     for mode in [Mode::Ordered, Mode::Strict, Mode::Fast] {
         let mut writes = 0;

@@ -24,6 +24,7 @@ async fn a_receipt_tells_where_the_message_lies() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: ./dev test full"]
 async fn every_ending_returns_the_room_once() {
     let bench = Bench::new();
     let producer = bench.producer("orders", "a").await;

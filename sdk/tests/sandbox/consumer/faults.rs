@@ -130,6 +130,7 @@ async fn with_the_broker_down_neither_drop_nor_shutdown_blocks_the_runtime() {
 
 /// Everything that a subscription asks a broker, it asks on threads of its own.
 #[tokio::test]
+#[ignore = "slow: ./dev test full"]
 async fn a_broker_that_answers_after_seconds_blocks_no_runtime() {
     let kafka = Kafka::start("a", 2);
     (0..2).for_each(|p| kafka.fill(p, 5));

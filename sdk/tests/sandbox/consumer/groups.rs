@@ -61,6 +61,7 @@ async fn a_message_reaches_its_handler_unchanged_and_only_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: ./dev test full"]
 async fn members_come_and_go_and_nothing_is_lost() {
     for (protocol, properties) in protocols() {
         let kafka = Kafka::start("a", 4);

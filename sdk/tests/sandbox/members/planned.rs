@@ -31,6 +31,7 @@ async fn a_group_goes_along_with_its_topic_and_handles_each_message_once_and_in_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: ./dev test full"]
 async fn two_members_go_there_and_back_three_times_with_old_messages_on_both_sides() {
     let estate = Estate::start(["billing"]).await;
     let (one, two) = (estate.sandbox.connect().await.unwrap(), estate.sandbox.connect().await.unwrap());
