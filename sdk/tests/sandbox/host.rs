@@ -14,7 +14,6 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
     ("tokio", &["test-util", "parking_lot", "tracing", "signal", "process"]),
     ("rdkafka", &["tracing"]),
     ("rdkafka-sys", &["dynamic-linking", "static-linking", "cmake"]),
-    ("openssl-sys", &["vendored"]),
     ("libz-sys", &["static", "zlib-ng"]),
     ("rustls", &["ring", "fips", "custom-provider"]),
     ("parking_lot_core", &["deadlock_detection"]),
@@ -142,4 +141,11 @@ mod process {
         panic::set_hook(hook);
         address
     }
+}
+
+#[test]
+fn only_ssl_vendored_replaces_the_systems_openssl() {
+    let is_vendored = |features| linked_crates(features)["openssl-sys"].contains("vendored");
+    assert!(is_vendored("--features=ssl-vendored"));
+    assert!(!is_vendored("--features=testing,opentelemetry,ssl,gssapi,oidc,zookeeper-sasl,zookeeper-tls"));
 }
