@@ -27,4 +27,5 @@ mod route_change;
 mod routing_zookeeper;
 mod services_kafka;
 mod services_zookeeper;
+mod timestamps;
 mod work_stealing;

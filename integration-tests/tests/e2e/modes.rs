@@ -12,6 +12,8 @@ use zms_sdk::admin::{ConsumeFrom, Safety};
 use zms_sdk::consumer::{AssignmentStrategy, Fault, SeekTo};
 use zms_sdk::{Delivery, GroupName, Message, Outcome, Subscriber, Subscription, TopicName, Zms};
 
+use crate::timestamps::YESTERDAY_MS;
+
 /// Payloads handled, by partition, in order.
 #[derive(Clone, Default)]
 struct Seen(Arc<Mutex<BTreeMap<i32, Vec<String>>>>);
@@ -38,8 +40,8 @@ impl Seen {
 
 async fn send(zms: &Zms, topic: &TopicName, partition: i32, numbers: std::ops::Range<i64>) {
     for number in numbers {
-        // One second between two messages, long ago.
-        let time = 1_700_000_000_000 + number * 1000;
+        // One second between two messages.
+        let time = *YESTERDAY_MS + number * 1000;
         let message = Message::new(number.to_string()).partition(partition).timestamp_ms(time);
         zms.send(topic.as_str(), message).await.unwrap();
     }
@@ -65,7 +67,7 @@ async fn a_new_group_begins_at_a_time_and_seeks_to_times() {
     let (estate, topic, group, zms) = estate(2).await;
     send(&zms, &topic, 0, 0..20).await;
     send(&zms, &topic, 1, 0..5).await;
-    let from = ConsumeFrom::Timestamp(1_700_000_000_000 + 9_500);
+    let from = ConsumeFrom::Timestamp(*YESTERDAY_MS + 9_500);
     let change = |meta: &mut zms_sdk::admin::GroupMeta| meta.consume_from = from;
     estate.admin().set_group(&group, Safety::Forced, change).await.unwrap();
     let seen = Seen::default();
@@ -75,7 +77,7 @@ async fn a_new_group_begins_at_a_time_and_seeks_to_times() {
     eventually("what is sent is handled where nothing was that young", || seen.count() == 12).await;
     assert_eq!((seen.of(0), seen.of(1)), (numbers(10..20), numbers(5..7)));
 
-    let back = SeekTo::Timestamp(1_700_000_000_000 + 18_000);
+    let back = SeekTo::Timestamp(*YESTERDAY_MS + 18_000);
     assert_eq!(sub.seek(0, back).await, Ok(18));
     eventually("it is handled again from there", || seen.of(0).len() == 12).await;
     assert_eq!(seen.of(0), [numbers(10..20), numbers(18..20)].concat());

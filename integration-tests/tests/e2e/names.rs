@@ -8,6 +8,8 @@ use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::{Delivery, Header, Message, Outcome};
 
+use crate::timestamps::YESTERDAY_MS;
+
 #[tokio::test(flavor = "multi_thread")]
 async fn all_parts_of_a_message_arrive_where_the_receipt_says() {
     if !require_services() {
@@ -26,7 +28,7 @@ async fn all_parts_of_a_message_arrive_where_the_receipt_says() {
     let subscription = zms.subscribe(group.as_str()).handle(handler).await.unwrap();
     subscription.ready().await.unwrap();
 
-    let whole = Message::new(vec![0, 255, 128]).key("k").timestamp_ms(1_700_000_000_123);
+    let whole = Message::new(vec![0, 255, 128]).key("k").timestamp_ms(*YESTERDAY_MS);
     let whole = whole.header("repeated", "1").null_header("null").header("repeated", "2").header("empty", "");
     let messages = [
         whole.partition(5),
@@ -53,7 +55,7 @@ async fn all_parts_of_a_message_arrive_where_the_receipt_says() {
         assert!(delivery.timestamp_ms().is_some() && delivery.timestamp_ms() == receipt.timestamp_ms);
     }
     assert_eq!(receipts.iter().map(|r| r.partition).collect::<Vec<_>>(), [5, 1, 2, 7, 0]);
-    assert_eq!(receipts[0].timestamp_ms, Some(1_700_000_000_123));
+    assert_eq!(receipts[0].timestamp_ms, Some(*YESTERDAY_MS));
     zms.close(CLOSE_LIMIT).await.unwrap();
 }
 
