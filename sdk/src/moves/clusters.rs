@@ -21,7 +21,10 @@ use zms_core::{
 };
 
 use crate::{
-    engine::moving::{MoveClient, MoveEngine},
+    engine::{
+        moving::{MoveClient, MoveEngine},
+        port::{EngineError, FailureKind},
+    },
     registry::port::SharedRegistry,
     routing::Secrets,
 };
@@ -80,6 +83,17 @@ impl Clusters {
         });
         let answer = answer.await.unwrap_or_else(Answer::Unreadable);
         (fact, answer)
+    }
+
+    /// Runs a blocking query against a cluster. The closure receives the client and the request timeout.
+    pub(super) async fn query<T: Send + 'static>(
+        &self,
+        cluster: &ClusterName,
+        query: impl FnOnce(&dyn MoveClient, Duration) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        let _permit = self.questions.acquire().await;
+        let result = self.call((cluster, Duration::MAX), move |client| Ok(query(client, ANSWER_LIMIT))).await;
+        result.map_err(|reason| EngineError { kind: FailureKind::Other, reason })?
     }
 
     /// Waits for a turn to have brokers do something.

@@ -86,8 +86,8 @@ use std::{
 
 use tokio::{sync::Semaphore, time::Instant};
 pub use zms_core::migration::{
-    Access, Acl, GroupState, Mode, Obstacle, Operation, PastOutcome, Permits, Phase, Right, Settings, Survey,
-    Warning,
+    Access, Acl, Check, CheckStatus, GroupState, Mode, Obstacle, Operation, PastOutcome, Permits, Phase,
+    Right, Risk, Settings, Survey, Warning,
 };
 use zms_core::{
     migration::{Coordinator, History, Now, Record, Step, Task, Versioned},

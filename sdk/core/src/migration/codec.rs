@@ -19,6 +19,25 @@ impl OtherFields {
         Self((!others.is_empty()).then(|| Value::Object(others).to_string().into()))
     }
 
+    /// Returns a field that was added after format version 1. Such fields are kept here, where older versions preserve them.
+    pub(super) fn get(&self, name: &str) -> Option<Value> {
+        self.fields().get(name).cloned()
+    }
+
+    /// Sets such a field, or removes it.
+    pub(super) fn set(&mut self, name: &str, value: Option<Value>) {
+        let mut fields = self.fields();
+        match value {
+            Some(value) => drop(fields.insert(name.to_owned(), value)),
+            None => fields.retain(|field, _| field != name),
+        }
+        self.0 = (!fields.is_empty()).then(|| Value::Object(fields).to_string().into());
+    }
+
+    fn fields(&self) -> Map {
+        self.0.as_deref().and_then(|text| parse_object(text.as_bytes()).ok()).unwrap_or_default()
+    }
+
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
@@ -54,8 +73,7 @@ impl Writing {
     }
 
     pub(super) fn finish(mut self, others: &OtherFields) -> Bytes {
-        let others = others.0.as_deref().and_then(|text| parse_object(text.as_bytes()).ok());
-        for (name, value) in others.unwrap_or_default() {
+        for (name, value) in others.fields() {
             self.0.entry(name).or_insert(value);
         }
         Value::Object(self.0).to_string().into()

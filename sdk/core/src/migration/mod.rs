@@ -34,6 +34,7 @@
 //! [`Phase::Unknown`], on which traffic is held.
 
 mod ack;
+mod check;
 mod codec;
 mod coordinator;
 mod group_part;
@@ -50,6 +51,7 @@ mod view;
 mod write;
 
 pub use ack::{Ack, AckPhase, Round};
+pub use check::{Check, CheckStatus, Risk};
 pub use codec::OtherFields;
 pub use coordinator::{
     Access, Acl, Answer, BrokerAction, Client, Commit, Coordinator, Ending, Fact, Found, Members, Move, Now,

@@ -1,0 +1,83 @@
+//! Results of the checks that precede a migration.
+
+use std::fmt;
+
+/// The result of one preflight check.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct Check {
+    /// A stable name in kebab case, such as `write-fence`. A check with several findings has one result for each.
+    pub name: &'static str,
+    /// The verdict.
+    pub status: CheckStatus,
+    /// The finding, for people.
+    pub detail: String,
+    /// The fix. Present unless the check passed.
+    pub remedy: Option<String>,
+    /// The risk that an operator can accept to override a block.
+    pub risk: Option<Risk>,
+}
+
+/// The verdict of a [`Check`], in order of severity.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum CheckStatus {
+    /// The brokers confirmed that the condition holds.
+    Pass,
+    /// The migration can start, with a consequence that the operator should know.
+    Warn,
+    /// A fact could not be read. The migration can start, but the risk has not been ruled out.
+    Unknown,
+    /// The migration would lose data or stop traffic, and does not start.
+    Block,
+}
+
+/// A risk that blocks a migration unless the operator accepts it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Risk {
+    /// Consumers that cannot follow the migration stay on the source and receive no new records.
+    StrandedConsumers,
+    /// Producers that cannot follow the migration fail once the source is fenced.
+    StrandedProducers,
+    /// The records of a compacted topic stay on the source.
+    HistoryLoss,
+}
+
+impl Check {
+    /// Creates a result with [`CheckStatus::Pass`].
+    pub fn pass(name: &'static str, detail: impl Into<String>) -> Self {
+        Self { name, status: CheckStatus::Pass, detail: detail.into(), remedy: None, risk: None }
+    }
+
+    /// Creates a result with [`CheckStatus::Warn`].
+    pub fn warn(name: &'static str, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { status: CheckStatus::Warn, remedy: Some(remedy.into()), ..Self::pass(name, detail) }
+    }
+
+    /// Creates a result with [`CheckStatus::Unknown`].
+    pub fn unknown(name: &'static str, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { status: CheckStatus::Unknown, ..Self::warn(name, detail, remedy) }
+    }
+
+    /// Creates a result with [`CheckStatus::Block`].
+    pub fn block(name: &'static str, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { status: CheckStatus::Block, ..Self::warn(name, detail, remedy) }
+    }
+
+    /// Lets an operator override this block by accepting `risk`.
+    #[must_use]
+    pub fn unless_accepted(self, risk: Risk) -> Self {
+        Self { risk: Some(risk), ..self }
+    }
+}
+
+impl fmt::Display for CheckStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Pass => "pass",
+            Self::Warn => "warn",
+            Self::Unknown => "unknown",
+            Self::Block => "block",
+        })
+    }
+}
