@@ -142,6 +142,23 @@ impl KafkaAdmin {
             failure(FailureKind::UnknownTopic, reason)
         })
     }
+
+    /// Reads `default.replication.factor`; the highest value if the brokers disagree.
+    fn default_replication(&self, timeout: Duration) -> Result<i32, EngineError> {
+        const SETTING: &str = "default.replication.factor";
+        let required = |cause: &str| {
+            let reason = format!(
+                "brokers before Kafka 2.4 need an explicit replication factor, and their {SETTING} cannot be read: {cause}"
+            );
+            failure(FailureKind::Unsuited, reason)
+        };
+        let brokers = self.broker_settings(timeout).map_err(|error| match error.kind {
+            FailureKind::Unreachable => error,
+            _ => required(&error.reason),
+        })?;
+        let factors = brokers.iter().filter_map(|broker| broker.settings.get(SETTING)?.parse().ok());
+        factors.max().ok_or_else(|| required("no broker reports it"))
+    }
 }
 
 impl ClusterAdmin for KafkaAdmin {
@@ -159,12 +176,23 @@ impl ClusterAdmin for KafkaAdmin {
     }
 
     fn create_topic(&self, topic: &NewTopic, limit: Duration) -> Result<(), EngineError> {
-        self.request(limit, |client, left| {
-            native::create_topic(client, topic, left).map_err(|error| {
-                let error = reported(&error);
-                failure(error.kind, format!("topic {}: {error}", topic.topic))
+        let deadline = deadline(limit);
+        let left = || deadline.saturating_duration_since(Instant::now());
+        let create = |topic: &NewTopic| {
+            self.request(left(), |client, left| {
+                native::create_topic(client, topic, left).map_err(|error| {
+                    let error = reported(&error);
+                    failure(error.kind, format!("topic {}: {error}", topic.topic))
+                })
             })
-        })
+        };
+        match create(topic) {
+            // Before Kafka 2.4 a request cannot leave the replication factor to the brokers.
+            Err(error) if error.kind == FailureKind::Unsuited && topic.replication.is_none() => {
+                create(&NewTopic { replication: Some(self.default_replication(left())?), ..topic.clone() })
+            }
+            result => result,
+        }
     }
 
     fn has_messages(

@@ -124,7 +124,7 @@ fn create_new(
     let name = &topic.topic;
     let failed = |error: EngineError| Failure::Cluster {
         cluster: cluster.clone(),
-        what: format!("topic {name} was not created{}", hint(&error)),
+        what: format!("topic {name} was not created{}", hint(topic, &error)),
         error,
     };
     let found = client.topic(name, limit).map_err(failed)?;
@@ -138,7 +138,7 @@ fn create_new(
     client.create_topic(topic, limit).map_err(failed)
 }
 
-fn hint(error: &EngineError) -> &'static str {
+fn hint(topic: &NewTopic, error: &EngineError) -> &'static str {
     match error.kind {
         FailureKind::Unreachable => {
             " (look whether the cluster runs and its bootstrap servers are right; when in doubt try again, which tells \
@@ -147,6 +147,9 @@ fn hint(error: &EngineError) -> &'static str {
         // A failed authentication or TLS handshake explains itself.
         FailureKind::Denied if !error.reason.contains("AuthorizationFailed") => "",
         FailureKind::Denied => " (the identity in the cluster's properties needs the right to create topics)",
+        FailureKind::Unsuited if topic.replication.is_none() => {
+            " (--replication is required on this cluster)"
+        }
         _ => " (look at --config, and whether --replication is at most the number of brokers)",
     }
 }
