@@ -74,7 +74,7 @@ impl Clusters {
         join_all(facts.into_iter().map(|fact| self.answer(topic, fact))).await
     }
 
-    async fn answer(&self, topic: &TopicName, fact: Fact) -> (Fact, Answer) {
+    pub(super) async fn answer(&self, topic: &TopicName, fact: Fact) -> (Fact, Answer) {
         let (asked, of) = (fact.clone(), topic.clone());
         let _permit = self.questions.acquire().await;
         let age = if matches!(fact, Fact::Identity { .. }) { LIFETIME } else { Duration::MAX };

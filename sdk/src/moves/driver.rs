@@ -20,6 +20,7 @@ use zms_core::{
 use super::{
     MoveError, Progress, Report, Shared,
     following::Following,
+    preflight::Gate,
     progress::{begins_fence, warnings},
     reader::Reader,
     wake::Wake,
@@ -44,6 +45,7 @@ pub(super) struct Driver {
     coordinator: Coordinator,
     progress: watch::Sender<Progress>,
     wake: Arc<Wake>,
+    gate: Option<Gate>,
     /// The right to have this topic's senders hold.
     fence: Option<OwnedSemaphorePermit>,
     held_since: Option<Instant>,
@@ -69,6 +71,7 @@ impl Driver {
             coordinator,
             progress,
             wake,
+            gate: None,
             fence: None,
             held_since: None,
             longest_hold: Duration::ZERO,
@@ -78,10 +81,19 @@ impl Driver {
         }
     }
 
+    /// Makes the run start with the preflight checks.
+    pub(super) fn gated(self, gate: Gate) -> Self {
+        Self { gate: Some(gate), ..self }
+    }
+
     /// Until the task is done, or cannot be.
     pub(super) async fn run(mut self) -> Result<Report, MoveError> {
         let begun = Instant::now();
         let mut world = self.read().await?;
+        if let Some(gate) = self.gate.take() {
+            gate.check(&self.shared, &self.topic, &self.coordinator, world).await?;
+            world = self.read().await?;
+        }
         loop {
             let step = self.coordinator.step(self.shared.now(), &world);
             if let Step::Look(facts) = step {

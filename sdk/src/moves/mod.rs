@@ -52,7 +52,7 @@
 //!
 //! | to | call |
 //! |---|---|
-//! | look what a move would meet | [`Moves::plan`] |
+//! | look what a move would meet | [`Moves::preflight`], [`Moves::plan`] |
 //! | begin a move and see it through | [`Moves::start`] |
 //! | go on with one that was begun, also with permits: end it without the source's last messages, skip a group, give the source up | [`Moves::resume`] |
 //! | have the topic stay where it is | [`Moves::abort`] |
@@ -70,6 +70,7 @@ mod following;
 mod groups;
 mod options;
 mod past;
+mod preflight;
 mod progress;
 mod reader;
 mod report;
@@ -84,7 +85,10 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::{
+    sync::{Semaphore, watch},
+    time::Instant,
+};
 pub use zms_core::migration::{
     Access, Acl, Check, CheckStatus, GroupState, Mode, Obstacle, Operation, PastOutcome, Permits, Phase,
     Right, Risk, Settings, Survey, Warning,
@@ -95,12 +99,13 @@ use zms_core::{
     path,
 };
 
-use self::{clusters::Clusters, driver::Driver, groups::Groups, reader::Reader};
+use self::{clusters::Clusters, driver::Driver, groups::Groups, preflight::Gate, reader::Reader};
 pub use self::{
     drain::{ClusterDrain, DrainOptions, DrainProgress, TopicDrain, TopicPlan, TopicState},
     error::MoveError,
     options::MoveOptions,
     past::PastMove,
+    preflight::Preflight,
     progress::{Answer, ClientProgress, GroupProgress, Progress, Role},
     report::{Ending, Followed, Report},
     run::Run,
@@ -164,21 +169,28 @@ impl Moves {
     /// # Errors
     /// [`MoveError::Registry`].
     pub async fn plan(&self, topic: &TopicName, wanted: &MoveOptions) -> Result<Survey, MoveError> {
+        Ok(self.preflight(topic, wanted).await?.survey)
+    }
+
+    /// Runs the checks that precede a migration, and returns every result by name. Writes nothing. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MoveError::Registry`].
+    pub async fn preflight(&self, topic: &TopicName, wanted: &MoveOptions) -> Result<Preflight, MoveError> {
         let coordinator = self.coordinator(topic, Task::Move(wanted.to_move()), Permits::default());
-        let mut world = self.reader().read(topic).await?;
-        loop {
-            let survey = coordinator.survey(self.shared.now(), &world);
-            if survey.look.is_empty() {
-                return Ok(survey);
-            }
-            world.facts.extend(self.shared.clusters.ask(topic, survey.look).await);
-        }
+        let world = self.reader().read(topic).await?;
+        Ok(preflight::run(&self.shared, topic, wanted, &coordinator, world).await)
     }
 
     /// Begins a move and sees it through. What refuses it is in the error of [`Run::end`].
     pub fn start(&self, topic: &TopicName, wanted: MoveOptions) -> Run {
         let task = Task::Move(wanted.to_move());
-        self.run(topic, task, wanted.permits)
+        let coordinator = self.coordinator(topic, task, wanted.permits.clone());
+        let (results, preflight) = watch::channel(None);
+        let gate = Gate { options: wanted, results };
+        let driver =
+            |progress| Driver::new(Arc::clone(&self.shared), topic, coordinator, progress).gated(gate);
+        Run::begin(self, topic, driver).with_preflight(preflight)
     }
 
     /// Goes on with the move of this topic that is under way, whoever began it. With permits it may pass what it waits

@@ -6,7 +6,7 @@ use std::{
 };
 
 use zms_core::{
-    migration::{Mode, Move, Permits, Record},
+    migration::{Mode, Move, Permits, Record, Risk},
     name::ClusterName,
     progress::StartTag,
 };
@@ -15,8 +15,9 @@ use zms_core::{
 #[derive(Debug, Clone)]
 pub struct MoveOptions {
     pub(super) to: ClusterName,
-    mode: Mode,
-    accepts_legacy: bool,
+    pub(super) mode: Mode,
+    pub(super) accepts_legacy: bool,
+    accepted_risks: Vec<Risk>,
     hold_limit: Duration,
     pub(super) permits: Permits,
 }
@@ -28,6 +29,7 @@ impl MoveOptions {
             to: cluster,
             mode: Mode::Ordered,
             accepts_legacy: false,
+            accepted_risks: Vec::new(),
             hold_limit: Duration::from_millis(Record::DEFAULT_HOLD_LIMIT_MS),
             permits: Permits::default(),
         }
@@ -46,6 +48,17 @@ impl MoveOptions {
     pub fn accept_legacy(mut self) -> Self {
         self.accepts_legacy = true;
         self
+    }
+
+    /// Accepts a risk: the preflight checks that would block the migration because of it only warn.
+    #[must_use]
+    pub fn accept(mut self, risk: Risk) -> Self {
+        self.accepted_risks.push(risk);
+        self
+    }
+
+    pub(super) fn accepts(&self, risk: Risk) -> bool {
+        self.accepted_risks.contains(&risk)
     }
 
     /// How long a producer holds what is sent in one attempt at most; 10 s by default. No send fails by it whose own

@@ -3,7 +3,7 @@
 use tokio::{sync::watch, task::JoinHandle};
 use zms_core::name::TopicName;
 
-use super::{MoveError, Moves, Progress, Report, driver::Driver};
+use super::{MoveError, Moves, Preflight, Progress, Report, driver::Driver};
 
 /// A run of a move: it goes on by itself, on the runtime that it was begun on.
 ///
@@ -15,6 +15,7 @@ pub struct Run {
     moves: Moves,
     topic: TopicName,
     progress: watch::Receiver<Progress>,
+    preflight: Option<watch::Receiver<Option<Preflight>>>,
     task: JoinHandle<Result<Report, MoveError>>,
 }
 
@@ -26,7 +27,17 @@ impl Run {
     ) -> Self {
         let (told, progress) = watch::channel(Progress::of(topic, None));
         let task = tokio::spawn(driver(told).run());
-        Self { moves: moves.clone(), topic: topic.clone(), progress, task }
+        Self { moves: moves.clone(), topic: topic.clone(), progress, preflight: None, task }
+    }
+
+    pub(super) fn with_preflight(mut self, results: watch::Receiver<Option<Preflight>>) -> Self {
+        self.preflight = Some(results);
+        self
+    }
+
+    /// Returns the results of the preflight checks once they have run. A run that resumes or aborts has none.
+    pub fn preflight(&self) -> Option<Preflight> {
+        self.preflight.as_ref()?.borrow().clone()
     }
 
     /// How far it is.

@@ -5,7 +5,7 @@ use zms_core::migration::Record;
 use zms_sdk::{
     TopicName,
     admin::AdminError,
-    moves::{Moves, Permits, Phase, Run, Survey},
+    moves::{Moves, Permits, Phase, Preflight, Run},
 };
 
 use super::{
@@ -51,12 +51,12 @@ impl MigrateArgs {
         }
         let moves = self.moves(context).await?;
         let current = context.admin().await?.topic(&self.name).await?.cluster;
-        let (from, resumes, survey) = match self.unfinished(context).await? {
-            Some(record) => (record.from.unwrap_or(current), Some(record.phase), Survey::default()),
-            None => (current, None, moves.plan(&self.name, &self.how.options()).await?),
+        let (from, resumes, preflight) = match self.unfinished(context).await? {
+            Some(record) => (record.from.unwrap_or(current), Some(record.phase), Preflight::default()),
+            None => (current, None, moves.preflight(&self.name, &self.how.options()).await?),
         };
         let (to, mode) = (self.how.to.clone(), self.how.mode());
-        Ok(Plan { topic: self.name, from, to, mode, resumes, survey }.view())
+        Ok(Plan { topic: self.name, from, to, mode, resumes, preflight }.view())
     }
 
     async fn start_or_resume(&self, context: &Context) -> Result<Run, Failure> {

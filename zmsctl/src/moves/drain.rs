@@ -7,7 +7,10 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use zms_sdk::{
     ClusterName,
-    moves::{ClusterDrain, DrainOptions, DrainProgress, Ending, Moves, TopicDrain, TopicPlan, TopicState},
+    moves::{
+        ClusterDrain, DrainOptions, DrainProgress, Ending, Moves, Preflight, TopicDrain, TopicPlan,
+        TopicState,
+    },
 };
 
 use super::{
@@ -87,7 +90,9 @@ impl DrainArgs {
     fn plan(&self, TopicPlan { topic, resumes, survey }: TopicPlan) -> Plan {
         let mode = resumes.as_ref().map_or_else(|| self.how.mode(), |progress| progress.mode.clone());
         let resumes = resumes.map(|progress| progress.phase);
-        Plan { topic, from: self.name.clone(), to: self.how.to.clone(), mode, resumes, survey }
+        let mut preflight = Preflight::default();
+        preflight.survey = survey;
+        Plan { topic, from: self.name.clone(), to: self.how.to.clone(), mode, resumes, preflight }
     }
 
     fn result(&self, ended: &DrainProgress) -> View {

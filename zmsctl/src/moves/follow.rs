@@ -9,6 +9,7 @@ use zms_sdk::{
 };
 
 use super::{
+    checklist::Checklist,
     report,
     screen::Screen,
     words::{remedy, stopped},
@@ -47,6 +48,8 @@ pub(super) async fn follow(
     let mut progress = run.progress();
     let mut warned = Vec::new();
     let mut wants_to_stop = false;
+    // With JSON output, every line of stderr is a progress object.
+    let mut checklist_is_due = output == Output::Table;
     loop {
         tokio::select! {
             changed = timeout(LOOK, run.changed()) => match changed {
@@ -64,6 +67,10 @@ pub(super) async fn follow(
         }
         if wants_to_stop && !has_senders_hold(&progress) {
             return Err(stop(run, &progress).await);
+        }
+        if checklist_is_due && let Some(preflight) = run.preflight() {
+            screen.say(&Checklist::new(topic, &preflight).text());
+            checklist_is_due = false;
         }
         screen.show(&progress);
         for warning in progress.warnings.iter().filter(|warning| !warned.contains(*warning)) {

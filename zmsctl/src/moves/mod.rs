@@ -5,6 +5,7 @@
 //! the end. [`words`] has what phases mean and what to do about obstacles.
 
 pub(crate) mod begin;
+pub(crate) mod checklist;
 pub(crate) mod drain;
 mod follow;
 mod options;

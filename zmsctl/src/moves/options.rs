@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use zms_sdk::{
     ClusterName,
-    moves::{Mode, MoveOptions, Settings},
+    moves::{Mode, MoveOptions, Risk, Settings},
 };
 
 use crate::text::duration;
@@ -38,6 +38,45 @@ pub(crate) struct MoveArgs {
     /// The longest pause of producers in one cutover attempt. After it they resume on the old cluster until the next attempt.
     #[arg(long, default_value = "10s", value_parser = duration, value_name = "DURATION")]
     hold_limit: Duration,
+    #[command(flatten)]
+    risks: RiskArgs,
+}
+
+/// One flag for each risk that blocks a migration.
+#[derive(Debug, Args)]
+#[allow(clippy::struct_excessive_bools, clippy::struct_field_names, reason = "each field is a flag")]
+struct RiskArgs {
+    /// Migrates although some consumers cannot follow. They stay on the old cluster and receive no new messages.
+    #[arg(long)]
+    accept_stranded_consumers: bool,
+    /// Migrates although some producers cannot follow. Their sends fail once the old cluster is fenced.
+    #[arg(long)]
+    accept_stranded_producers: bool,
+    /// Migrates a compacted topic although its records stay on the old cluster.
+    #[arg(long)]
+    accept_history_loss: bool,
+}
+
+impl RiskArgs {
+    fn accepted(&self) -> impl Iterator<Item = Risk> {
+        [
+            self.accept_stranded_consumers.then_some(Risk::StrandedConsumers),
+            self.accept_stranded_producers.then_some(Risk::StrandedProducers),
+            self.accept_history_loss.then_some(Risk::HistoryLoss),
+        ]
+        .into_iter()
+        .flatten()
+    }
+}
+
+/// Returns the flag that accepts `risk`.
+pub(super) fn override_flag(risk: Risk) -> Option<&'static str> {
+    match risk {
+        Risk::StrandedConsumers => Some("--accept-stranded-consumers"),
+        Risk::StrandedProducers => Some("--accept-stranded-producers"),
+        Risk::HistoryLoss => Some("--accept-history-loss"),
+        _ => None,
+    }
 }
 
 impl MoveArgs {
@@ -52,6 +91,7 @@ impl MoveArgs {
 
     pub(super) fn options(&self) -> MoveOptions {
         let options = MoveOptions::to(self.to.clone()).mode(self.mode()).hold_limit(self.hold_limit);
+        let options = self.risks.accepted().fold(options, MoveOptions::accept);
         if self.legacy { options.accept_legacy() } else { options }
     }
 }

@@ -5,10 +5,13 @@ use std::fmt::Display;
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, TopicName,
-    moves::{Mode, Obstacle, Phase, Survey},
+    moves::{Mode, Obstacle, Phase, Preflight},
 };
 
-use super::words::{remedy, way, what_happens};
+use super::{
+    checklist::Checklist,
+    words::{remedy, way, what_happens},
+};
 use crate::{failure::Failure, text::visible, view::View};
 
 /// What a list of plans shows of each.
@@ -22,12 +25,12 @@ pub(super) struct Plan {
     pub(super) mode: Mode,
     /// The phase in which it would be resumed.
     pub(super) resumes: Option<Phase>,
-    pub(super) survey: Survey,
+    pub(super) preflight: Preflight,
 }
 
 impl Plan {
     pub(super) fn can_begin(&self) -> bool {
-        self.survey.refusals.is_empty()
+        self.preflight.can_begin()
     }
 
     /// For a list of plans.
@@ -36,8 +39,8 @@ impl Plan {
             "topic": self.topic.as_str(),
             "canBegin": self.can_begin(),
             "resumes": self.resumes.as_ref().map(ToString::to_string),
-            "refusals": texts(&self.survey.refusals).join("; "),
-            "warnings": texts(&self.survey.warnings).join("; "),
+            "refusals": texts(&self.preflight.survey.refusals).join("; "),
+            "warnings": texts(&self.preflight.survey.warnings).join("; "),
         })
     }
 
@@ -58,9 +61,14 @@ impl Plan {
             "canBegin": self.can_begin(),
             "resumes": self.resumes.as_ref().map(ToString::to_string),
             "steps": self.steps().map(step).collect::<Vec<_>>(),
-            "refusals": self.survey.refusals.iter().map(refusal).collect::<Vec<_>>(),
-            "warnings": texts(&self.survey.warnings),
+            "refusals": self.preflight.survey.refusals.iter().map(refusal).collect::<Vec<_>>(),
+            "warnings": texts(&self.preflight.survey.warnings),
+            "checks": self.checklist().value(),
         })
+    }
+
+    pub(super) fn checklist(&self) -> Checklist {
+        Checklist::new(&self.topic, &self.preflight)
     }
 
     fn steps(&self) -> impl Iterator<Item = (String, String)> {
@@ -78,21 +86,12 @@ impl Plan {
         lines.extend(
             self.steps().enumerate().map(|(at, (phase, what))| format!("  {}. {phase:8} {what}", at + 1)),
         );
-        if !self.survey.warnings.is_empty() {
-            lines.push("To know before:".to_owned());
-            lines.extend(texts(&self.survey.warnings).iter().map(|warning| format!("  - {warning}")));
-        }
-        if let Some(phase) = &self.resumes {
-            lines.push(format!("This migration has already started, and would be resumed in phase {phase}."));
-        } else if self.can_begin() {
-            lines.push("Nothing speaks against it.".to_owned());
-        } else {
-            lines.push("It cannot begin:".to_owned());
-        }
-        for refusal in &self.survey.refusals {
-            lines.push(format!("  - {}", visible(&refusal.to_string())));
-            lines.extend(remedy(topic, refusal).map(|remedy| format!("    do: {}", visible(&remedy))));
-        }
+        lines.push(match &self.resumes {
+            Some(phase) => {
+                format!("This migration has already started, and would be resumed in phase {phase}.")
+            }
+            None => self.checklist().text(),
+        });
         lines.push(String::new());
         lines.join("\n")
     }

@@ -115,6 +115,7 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
                 resume
             }
         }
+        Obstacle::Check(check) => return super::checklist::remedy(check),
         Obstacle::NoTopic => "zmsctl topic list".to_owned(),
         Obstacle::GroupElsewhere { group, topic_on, .. } => {
             format!("zmsctl group set {} --cluster {topic_on}", shell_quoted(group))

@@ -61,7 +61,7 @@ fn a_plan_says_what_speaks_against_a_move_and_what_to_do() {
         operator.run(&arguments).expect(code)
     };
     let possible = plan(0, &[]).stdout;
-    assert!(possible.contains("Nothing speaks against it."), "{possible}");
+    assert!(possible.contains("0 block: the migration can start"), "{possible}");
     assert!(possible.contains("will be created on b with 3 partitions"), "{possible}");
     assert_eq!(operator.status(&name)["phase"], "idle");
 

@@ -3,7 +3,10 @@
 use std::{fmt, time::Duration};
 
 use super::{Fact, Right};
-use crate::name::{ClusterName, GroupName};
+use crate::{
+    migration::Check,
+    name::{ClusterName, GroupName},
+};
 
 /// Something that a move waits for, or that refuses it. Each says what, where and how much; [`fmt::Display`] says it
 /// in a sentence with what to do.
@@ -149,6 +152,9 @@ pub enum Obstacle {
         /// The phase.
         phase: String,
     },
+    /// A preflight check blocks the migration.
+    #[error("{}", .0.detail)]
+    Check(Box<Check>),
 
     // Waits.
     /// Brokers did not answer.
@@ -463,11 +469,14 @@ pub enum Warning {
         /// How long.
         left: Duration,
     },
+    /// A preflight check warns, or could not read a fact.
+    Check(Box<Check>),
 }
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Check(check) => f.write_str(&check.detail),
             Self::Compacted => f.write_str(
                 "the topic is compacted: the newest message of a key that is not sent again stays on the source",
             ),

@@ -1,0 +1,102 @@
+//! The checks that precede a migration. A plan, a run and a cluster drain all use the list in [`run_checks`].
+
+mod context;
+mod survey;
+
+use futures_util::future::{BoxFuture, join_all};
+use tokio::sync::watch;
+use zms_core::{
+    migration::{Check, CheckStatus, Coordinator, Obstacle, Survey, Warning, World},
+    name::TopicName,
+};
+
+use self::context::Context;
+use super::{MoveError, MoveOptions, Shared};
+
+/// Runs every check that queries the brokers, concurrently. The results keep this order.
+async fn run_checks(context: &Context<'_>) -> Vec<Check> {
+    let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
+        // One entry for each file of this folder.
+        Box::pin(survey::checks(context)),
+    ];
+    join_all(checks).await.into_iter().flatten().collect()
+}
+
+/// The results of all checks of one migration.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Preflight {
+    /// Every result, including those that passed. A block whose risk was accepted appears as a warning.
+    pub checks: Vec<Check>,
+    /// The same results without those that passed: blocks are refusals, and the others are warnings.
+    pub survey: Survey,
+}
+
+impl Preflight {
+    /// Returns `true` if no check blocks the migration.
+    pub fn can_begin(&self) -> bool {
+        self.survey.refusals.is_empty()
+    }
+
+    fn push(&mut self, mut check: Check, options: &MoveOptions) {
+        if check.status == CheckStatus::Block && check.risk.is_some_and(|risk| options.accepts(risk)) {
+            check.status = CheckStatus::Warn;
+        }
+        match check.status {
+            CheckStatus::Pass => {}
+            CheckStatus::Block => self.survey.refusals.push(Obstacle::Check(Box::new(check.clone()))),
+            CheckStatus::Warn | CheckStatus::Unknown => {
+                self.survey.warnings.push(Warning::Check(Box::new(check.clone())));
+            }
+        }
+        self.checks.push(check);
+    }
+}
+
+/// Checks the migration that `coordinator` would start. Writes nothing.
+pub(super) async fn run(
+    shared: &Shared,
+    topic: &TopicName,
+    options: &MoveOptions,
+    coordinator: &Coordinator,
+    mut world: World,
+) -> Preflight {
+    let survey = loop {
+        let survey = coordinator.survey(shared.now(), &world);
+        if survey.look.is_empty() {
+            break survey;
+        }
+        world.facts.extend(shared.clusters.ask(topic, survey.look).await);
+    };
+    let is_checkable = !survey.refusals.iter().any(survey::prevents_checks);
+    let mut preflight = Preflight { checks: survey::results(topic, &survey), survey };
+    let Some(entry) = world.topic.as_ref().filter(|_| is_checkable) else { return preflight };
+    let (source, target) = (&entry.value.cluster, &options.to);
+    let context = Context { topic, source, target, options, world: &world, clusters: &shared.clusters };
+    for check in run_checks(&context).await {
+        preflight.push(check, options);
+    }
+    preflight
+}
+
+/// Runs the checks at the start of a run, and publishes their results.
+pub(super) struct Gate {
+    pub(super) options: MoveOptions,
+    pub(super) results: watch::Sender<Option<Preflight>>,
+}
+
+impl Gate {
+    /// Fails if a check blocks the migration.
+    pub(super) async fn check(
+        self,
+        shared: &Shared,
+        topic: &TopicName,
+        coordinator: &Coordinator,
+        world: World,
+    ) -> Result<(), MoveError> {
+        let preflight = run(shared, topic, &self.options, coordinator, world).await;
+        let refusals = preflight.survey.refusals.clone();
+        self.results.send_replace(Some(preflight));
+        if refusals.is_empty() { Ok(()) } else { Err(MoveError::Refused(refusals)) }
+    }
+}

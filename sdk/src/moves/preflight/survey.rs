@@ -1,0 +1,107 @@
+//! Presents the coordinator's own refusals and warnings as named checks.
+
+use zms_core::{
+    migration::{Answer, Check, Fact, Obstacle, Survey, Warning},
+    name::{TopicName, shell_quoted},
+};
+
+use super::Context;
+
+const REGISTRY: &str = "registry";
+const CLUSTERS: &str = "clusters";
+const CLIENTS: &str = "registered-clients";
+
+/// Returns `true` if the other checks would be meaningless, or would only wait for the same unreachable cluster.
+pub(super) fn prevents_checks(refusal: &Obstacle) -> bool {
+    matches!(
+        refusal,
+        Obstacle::AnotherMove { .. }
+            | Obstacle::NoTopic
+            | Obstacle::AlreadyThere { .. }
+            | Obstacle::SameCluster { .. }
+            | Obstacle::NoSuchTopic { .. }
+            | Obstacle::NoAnswer { .. }
+    )
+}
+
+pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
+    let (source, target) = (context.source, context.target);
+    if context.is_forced() || context.topic_on(source).is_none() {
+        return Vec::new();
+    }
+    let Answer::Identity(_) = context.ask(Fact::Identity { cluster: target.clone() }).await else {
+        return Vec::new();
+    };
+    vec![Check::pass(CLUSTERS, format!("{source} and {target} respond, and are different Kafka clusters"))]
+}
+
+pub(super) fn results(topic: &TopicName, survey: &Survey) -> Vec<Check> {
+    let refusals = survey.refusals.iter().map(|refusal| from_refusal(topic, refusal));
+    let mut checks: Vec<Check> = refusals.chain(survey.warnings.iter().map(from_warning)).collect();
+    if survey.refusals.iter().any(prevents_checks) {
+        let remedy = "resolve the blocks above, then run the command again";
+        checks.push(Check::unknown("other-checks", "the remaining checks did not run", remedy));
+        return checks;
+    }
+    for (name, detail) in [
+        (CLIENTS, "every registered client takes part in migrations"),
+        (REGISTRY, "the topic and its groups are on one cluster, and no migration is in progress"),
+    ] {
+        if checks.iter().all(|check| check.name != name) {
+            checks.insert(0, Check::pass(name, detail));
+        }
+    }
+    checks
+}
+
+fn from_refusal(topic: &TopicName, refusal: &Obstacle) -> Check {
+    let (name, remedy) = match refusal {
+        Obstacle::AnotherMove { .. } => (REGISTRY, format!("zmsctl migrate status {topic}")),
+        Obstacle::NoTopic => (REGISTRY, "zmsctl topic list".to_owned()),
+        Obstacle::AlreadyThere { .. } | Obstacle::SameCluster { .. } => {
+            (CLUSTERS, "choose another target: zmsctl cluster list".to_owned())
+        }
+        Obstacle::NoAnswer { fact, .. } => (CLUSTERS, format!("zmsctl doctor --cluster {}", fact.cluster())),
+        Obstacle::NoSuchTopic { .. } => (CLUSTERS, "create the topic there".to_owned()),
+        Obstacle::FewerPartitions { .. } => ("target-topic", "add partitions on the target".to_owned()),
+        Obstacle::NotRegistered => (CLIENTS, "add --mode fast".to_owned()),
+        Obstacle::Legacy { .. } => (CLIENTS, "update the client, or add --legacy".to_owned()),
+        Obstacle::MixedGroup { .. } => (CLIENTS, "give one of the consumers its own group".to_owned()),
+        _ => (REGISTRY, "zmsctl doctor".to_owned()),
+    };
+    Check::block(name, refusal.to_string(), remedy)
+}
+
+fn from_warning(warning: &Warning) -> Check {
+    let detail = warning.to_string();
+    match warning {
+        Warning::WillBeCreated { .. } | Warning::WillBeOpened { .. } => Check::pass("target-topic", detail),
+        Warning::WillRest { .. } => Check::pass(REGISTRY, detail),
+        Warning::Compacted => Check::warn("history", detail, "send every key again after the migration"),
+        Warning::SettingDiffers { .. } => Check::warn(
+            "target-settings",
+            detail,
+            "change the setting on the target, unless this is intended",
+        ),
+        Warning::MorePartitions { .. } => {
+            Check::warn("target-topic", detail, "recreate the topic on the target, unless this is intended")
+        }
+        Warning::AccessLost { .. } | Warning::AccessChecked { .. } => {
+            Check::warn("client-access", detail, "create the clients' ACLs on the target")
+        }
+        Warning::UnknownAccess { cluster, .. } => {
+            Check::unknown("client-access", detail, format!("grant Describe on cluster {cluster}"))
+        }
+        Warning::UnknownIdentity { cluster } => {
+            Check::unknown(CLUSTERS, detail, format!("zmsctl doctor --cluster {cluster}"))
+        }
+        Warning::LegacyClient { .. } => Check::warn(CLIENTS, detail, "update the client, if order matters"),
+        Warning::NobodyAtGroup { .. } => {
+            Check::warn(CLIENTS, detail, "start the group's consumers if it has unread messages")
+        }
+        Warning::Suspended { group } => {
+            Check::warn(CLIENTS, detail, format!("zmsctl group set {} --suspend false", shell_quoted(group)))
+        }
+        _ => Check::warn(REGISTRY, detail, "zmsctl doctor"),
+    }
+}
