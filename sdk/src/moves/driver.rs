@@ -155,7 +155,7 @@ impl Driver {
             self.make_parent().await?;
         }
         tracing::info!(topic = %self.topic, write = %write.purpose, "taking a move on");
-        let result = commit(&*self.shared.registry, write).await;
+        let result = commit(&*self.shared.registry, write.guarded(&self.topic, world)).await;
         self.coordinator.wrote(written(&result));
         match result {
             Ok(()) => self.refusals = 0,

@@ -55,6 +55,9 @@ impl GroupPart {
     /// # Errors
     /// [`MetaError`] with the path and field.
     pub fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
+        if let Some(guard) = super::guard::parse(data) {
+            return Ok(Some(guard));
+        }
         let Some(document) = codec::open(path, data)? else { return Ok(None) };
         let kind = match codec::text(&document, "kind")?.as_str() {
             "sdk" => GroupKind::Sdk,

@@ -38,6 +38,7 @@ mod check;
 mod codec;
 mod coordinator;
 mod group_part;
+mod guard;
 mod marks;
 mod member;
 #[cfg(test)]
@@ -49,6 +50,7 @@ mod record;
 mod start;
 mod view;
 mod write;
+mod write_fence;
 
 pub use ack::{Ack, AckPhase, Round};
 pub use check::{Check, CheckStatus, Risk};
@@ -67,6 +69,7 @@ pub use record::{Closed, Past, PastOutcome, Record};
 pub use start::StartRule;
 pub use view::{GroupView, Guest, Moving, ProducerRoute, Standing, TopicView, member_plan, producer_route};
 pub use write::{Versioned, Write, WriteOp, Written};
+pub use write_fence::{AclFence, ConfigFence, FenceKind, FenceSupport, WriteFence, is_fence_config};
 
 #[cfg(all(test, not(loom)))]
 pub(crate) use coordinator::take_away;

@@ -1,0 +1,63 @@
+//! The guard node, which keeps coordinators of version 0.1.0 away from a topic whose state they would misread.
+//!
+//! Such a coordinator neither starts nor advances a migration while a node `R/g-<name>` is unreadable. Producers read no
+//! such node and consumers only their own group's, so running services are unaffected. An inactive guard is an empty node.
+
+use bytes::Bytes;
+
+use super::{Found, GroupKind, GroupPart, GroupState, OtherFields, Record, World, Write, WriteOp};
+use crate::{
+    name::{GroupName, TopicName},
+    path,
+};
+
+/// Version 0.1.0 prints the node's path in its refusal.
+const NAME: &str = "upgrade-zmsctl-to-migrate-this-topic";
+const DATA: &[u8] = br#"{"schema":2,"guard":1}"#;
+
+impl Record {
+    /// Whether a coordinator of version 0.1.0 would do harm. It reads a fenced topic as open, and would set its own fence.
+    fn needs_guard(&self) -> bool {
+        self.has_write_fences() || (self.is_running() && self.fence_plan().is_some())
+    }
+}
+
+impl Write {
+    /// Adds the operation that brings the guard node in line with the record that this write stores. `world` is the state
+    /// that the write was decided on.
+    #[must_use]
+    pub fn guarded(mut self, topic: &TopicName, world: &World) -> Self {
+        let (Some(record), Ok(name)) = (self.stored_record(topic), GroupName::new(NAME)) else { return self };
+        let node = world.parts.get(&name).unwrap_or(&Found::Missing);
+        let is_needed = record.needs_guard();
+        if is_needed != node.content().is_some() {
+            let path = path::migration_group(topic, &name);
+            let data = if is_needed { Bytes::from_static(DATA) } else { Bytes::new() };
+            self.ops.push(match node.version() {
+                None => WriteOp::Create { path, data },
+                Some(version) => WriteOp::Set { path, data, version },
+            });
+        }
+        self
+    }
+
+    fn stored_record(&self, topic: &TopicName) -> Option<Record> {
+        let path = path::migration(topic);
+        self.ops.iter().filter(|op| op.path() == path).find_map(|op| match op {
+            WriteOp::Create { data, .. } | WriteOp::Set { data, .. } => Record::parse(&path, data).ok()?,
+            WriteOp::Check { .. } => None,
+        })
+    }
+}
+
+/// Reads an active guard as a group's part that belongs to no migration.
+pub(super) fn parse(data: &[u8]) -> Option<GroupPart> {
+    (data == DATA).then(|| GroupPart {
+        id: NAME.to_owned(),
+        kind: GroupKind::Sdk,
+        start_at: Vec::new(),
+        from_at: Vec::new(),
+        state: GroupState::Moved,
+        others: OtherFields::default(),
+    })
+}

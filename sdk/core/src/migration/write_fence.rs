@@ -1,0 +1,272 @@
+//! The write fence, which makes a cluster reject writes to a topic that has left it, and its state in the record.
+
+use std::{collections::BTreeMap, fmt};
+
+use super::{Acl, Operation, Record, Right};
+use crate::{
+    json::{Map, Value, object},
+    name::ClusterName,
+    route::ChangeId,
+};
+
+/// The record's field for the fences that may be in place, by cluster.
+const FENCES: &str = "fences";
+/// The record's field for the [`FencePlan`].
+const PLAN: &str = "fencePlan";
+
+/// The mechanism that stops writes to the cluster that a topic leaves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum FenceKind {
+    /// Topic settings that admit only transaction markers. Needs Kafka 2.6 and `AlterConfigs` on the topic.
+    Config,
+    /// An ACL that denies `Write` to every user, plus the config fence where that is possible. Needs an authorizer and
+    /// `Alter` on the cluster.
+    Acl,
+    /// The cluster keeps accepting writes. The migration ends once its end offsets have stayed unchanged.
+    Unfenced,
+}
+
+impl FenceKind {
+    fn parse(value: &Value) -> Option<Self> {
+        let name = value.as_str()?;
+        [Self::Config, Self::Acl, Self::Unfenced].into_iter().find(|kind| kind.to_string() == name)
+    }
+}
+
+impl fmt::Display for FenceKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Config => "config",
+            Self::Acl => "acl",
+            Self::Unfenced => "unfenced",
+        })
+    }
+}
+
+/// Whether a topic's settings are those of a write fence. Its `max.message.bytes` and `compression.type` must then be
+/// neither copied nor compared.
+pub fn is_fence_config(settings: &BTreeMap<String, String>) -> bool {
+    let value = |name| settings.get(name).map(String::as_str);
+    ConfigFence::matches(value(ConfigFence::LIMIT), value(ConfigFence::COMPRESSION))
+}
+
+/// The changes that fence a topic on one cluster, with the data to undo them. The default changes nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+#[non_exhaustive]
+pub struct WriteFence {
+    /// The change to the topic's settings.
+    pub config: Option<ConfigFence>,
+    /// The change to the topic's ACLs.
+    pub acl: Option<AclFence>,
+}
+
+/// The topic settings of a fence, and the values that they replace.
+///
+/// A transaction marker takes 78 bytes and is never compressed, whereas gzip makes every batch of records larger than that.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+#[non_exhaustive]
+pub struct ConfigFence {
+    /// Sets only a limit of 1 byte. For message formats before 0.11, which have smaller batches and no transactions.
+    pub is_limit_only: bool,
+    /// The topic's own `max.message.bytes`; `None` if it is inherited.
+    pub previous_limit: Option<String>,
+    /// The topic's own `compression.type`; `None` if it is inherited.
+    pub previous_compression: Option<String>,
+}
+
+impl ConfigFence {
+    /// The name of the size limit.
+    pub const LIMIT: &str = "max.message.bytes";
+    /// The name of the compression setting.
+    pub const COMPRESSION: &str = "compression.type";
+
+    /// Whether these values reject every record. Version 0.1.0 fences with a limit of 0.
+    pub fn matches(limit: Option<&str>, compression: Option<&str>) -> bool {
+        matches!((limit, compression), (Some("0" | "1"), _) | (Some("78"), Some("gzip")))
+    }
+
+    /// The settings to write in one request, as name and value.
+    pub fn settings(&self) -> &'static [(&'static str, &'static str)] {
+        if self.is_limit_only {
+            &[(Self::LIMIT, "1")]
+        } else {
+            &[(Self::LIMIT, "78"), (Self::COMPRESSION, "gzip")]
+        }
+    }
+}
+
+/// The ACLs that a fence adds to the topic for `User:*`. Reopening removes only these.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[non_exhaustive]
+pub struct AclFence {
+    /// Deny `Write`. False if the topic already had this ACL.
+    pub adds_deny: bool,
+    /// Allow `All`. Under `allow.everyone.if.no.acl.found` a topic's first ACL would otherwise lock its consumers out.
+    pub adds_allow: bool,
+}
+
+impl AclFence {
+    /// Removes the fence's own entries from a topic's ACLs. An equal entry for a prefix or for all topics stays.
+    pub fn remove_from(self, acls: &mut Vec<Acl>) {
+        let added = [
+            (self.adds_deny, Operation::Write, false),
+            (self.adds_allow, Operation::Write, true),
+            (self.adds_allow, Operation::Read, true),
+        ];
+        for (_, operation, allows) in added.into_iter().filter(|(is_added, ..)| *is_added) {
+            let right = Right { principal: "User:*".to_owned(), host: "*".to_owned(), operation };
+            let own = Acl { right, allows };
+            if let Some(index) = acls.iter().position(|acl| *acl == own) {
+                acls.remove(index);
+            }
+        }
+    }
+}
+
+impl WriteFence {
+    /// The fence's kind.
+    pub fn kind(&self) -> FenceKind {
+        match (&self.acl, &self.config) {
+            (Some(_), _) => FenceKind::Acl,
+            (None, Some(_)) => FenceKind::Config,
+            (None, None) => FenceKind::Unfenced,
+        }
+    }
+
+    fn to_value(&self) -> Value {
+        let config = self.config.as_ref().map(|config| {
+            object!({
+                "limitOnly": config.is_limit_only,
+                "prevLimit": config.previous_limit.as_deref(),
+                "prevCompression": config.previous_compression.as_deref(),
+            })
+        });
+        let acl = self.acl.map(|acl| object!({ "deny": acl.adds_deny, "allow": acl.adds_allow }));
+        object!({ "config": config, "acl": acl })
+    }
+
+    fn read(value: &Value) -> Self {
+        let part = |name| value.get(name).filter(|part| !part.is_null());
+        let text = |part: &Value, name| part.get(name)?.as_str().map(str::to_owned);
+        Self {
+            config: part("config").map(|config| ConfigFence {
+                is_limit_only: flag(config, "limitOnly"),
+                previous_limit: text(config, "prevLimit"),
+                previous_compression: text(config, "prevCompression"),
+            }),
+            acl: part("acl")
+                .map(|acl| AclFence { adds_deny: flag(acl, "deny"), adds_allow: flag(acl, "allow") }),
+        }
+    }
+}
+
+/// The fences that a cluster permits for a topic. Each error is the reason why that fence is unavailable.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct FenceSupport {
+    /// The config fence.
+    pub config: Result<ConfigFence, String>,
+    /// The ACL fence.
+    pub acl: Result<AclFence, String>,
+}
+
+impl FenceSupport {
+    /// Combines the two results.
+    pub fn new(config: Result<ConfigFence, String>, acl: Result<AclFence, String>) -> Self {
+        Self { config, acl }
+    }
+
+    /// Returns the requested fence. The default is the config fence where it is available, and none elsewhere.
+    ///
+    /// # Errors
+    /// The reason why the requested fence is unavailable.
+    pub fn choose(&self, requested: Option<FenceKind>) -> Result<WriteFence, String> {
+        let config = self.config.clone();
+        Ok(match requested {
+            None => WriteFence { config: config.ok(), acl: None },
+            Some(FenceKind::Config) => WriteFence { config: Some(config?), acl: None },
+            Some(FenceKind::Acl) => WriteFence { config: config.ok(), acl: Some(self.acl.clone()?) },
+            Some(FenceKind::Unfenced) => WriteFence::default(),
+        })
+    }
+}
+
+/// One migration's decisions about its fence.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct FencePlan {
+    /// The kind that the operator requested for the source.
+    pub(super) requested: Option<FenceKind>,
+    /// The kind that was on the target. An abort restores it.
+    pub(super) target_kind: Option<FenceKind>,
+    /// The fence, and the cluster that it was chosen for.
+    pub(super) chosen: Option<(ClusterName, WriteFence)>,
+    /// The chosen fence is among the record's fences, so a coordinator may have started to set it.
+    pub(super) is_saved: bool,
+    /// The cutover's place in the registry's order. Stored before the topic's node is written again.
+    pub(super) cutover: Option<ChangeId>,
+}
+
+impl Record {
+    /// The fence that a migration has set on `cluster`, or was about to set. `None` for a topic closed by version 0.1.0.
+    pub fn write_fence(&self, cluster: &ClusterName) -> Option<WriteFence> {
+        self.others.get(FENCES)?.get(cluster.as_str()).map(WriteFence::read)
+    }
+
+    /// The kind of fence that this migration has chosen for `cluster`.
+    pub fn chosen_fence(&self, cluster: &ClusterName) -> Option<FenceKind> {
+        let (chosen_for, fence) = self.fence_plan()?.chosen?;
+        (chosen_for == *cluster).then(|| fence.kind())
+    }
+
+    /// Records that `cluster` accepts writes again.
+    pub fn forget_fence(&mut self, cluster: &ClusterName) {
+        self.set_write_fence(cluster, None);
+        self.closed.previous.remove(cluster);
+        self.closed.from &= self.from.as_ref() != Some(cluster);
+        self.closed.to &= self.to.as_ref() != Some(cluster);
+    }
+
+    pub(super) fn has_write_fences(&self) -> bool {
+        self.others.get(FENCES).is_some()
+    }
+
+    pub(super) fn set_write_fence(&mut self, cluster: &ClusterName, fence: Option<&WriteFence>) {
+        let mut fences: Map =
+            self.others.get(FENCES).and_then(|all| all.as_object().cloned()).unwrap_or_default();
+        fences.shift_remove(cluster.as_str());
+        fences.extend(fence.map(|fence| (cluster.to_string(), fence.to_value())));
+        self.others.set(FENCES, (!fences.is_empty()).then_some(Value::Object(fences)));
+    }
+
+    /// `None` if this migration was started without one. Version 0.1.0 carries the previous migration's plan over.
+    pub(super) fn fence_plan(&self) -> Option<FencePlan> {
+        let plan =
+            self.others.get(PLAN).filter(|plan| plan.get("id").and_then(Value::as_str) == Some(&self.id))?;
+        let cluster = plan.get("cluster").and_then(|name| ClusterName::new(name.as_str()?).ok());
+        Some(FencePlan {
+            requested: plan.get("requested").and_then(FenceKind::parse),
+            target_kind: plan.get("targetKind").and_then(FenceKind::parse),
+            chosen: cluster.zip(plan.get("fence").map(WriteFence::read)),
+            is_saved: flag(&plan, "saved"),
+            cutover: plan.get("cutover").and_then(Value::as_i64).map(ChangeId),
+        })
+    }
+
+    pub(super) fn set_fence_plan(&mut self, plan: &FencePlan) {
+        let value = object!({
+            "id": self.id.as_str(),
+            "requested": plan.requested.map(|kind| kind.to_string()),
+            "targetKind": plan.target_kind.map(|kind| kind.to_string()),
+            "cluster": plan.chosen.as_ref().map(|(cluster, _)| cluster.as_str()),
+            "fence": plan.chosen.as_ref().map(|(_, fence)| fence.to_value()),
+            "saved": plan.is_saved,
+            "cutover": plan.cutover.map(|change| change.0),
+        });
+        self.others.set(PLAN, Some(value));
+    }
+}
+
+fn flag(object: &Value, name: &str) -> bool {
+    object.get(name).and_then(Value::as_bool).unwrap_or_default()
+}
