@@ -8,7 +8,7 @@ use std::{
 };
 
 use crossbeam_channel::{Receiver, TryRecvError, bounded};
-use tracing::{debug, warn};
+use tracing::warn;
 use zms_core::{migration::Moving, name::TopicName, route::ClusterSpec};
 
 use crate::{
@@ -35,7 +35,7 @@ pub(super) struct Gaps {
     /// What lies before the marks, and since when.
     open: Option<(Stretches, Instant)>,
     /// What was found to hold no message.
-    asked: Option<Receiver<Stretches>>,
+    asked: Option<Receiver<Result<Stretches, EngineError>>>,
 }
 
 impl Gaps {
@@ -48,7 +48,17 @@ impl Gaps {
     ) {
         match self.asked.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => return,
-            Some(Ok(empty)) => empty.into_iter().for_each(|(partition, gap)| held.pass_over(partition, &gap)),
+            Some(Ok(Ok(empty))) => {
+                for (partition, gap) in empty {
+                    held.pass_over(partition, &gap);
+                }
+            }
+            Some(Ok(Err(error))) => {
+                let reason =
+                    format!("cannot check for unread records below the migration's cutover offset: {error}");
+                // The consumer itself still works, so this is not a persistent failure.
+                held.keep_error(Some(EngineError { kind: FailureKind::Other, reason }));
+            }
             Some(Err(TryRecvError::Disconnected)) | None => {}
         }
         self.asked = None;
@@ -71,16 +81,11 @@ fn ask(
     (engine, cluster): (Arc<dyn Engine>, Arc<ClusterSpec>),
     topic: &TopicName,
     open: Stretches,
-) -> Option<Receiver<Stretches>> {
+) -> Option<Receiver<Result<Stretches, EngineError>>> {
     let (found, answer) = bounded(1);
     let topic = topic.clone();
-    let look = move || match without_messages(&*engine, &cluster, &topic, open) {
-        // Whoever asked may have gone.
-        Ok(empty) => drop(found.send(empty)),
-        Err(error) => {
-            debug!(%topic, cluster = %cluster.name, %error, "cannot see yet whether anything is left");
-        }
-    };
+    // The consumer may have closed by then.
+    let look = move || drop(found.send(without_messages(&*engine, &cluster, &topic, open)));
     let started = thread::Builder::new().name("zms-gaps".to_owned()).spawn(look);
     started.map_err(|error| warn!(%error, "no thread to look whether anything is left on a cluster")).ok()?;
     Some(answer)

@@ -66,6 +66,8 @@ impl KafkaMoves {
                 Some(Err(error)) if error.code == ErrorCode::PARTITION_EOF => {
                     return self.end_is_final(topic, (partition, to), left);
                 }
+                // librdkafka looks up the coordinator of any `group.id`. Fetching from an explicit offset does not need it.
+                Some(Err(error)) if error.code == ErrorCode::GROUP_AUTHORIZATION_FAILED => {}
                 Some(Err(error)) => return Err(reported(&error)),
                 None => {}
             }

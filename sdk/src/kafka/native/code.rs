@@ -21,6 +21,7 @@ impl ErrorCode {
     pub(crate) const BROKER_TRANSPORT_FAILURE: Self = Self(Known::BrokerTransportFailure as i32);
     pub(crate) const CLUSTER_AUTHORIZATION_FAILED: Self = Self(Known::ClusterAuthorizationFailed as i32);
     pub(crate) const FAIL: Self = Self(Known::Fail as i32);
+    pub(crate) const GROUP_AUTHORIZATION_FAILED: Self = Self(Known::GroupAuthorizationFailed as i32);
     pub(crate) const GROUP_ID_NOT_FOUND: Self = Self(Known::GroupIdNotFound as i32);
     pub(crate) const INVALID_ARGUMENT: Self = Self(Known::InvalidArgument as i32);
     pub(crate) const INVALID_GROUP_ID: Self = Self(Known::InvalidGroupId as i32);
