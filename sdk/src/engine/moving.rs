@@ -8,7 +8,7 @@ use zms_core::{
     route::ClusterSpec,
 };
 
-use super::port::{EngineError, OpenError};
+use super::port::{ClusterAdmin, EngineError, OpenError};
 
 /// Opens clusters for those who move topics.
 pub trait MoveEngine: Send + Sync + fmt::Debug + 'static {
@@ -26,6 +26,12 @@ pub trait MoveClient: Send + Sync + fmt::Debug {
     /// # Errors
     /// [`EngineError`] when not everybody who has to answer does.
     fn answer(&self, topic: &TopicName, fact: &Fact, limit: Duration) -> Result<Answer, EngineError>;
+
+    /// Returns the cluster's admin client, if the engine has one that reports group members. Without it, the consumers
+    /// of a migrated topic are not verified.
+    fn admin(&self) -> Option<&dyn ClusterAdmin> {
+        None
+    }
 
     /// Has the brokers do something with a topic.
     ///

@@ -19,6 +19,7 @@ use zms_core::{
 
 use super::{
     MoveError, Progress, Report, Shared,
+    facts::look_up,
     following::Following,
     preflight::Gate,
     progress::{begins_fence, warnings},
@@ -97,7 +98,7 @@ impl Driver {
         loop {
             let step = self.coordinator.step(self.shared.now(), &world);
             if let Step::Look(facts) = step {
-                world.facts.extend(self.shared.clusters.ask(&self.topic, facts).await);
+                look_up(&self.shared.clusters, &self.topic, facts, &mut self.coordinator, &mut world).await;
                 continue;
             }
             // Refusals are in the error that follows.

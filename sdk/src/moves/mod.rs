@@ -66,6 +66,7 @@ mod clusters;
 mod drain;
 mod driver;
 mod error;
+mod facts;
 mod following;
 mod groups;
 mod options;
@@ -219,7 +220,9 @@ impl Moves {
         let mut coordinator = self.coordinator(topic, Task::Resume, Permits::default());
         loop {
             match coordinator.step(self.shared.now(), &world) {
-                Step::Look(facts) => world.facts.extend(self.shared.clusters.ask(topic, facts).await),
+                Step::Look(facts) => {
+                    facts::look_up(&self.shared.clusters, topic, facts, &mut coordinator, &mut world).await;
+                }
                 step => return Ok(Some(Progress::new(topic, &world, &step))),
             }
         }

@@ -136,6 +136,10 @@ impl MoveClient for KafkaMoves {
         }
     }
 
+    fn admin(&self) -> Option<&dyn ClusterAdmin> {
+        Some(&self.admin)
+    }
+
     fn carry_out(
         &self,
         topic: &TopicName,

@@ -20,7 +20,7 @@ impl Scene<'_> {
         let mut behind = Vec::new();
         let mut looks = Vec::new();
         for (partition, mark) in marks.iter().enumerate() {
-            let position = self.position(group, cluster, partition)?;
+            let position = self.resume_offset(group, cluster, partition, *mark)?;
             if position.is_some_and(|position| position >= *mark) || *mark <= 0 {
                 continue;
             }
@@ -49,7 +49,9 @@ impl Scene<'_> {
             return Ok(false);
         }
         let start = self.world.ends(cluster)?.get(partition).map_or(0, |ends| ends.start);
-        let Some(from) = position.or_else(|| self.beginning(group, start)) else { return Ok(true) };
+        let from =
+            if position.is_some() { position } else { self.initial_offset(group, cluster, partition)? };
+        let Some(from) = from else { return Ok(true) };
         let from = from.max(start);
         if from >= mark {
             return Ok(true);

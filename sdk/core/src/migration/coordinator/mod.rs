@@ -14,6 +14,7 @@ mod obstacle;
 mod prepare;
 mod scene;
 mod step;
+mod unread;
 mod world;
 
 pub use access::{Access, Acl, Operation, Right};
@@ -55,12 +56,20 @@ pub struct Coordinator {
     permits: Permits,
     settings: Settings,
     memory: Memory,
+    time_offsets: unread::TimeOffsets,
 }
 
 impl Coordinator {
     /// A coordinator for `topic`.
     pub fn new(topic: TopicName, task: Task, settings: Settings) -> Self {
-        Self { topic, task, permits: Permits::default(), settings, memory: Memory::default() }
+        Self {
+            topic,
+            task,
+            permits: Permits::default(),
+            settings,
+            memory: Memory::default(),
+            time_offsets: unread::TimeOffsets::new(),
+        }
     }
 
     /// The same with permits. They can also be given while a move runs: by a coordinator of one's own, with
@@ -202,7 +211,7 @@ impl Coordinator {
         (record, from, to): (&'a Versioned<Record>, &'a ClusterName, &'a ClusterName),
     ) -> Scene<'a> {
         let (topic, settings, permits) = (&self.topic, &self.settings, &self.permits);
-        Scene { topic, settings, permits, now, world, record, from, to }
+        Scene { topic, settings, permits, time_offsets: &self.time_offsets, now, world, record, from, to }
     }
 }
 

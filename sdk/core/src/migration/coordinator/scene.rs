@@ -12,7 +12,6 @@ use crate::{
     name::{ClusterName, GroupName, TopicName},
     path,
     registration::RegistrationData,
-    route::ConsumeFrom,
 };
 
 /// A step, or one that has to come before it.
@@ -24,6 +23,7 @@ pub(super) struct Scene<'a> {
     pub(super) topic: &'a TopicName,
     pub(super) settings: &'a Settings,
     pub(super) permits: &'a Permits,
+    pub(super) time_offsets: &'a super::unread::TimeOffsets,
     pub(super) now: Now,
     pub(super) world: &'a World,
     pub(super) record: &'a Versioned<Record>,
@@ -311,14 +311,6 @@ impl<'a> Scene<'a> {
     /// A commit with the tag of a move that was aborted counts as none.
     pub(super) fn is_valid(&self, commit: &Commit) -> bool {
         commit.tag.as_ref().is_none_or(|tag| !self.move_().was_aborted(tag.as_str()))
-    }
-
-    /// Where the group would begin without a position. `None`: at messages to come, so that nothing is left to handle.
-    pub(super) fn beginning(&self, group: &GroupName, start: i64) -> Option<i64> {
-        let meta = self.world.groups.get(group).map(|node| &node.value);
-        let is_new = self.world.members_of(group).next().is_none();
-        let from_now_on = meta.is_some_and(|meta| meta.consume_from != ConsumeFrom::Earliest);
-        if is_new && from_now_on { None } else { Some(start) }
     }
 }
 

@@ -1,0 +1,33 @@
+//! Answers a coordinator's queries.
+
+use zms_core::{
+    migration::{Coordinator, Fact, World},
+    name::TopicName,
+};
+
+use super::clusters::Clusters;
+
+/// Adds the brokers' responses to `world`, and resolves the start timestamps that the same decision depends on.
+pub(super) async fn look_up(
+    clusters: &Clusters,
+    topic: &TopicName,
+    facts: Vec<Fact>,
+    coordinator: &mut Coordinator,
+    world: &mut World,
+) {
+    let timestamps = Coordinator::timestamps_to_look_up(world, &facts);
+    world.facts.extend(clusters.ask(topic, facts).await);
+    let Some(source) = world.current().and_then(|record| record.value.from.as_ref()) else { return };
+    for timestamp_ms in timestamps {
+        let name = topic.clone();
+        let lookup = clusters.query(source, move |client, timeout| {
+            client.admin().map(|admin| admin.offsets_for_times(&name, timestamp_ms, timeout)).transpose()
+        });
+        match lookup.await {
+            Ok(offsets) => coordinator.found_time_offsets(world, timestamp_ms, &offsets.unwrap_or_default()),
+            Err(error) => {
+                tracing::warn!(%topic, %error, "cannot resolve a group's consumeFrom; older records count as unread");
+            }
+        }
+    }
+}
