@@ -100,7 +100,7 @@ pub fn java_class_path() -> Result<String, ServiceError> {
     static FETCHED: OnceLock<()> = OnceLock::new();
     let lib = jar_directory("lib");
     if FETCHED.get().is_none() {
-        fetch(&Path::new(env!("CARGO_MANIFEST_DIR")).join("services/pom.xml"), &lib)?;
+        fetch(&Path::new(env!("CARGO_MANIFEST_DIR")).join("services/pom.xml"), &lib, &[])?;
         let _ = FETCHED.set(());
     }
     Ok(format!("{}/*", lib.display()))
@@ -111,8 +111,13 @@ pub fn java_class_path() -> Result<String, ServiceError> {
 /// # Errors
 /// When Maven is missing or fails.
 pub fn jars(pom: &Path, name: &str) -> Result<String, ServiceError> {
+    jars_with(pom, name, &[])
+}
+
+/// Like [`jars`], with values for the pom's properties. Each set of values needs its own `name`.
+pub(super) fn jars_with(pom: &Path, name: &str, properties: &[(&str, &str)]) -> Result<String, ServiceError> {
     let lib = jar_directory(name);
-    fetch(pom, &lib)?;
+    fetch(pom, &lib, properties)?;
     Ok(format!("{}/*", lib.display()))
 }
 
@@ -121,7 +126,7 @@ pub fn jar_directory(name: &str) -> PathBuf {
     root().join(name)
 }
 
-fn fetch(pom: &Path, lib: &Path) -> Result<(), ServiceError> {
+fn fetch(pom: &Path, lib: &Path, properties: &[(&str, &str)]) -> Result<(), ServiceError> {
     let wanted = fs::read(pom).attempting(format_args!("read {}", pom.display()))?;
     fs::create_dir_all(root()).attempting("create target/services")?;
     let lock = File::create(root().join("fetch.lock")).attempting("create target/services/fetch.lock")?;
@@ -135,17 +140,18 @@ fn fetch(pom: &Path, lib: &Path) -> Result<(), ServiceError> {
     if lib.exists() {
         fs::remove_dir_all(lib).attempting(format_args!("remove {}", lib.display()))?;
     }
-    copy_dependencies(pom, lib)?;
+    copy_dependencies(pom, lib, properties)?;
     fs::write(&stamp, wanted).attempting(format_args!("write {}", stamp.display()))
 }
 
-fn copy_dependencies(pom: &Path, lib: &Path) -> Result<(), ServiceError> {
+fn copy_dependencies(pom: &Path, lib: &Path, properties: &[(&str, &str)]) -> Result<(), ServiceError> {
     let output = Command::new("mvn")
         .args(["-q", "-B", "-f"])
         .arg(pom)
         .arg("dependency:copy-dependencies")
         .arg(format!("-DoutputDirectory={}", lib.display()))
         .arg("-DincludeScope=runtime")
+        .args(properties.iter().map(|(name, value)| format!("-D{name}={value}")))
         .stdin(Stdio::null())
         .output();
     match output {

@@ -16,7 +16,7 @@ pub use install::{
     Availability, availability, jar_directory, jars, java_class_path, require_services,
     require_services_and_jdk,
 };
-pub use kafka::{Broker, KafkaBuilder, KafkaCluster};
+pub use kafka::{Acls, Broker, KafkaBuilder, KafkaCluster, KafkaVersion};
 pub use process::process_exists;
 pub use shared::Shared;
 pub use zookeeper::{ZooKeeperBuilder, ZooKeeperServer};

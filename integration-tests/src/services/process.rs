@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, test_kill_process, waitid};
 
 use super::error::{Attempting, ServiceError};
-use super::install;
+use super::kafka::KafkaVersion;
 use super::port::loopback;
 
 /// How long a start may take on a machine with much else to do.
@@ -34,6 +34,8 @@ pub(crate) struct Launch {
     pub(crate) name: String,
     pub(crate) directory: PathBuf,
     pub(crate) jvm_options: Vec<String>,
+    /// The release whose jars form the class path.
+    pub(crate) release: KafkaVersion,
     pub(crate) main_class: &'static str,
     pub(crate) arguments: Vec<String>,
 }
@@ -241,7 +243,7 @@ impl Launch {
             .args(["-XX:+UseSerialGC", COMPILERS, "-XX:-UsePerfData"])
             .args(["-Djava.net.preferIPv4Stack=true", "-Dorg.slf4j.simpleLogger.showDateTime=true"])
             .args(["-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS", "-cp"])
-            .arg(install::java_class_path()?)
+            .arg(self.release.class_path()?)
             .arg(self.main_class)
             .args(&self.arguments)
             .stdin(Stdio::piped())

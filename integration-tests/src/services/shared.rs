@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 
 use super::error::ServiceError;
-use super::kafka::KafkaCluster;
+use super::kafka::{KafkaBuilder, KafkaCluster, KafkaVersion};
 use super::zookeeper::ZooKeeperServer;
 
 /// One `ZooKeeper` and the Kafka clusters `a` and `b`, one broker each, started on first use and ended with the
@@ -37,6 +37,35 @@ impl Shared {
         format!("{prefix}-{}", NEXT.fetch_add(1, Ordering::Relaxed))
     }
 
+    /// Returns a user of clusters with an authorizer that no other test of this process uses.
+    ///
+    /// # Panics
+    /// When all users are taken.
+    pub fn unique_user() -> String {
+        static NEXT: AtomicU32 = AtomicU32::new(1);
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        assert!(number <= KafkaCluster::USERS, "all test users are taken");
+        format!("user-{number}")
+    }
+
+    /// Returns a Kafka 2.2.1 cluster, started on first use.
+    pub fn oldest() -> &'static KafkaCluster {
+        static CLUSTER: OnceLock<KafkaCluster> = OnceLock::new();
+        CLUSTER.get_or_init(|| started(KafkaCluster::builder().version(KafkaVersion::V2_2)))
+    }
+
+    /// Returns a cluster with an [`authorizer`](KafkaBuilder::authorizer), started on first use.
+    pub fn authorized() -> &'static KafkaCluster {
+        static CLUSTER: OnceLock<KafkaCluster> = OnceLock::new();
+        CLUSTER.get_or_init(|| started(KafkaCluster::builder().authorizer()))
+    }
+
+    /// Returns a cluster of two brokers, started on first use.
+    pub fn replicated() -> &'static KafkaCluster {
+        static CLUSTER: OnceLock<KafkaCluster> = OnceLock::new();
+        CLUSTER.get_or_init(|| started(KafkaCluster::builder().brokers(2)))
+    }
+
     /// The registry's server.
     pub fn zookeeper(&self) -> &ZooKeeperServer {
         &self.zookeeper
@@ -63,4 +92,8 @@ impl Shared {
             Ok(Self { zookeeper, a: join(a)?, b: join(b)? })
         })
     }
+}
+
+fn started(builder: KafkaBuilder) -> KafkaCluster {
+    builder.start().unwrap_or_else(|error| panic!("a shared cluster does not start: {error}"))
 }

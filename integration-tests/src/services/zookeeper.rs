@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use super::error::{Attempting, ServiceError};
 use super::install;
+use super::kafka::KafkaVersion;
 use super::port::{PortLease, loopback};
 use super::process::{Jvm, Launch};
 
@@ -213,6 +214,7 @@ fn jvm(directory: PathBuf, port: u16) -> Jvm {
         name: format!("ZooKeeper on port {port}"),
         directory,
         jvm_options,
+        release: KafkaVersion::default(),
         main_class: "org.apache.zookeeper.server.quorum.QuorumPeerMain",
         arguments: vec![config.display().to_string()],
     })

@@ -9,7 +9,6 @@ use rdkafka::{
 use zms_integration_tests::services::{Shared, require_services};
 
 use crate::{
-    access::{add_as_ops, guarded},
     doctor::{assert_found, write},
     operator::{Operator, end},
 };
@@ -19,8 +18,8 @@ fn a_wrong_password_is_a_failed_authentication_in_every_command() {
     if !require_services() {
         return;
     }
-    let (operator, cluster) = (Operator::new(), guarded());
-    add_as_ops(&operator, "a", &cluster);
+    let (operator, cluster) = (Operator::new(), Shared::authorized());
+    operator.add_cluster_as("ops", "a", cluster);
     // These timeouts and `--wait` exceed the time that a test gives a command.
     operator.done(&["topic", "add", "orders", "--cluster", "a", "--producer", "deliveryTimeout=10m"]);
     operator.done(&["group", "add", "billing", "--topic", "orders"]);

@@ -10,6 +10,7 @@ mod escaping;
 mod group_names;
 mod live;
 mod messages;
+mod migration;
 mod moves;
 mod operator;
 mod readme;

@@ -9,7 +9,7 @@ use std::{
 
 use serde_json::Value;
 use zms_core::route::{ChangeId, ClusterSpec};
-use zms_integration_tests::services::Shared;
+use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_sdk::{
     ClusterName, TopicName,
     engine::port::{ClusterAdmin, Engine},
@@ -48,6 +48,17 @@ impl Operator {
         operator
     }
 
+    /// Registers a cluster that has an authorizer, with the credentials of `user`.
+    pub(crate) fn add_cluster_as(&self, user: &str, name: &str, cluster: &KafkaCluster) {
+        let (bootstrap, user) = (cluster.bootstrap(), format!("sasl.username={user}"));
+        let mut add = vec!["cluster", "add", name, "--no-kafka-id", "--bootstrap", &bootstrap];
+        let password = "sasl.password=${env:ZMSCTL_TEST_PASSWORD}";
+        for property in ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", &user, password] {
+            add.extend(["--property", property]);
+        }
+        self.done(&add);
+    }
+
     /// A topic on cluster a, and a group of the same name.
     pub(crate) fn topic_and_group(&self, partitions: &str) -> String {
         let name = Shared::unique("orders");
@@ -65,7 +76,7 @@ impl Operator {
     /// Any program, in the operator's environment.
     pub(crate) fn program(&self, name: &str) -> Command {
         let mut command = Command::new(name);
-        command.env("ZMS_ZK", &self.registry);
+        command.env("ZMS_ZK", &self.registry).env("ZMSCTL_TEST_PASSWORD", KafkaCluster::PASSWORD);
         let own = ["ZMS_ZK_AUTH", "ZMS_ZK_SASL", "ZMS_ZK_CA", "ZMS_ZK_CERTIFICATE", "ZMS_ZK_KEY"];
         for name in own.into_iter().chain(["ZMS_FORMAT", "ZMS_IP", "RUST_LOG"]) {
             command.env_remove(name);

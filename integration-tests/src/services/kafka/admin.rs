@@ -27,6 +27,13 @@ pub(super) fn knows(address: &str, id: i32) -> bool {
     answer.is_ok_and(|metadata| metadata.brokers().iter().any(|broker| broker.id() == id))
 }
 
+pub(super) fn cluster_id(bootstrap: &str) -> Result<String, ServiceError> {
+    let failed = |problem: String| ServiceError::Request { name: format!("Kafka at {bootstrap}"), problem };
+    let client: BaseConsumer = config(bootstrap).create().map_err(|error| failed(error.to_string()))?;
+    client.fetch_metadata(None, LIMIT).map_err(|error| failed(error.to_string()))?;
+    client.client().fetch_cluster_id(LIMIT).ok_or_else(|| failed("it reports no cluster id".to_owned()))
+}
+
 pub(super) fn create_topic(
     bootstrap: &str,
     name: &str,

@@ -8,14 +8,14 @@ use super::super::error::{Attempting, ServiceError};
 use super::super::install;
 use super::super::port::{PortLease, loopback};
 use super::super::process::{Jvm, Launch, accepts};
-use super::admin;
+use super::{KafkaVersion, admin};
 use crate::proxy::Proxy;
 
 const CONFIG: &str = "server.properties";
 /// The features that a new cluster has; brokers without it start, and then answer some commits after many seconds.
 const CHECKPOINT: &str = "bootstrap.checkpoint";
 
-/// One combined broker and controller of a [`KafkaCluster`](super::KafkaCluster).
+/// One broker of a [`KafkaCluster`](super::KafkaCluster).
 #[derive(Debug)]
 pub struct Broker {
     id: i32,
@@ -50,12 +50,14 @@ impl Broker {
     ) -> Result<Self, ServiceError> {
         let config = directory.join(CONFIG);
         fs::write(&config, storage.properties).attempting("write server.properties")?;
-        if storage.users.is_empty() {
+        if storage.version.uses_zookeeper() {
+            assert!(storage.users.is_empty(), "SCRAM users need a KRaft cluster");
+        } else if storage.users.is_empty() {
             storage.format_like_the_first(id)?;
         } else {
             storage.format(&config)?;
         }
-        let jvm = jvm(id, ports.client.port(), directory);
+        let jvm = jvm(id, ports.client.port(), directory, storage.version);
         Ok(Self { id, jvm, ports, log_directory: storage.log_directory.to_owned() })
     }
 
@@ -70,7 +72,7 @@ impl Broker {
             })
         };
         let (client, direct) = (port("CLIENT")?, port("DIRECT")?);
-        jvm(id, client, directory)
+        jvm(id, client, directory, KafkaVersion::default())
             .revive(client, || accepts(client) && admin::knows(&loopback(direct).to_string(), id))
     }
 
@@ -147,11 +149,12 @@ impl Broker {
     }
 }
 
-fn jvm(id: i32, port: u16, directory: &Path) -> Jvm {
+fn jvm(id: i32, port: u16, directory: &Path, release: KafkaVersion) -> Jvm {
     Jvm::new(Launch {
         name: format!("Kafka broker {id} on port {port}"),
         directory: directory.to_owned(),
         jvm_options: vec!["-Xmx400m".into()],
+        release,
         main_class: "kafka.Kafka",
         arguments: vec![directory.join(CONFIG).display().to_string()],
     })
@@ -166,6 +169,7 @@ fn port_of(config: &str, listener: &str) -> Option<u16> {
 
 /// What a broker's storage is formatted with.
 pub(super) struct Storage<'a> {
+    pub(super) version: KafkaVersion,
     pub(super) cluster_id: &'a str,
     pub(super) properties: &'a str,
     pub(super) log_directory: &'a Path,

@@ -3,21 +3,24 @@
 use std::fmt::Write as _;
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread;
 
 use super::super::certificates::{self, Authority};
 use super::super::error::{Attempting, ServiceError};
 use super::super::install;
 use super::super::port::PortLease;
+use super::super::zookeeper::ZooKeeperServer;
 use super::broker::{Broker, Ports, Storage};
-use super::{Inner, KafkaCluster};
+use super::{Inner, KafkaCluster, KafkaVersion, admin};
 use crate::proxy::Proxy;
 
 /// Builds a [`KafkaCluster`].
 #[derive(Clone, Debug)]
 pub struct KafkaBuilder {
     brokers: usize,
+    version: KafkaVersion,
+    has_authorizer: bool,
     proxied: bool,
     properties: Vec<(String, String)>,
     users: Vec<String>,
@@ -33,7 +36,15 @@ struct Place {
 
 impl Default for KafkaBuilder {
     fn default() -> Self {
-        Self { brokers: 1, proxied: false, properties: Vec::new(), users: Vec::new(), place: None }
+        Self {
+            brokers: 1,
+            version: KafkaVersion::default(),
+            has_authorizer: false,
+            proxied: false,
+            properties: Vec::new(),
+            users: Vec::new(),
+            place: None,
+        }
     }
 }
 
@@ -43,6 +54,35 @@ impl KafkaBuilder {
     pub fn brokers(mut self, brokers: usize) -> Self {
         self.brokers = brokers.max(1);
         self
+    }
+
+    /// Selects the Kafka release; the newest by default.
+    #[must_use]
+    pub fn version(mut self, version: KafkaVersion) -> Self {
+        self.version = version;
+        self
+    }
+
+    /// Enforces [ACLs](KafkaCluster::acls), and requires SASL PLAIN on the client listener.
+    ///
+    /// The users are `ops` and those of [`Shared::unique_user`](crate::services::Shared::unique_user). Clients of the direct
+    /// listener are super users.
+    #[must_use]
+    pub fn authorizer(mut self) -> Self {
+        self.has_authorizer = true;
+        let users =
+            (1..=KafkaCluster::USERS).map(|number| format!("user-{number}")).chain(["ops".to_owned()]);
+        let logins: Vec<_> =
+            users.map(|user| format!("user_{user}=\"{}\"", KafkaCluster::PASSWORD)).collect();
+        let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
+        let protocols = "CLIENT:SASL_PLAINTEXT,DIRECT:PLAINTEXT,CONTROLLER:PLAINTEXT";
+        self.property("super.users", "User:ANONYMOUS")
+            .property("listener.security.protocol.map", protocols)
+            .property("sasl.enabled.mechanisms", "PLAIN")
+            .property(
+                "listener.name.client.plain.sasl.jaas.config",
+                format!("{module} required {};", logins.join(" ")),
+            )
     }
 
     /// Puts a [`Proxy`] in front of each broker, whose port is the one that clients are told.
@@ -90,19 +130,27 @@ impl KafkaBuilder {
     /// # Errors
     /// As [`KafkaCluster::start`].
     pub fn start(self) -> Result<KafkaCluster, ServiceError> {
-        install::java_class_path()?;
+        self.version.class_path()?;
+        let zookeeper = self.version.uses_zookeeper().then(ZooKeeperServer::start).transpose()?;
         let id = random_cluster_id();
         let ports = (0..self.brokers).map(|index| self.take_ports(index)).collect::<Result<Vec<_>, _>>()?;
-        let voters = voters(&ports);
+        let quorum = zookeeper.as_ref().map_or_else(|| voters(&ports), ZooKeeperServer::connect_string);
         let brokers: Result<Vec<_>, _> = thread::scope(|scope| {
-            let (id, voters, builder) = (&id, &voters, &self);
-            let prepare = |(index, ports)| scope.spawn(move || builder.prepare(index, ports, voters, id));
+            let (id, quorum, builder) = (&id, &quorum, &self);
+            let prepare = |(index, ports)| scope.spawn(move || builder.prepare(index, ports, quorum, id));
             let preparing: Vec<_> = (1..).zip(ports).map(prepare).collect();
             let joined = preparing.into_iter().map(thread::ScopedJoinHandle::join);
             joined.map(|broker| broker.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
         });
-        let cluster = KafkaCluster { inner: Arc::new(Inner { id, brokers: brokers? }) };
+        let inner = Inner { id, acls: OnceLock::new(), brokers: brokers?, _zookeeper: zookeeper };
+        let mut cluster = KafkaCluster { inner: Arc::new(inner) };
         cluster.restart()?;
+        // With ZooKeeper, the first broker chooses the cluster id.
+        if self.version.uses_zookeeper()
+            && let Some(inner) = Arc::get_mut(&mut cluster.inner)
+        {
+            inner.id = admin::cluster_id(&inner.brokers[0].direct_address())?;
+        }
         Ok(cluster)
     }
 
@@ -116,15 +164,16 @@ impl KafkaBuilder {
         Ok(Ports { client, direct: PortLease::any()?, controller: PortLease::any()?, proxy })
     }
 
-    fn prepare(&self, id: i32, ports: Ports, voters: &str, cluster_id: &str) -> Result<Broker, ServiceError> {
+    fn prepare(&self, id: i32, ports: Ports, quorum: &str, cluster_id: &str) -> Result<Broker, ServiceError> {
         let directory = match &self.place {
             Some(place) => place.directory.join(format!("broker-{id}")),
             None => install::run_directory(&format!("kafka-{id}"))?,
         };
         std::fs::create_dir_all(&directory).attempting(format_args!("create {}", directory.display()))?;
         let log_directory = directory.join("data");
-        let properties = self.server_properties(id, &ports, voters, &log_directory);
+        let properties = self.server_properties(id, &ports, quorum, &log_directory);
         let storage = Storage {
+            version: self.version,
             cluster_id,
             properties: &properties,
             log_directory: &log_directory,
@@ -133,20 +182,31 @@ impl KafkaBuilder {
         Broker::prepare(id, ports, &directory, &storage)
     }
 
-    fn server_properties(&self, id: i32, ports: &Ports, voters: &str, log_directory: &Path) -> String {
+    fn server_properties(&self, id: i32, ports: &Ports, quorum: &str, log_directory: &Path) -> String {
         let (client, direct, controller) =
             (ports.client.port(), ports.direct.port(), ports.controller.port());
         let listener = |name: &str, port: u16| format!("{name}://127.0.0.1:{port}");
         let (told, peers) = (listener("CLIENT", ports.advertised()), listener("DIRECT", direct));
-        let listeners =
-            [listener("CLIENT", client), peers.clone(), listener("CONTROLLER", controller)].join(",");
+        let listeners = format!("{},{peers}", listener("CLIENT", client));
         let replicas = self.brokers.min(3).to_string();
 
-        let mut text = format!(
-            "node.id={id}\ncontroller.quorum.voters={voters}\nlisteners={listeners}\n\
-             advertised.listeners={told},{peers}\nlog.dirs={}\n",
-            log_directory.display()
-        );
+        let mut text = if self.version.uses_zookeeper() {
+            // The timeouts are the defaults since 2.5; the earlier 6 s expire on a busy machine.
+            format!(
+                "broker.id={id}\nzookeeper.connect={quorum}\nlisteners={listeners}\n\
+                 zookeeper.session.timeout.ms=18000\nzookeeper.connection.timeout.ms=18000\n"
+            )
+        } else {
+            format!(
+                "node.id={id}\ncontroller.quorum.voters={quorum}\nlisteners={listeners},{}\n\
+                 process.roles=broker,controller\ncontroller.listener.names=CONTROLLER\n",
+                listener("CONTROLLER", controller)
+            )
+        };
+        let _ = writeln!(text, "advertised.listeners={told},{peers}\nlog.dirs={}", log_directory.display());
+        if self.has_authorizer {
+            let _ = writeln!(text, "authorizer.class.name={}", self.version.authorizer_class());
+        }
         let replicated = REPLICATED.iter().map(|name| (*name, replicas.as_str()));
         let own = self.properties.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         for (name, value) in FIXED.iter().copied().chain(replicated).chain(own) {
@@ -161,8 +221,6 @@ const REPLICATED: &[&str] = &["offsets.topic.replication.factor", "transaction.s
 
 /// The only other deviations from Kafka's defaults. A test that needs more sets them with [`KafkaBuilder::property`].
 const FIXED: &[(&str, &str)] = &[
-    ("process.roles", "broker,controller"),
-    ("controller.listener.names", "CONTROLLER"),
     ("inter.broker.listener.name", "DIRECT"),
     ("listener.security.protocol.map", "CLIENT:PLAINTEXT,DIRECT:PLAINTEXT,CONTROLLER:PLAINTEXT"),
     // A single broker cannot meet the default of 2.

@@ -1,16 +1,21 @@
-//! A real Kafka cluster of combined brokers and controllers (`KRaft`).
+//! A real Kafka cluster.
 
+mod acls;
 mod admin;
 mod broker;
 mod builder;
+mod version;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread;
 
 use super::error::ServiceError;
+use super::zookeeper::ZooKeeperServer;
 
+pub use acls::Acls;
 pub use broker::Broker;
 pub use builder::KafkaBuilder;
+pub use version::KafkaVersion;
 
 /// A Kafka cluster on loopback ports. Clones share it; the last one to be dropped kills its brokers.
 ///
@@ -23,10 +28,18 @@ pub struct KafkaCluster {
 #[derive(Debug)]
 struct Inner {
     id: String,
+    acls: OnceLock<Acls>,
     brokers: Vec<Broker>,
+    /// Holds the metadata of a release before 4.0.
+    _zookeeper: Option<ZooKeeperServer>,
 }
 
 impl KafkaCluster {
+    /// The password of every user of a cluster with an [`authorizer`](KafkaBuilder::authorizer).
+    pub const PASSWORD: &str = "secret";
+    /// The number of users `user-1`, `user-2` and so on that such a cluster knows.
+    pub(super) const USERS: u32 = 200;
+
     /// Starts an empty cluster and waits until it serves. One broker does for most tests; three survive the loss of
     /// one.
     ///
@@ -55,6 +68,11 @@ impl KafkaCluster {
     /// reach.
     pub fn direct_bootstrap(&self) -> String {
         self.addresses(Broker::direct_address)
+    }
+
+    /// Returns an editor for the cluster's ACLs. Needs a JDK.
+    pub fn acls(&self) -> &Acls {
+        self.inner.acls.get_or_init(|| Acls::connect(&self.direct_bootstrap()))
     }
 
     /// The brokers; node ids count from 1, this slice from 0.

@@ -1,0 +1,3 @@
+//! Migrations on clusters with old brokers, ACLs, replicas and third-party clients.
+
+mod versions;
