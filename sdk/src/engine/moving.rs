@@ -1,6 +1,11 @@
 //! What moving a topic asks of a cluster, beside what services ask. A port; the Kafka adapter is in [`crate::kafka`].
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+    time::Duration,
+};
 
 use zms_core::{
     migration::{Answer, BrokerAction, Fact},
@@ -8,7 +13,19 @@ use zms_core::{
     route::ClusterSpec,
 };
 
-use super::port::{ClusterAdmin, EngineError, OpenError};
+use super::port::{ClusterAdmin, EngineError, NewTopic, OpenError};
+
+/// The configuration of a topic on one cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct TopicConfig {
+    /// The smallest number of replicas of any partition. A reassignment temporarily adds replicas to some.
+    pub replication: i32,
+    /// The effective settings, by Kafka's names.
+    pub settings: BTreeMap<String, String>,
+    /// The names of those that are set on the topic rather than inherited from the brokers.
+    pub overrides: BTreeSet<String>,
+}
 
 /// Opens clusters for those who move topics.
 pub trait MoveEngine: Send + Sync + fmt::Debug + 'static {
@@ -31,6 +48,39 @@ pub trait MoveClient: Send + Sync + fmt::Debug {
     /// of a migrated topic are not verified.
     fn admin(&self) -> Option<&dyn ClusterAdmin> {
         None
+    }
+
+    /// Reads a topic's replication factor and settings; `None` if the engine does not offer this.
+    ///
+    /// # Errors
+    /// [`EngineError`] when the topic does not exist or cannot be described.
+    fn topic_config(
+        &self,
+        _topic: &TopicName,
+        _timeout: Duration,
+    ) -> Result<Option<TopicConfig>, EngineError> {
+        Ok(None)
+    }
+
+    /// Counts the live brokers; `None` if the engine does not offer this.
+    ///
+    /// # Errors
+    /// [`EngineError`] when no broker responds.
+    fn broker_count(&self, _timeout: Duration) -> Result<Option<usize>, EngineError> {
+        Ok(None)
+    }
+
+    /// Creates a topic unless it exists, or only validates the request; `None` if the engine does not offer this.
+    ///
+    /// # Errors
+    /// [`EngineError`], of kind `Rejected` when the cluster does not accept the topic's settings.
+    fn create_topic(
+        &self,
+        _topic: &NewTopic,
+        _validate_only: bool,
+        _timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
     }
 
     /// Has the brokers do something with a topic.

@@ -180,7 +180,7 @@ impl ClusterAdmin for KafkaAdmin {
         let left = || deadline.saturating_duration_since(Instant::now());
         let create = |topic: &NewTopic| {
             self.request(left(), |client, left| {
-                native::create_topic(client, topic, left).map_err(|error| {
+                native::create_topic(client, topic, false, left).map_err(|error| {
                     let error = reported(&error);
                     failure(error.kind, format!("topic {}: {error}", topic.topic))
                 })

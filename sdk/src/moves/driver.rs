@@ -24,6 +24,7 @@ use super::{
     preflight::Gate,
     progress::{begins_fence, warnings},
     reader::Reader,
+    target,
     wake::Wake,
 };
 use crate::registry::{
@@ -91,6 +92,7 @@ impl Driver {
     pub(super) async fn run(mut self) -> Result<Report, MoveError> {
         let begun = Instant::now();
         let mut world = self.read().await?;
+        let options = self.gate.as_ref().map(|gate| gate.options.clone());
         if let Some(gate) = self.gate.take() {
             gate.check(&self.shared, &self.topic, &self.coordinator, world).await?;
             world = self.read().await?;
@@ -99,6 +101,11 @@ impl Driver {
             let step = self.coordinator.step(self.shared.now(), &world);
             if let Step::Look(facts) = step {
                 look_up(&self.shared.clusters, &self.topic, facts, &mut self.coordinator, &mut world).await;
+                continue;
+            }
+            if target::create_for(&step, &self.shared.clusters, &self.topic, &world, options.as_ref()).await?
+            {
+                world = self.read().await?;
                 continue;
             }
             // Refusals are in the error that follows.

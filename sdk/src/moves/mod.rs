@@ -77,6 +77,7 @@ mod reader;
 mod report;
 mod run;
 mod shown;
+mod target;
 #[cfg(test)]
 mod tests;
 mod wake;

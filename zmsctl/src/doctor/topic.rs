@@ -65,7 +65,7 @@ fn replicas(subject: &str, replicas: i32, in_sync: Option<u64>) -> Option<Findin
     if in_sync > replicas {
         return Some(
             Finding::error(subject, format!("min.insync.replicas is {in_sync}, with {of}"))
-                .means("every send with acks=all, the default, is refused")
+                .means("brokers before Kafka 3.7 reject every send with acks=all, the default; later ones acknowledge it with fewer copies than that")
                 .todo(format!("lower min.insync.replicas to {replicas} at most, or add replicas")),
         );
     }

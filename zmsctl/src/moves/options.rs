@@ -55,6 +55,18 @@ struct RiskArgs {
     /// Migrates a compacted topic although its records stay on the old cluster.
     #[arg(long)]
     accept_history_loss: bool,
+    /// Migrates although the topic has fewer replicas on the target.
+    #[arg(long)]
+    accept_fewer_replicas: bool,
+    /// Migrates although the topic retains records or tombstones for less time, or fewer bytes, on the target.
+    #[arg(long)]
+    accept_shorter_retention: bool,
+    /// Migrates although the topic has a cleanup policy on the target that removes records which the source keeps.
+    #[arg(long)]
+    accept_cleanup_policy: bool,
+    /// Migrates although the topic has a smaller size limit on the target, so that large sends fail.
+    #[arg(long)]
+    accept_smaller_message_limit: bool,
 }
 
 impl RiskArgs {
@@ -63,6 +75,10 @@ impl RiskArgs {
             self.accept_stranded_consumers.then_some(Risk::StrandedConsumers),
             self.accept_stranded_producers.then_some(Risk::StrandedProducers),
             self.accept_history_loss.then_some(Risk::HistoryLoss),
+            self.accept_fewer_replicas.then_some(Risk::FewerReplicas),
+            self.accept_shorter_retention.then_some(Risk::ShorterRetention),
+            self.accept_cleanup_policy.then_some(Risk::CleanupPolicy),
+            self.accept_smaller_message_limit.then_some(Risk::SmallerMessageLimit),
         ]
         .into_iter()
         .flatten()
@@ -75,6 +91,10 @@ pub(super) fn override_flag(risk: Risk) -> Option<&'static str> {
         Risk::StrandedConsumers => Some("--accept-stranded-consumers"),
         Risk::StrandedProducers => Some("--accept-stranded-producers"),
         Risk::HistoryLoss => Some("--accept-history-loss"),
+        Risk::FewerReplicas => Some("--accept-fewer-replicas"),
+        Risk::ShorterRetention => Some("--accept-shorter-retention"),
+        Risk::CleanupPolicy => Some("--accept-cleanup-policy"),
+        Risk::SmallerMessageLimit => Some("--accept-smaller-message-limit"),
         _ => None,
     }
 }

@@ -41,6 +41,14 @@ pub enum Risk {
     StrandedProducers,
     /// The records of a compacted topic stay on the source.
     HistoryLoss,
+    /// The topic has fewer replicas on the target.
+    FewerReplicas,
+    /// The topic retains records or tombstones for less time, or fewer bytes, on the target.
+    ShorterRetention,
+    /// The topic has a cleanup policy on the target that removes records which the source keeps.
+    CleanupPolicy,
+    /// The topic has a smaller size limit on the target, so that large sends fail.
+    SmallerMessageLimit,
 }
 
 impl Check {

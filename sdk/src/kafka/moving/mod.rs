@@ -2,6 +2,7 @@
 
 mod member;
 mod remainder;
+mod topic_config;
 mod writes;
 
 pub(super) use remainder::has_messages;
@@ -24,7 +25,7 @@ use super::{
     tokens::Tokens,
 };
 use crate::engine::{
-    moving::MoveClient,
+    moving::{MoveClient, TopicConfig},
     port::{ClusterAdmin, EngineError, FailureKind, NewTopic, OpenError, TopicInfo},
 };
 
@@ -138,6 +139,26 @@ impl MoveClient for KafkaMoves {
 
     fn admin(&self) -> Option<&dyn ClusterAdmin> {
         Some(&self.admin)
+    }
+
+    fn topic_config(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicConfig>, EngineError> {
+        self.read_topic_config(topic, timeout).map(Some)
+    }
+
+    fn broker_count(&self, timeout: Duration) -> Result<Option<usize>, EngineError> {
+        let brokers =
+            self.admin.request(timeout, |client, left| native::broker_ids(client, left).map_err(coded))?;
+        Ok(Some(brokers.len()))
+    }
+
+    fn create_topic(
+        &self,
+        topic: &NewTopic,
+        validate_only: bool,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        if validate_only { self.validate_topic(topic, timeout) } else { self.create(topic, timeout) }
+            .map(Some)
     }
 
     fn carry_out(

@@ -12,16 +12,18 @@ use super::{
 };
 use crate::engine::port::NewTopic;
 
-/// Creates a topic and waits for the controller's response.
+/// Creates a topic, or only validates the request, and waits for the controller's response.
 pub(in crate::kafka) fn create_topic<C: ClientContext>(
     client: &Client<C>,
     topic: &NewTopic,
+    validate_only: bool,
     timeout: Duration,
 ) -> Result<(), ClientError> {
     let mut topic = TopicDefinition::new(topic)?;
     let queue = Queue::new(client);
     let options = Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_CREATETOPICS, timeout);
     options.set_operation_timeout(timeout)?;
+    options.set_validate_only(validate_only)?;
     // SAFETY: all four are alive; the call copies the topic and the options and answers with an event on `queue`.
     unsafe { sys::rd_kafka_CreateTopics(client.native_ptr(), &raw mut topic.0, 1, options.0, queue.0) };
     let event = queue.answer(timeout.saturating_add(ANSWER_GRACE))?;

@@ -108,6 +108,14 @@ impl Options {
         })
     }
 
+    /// Makes the brokers check the request without applying it.
+    pub(super) fn set_validate_only(&self, validate_only: bool) -> Result<(), ErrorCode> {
+        // SAFETY: the options are alive, and no error text is requested.
+        succeeded(unsafe {
+            sys::rd_kafka_AdminOptions_set_validate_only(self.0, validate_only.into(), ptr::null_mut(), 0)
+        })
+    }
+
     /// Has ends read as a reader sees them who waits for transactions to end. For requests about ends only.
     pub(super) fn read_committed(&self) {
         use sys::rd_kafka_IsolationLevel_t::RD_KAFKA_ISOLATION_LEVEL_READ_COMMITTED as COMMITTED;

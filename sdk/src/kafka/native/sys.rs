@@ -28,6 +28,12 @@ unsafe extern "C" {
         errstr: *mut c_char,
         errstr_size: usize,
     ) -> ErrorCode;
+    pub(super) fn rd_kafka_AdminOptions_set_validate_only(
+        options: *mut rd_kafka_AdminOptions_t,
+        true_or_false: c_int,
+        errstr: *mut c_char,
+        errstr_size: usize,
+    ) -> ErrorCode;
     pub(super) fn rd_kafka_ConfigEntry_source(entry: *const rd_kafka_ConfigEntry_t) -> c_int;
     pub(super) fn rd_kafka_ConfigResource_error(config: *const rd_kafka_ConfigResource_t) -> ErrorCode;
     pub(super) fn rd_kafka_NewTopic_set_config(

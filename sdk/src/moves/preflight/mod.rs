@@ -2,6 +2,7 @@
 
 mod context;
 mod survey;
+mod target;
 
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::watch;
@@ -18,6 +19,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
         // One entry for each file of this folder.
         Box::pin(survey::checks(context)),
+        Box::pin(target::checks(context)),
     ];
     join_all(checks).await.into_iter().flatten().collect()
 }
@@ -73,7 +75,12 @@ pub(super) async fn run(
     let Some(entry) = world.topic.as_ref().filter(|_| is_checkable) else { return preflight };
     let (source, target) = (&entry.value.cluster, &options.to);
     let context = Context { topic, source, target, options, world: &world, clusters: &shared.clusters };
-    for check in run_checks(&context).await {
+    let checks = run_checks(&context).await;
+    if checks.iter().any(|check| check.name == super::target::SETTINGS) {
+        // These results cover the settings that the coordinator compares.
+        preflight.checks.retain(|check| check.name != super::target::SETTINGS);
+    }
+    for check in checks {
         preflight.push(check, options);
     }
     preflight
