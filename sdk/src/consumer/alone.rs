@@ -124,6 +124,11 @@ impl ConsumerClient for AloneClient {
         self.client.partitions(limit)
     }
 
+    fn refresh_partitions(&mut self, _timeout: Duration) -> Result<(), EngineError> {
+        self.looks.not_later_than(Instant::now());
+        Ok(())
+    }
+
     fn known_end(&self, partition: i32) -> Option<i64> {
         self.client.known_end(partition)
     }

@@ -1,6 +1,7 @@
 //! One membership: a client, what it holds, and the workers that its messages go to. Lives on the poll thread.
 
 mod booking;
+mod metadata;
 mod valves;
 
 pub(super) use valves::Wish;
@@ -85,6 +86,7 @@ pub(super) struct Member {
     fetched: bool,
     /// When the ends of the logs are noted next.
     ends_at: Instant,
+    metadata: metadata::MetadataRefresh,
 }
 
 impl Member {
@@ -114,6 +116,7 @@ impl Member {
             poll_limit: IDLE_POLL,
             fetched: false,
             ends_at: now,
+            metadata: metadata::MetadataRefresh::new(now),
         }
     }
 
@@ -133,6 +136,7 @@ impl Member {
     pub(super) fn turn(&mut self, wish: Wish) -> Result<(), EngineError> {
         self.serve(wish)?;
         self.commit_on_time(wish);
+        self.refresh_metadata();
         if Instant::now() >= self.ends_at {
             self.track_logs();
         }

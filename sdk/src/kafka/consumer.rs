@@ -200,6 +200,11 @@ impl ConsumerClient for KafkaConsumer {
         Ok(topic_info(self.native.client(), &self.topic, limit)?.map_or(0, |info| info.partitions))
     }
 
+    fn refresh_partitions(&mut self, timeout: Duration) -> Result<(), EngineError> {
+        // librdkafka checks the subscription only against a response that lists all topics, as this one does.
+        native::broker_ids(self.native.client(), timeout).map(drop).map_err(coded)
+    }
+
     fn known_end(&self, partition: i32) -> Option<i64> {
         native::known_log_end(self.native.client(), &self.topic, partition)
     }

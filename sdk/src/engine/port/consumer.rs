@@ -148,6 +148,14 @@ pub trait ConsumerClient: ConsumerControl + Send {
     /// [`EngineError`] when no broker answers in time.
     fn partitions(&self, limit: Duration) -> Result<i32, EngineError>;
 
+    /// Makes the client pick up new partitions now. A group member starts a rebalance if there are any.
+    ///
+    /// # Errors
+    /// [`EngineError`] when no broker answers.
+    fn refresh_partitions(&mut self, _timeout: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     /// The end of a partition's log (the offset that the next message will get) as the last fetch found it. Asks nobody;
     /// `None` when it is not known, or the engine does not tell.
     fn known_end(&self, _partition: i32) -> Option<i64> {
