@@ -40,6 +40,7 @@ pub struct ZooKeeperBuilder {
     properties: Vec<(&'static str, String)>,
     has_secure_port: bool,
     logins: Option<String>,
+    max_request_bytes: Option<usize>,
 }
 
 impl ZooKeeperBuilder {
@@ -66,6 +67,13 @@ impl ZooKeeperBuilder {
         ]);
         let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
         self.logins = Some(format!("Server {{ {module} required user_{user}=\"{password}\"; }};\n"));
+        self
+    }
+
+    /// Sets `jute.maxbuffer`, the size of the largest request that the server accepts.
+    #[must_use]
+    pub fn max_request_bytes(mut self, bytes: usize) -> Self {
+        self.max_request_bytes = Some(bytes);
         self
     }
 
@@ -115,7 +123,7 @@ impl ZooKeeperServer {
         if let Some(logins) = &builder.logins {
             fs::write(directory.join(LOGINS), logins).attempting("write the logins of SASL")?;
         }
-        let jvm = jvm(directory, port.port());
+        let jvm = jvm(directory, port.port(), builder.max_request_bytes);
         let server = Self { inner: Arc::new(Inner { jvm, port, secure_port }) };
         server.restart()?;
         Ok(server)
@@ -124,7 +132,7 @@ impl ZooKeeperServer {
     /// Starts a server that ran in `directory` before and has ended, with its data, to outlive this process. Its process
     /// id.
     pub(crate) fn revive(directory: &Path, port: u16) -> Result<u32, ServiceError> {
-        jvm(directory.to_owned(), port).revive(port, || serves(port))
+        jvm(directory.to_owned(), port, None).revive(port, || serves(port))
     }
 
     /// `127.0.0.1:<port>`, for a client.
@@ -203,9 +211,10 @@ impl ZooKeeperServer {
     }
 }
 
-fn jvm(directory: PathBuf, port: u16) -> Jvm {
+fn jvm(directory: PathBuf, port: u16, max_request_bytes: Option<usize>) -> Jvm {
     let config = directory.join(CONFIG);
     let mut jvm_options = vec!["-Xmx256m".into(), "-Dzookeeper.jmx.log4j.disable=true".into()];
+    jvm_options.extend(max_request_bytes.map(|bytes| format!("-Djute.maxbuffer={bytes}")));
     let logins = directory.join(LOGINS);
     if logins.exists() {
         jvm_options.push(format!("-Djava.security.auth.login.config={}", logins.display()));

@@ -32,6 +32,11 @@ impl NodeAcl {
         Self([Acl::new(Permission::ALL, AuthId::authed()), others].into())
     }
 
+    /// The bytes that it adds to a request.
+    pub(super) fn encoded_len(&self) -> usize {
+        4 + self.0.iter().map(|acl| 12 + acl.scheme().len() + acl.id().len()).sum::<usize>()
+    }
+
     pub(super) fn persistent(&self) -> CreateOptions<'_> {
         CreateMode::Persistent.with_acls(Acls::new(&self.0))
     }

@@ -7,6 +7,7 @@ use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWrit
 use super::{
     acl::NodeAcl,
     error::{translate, unavailable},
+    request_size::RequestLimit,
     watches::Watches,
 };
 use crate::registry::{
@@ -19,6 +20,9 @@ const EPHEMERAL: CreateOptions<'static> = CreateMode::Ephemeral.with_acls(Acls::
 
 /// How often a step that others interfered with is decided anew before the caller is asked to.
 const ATTEMPTS: u32 = 8;
+
+/// The bytes of a request's id and type.
+const REQUEST_HEADER: usize = 8;
 
 /// A connection that was established; requests on it fail once it is lost. No request has a time limit here.
 pub(super) struct Link {
@@ -105,14 +109,25 @@ impl Link {
         self.client.delete(path, Some(version)).await.map_err(|error| translate(path, error))
     }
 
-    pub(super) async fn commit(&self, ops: &[Op]) -> Result<(), RegistryError> {
+    pub(super) async fn commit(&self, ops: &[Op], limit: &RequestLimit) -> Result<(), RegistryError> {
         let mut writer = self.client.new_multi_writer();
         for op in ops {
             add(&mut writer, op, &self.acl)?;
         }
+        let size = self.request_size(ops);
+        if let Some(probe) = limit.probe_for(size) {
+            if let Err(error) = self.probe(probe).await {
+                limit.probe_lost(size)?;
+                return Err(translate("a multi", error));
+            }
+            limit.probe_answered();
+        }
         match writer.commit().await {
             Ok(_) => Ok(()),
-            Err(MultiWriteError::RequestFailed { source }) => Err(translate("a multi", source)),
+            Err(MultiWriteError::RequestFailed { source }) => {
+                limit.transaction_lost(size);
+                Err(translate("a multi", source))
+            }
             Err(MultiWriteError::OperationFailed { index, source }) => Err(match ops.get(index) {
                 Some(Op::Create { path, .. }) => translate_creation(path, source),
                 Some(Op::Check { path, .. } | Op::Set { path, .. } | Op::Delete { path, .. }) => {
@@ -121,6 +136,30 @@ impl Link {
                 None => unavailable(source.to_string()),
             }),
         }
+    }
+
+    /// The length of a multi request on the wire.
+    fn request_size(&self, ops: &[Op]) -> usize {
+        const OP_HEADER: usize = 9;
+        let size = |op: &Op| match op {
+            Op::Check { path, .. } | Op::Delete { path, .. } => path.len(),
+            Op::Set { path, data, .. } => path.len() + 4 + data.len(),
+            Op::Create { path, data } => path.len() + 4 + data.len() + self.acl.encoded_len(),
+        };
+        // Each operation also has the length of its path, and a version or flags.
+        let common = OP_HEADER + self.chroot_len() + 8;
+        REQUEST_HEADER + ops.iter().map(|op| common + size(op)).sum::<usize>() + OP_HEADER
+    }
+
+    /// Sends an `exists` request of `size` bytes.
+    async fn probe(&self, size: usize) -> Result<(), Error> {
+        // The length of the path, its slash, and the watch flag.
+        let name = "x".repeat(size.saturating_sub(REQUEST_HEADER + self.chroot_len() + 6));
+        self.client.check_stat(&format!("/{name}")).await.map(drop)
+    }
+
+    fn chroot_len(&self) -> usize {
+        self.client.path().trim_end_matches('/').len()
     }
 
     /// See [`crate::registry::port::Registry::register`]. A node that an earlier session left is replaced in one

@@ -17,6 +17,7 @@ mod handshake;
 mod link;
 mod options;
 mod pace;
+mod request_size;
 mod supervisor;
 mod tls;
 mod watches;
@@ -37,6 +38,7 @@ pub use self::tls::ZooKeeperTls;
 use self::{
     error::unavailable,
     link::Link,
+    request_size::RequestLimit,
     supervisor::{Shared, Supervisor},
 };
 use super::port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session, SessionState};
@@ -51,6 +53,7 @@ use super::port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, 
 pub struct ZooKeeper {
     servers: String,
     request_timeout: Duration,
+    request_limit: RequestLimit,
     shared: Arc<Shared>,
     stop: watch::Sender<bool>,
 }
@@ -90,6 +93,7 @@ impl ZooKeeper {
         let registry = Self {
             servers: options.connect.clone(),
             request_timeout: options.request_timeout,
+            request_limit: RequestLimit::default(),
             shared: Arc::clone(&shared),
             stop,
         };
@@ -182,7 +186,7 @@ impl Registry for ZooKeeper {
     }
 
     fn commit(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<(), RegistryError>> {
-        Box::pin(async move { self.within(self.link()?.commit(&ops)).await })
+        Box::pin(async move { self.within(self.link()?.commit(&ops, &self.request_limit)).await })
     }
 
     fn register<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<u64, RegistryError>> {
