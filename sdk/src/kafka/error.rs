@@ -47,9 +47,14 @@ pub(super) fn kind_of(code: ErrorCode) -> FailureKind {
         | Code::UnsupportedAssignor
         | Code::GroupMaxSizeReached
         | Code::SecurityDisabled => FailureKind::Unsuited,
-        Code::PolicyViolation | Code::InvalidRecord | Code::InvalidTimestamp | Code::InvalidTopic => {
-            FailureKind::Rejected
-        }
+        Code::PolicyViolation
+        | Code::InvalidConfig
+        | Code::InvalidPartitions
+        | Code::InvalidReplicationFactor
+        | Code::InvalidReplicaAssignment
+        | Code::InvalidRecord
+        | Code::InvalidTimestamp
+        | Code::InvalidTopic => FailureKind::Rejected,
         Code::QueueFull => FailureKind::QueueFull,
         Code::PurgeQueue | Code::PurgeInflight | Code::DestroyBroker => FailureKind::Purged,
         Code::IllegalGeneration

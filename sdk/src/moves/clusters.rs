@@ -13,13 +13,14 @@ use tokio::{
 };
 use zms_core::{
     meta::ClusterMeta,
-    migration::{Answer, BrokerAction, Fact},
+    migration::{Answer, BrokerAction, Coordinator, Fact},
     name::{ClusterName, TopicName},
     path,
     resolve::cluster_spec,
     route::ClusterSpec,
 };
 
+use super::refusals::query_failed;
 use crate::{
     engine::{
         moving::{MoveClient, MoveEngine},
@@ -74,15 +75,34 @@ impl Clusters {
         join_all(facts.into_iter().map(|fact| self.answer(topic, fact))).await
     }
 
+    /// Like [`ask`](Self::ask), and reports the refused queries to the coordinator.
+    pub(super) async fn ask_for(
+        &self,
+        coordinator: &mut Coordinator,
+        topic: &TopicName,
+        facts: Vec<Fact>,
+    ) -> Vec<(Fact, Answer)> {
+        let results = join_all(facts.iter().map(|fact| self.try_answer(topic, fact))).await;
+        let answers = facts.into_iter().zip(results).map(|(fact, result)| {
+            let answer =
+                result.unwrap_or_else(|error| Answer::Unreadable(query_failed(coordinator, &fact, error)));
+            (fact, answer)
+        });
+        answers.collect()
+    }
+
     pub(super) async fn answer(&self, topic: &TopicName, fact: Fact) -> (Fact, Answer) {
+        let answer = self.try_answer(topic, &fact).await;
+        (fact, answer.unwrap_or_else(|error| Answer::Unreadable(error.reason)))
+    }
+
+    async fn try_answer(&self, topic: &TopicName, fact: &Fact) -> Result<Answer, EngineError> {
         let (asked, of) = (fact.clone(), topic.clone());
         let _permit = self.questions.acquire().await;
         let age = if matches!(fact, Fact::Identity { .. }) { LIFETIME } else { Duration::MAX };
-        let answer = self.call((fact.cluster(), age), move |client| {
-            client.answer(&of, &asked, ANSWER_LIMIT).map_err(|error| error.to_string())
-        });
-        let answer = answer.await.unwrap_or_else(Answer::Unreadable);
-        (fact, answer)
+        let answer =
+            self.call((fact.cluster(), age), move |client| Ok(client.answer(&of, &asked, ANSWER_LIMIT)));
+        answer.await.map_err(|reason| EngineError { kind: FailureKind::Other, reason })?
     }
 
     /// Runs a blocking query against a cluster. The closure receives the client and the request timeout.
@@ -146,12 +166,11 @@ pub(super) struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    /// Has brokers do it; an error in words.
-    pub(super) async fn act(self, topic: &TopicName, action: BrokerAction) -> Result<(), String> {
+    /// Has brokers do it.
+    pub(super) async fn act(self, topic: &TopicName, action: BrokerAction) -> Result<(), EngineError> {
         let (topic, cluster) = (topic.clone(), action.cluster().clone());
-        let act = move |client: &dyn MoveClient| {
-            client.carry_out(&topic, &action, BrokerAction::LIMIT).map_err(|error| error.to_string())
-        };
-        self.clusters.call((&cluster, Duration::MAX), act).await
+        let act = move |client: &dyn MoveClient| Ok(client.carry_out(&topic, &action, BrokerAction::LIMIT));
+        let result = self.clusters.call((&cluster, Duration::MAX), act).await;
+        result.map_err(|reason| EngineError { kind: FailureKind::Other, reason })?
     }
 }

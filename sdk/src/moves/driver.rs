@@ -21,9 +21,11 @@ use super::{
     MoveError, Progress, Report, Shared,
     facts::look_up,
     following::Following,
+    holds::HoldTimer,
     preflight::Gate,
     progress::{begins_fence, warnings},
     reader::Reader,
+    refusals::action_ended,
     target,
     wake::Wake,
 };
@@ -50,8 +52,7 @@ pub(super) struct Driver {
     gate: Option<Gate>,
     /// The right to have this topic's senders hold.
     fence: Option<OwnedSemaphorePermit>,
-    held_since: Option<Instant>,
-    longest_hold: Duration,
+    holds: HoldTimer,
     following: Following,
     warnings: Vec<Warning>,
     /// Writes refused one after the other.
@@ -75,8 +76,7 @@ impl Driver {
             wake,
             gate: None,
             fence: None,
-            held_since: None,
-            longest_hold: Duration::ZERO,
+            holds: HoldTimer::default(),
             following: Following::default(),
             warnings: Vec::new(),
             refusals: 0,
@@ -119,7 +119,11 @@ impl Driver {
                 Step::Wait(obstacles) => self.wait(&world, &obstacles).await,
                 Step::Done(ending) => {
                     let report = Report::new(&self.topic, ending, &world).followed(self.following);
-                    return Ok(Report { longest_hold: self.longest_hold, took: begun.elapsed(), ..report });
+                    return Ok(Report {
+                        longest_hold: self.holds.longest(report.rounds),
+                        took: begun.elapsed(),
+                        ..report
+                    });
                 }
                 Step::Refused(obstacles) => return Err(MoveError::Refused(obstacles)),
             }
@@ -145,8 +149,7 @@ impl Driver {
     /// Waits a moment when the registry does not answer; any other refusal of it is for good.
     async fn pass(&mut self, error: RegistryError) -> Result<(), MoveError> {
         let RegistryError::Unavailable { .. } = &error else { return Err(error.into()) };
-        // Senders do not wait for a run that is cut off. For how long they still held it cannot tell.
-        self.held_since = None;
+        self.holds.interrupt();
         self.progress.send_modify(|progress| progress.trouble = Some(error.to_string()));
         tokio::time::sleep(ELSE).await;
         Ok(())
@@ -157,21 +160,19 @@ impl Driver {
             if self.fence.is_none() && !self.may_hold_now().await {
                 return Ok(());
             }
-            self.held_since = Some(Instant::now());
+            self.holds.start();
         }
         if world.record == Found::Missing {
             self.make_parent().await?;
         }
         tracing::info!(topic = %self.topic, write = %write.purpose, "taking a move on");
-        let result = commit(&*self.shared.registry, write.guarded(&self.topic, world)).await;
+        let result = commit(&*self.shared.registry, write.clone().guarded(&self.topic, world)).await;
         self.coordinator.wrote(written(&result));
         match result {
             Ok(()) => self.refusals = 0,
             Err(error @ RegistryError::Unavailable { .. }) => self.pass(error).await?,
-            Err(
-                error
-                @ (RegistryError::Closed | RegistryError::Denied { .. } | RegistryError::Invalid { .. }),
-            ) => {
+            Err(RegistryError::Invalid { reason }) => self.coordinator.write_rejected(&write, reason),
+            Err(error @ (RegistryError::Closed | RegistryError::Denied { .. })) => {
                 return Err(error.into());
             }
             Err(error) => {
@@ -207,12 +208,10 @@ impl Driver {
     /// Senders go on with the next phase: another topic's may hold.
     fn note_fence(&mut self, record: Option<&Record>) {
         let is_held = record.is_some_and(|record| matches!(record.phase, Phase::Fence | Phase::Cut));
-        if is_held {
-            self.held_since.get_or_insert_with(Instant::now);
-        } else if let Some(since) = self.held_since.take() {
-            self.longest_hold = self.longest_hold.max(since.elapsed());
+        if !is_held && self.holds.is_paused() {
             self.fence = None;
         }
+        self.holds.observe(record.map_or(0, |record| record.round), is_held);
     }
 
     async fn make_parent(&mut self) -> Result<(), MoveError> {
@@ -236,12 +235,12 @@ impl Driver {
         }
         tracing::info!(topic = %self.topic, ?action, "having brokers act for a move");
         let outcome = turn.act(&self.topic, action.clone()).await;
-        self.coordinator.acted(&action, outcome);
+        action_ended(&mut self.coordinator, &action, outcome);
         Ok(())
     }
 
     async fn wait(&mut self, world: &World, obstacles: &[Obstacle]) {
-        if self.held_since.is_none() {
+        if !self.holds.is_paused() {
             // Our turn has come, and something else is in the way by now.
             self.fence = None;
         }
@@ -279,6 +278,7 @@ fn time_left(obstacle: &Obstacle) -> Option<Duration> {
         Obstacle::TooSoon { left }
         | Obstacle::BackOff { left, .. }
         | Obstacle::EndsYoung { left, .. }
+        | Obstacle::RollingBack { left }
         | Obstacle::Linger { left } => Some(*left),
         _ => None,
     }

@@ -8,7 +8,8 @@ use crate::registry::port::RegistryError;
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum MoveError {
-    /// The move cannot begin, or cannot be taken on; nothing was written. All reasons found.
+    /// The migration cannot start or continue, with all reasons found. Nothing was written, unless the reason is
+    /// [`Obstacle::Stopped`].
     #[error("{}", words(.0))]
     Refused(Vec<Obstacle>),
     /// The registry does not answer, or refuses. A move that was begun stays as it is: resume it.

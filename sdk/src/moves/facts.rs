@@ -16,7 +16,7 @@ pub(super) async fn look_up(
     world: &mut World,
 ) {
     let timestamps = Coordinator::timestamps_to_look_up(world, &facts);
-    world.facts.extend(clusters.ask(topic, facts).await);
+    world.facts.extend(clusters.ask_for(coordinator, topic, facts).await);
     let Some(source) = world.current().and_then(|record| record.value.from.as_ref()) else { return };
     for timestamp_ms in timestamps {
         let name = topic.clone();

@@ -69,11 +69,13 @@ mod error;
 mod facts;
 mod following;
 mod groups;
+mod holds;
 mod options;
 mod past;
 mod preflight;
 mod progress;
 mod reader;
+mod refusals;
 mod report;
 mod run;
 mod shown;
@@ -93,11 +95,11 @@ use tokio::{
 };
 pub use zms_core::migration::{
     Access, Acl, Check, CheckStatus, GroupState, Mode, Obstacle, Operation, PastOutcome, Permits, Phase,
-    Right, Risk, Settings, Survey, Warning,
+    Right, Risk, Settings, Stopped, Survey, Warning,
 };
 use zms_core::{
     migration::{Coordinator, History, Now, Record, Step, Task, Versioned},
-    name::{ClusterName, TopicName},
+    name::{ClusterName, GroupName, TopicName},
     path,
 };
 
@@ -199,6 +201,15 @@ impl Moves {
     /// for; they hold as long as the run lives, and need be given once.
     pub fn resume(&self, topic: &TopicName, permits: Permits) -> Run {
         self.run(topic, Task::Resume, permits)
+    }
+
+    /// Like [`resume`](Self::resume), but `groups` switch without start offsets on the target. Use it when the target refuses
+    /// access to those groups. A consumer that has no offset there starts by its own reset policy.
+    pub fn resume_without_offsets(&self, topic: &TopicName, permits: Permits, groups: Vec<GroupName>) -> Run {
+        let coordinator = self.coordinator(topic, Task::Resume, permits).without_offsets(groups);
+        Run::begin(self, topic, |progress| {
+            Driver::new(Arc::clone(&self.shared), topic, coordinator, progress)
+        })
     }
 
     /// Ends the move of this topic that is under way with the topic where it is. Possible until senders have gone to the

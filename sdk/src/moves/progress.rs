@@ -168,6 +168,9 @@ impl Progress {
 /// What an operator should know of a move that runs; `None` as long as brokers were not asked.
 pub(super) fn warnings(world: &World, record: Option<&Record>) -> Option<Vec<Warning>> {
     let record = record.filter(|record| record.is_running())?;
+    if record.is_downgraded() {
+        return Some(vec![Warning::Downgraded]);
+    }
     world.warnings_between(record.from.as_ref()?, record.to.as_ref()?)
 }
 

@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use serde::Serialize;
+use serde::{Serialize, ser::SerializeStruct};
 use zms_core::{
     migration::{self, GroupState, Marks, Record, World},
     name::{ClusterName, GroupName, TopicName},
@@ -11,11 +11,9 @@ use zms_core::{
 use super::{following::Following, shown};
 
 /// What a run of a move came to. Counts cover the whole move; times, what this run has seen of it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
     /// The topic.
-    #[serde(serialize_with = "shown::text")]
     pub topic: TopicName,
     /// How it ended.
     pub ending: Ending,
@@ -23,10 +21,9 @@ pub struct Report {
     pub rounds: u64,
     /// The longest time that senders were held, from just before they were told until just after the end was written.
     /// Each client's own statistics tell what single sends took.
-    #[serde(serialize_with = "milliseconds")]
+    /// Zero if a pause [was not measured](Self::is_hold_measured).
     pub longest_hold: Duration,
     /// How long the run took.
-    #[serde(serialize_with = "milliseconds")]
     pub took: Duration,
     /// How long after the topic each group went to the target. What was sent there meanwhile waited for it. Only of groups
     /// that this run has seen go, and the topic before them.
@@ -35,7 +32,6 @@ pub struct Report {
     /// perhaps not in order. An upper bound: the marks of transactions count too.
     pub stragglers: u64,
     /// Groups that went to the target without having handled the source.
-    #[serde(serialize_with = "shown::texts")]
     pub skipped: Vec<GroupName>,
 }
 
@@ -65,13 +61,22 @@ pub enum Ending {
 }
 
 impl Report {
+    /// Whether this run measured every pause of the producers. It misses one that began before the run did, or during which
+    /// the registry was unavailable.
+    pub fn is_hold_measured(&self) -> bool {
+        self.rounds == 0 || !self.longest_hold.is_zero()
+    }
+
     pub(super) fn new(topic: &TopicName, ending: migration::Ending, world: &World) -> Self {
         let record = world.current().map(|record| &record.value);
         let marks = world.marks.content().map(|marks| &marks.value);
         let marks = marks.filter(|marks| record.is_some_and(|record| record.id == marks.id));
         Self {
             topic: topic.clone(),
-            rounds: record.map_or(0, |record| record.round),
+            // Fast mode counts a round without pausing producers.
+            rounds: record
+                .filter(|record| record.mode != migration::Mode::Fast)
+                .map_or(0, |record| record.round),
             longest_hold: Duration::ZERO,
             took: Duration::ZERO,
             followed: Vec::new(),
@@ -110,6 +115,23 @@ fn milliseconds<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::O
     to.serialize_u64(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
+impl Serialize for Report {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let mut fields = serializer.serialize_struct("Report", 9)?;
+        fields.serialize_field("topic", self.topic.as_str())?;
+        fields.serialize_field("ending", &self.ending)?;
+        fields.serialize_field("rounds", &self.rounds)?;
+        fields.serialize_field("longestHold", &millis(self.longest_hold))?;
+        fields.serialize_field("holdMeasured", &self.is_hold_measured())?;
+        fields.serialize_field("took", &millis(self.took))?;
+        fields.serialize_field("followed", &self.followed)?;
+        fields.serialize_field("stragglers", &self.stragglers)?;
+        fields.serialize_field("skipped", &self.skipped.iter().map(GroupName::as_str).collect::<Vec<_>>())?;
+        fields.end()
+    }
+}
+
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let topic = &self.topic;
@@ -120,8 +142,9 @@ impl fmt::Display for Report {
             Ending::Moved(to) => write!(f, "{topic} is on {to}")?,
         }
         write!(f, "; took {:.1} s", self.took.as_secs_f32())?;
-        // A run that took the move up later has not seen them hold.
-        if !self.longest_hold.is_zero() {
+        if !self.is_hold_measured() {
+            f.write_str(", a pause of the producers was not measured")?;
+        } else if !self.longest_hold.is_zero() {
             write!(f, ", producers paused for {} ms at most", self.longest_hold.as_millis())?;
         }
         for Followed { group, after } in &self.followed {

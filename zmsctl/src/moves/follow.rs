@@ -5,7 +5,7 @@ use std::{future::Future, time::Duration};
 use tokio::time::timeout;
 use zms_sdk::{
     TopicName,
-    moves::{Ending, MoveError, Phase, Progress, Run},
+    moves::{Ending, MoveError, Obstacle, Phase, Progress, Run},
 };
 
 use super::{
@@ -33,6 +33,8 @@ const INTERRUPTED: u8 = 30;
 pub(super) enum Wish {
     Moves,
     Stays,
+    /// Either outcome: an abort that closes the target again can be finished too.
+    Ends,
 }
 
 /// Sees a move through that is about to run, to its end or to the operator's Ctrl-C.
@@ -81,8 +83,9 @@ pub(super) async fn follow(
     drop(screen);
     let report = run.end().await.map_err(|error| refused(topic, error))?;
     let is_wished = match report.ending {
-        Ending::Moved(_) => wish == Wish::Moves,
-        Ending::Aborted(_) => wish == Wish::Stays,
+        Ending::Moved(_) => wish != Wish::Stays,
+        Ending::Aborted(None) => wish != Wish::Moves,
+        Ending::Aborted(Some(_)) => wish == Wish::Stays,
         Ending::NothingToDo => true,
     };
     Ok(report::view(&report, is_wished))
@@ -118,6 +121,10 @@ fn not_begun(topic: &TopicName) -> Failure {
 /// Why a move did not begin or go on, with what to do.
 fn refused(topic: &TopicName, error: MoveError) -> Failure {
     let MoveError::Refused(obstacles) = error else { return error.into() };
+    if let [Obstacle::Stopped(stopped)] = &obstacles[..] {
+        let lines: Vec<_> = stopped.lines().iter().map(|line| visible(line)).collect();
+        return Failure::Refused(format!("{topic}: {}", lines.join("\n  ")));
+    }
     let reasons = obstacles.iter().map(|obstacle| {
         let remedy = remedy(topic, obstacle).map_or_else(String::new, |remedy| format!("; do: {remedy}"));
         visible(&format!("{obstacle}{remedy}"))

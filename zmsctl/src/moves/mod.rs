@@ -60,10 +60,8 @@ pub(crate) enum Command {
     Resume {
         #[command(flatten)]
         of: RunArgs,
-        /// Gives the old cluster up: groups go to the new one at once, and order is not kept. What the old one still
-        /// has is handled when it is back; until then the move does not end.
-        #[arg(long)]
-        source_is_dead: bool,
+        #[command(flatten)]
+        overrides: OverrideArgs,
     },
     /// Aborts the migration. Only possible before producers cut over.
     Abort {
@@ -78,6 +76,8 @@ pub(crate) enum Command {
         /// Messages that came, or will come, to the old cluster late may never be handled.
         #[arg(long, required = true)]
         accept_stragglers: bool,
+        #[command(flatten)]
+        overrides: OverrideArgs,
     },
     /// Goes on with a move without waiting for some of its groups. They go to the new cluster, and never handle what they
     /// had left on the old one.
@@ -104,9 +104,22 @@ pub(crate) struct RunArgs {
     patience: PatienceArgs,
 }
 
+#[derive(Debug, Default, Args)]
+pub(crate) struct OverrideArgs {
+    /// Gives the old cluster up: groups switch at once, and order is not kept. Its backlog is consumed when it is back.
+    #[arg(long)]
+    source_is_dead: bool,
+    /// Does not wait for this group's backlog, like `migrate skip-group`. Repeatable.
+    #[arg(long, value_name = "GROUP")]
+    skip_group: Vec<GroupName>,
+    /// Switches this group without committing its start offsets, when the new cluster refuses that. Its consumers may repeat
+    /// or miss messages there. Repeatable.
+    #[arg(long, value_name = "GROUP")]
+    without_offsets: Vec<GroupName>,
+}
+
 impl Command {
     pub(crate) async fn run(self, context: &Context) -> Result<View, Failure> {
-        let permits = Permits::default();
         match self {
             Self::Status { topic: None } => status::all(context).await,
             Self::Status { topic: Some(topic) } => status::one(context, &topic).await,
@@ -115,13 +128,14 @@ impl Command {
                 let run = async { Ok(of.moves(context).await?.abort(&of.topic)) };
                 follow(&of.topic, run, Wish::Stays, context.output()).await
             }
-            Self::Resume { of, source_is_dead } => {
-                of.resume(context, Permits { source_is_dead, ..permits }).await
+            Self::Resume { of, overrides } => of.resume(context, overrides, false).await,
+            Self::Finish { of, accept_stragglers, overrides } => {
+                of.resume(context, overrides, accept_stragglers).await
             }
-            Self::Finish { of, accept_stragglers } => {
-                of.resume(context, Permits { accept_stragglers, ..permits }).await
+            Self::SkipGroup { of, groups } => {
+                of.resume(context, OverrideArgs { skip_group: groups, ..OverrideArgs::default() }, false)
+                    .await
             }
-            Self::SkipGroup { of, groups: skip } => of.resume(context, Permits { skip, ..permits }).await,
         }
     }
 }
@@ -137,13 +151,21 @@ impl RunArgs {
         }
     }
 
-    async fn resume(&self, context: &Context, permits: Permits) -> Result<View, Failure> {
+    async fn resume(
+        &self,
+        context: &Context,
+        overrides: OverrideArgs,
+        accept_stragglers: bool,
+    ) -> Result<View, Failure> {
+        let OverrideArgs { source_is_dead, skip_group: skip, without_offsets } = overrides;
+        let permits = Permits { source_is_dead, accept_stragglers, skip };
+        let wish = if accept_stragglers { Wish::Ends } else { Wish::Moves };
         let run = async {
             let moves = self.moves(context).await?;
-            self.check(&moves, &permits.skip).await?;
-            Ok(moves.resume(&self.topic, permits))
+            self.check(&moves, &[&permits.skip[..], &without_offsets].concat()).await?;
+            Ok(moves.resume_without_offsets(&self.topic, permits, without_offsets))
         };
-        follow(&self.topic, run, Wish::Moves, context.output()).await
+        follow(&self.topic, run, wish, context.output()).await
     }
 
     /// A misspelt group would be waited for as before.

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use zms_core::name::shell_quoted;
 use zms_sdk::moves::{Answer, GroupProgress, Obstacle, Phase, Progress, Role};
 
-use super::words::{now, remedy};
+use super::words::{now, remedy_in_phase};
 use crate::text::{counted, visible};
 
 /// Obstacles shown at a time: an operator takes on the first, and sees how many there are.
@@ -68,7 +68,7 @@ fn with_remedy(progress: &Progress, obstacle: &Obstacle) -> String {
             "{words}, and no registered consumer; do: start one, or leave them unread with {skip}"
         );
     }
-    match remedy(&progress.topic, obstacle) {
+    match remedy_in_phase(progress, obstacle) {
         Some(remedy) => format!("{words}; do: {}", visible(&remedy)),
         None => words,
     }

@@ -59,10 +59,12 @@ fn text(report: &Report) -> String {
 
 fn held(report: &Report) -> String {
     let times = counted(report.rounds, "time");
-    if report.longest_hold.is_zero() {
-        format!("{times}, duration unknown")
-    } else {
+    if report.is_hold_measured() {
         format!("{times}, {} at most", seconds(report.longest_hold))
+    } else {
+        format!(
+            "{times}; a pause was not measured, because the registry was unavailable or it began before this run"
+        )
     }
 }
 

@@ -90,10 +90,10 @@ fn a_long_list_is_cut_and_counted() {
 
 #[test]
 fn the_way_back_is_an_abort_until_senders_have_gone() {
-    for phase in [Phase::Init, Phase::Prepare, Phase::Fence] {
+    for phase in [Phase::Init, Phase::Prepare, Phase::Fence, Phase::Cut] {
         assert_eq!(way_back(&in_phase(phase)), "zmsctl migrate abort orders");
     }
-    for phase in [Phase::Cut, Phase::Settle, Phase::Drain, Phase::Closing] {
+    for phase in [Phase::Settle, Phase::Drain, Phase::Closing] {
         assert!(way_back(&in_phase(phase)).ends_with("zmsctl topic migrate orders --to a"));
     }
 }

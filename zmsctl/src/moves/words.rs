@@ -7,7 +7,7 @@ use zms_sdk::{
 };
 
 /// The phases in which a migration can be aborted.
-const ABORTABLE: [Phase; 3] = [Phase::Init, Phase::Prepare, Phase::Fence];
+const ABORTABLE: [Phase; 4] = [Phase::Init, Phase::Prepare, Phase::Fence, Phase::Cut];
 
 /// The phases that a move of this mode goes through, in order.
 pub(super) fn way(mode: &Mode) -> &'static [Phase] {
@@ -103,6 +103,27 @@ pub(super) fn way_back(progress: &Progress) -> String {
     }
 }
 
+/// Returns the remedy for a running migration. The way past brokers that do not answer depends on its phase.
+pub(super) fn remedy_in_phase(progress: &Progress, obstacle: &Obstacle) -> Option<String> {
+    let topic = &progress.topic;
+    let check = remedy(topic, obstacle)?;
+    let cluster = match obstacle {
+        Obstacle::NoAnswer { fact, .. } => fact.cluster(),
+        Obstacle::NotYet { cluster, .. } | Obstacle::Failed { cluster, .. } => cluster,
+        _ => return Some(check),
+    };
+    let is_source = progress.from.as_ref() == Some(cluster);
+    let alternative = match progress.phase {
+        Phase::Init | Phase::Prepare | Phase::Fence => format!("abort {topic}"),
+        Phase::Cut | Phase::Settle | Phase::Drain if is_source => format!("resume {topic} --source-is-dead"),
+        Phase::Closing if progress.left.as_ref() == Some(cluster) => {
+            format!("finish {topic} --accept-stragglers")
+        }
+        _ => return Some(check),
+    };
+    Some(format!("{check}; if {cluster} does not recover: zmsctl migrate {alternative}"))
+}
+
 /// What to do about something that stands in a move's way, where more can be said than it says itself.
 pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
     Some(match obstacle {
@@ -116,6 +137,7 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
             }
         }
         Obstacle::Check(check) => return super::checklist::remedy(check),
+        Obstacle::TooLate { .. } => format!("zmsctl migrate resume {topic}"),
         Obstacle::NoTopic => "zmsctl topic list".to_owned(),
         Obstacle::GroupElsewhere { group, topic_on, .. } => {
             format!("zmsctl group set {} --cluster {topic_on}", shell_quoted(group))
@@ -133,9 +155,7 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
         }
         Obstacle::NoAnswer { fact, .. } => format!("zmsctl doctor --cluster {}", fact.cluster()),
         Obstacle::NotYet { cluster, .. } | Obstacle::Failed { cluster, .. } => {
-            format!(
-                "look at the brokers of {cluster}; without the right to alter the topic: zmsctl migrate finish {topic} --accept-stragglers"
-            )
+            format!("zmsctl doctor --cluster {cluster}")
         }
         Obstacle::ProducerNotReady { .. }
         | Obstacle::MemberNotReady { .. }

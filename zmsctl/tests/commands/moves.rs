@@ -179,7 +179,7 @@ fn the_same_command_resumes_an_interrupted_migration() {
     let second = operator.migrate(&name, &[]);
     assert_eq!(operator.done(&["consume", &name, "--max", "10"]).lines().count(), 10);
     let resumed = end(second).expect(0);
-    assert!(resumed.stdout.contains("duration unknown"), "{resumed:?}");
+    assert!(resumed.stdout.contains("a pause was not measured"), "{resumed:?}");
     assert_eq!(outline(&operator.json(&["migrate", "history", &name, "-o", "json"])), ["a to b: moved"]);
 }
 

@@ -47,6 +47,7 @@ mod model;
 mod phase;
 mod producer;
 mod record;
+mod rollback;
 mod start;
 mod view;
 mod write;
@@ -60,6 +61,7 @@ pub use coordinator::{
     Obstacle, Operation, PartitionEnds, Permits, Right, Settings, Step, Survey, Task, TopicFacts, Warning,
     World, Writes,
 };
+pub use coordinator::{Refusal, Stopped};
 pub use group_part::{GroupKind, GroupPart, GroupState};
 pub use marks::{History, Marks, PastMarks};
 pub use member::{MemberEffect, MemberPart, Membership, Watch};

@@ -155,7 +155,7 @@ impl Scene<'_> {
         Ok(self.commit(self.purpose("abort"), self.ended(PastOutcome::Aborted), Vec::new()))
     }
 
-    fn may_have_opened(&self) -> Decision<bool> {
+    pub(super) fn may_have_opened(&self) -> Decision<bool> {
         // Nobody opens it before the start positions stand.
         if !self.move_().was_closed || self.marks().is_none() {
             return Ok(false);

@@ -19,6 +19,7 @@ impl Scene<'_> {
         let is_over = self.now.monotonic.saturating_sub(since) >= limit;
         match self.passed_fence(memory) {
             Ok(step) => Ok(step),
+            Err(step) if !memory.recovery.blocking(&step).is_empty() => Err(step),
             // Whatever it still waits for: nobody is held for longer than the limit.
             Err(Step::Wait(_)) if is_over => Ok(self.end_round()),
             // Without the ends there is no flip. Somebody else may be able to read them, but not for this coordinator.
@@ -27,7 +28,7 @@ impl Scene<'_> {
         }
     }
 
-    fn end_round(&self) -> Step {
+    pub(super) fn end_round(&self) -> Step {
         let write = crate::migration::producer::end_of_round(self.topic, self.record);
         Step::Commit(write)
     }
@@ -108,7 +109,7 @@ impl Scene<'_> {
         }
     }
 
-    /// Strict mode. Everybody holds and nobody may end the round any more: close the source, open the target, read the
+    /// Strict mode. Producers are paused and cannot end the round themselves: close the source, open the target, read the
     /// source's ends, flip.
     pub(super) fn cut(&self, memory: &mut Memory) -> Decision {
         let node = self.topic_node()?;
@@ -199,7 +200,7 @@ impl Scene<'_> {
 }
 
 /// Obstacles on which a fence ends at once: they will not go away while everybody is held.
-fn ends_the_round(obstacle: &Obstacle) -> bool {
+pub(super) fn ends_the_round(obstacle: &Obstacle) -> bool {
     matches!(
         obstacle,
         Obstacle::NoAnswer { .. }

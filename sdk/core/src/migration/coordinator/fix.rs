@@ -45,6 +45,18 @@ pub(crate) enum Fix {
     StillFinalEnd,
     /// Strict mode opens the target with the cut.
     LateOpening,
+    /// A coordinator stops with a remedy when a request is refused.
+    StopOnRefusal,
+    /// It releases paused producers before it stops.
+    ReleaseOnRefusal,
+    /// A rollback is written to the record before the state of the source is read.
+    RollbackMark,
+    /// A rollback reopens the source.
+    ReopenSource,
+    /// Producers are released onto the target when the source cannot be reopened.
+    ReleaseToTarget,
+    /// `cut` ends after the hold limit when brokers do not answer.
+    CutTimeout,
 }
 
 /// Whether this part is taken away: never, outside of tests.

@@ -19,7 +19,7 @@ impl Scene<'_> {
             return self.adopt_late_groups();
         }
         // In strict mode a target that was closed is still so.
-        if self.move_().was_closed {
+        if self.move_().was_closed && self.move_().phase.is_before_the_flip() {
             match self.world.writes(self.to)? {
                 Writes::Closed => return Ok(self.open_target(memory)),
                 Writes::Changing => {
@@ -30,7 +30,7 @@ impl Scene<'_> {
         }
         let staying: Vec<Mover<'_>> =
             self.movers().filter(|group| group.node.value.cluster != *self.to).collect();
-        for group in &staying {
+        for group in staying.iter().filter(|group| !self.without_offsets.contains(group.name)) {
             // Members of this SDK commit their start themselves; so may others that are there already.
             if !self.has_parties(group.name) && self.world.live_members(self.to, group.name)?.count == 0 {
                 self.starts_committed(*group, memory)?;
@@ -71,7 +71,26 @@ impl Scene<'_> {
             self.move_().phase,
             Phase::Prepare | Phase::Fence | Phase::Cut | Phase::Settle | Phase::Drain
         );
-        self.is_forced() && can_go_at_once
+        (self.is_forced() && can_go_at_once) || self.is_partly_forced()
+    }
+
+    /// A forced cutover was split into batches, and some groups have yet to follow.
+    fn is_partly_forced(&self) -> bool {
+        let record = self.move_();
+        record.mode == Mode::Forced
+            && record.tail.as_ref() == Some(self.from)
+            && !record.closed.from
+            && self.movers().any(|group| group.node.value.cluster == *self.from)
+    }
+
+    /// Marks a group as skipped that has switched already, so that `closing` does not wait for it.
+    pub(super) fn skip_in_closing(&self) -> Option<Step> {
+        self.move_().tail.as_ref()?;
+        let mut groups = self.movers().filter(|group| self.permits.skip.contains(group.name));
+        let group = groups.find(|group| group.part.value.state != GroupState::Skipped)?;
+        let part = GroupPart { state: GroupState::Skipped, ..group.part.value.clone() };
+        let purpose = self.purpose(&format!("skip group {}", group.name));
+        Some(self.commit(purpose, self.move_(), vec![self.put_part(group.name, &part)]))
     }
 
     /// Without this the move ends at once, and what the source holds is forgotten.

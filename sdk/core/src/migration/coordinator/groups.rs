@@ -102,6 +102,9 @@ impl Scene<'_> {
 
     /// Whether the group has a commit at or above its start in every partition of the target.
     pub(super) fn has_starts(&self, group: Mover<'_>) -> Decision<bool> {
+        if self.without_offsets.contains(group.name) {
+            return Ok(true);
+        }
         let committed = self.world.committed(self.to, group.name)?;
         let valid = committed
             .iter()

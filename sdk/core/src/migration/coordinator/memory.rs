@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{BrokerAction, Obstacle};
+use super::{BrokerAction, Obstacle, recovery::Recovery};
 use crate::migration::Round;
 
 /// What the purpose of a reading of a final end begins with.
@@ -27,6 +27,7 @@ pub(super) struct Memory {
     resting: Option<Duration>,
     /// Why it had the move abort by itself.
     pub(super) conflict: Option<Obstacle>,
+    pub(super) recovery: Recovery,
 }
 
 /// Ends of partitions, read for some purpose, that have not changed since.
@@ -118,11 +119,18 @@ impl Memory {
     }
 
     pub(super) fn action_ended(&mut self, action: &BrokerAction, outcome: Result<(), String>) {
+        if outcome.is_ok() {
+            self.recovery.action_succeeded(action);
+        }
         self.failed = outcome.err().map(|reason| (action.clone(), reason));
     }
 
-    /// Why this action failed, if it was the last and did: once, so that it is tried again the time after.
+    /// Why this action failed, if it was the last and did: once, so that it is tried again the time after. A refused
+    /// action is not tried again.
     pub(super) fn take_failure(&mut self, action: &BrokerAction) -> Option<String> {
+        if let Some(reason) = self.recovery.refusal_of(action) {
+            return Some(reason.clone());
+        }
         let (failed, reason) = self.failed.take()?;
         (failed == *action).then_some(reason)
     }

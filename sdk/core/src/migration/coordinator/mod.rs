@@ -1,6 +1,7 @@
 //! Whoever runs a move.
 
 mod access;
+mod batches;
 mod begin;
 mod closing;
 mod drain;
@@ -12,6 +13,8 @@ mod init;
 mod memory;
 mod obstacle;
 mod prepare;
+mod recovery;
+mod refusal;
 mod scene;
 mod step;
 mod unread;
@@ -19,21 +22,25 @@ mod world;
 
 pub use access::{Access, Acl, Operation, Right};
 pub use obstacle::{Obstacle, Warning};
+pub use refusal::{Refusal, Stopped};
 pub use step::{BrokerAction, Ending, Move, Now, Permits, Settings, Step, Survey, Task};
 pub use world::{Answer, Client, Commit, Fact, Found, Members, PartitionEnds, TopicFacts, World, Writes};
 
 #[cfg(all(test, not(loom)))]
 pub(crate) use fix::take_away;
 pub(crate) use fix::{Fix, without};
+#[cfg(all(test, not(loom)))]
+pub(crate) use refusal::{Overrides, Remedy};
 
 use self::{
+    batches::WriteLimit,
     begin::Beginning,
     memory::Memory,
     scene::{Decision, Scene},
 };
-use super::{PastOutcome, Phase, Record, Versioned, Written};
+use super::{PastOutcome, Phase, Record, Versioned, Write, Written};
 use crate::{
-    name::{ClusterName, TopicName},
+    name::{ClusterName, GroupName, TopicName},
     path,
 };
 
@@ -45,7 +52,8 @@ use crate::{
 /// 1. read a [`World`] (see there for the order),
 /// 2. [`step`](Self::step); on [`Step::Look`] ask the brokers, put the answers into the same world, and do this again,
 /// 3. do what the step says; after a write say [`wrote`](Self::wrote), after an action at a broker
-///    [`acted`](Self::acted),
+///    [`acted`](Self::acted); report a permanent failure with [`refused`](Self::refused) or
+///    [`write_rejected`](Self::write_rejected) as well,
 /// 4. after [`Step::Done`] or [`Step::Refused`] stop; else begin anew with 1.
 ///
 /// [`survey`](Self::survey) is the dry run: the same conditions, nothing written.
@@ -56,6 +64,8 @@ pub struct Coordinator {
     permits: Permits,
     settings: Settings,
     memory: Memory,
+    without_offsets: Vec<GroupName>,
+    write_limit: WriteLimit,
     time_offsets: unread::TimeOffsets,
 }
 
@@ -68,6 +78,8 @@ impl Coordinator {
             permits: Permits::default(),
             settings,
             memory: Memory::default(),
+            without_offsets: Vec::new(),
+            write_limit: WriteLimit::default(),
             time_offsets: unread::TimeOffsets::new(),
         }
     }
@@ -77,6 +89,13 @@ impl Coordinator {
     #[must_use]
     pub fn with(mut self, permits: Permits) -> Self {
         self.permits = permits;
+        self
+    }
+
+    /// Lets these groups switch to the target without committing or checking their start offsets there.
+    #[must_use]
+    pub fn without_offsets(mut self, groups: Vec<GroupName>) -> Self {
+        self.without_offsets = groups;
         self
     }
 
@@ -113,6 +132,31 @@ impl Coordinator {
         self.memory.action_ended(action, outcome);
     }
 
+    /// Reports that a failed query or action would fail again. If the migration needs it, the coordinator releases paused
+    /// producers and then stops with [`Obstacle::Stopped`]. Other failures are retried.
+    pub fn refused(&mut self, refusal: Refusal) {
+        self.memory.recovery.add(refusal);
+    }
+
+    /// Reports that the registry does not accept a write of this size. The coordinator continues with smaller writes, and
+    /// treats one that cannot be split as [`refused`](Self::refused).
+    pub fn write_rejected(&mut self, write: &Write, reason: String) {
+        self.write_limit.reject(write, reason);
+    }
+
+    /// Splits every write that can be split.
+    #[cfg(all(test, not(loom)))]
+    pub(crate) fn with_smallest_batches(mut self) -> Self {
+        self.write_limit.batch = 0;
+        self
+    }
+
+    /// The start of the current timeout in `cut`.
+    #[cfg(all(test, not(loom)))]
+    pub(crate) fn cut_since(&self) -> Option<std::time::Duration> {
+        self.memory.recovery.attempt_since()
+    }
+
     /// Since when it has seen a final end stand still.
     #[cfg(all(test, not(loom)))]
     pub(crate) fn final_end_since(&self) -> Option<std::time::Duration> {
@@ -138,7 +182,17 @@ impl Coordinator {
         let mut memory = std::mem::take(&mut self.memory);
         let step = self.beginning(wanted, now, world, rested).step(&mut memory);
         self.memory = memory;
-        step.unwrap_or_else(|early| early)
+        let refusals = match step.unwrap_or_else(|early| early) {
+            Step::Commit(write) => match self.write_limit.trim(&self.topic, write) {
+                Ok(step) => return step,
+                Err(refusal) => vec![*refusal],
+            },
+            step => match self.memory.recovery.blocking(&step) {
+                refusals if refusals.is_empty() => return step,
+                refusals => refusals,
+            },
+        };
+        Step::Refused(vec![Obstacle::Stopped(Box::new(Stopped::before_start(&self.topic, refusals)))])
     }
 
     /// How the move ended that this coordinator was about, if it has.
@@ -180,7 +234,7 @@ impl Coordinator {
         }
         self.memory.begin(&move_.id);
         let mut memory = std::mem::take(&mut self.memory);
-        let step = self.scene(now, world, (record, from, to)).step(&self.task, &mut memory);
+        let step = self.scene(now, world, (record, from, to)).step_or_recover(&self.task, &mut memory);
         self.memory = memory;
         step.unwrap_or_else(|early| early)
     }
@@ -211,7 +265,20 @@ impl Coordinator {
         (record, from, to): (&'a Versioned<Record>, &'a ClusterName, &'a ClusterName),
     ) -> Scene<'a> {
         let (topic, settings, permits) = (&self.topic, &self.settings, &self.permits);
-        Scene { topic, settings, permits, time_offsets: &self.time_offsets, now, world, record, from, to }
+        let (without_offsets, write_limit) = (&self.without_offsets, &self.write_limit);
+        Scene {
+            topic,
+            settings,
+            permits,
+            without_offsets,
+            write_limit,
+            time_offsets: &self.time_offsets,
+            now,
+            world,
+            record,
+            from,
+            to,
+        }
     }
 }
 
@@ -240,7 +307,7 @@ impl Scene<'_> {
         if self.is_forced_now() {
             return self.force(memory);
         }
-        if let Some(step) = self.forget_the_source() {
+        if let Some(step) = self.forget_the_source().or_else(|| self.skip_in_closing()) {
             return Ok(step);
         }
         match self.move_().phase {

@@ -156,7 +156,17 @@ pub enum Obstacle {
     #[error("{}", .0.detail)]
     Check(Box<Check>),
 
+    /// A request that the migration needs was refused permanently.
+    #[error("{0}")]
+    Stopped(Box<super::Stopped>),
+
     // Waits.
+    /// A strict cutover is being rolled back.
+    #[error("rolling the cutover back: waiting {} for broker requests in flight", short(*left))]
+    RollingBack {
+        /// How long to wait.
+        left: Duration,
+    },
     /// Brokers did not answer.
     #[error("cluster {}: no answer about {}: {reason}", fact.cluster(), asked(fact))]
     NoAnswer {
@@ -376,7 +386,7 @@ fn unread(committed: Option<i64>, cutover: i64) -> String {
     }
 }
 
-fn asked(fact: &Fact) -> String {
+pub(super) fn asked(fact: &Fact) -> String {
     match fact {
         Fact::Identity { .. } => "its id".to_owned(),
         Fact::Topic { .. } => "the topic".to_owned(),
@@ -397,6 +407,8 @@ fn asked(fact: &Fact) -> String {
 pub enum Warning {
     /// The topic is compacted: old keys stay behind.
     Compacted,
+    /// A strict migration released producers onto the target without confirmation that the source was closed.
+    Downgraded,
     /// A setting differs.
     SettingDiffers {
         /// Its name.
@@ -479,6 +491,10 @@ impl fmt::Display for Warning {
             Self::Check(check) => f.write_str(&check.detail),
             Self::Compacted => f.write_str(
                 "the topic is compacted: the newest message of a key that is not sent again stays on the source",
+            ),
+            Self::Downgraded => f.write_str(
+                "the source could be neither confirmed closed nor reopened, so producers cut over in ordered mode: \
+                 messages of Java and unregistered producers may be out of order",
             ),
             Self::SettingDiffers { name, from, to } => {
                 write!(f, "{name} is {from} on the source and {to} on the target")

@@ -24,6 +24,8 @@ pub(super) struct Scene<'a> {
     pub(super) settings: &'a Settings,
     pub(super) permits: &'a Permits,
     pub(super) time_offsets: &'a super::unread::TimeOffsets,
+    pub(super) without_offsets: &'a [GroupName],
+    pub(super) write_limit: &'a super::batches::WriteLimit,
     pub(super) now: Now,
     pub(super) world: &'a World,
     pub(super) record: &'a Versioned<Record>,
@@ -314,11 +316,13 @@ impl<'a> Scene<'a> {
     }
 }
 
-fn said(action: &BrokerAction) -> String {
+pub(super) fn said(action: &BrokerAction) -> String {
     match action {
         BrokerAction::CreateTopic { .. } => "creating the topic".to_owned(),
         BrokerAction::Close { .. } => "closing the topic for writes".to_owned(),
         BrokerAction::Open { .. } => "opening the topic for writes".to_owned(),
-        BrokerAction::CommitAsMember { group, .. } => format!("committing the start of group {group}"),
+        BrokerAction::CommitAsMember { group, .. } => {
+            format!("committing the start offsets of group {group}")
+        }
     }
 }

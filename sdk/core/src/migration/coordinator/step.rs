@@ -33,7 +33,7 @@ pub enum Step {
     Wait(Vec<Obstacle>),
     /// The task is done.
     Done(Ending),
-    /// The task cannot be begun, or its state cannot be understood; nothing was written. All reasons found.
+    /// The task cannot be begun, or its state cannot be understood, or it has [stopped](Obstacle::Stopped). All reasons found.
     Refused(Vec<Obstacle>),
 }
 

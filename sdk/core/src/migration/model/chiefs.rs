@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{
     members::commits_plainly,
     nodes::{GROUP, HISTORY, MARKS, Node, PART, RECORD},
+    refusals,
     scenario::Scenario,
     shared::Shared,
     state::{A, State, cluster, group_name, index, topic_name},
@@ -13,8 +14,8 @@ use super::{
 use crate::{
     migration::{
         Access, Answer, BrokerAction, Client, Commit, Coordinator, Fact, Fix, Found, Members, Move, Now,
-        PartitionEnds, Permits, Phase, Settings, Step, Task, TopicFacts, Versioned, World, Write, Writes,
-        Written, without,
+        Obstacle, PartitionEnds, Permits, Phase, Refusal, Settings, Step, Task, TopicFacts, Versioned, World,
+        Write, Writes, Written, coordinator::Remedy, without,
     },
     progress::StartTag,
 };
@@ -33,6 +34,8 @@ enum Stage {
     Looks(Box<(World, Vec<Fact>)>),
     Commits(Write),
     Acts(BrokerAction, Option<i32>),
+    /// Has printed the command for after a fix, and possibly one that needs none.
+    Stopped(Box<(Remedy, Option<Remedy>)>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +48,9 @@ pub(super) enum Does {
     Commits,
     Acts,
     Dies,
+    /// Runs the remedy that needs no new right, if one was printed.
+    RunsRemedy,
+    GrantsRights,
 }
 
 impl Scenario {
@@ -52,13 +58,16 @@ impl Scenario {
         for (who, chief) in state.chiefs.iter().enumerate() {
             let mut may = |does: Does| out.push((who, does));
             // Whatever it was doing: the operator stops it, and starts it again with this task.
-            let can_abort = |phase: &Phase| matches!(phase, Phase::Init | Phase::Prepare | Phase::Fence);
+            let can_abort =
+                |phase: &Phase| matches!(phase, Phase::Init | Phase::Prepare | Phase::Fence | Phase::Cut);
             if state.budgets.aborts > 0
                 && state.running().is_some_and(|record| can_abort(&record.value.phase))
             {
                 may(Does::BeginsToAbort);
             }
-            if chief.machine.is_none() {
+            if let Stage::Stopped(_) = chief.stage {
+                may(Does::GrantsRights);
+            } else if chief.machine.is_none() {
                 match state.running() {
                     None if state.budgets.moves > 0 => may(Does::Begins),
                     None => {}
@@ -71,6 +80,7 @@ impl Scenario {
                 Stage::Looks(_) => Does::Looks,
                 Stage::Commits(_) => Does::Commits,
                 Stage::Acts(..) => Does::Acts,
+                Stage::Stopped(_) => Does::RunsRemedy,
             });
             if state.budgets.crashes > 0 {
                 may(Does::Dies);
@@ -104,7 +114,7 @@ impl Scenario {
                 let Stage::Looks(looking) = std::mem::take(&mut state.chiefs[who].stage) else { return };
                 let (mut world, facts) = *looking;
                 for fact in facts {
-                    let answer = Self::answer(state, &fact);
+                    let answer = self.answer_or_fail(state, who, &fact);
                     world.facts.insert(fact, answer);
                 }
                 self.decide(state, who, world);
@@ -118,15 +128,62 @@ impl Scenario {
                 let Stage::Acts(action, version) = std::mem::take(&mut state.chiefs[who].stage) else {
                     return;
                 };
-                let outcome =
-                    if state.version(RECORD) == version { self.act(state, &action) } else { Ok(()) };
+                let outcome = if state.version(RECORD) == version {
+                    self.act_or_fail(state, who, &action)
+                } else {
+                    Ok(())
+                };
                 state.chiefs[who].machine.as_mut().expect("a coordinator").acted(&action, outcome);
             }
+            Does::RunsRemedy | Does::GrantsRights => self.run_remedy(state, who, does),
             Does::Dies => {
                 state.budgets.crashes -= 1;
                 *state.chiefs[who] = Chief::default();
             }
         }
+    }
+
+    fn run_remedy(&self, state: &mut State, who: usize, does: &Does) {
+        let Stage::Stopped(remedies) = std::mem::take(&mut state.chiefs[who].stage) else { return };
+        let (retry, alternative) = *remedies;
+        let remedy = alternative.filter(|_| *does == Does::RunsRemedy).unwrap_or_else(|| {
+            state.outage.failing = 0;
+            retry
+        });
+        state.chiefs[who].machine = Some(match remedy {
+            Remedy::Abort => self.coordinator(Task::Abort, state),
+            Remedy::Resume(overrides) => {
+                state.accept(&overrides);
+                self.coordinator(Task::Resume, state)
+                    .with(overrides.permits)
+                    .without_offsets(overrides.without_offsets)
+            }
+        });
+    }
+
+    fn answer_or_fail(&self, state: &mut State, who: usize, fact: &Fact) -> Answer {
+        if !state.outage.fails(who, refusals::query(fact)) {
+            return Self::answer(state, fact);
+        }
+        if !self.times_out {
+            let machine = state.chiefs[who].machine.as_mut().expect("a coordinator");
+            machine.refused(Refusal::of_query(fact.clone(), String::new()));
+        }
+        Answer::Unreadable(String::new())
+    }
+
+    fn act_or_fail(&self, state: &mut State, who: usize, action: &BrokerAction) -> Result<(), String> {
+        if !state.outage.fails(who, refusals::action(action)) {
+            return self.act(state, action);
+        }
+        if !self.times_out {
+            let machine = state.chiefs[who].machine.as_mut().expect("a coordinator");
+            machine.refused(Refusal::of_action(action.clone(), String::new()));
+        } else if let BrokerAction::Close { .. } = action {
+            // The worse of the two outcomes of a timeout.
+            self.act(state, action)?;
+        }
+        Err(String::new())
     }
 
     fn coordinator(&self, task: Task, state: &State) -> Coordinator {
@@ -139,7 +196,8 @@ impl Scenario {
             source_is_dead: state.down,
             ..Permits::default()
         };
-        Coordinator::new(topic_name(), task, settings).with(permits)
+        let coordinator = Coordinator::new(topic_name(), task, settings).with(permits);
+        if self.smallest_batches { coordinator.with_smallest_batches() } else { coordinator }
     }
 
     fn decide(&self, state: &mut State, who: usize, world: World) {
@@ -150,7 +208,7 @@ impl Scenario {
             Step::Look(facts) if !self.looks_apart => {
                 let mut world = world;
                 for fact in facts {
-                    let answer = Self::answer(state, &fact);
+                    let answer = self.answer_or_fail(state, who, &fact);
                     world.facts.insert(fact, answer);
                 }
                 self.decide(state, who, world);
@@ -158,8 +216,23 @@ impl Scenario {
             Step::Look(facts) => chief.stage = Stage::Looks(Box::new((world, facts))),
             Step::Commit(write) => chief.stage = Stage::Commits(write),
             Step::Broker { action, record_version } => chief.stage = Stage::Acts(action, record_version),
-            Step::Wait(_) => chief.stage = Stage::Rests,
-            Step::Done(_) | Step::Refused(_) => **chief = Chief::default(),
+            Step::Wait(_) => {
+                let has_just_begun = machine.cut_since() == Some(now.monotonic);
+                chief.stage = Stage::Rests;
+                if self.times_out && state.outage.failing != 0 && has_just_begun {
+                    state.outage.clock += Duration::from_secs(10);
+                }
+            }
+            Step::Done(_) => **chief = Chief::default(),
+            Step::Refused(obstacles) => {
+                **chief = Chief::default();
+                if let [Obstacle::Stopped(stopped)] = &obstacles[..]
+                    && let Some(retry) = stopped.retry.clone()
+                {
+                    chief.stage = Stage::Stopped(Box::new((retry, stopped.alternative.clone())));
+                    state.judge_stop(stopped);
+                }
+            }
         }
     }
 
@@ -169,7 +242,7 @@ impl Scenario {
         let caught_up = state.brokers.iter().all(|broker| broker.is_caught_up());
         let passes = Duration::from_secs(u64::from(self.acks_one && caught_up));
         let monotonic = machine.final_end_since().map_or(Duration::ZERO, |since| since + passes);
-        Now { monotonic, unix_ms: 0 }
+        Now { monotonic: monotonic.max(state.outage.clock), unix_ms: 0 }
     }
 
     /// A write; without the rule that the record is kept, the one that ends a move deletes it.

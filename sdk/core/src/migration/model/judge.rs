@@ -15,6 +15,7 @@ fn is_step(before: &Phase, after: &Phase, mode: &Mode) -> bool {
             | (Init, Prepare | Closing | Idle)
             | (Prepare, Fence | Settle | Closing | Idle)
             | (Fence, Prepare | Cut | Drain | Closing | Idle)
+            | (Cut, Prepare | Settle)
             | (Cut | Settle, Drain)
             | (Drain, Closing)
             | (Closing, Idle)
@@ -189,6 +190,7 @@ impl State {
         let is_early = matches!(record.value.phase, Phase::Init | Phase::Prepare | Phase::Fence);
         if record.value.mode == Mode::Strict
             && is_early
+            && record.value.rollback().is_none()
             && record.value.was_closed
             && !self.brokers[to].closed
         {

@@ -7,6 +7,7 @@ mod judge;
 mod members;
 mod nodes;
 mod producers;
+mod refusals;
 mod scenario;
 mod shared;
 mod state;

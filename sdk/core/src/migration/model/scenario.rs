@@ -10,6 +10,7 @@ use super::{
     nodes::{GROUP, TOPIC},
     producers,
     producers::Producer,
+    refusals::{Outage, Requests},
     shared::Shared,
     state::{A, B, Broker, Budgets, GAP, State, cluster, topic_name},
 };
@@ -68,6 +69,11 @@ pub(super) struct Scenario {
     pub(super) accepts_stragglers: bool,
     /// Coordinators ask brokers later than they read the registry.
     pub(super) looks_apart: bool,
+    /// The brokers may start to refuse one of these sets of requests.
+    pub(super) failing: Vec<Requests>,
+    /// Those requests time out instead.
+    pub(super) times_out: bool,
+    pub(super) smallest_batches: bool,
     pub(super) without: Option<Fix>,
     /// Only this counts as wrong, by how it begins.
     pub(super) expects: Option<&'static str>,
@@ -110,6 +116,9 @@ impl Default for Scenario {
             checks_twice: true,
             accepts_stragglers: false,
             looks_apart: false,
+            failing: Vec::new(),
+            times_out: false,
+            smallest_batches: false,
             without: None,
             expects: None,
             recorder: None,
@@ -133,6 +142,7 @@ pub(super) enum Action {
     SourceDies,
     /// Somebody else puts the topic and its group on the other cluster, blindly.
     Console,
+    RequestsFail(Requests),
 }
 
 impl Action {
@@ -148,10 +158,10 @@ impl Action {
                 matches!(does, Crashes | LosesSession | Stops)
             }
             Self::Chief(_, does) => {
-                use chiefs::Does::{Begins, BeginsToAbort, Dies};
-                matches!(does, Begins | BeginsToAbort | Dies)
+                use chiefs::Does::{Begins, BeginsToAbort, Dies, GrantsRights};
+                matches!(does, Begins | BeginsToAbort | Dies | GrantsRights)
             }
-            Self::GhostArrives(_) | Self::SourceDies | Self::Console => true,
+            Self::GhostArrives(_) | Self::SourceDies | Self::Console | Self::RequestsFail(_) => true,
             Self::GhostVanishes(_) | Self::Replicates(..) | Self::SourceReturns => false,
         }
     }
@@ -224,6 +234,7 @@ impl Scenario {
             down: false,
             dirty: false,
             lenient: self.accepts_stragglers,
+            outage: Outage::default(),
             wrong: Vec::new(),
         };
         state.put(TOPIC, &topic, 0);
@@ -321,6 +332,7 @@ impl Model for Scenario {
                 .filter(|partition| broker.high[*partition] < broker.logs[*partition].len());
             actions.extend(behind.map(|partition| Action::Replicates(at, partition)));
         }
+        self.outages_may(state, actions);
         if state.down && !self.for_good {
             actions.push(Action::SourceReturns);
         }
@@ -357,8 +369,10 @@ impl Model for Scenario {
                 next.source_dies();
             }
             Action::Console => next.console(),
+            Action::RequestsFail(requests) => next.outage.begin(*requests),
         }
         next.judge_always();
+        self.after_outage_step(&mut next);
         if let Some(expected) = self.expects {
             next.wrong.retain(|wrong| wrong.starts_with(expected));
         }
@@ -381,6 +395,8 @@ impl Model for Scenario {
 impl Scenario {
     /// The story has ended well here.
     pub(super) fn is_good(&self, state: &State) -> bool {
-        state.is_at_rest(self.messages) || (self.for_good && state.goes_on_without_the_source(self.messages))
+        state.is_at_rest(self.messages)
+            || state.has_ended_without_backlog()
+            || (self.for_good && state.goes_on_without_the_source(self.messages))
     }
 }

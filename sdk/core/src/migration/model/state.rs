@@ -77,6 +77,7 @@ pub(super) struct State {
     pub(super) dirty: bool,
     /// The operator accepts that messages may stay behind.
     pub(super) lenient: bool,
+    pub(super) outage: super::refusals::Outage,
     /// What has gone wrong with the last step.
     pub(super) wrong: Vec<&'static str>,
 }

@@ -2,8 +2,9 @@ use stateright::{Checker, HasDiscoveries, Model};
 
 use super::{
     graph::Recorder,
+    refusals::{ALL, CLOSE, CONFIGS, ENDS, OPEN, Requests, each_request, on},
     scenario::{Action, Scenario},
-    state::{Budgets, State},
+    state::{A, B, Budgets, State},
 };
 use crate::migration::{Fix, Mode, Phase};
 
@@ -118,6 +119,77 @@ stories! {
     a_source_dies_for_good_in_the_middle_of_fast_mode = Scenario { for_good: true, ..dying(Mode::Fast) };
     somebody_else_moves_the_topic_meanwhile =
         Scenario { members: 0, budgets: Budgets { foreign: 1, ..budgets(1) }, ..no_producer() };
+}
+
+/// The brokers may refuse any request from any point on.
+fn refusing(mode: Mode) -> Scenario {
+    Scenario { mode, failing: each_request(), ..one() }
+}
+
+/// A strict migration without clients, in which the brokers may refuse these requests.
+fn strict_refusing(requests: Requests) -> Scenario {
+    Scenario { mode: Mode::Strict, failing: vec![requests], members: 0, ..no_producer() }
+}
+
+/// The second migration goes back to a closed topic.
+fn refusing_on_return(mode: Mode) -> Scenario {
+    let mut failing = each_request();
+    failing.extend([on(A, OPEN) | on(B, OPEN), on(A, CONFIGS) | on(B, ALL), on(A, ALL) | on(B, CONFIGS)]);
+    Scenario { mode, failing, members: 0, budgets: budgets(2), ..no_producer() }
+}
+
+stories! {
+    refusals_in_ordered_mode = Scenario { producers: 0, ..refusing(Mode::Ordered) };
+    refusals_in_strict_mode = Scenario { producers: 0, ..refusing(Mode::Strict) };
+    refusals_in_fast_mode = Scenario { producers: 0, ..refusing(Mode::Fast) };
+    refusals_in_forced_mode = Scenario { producers: 0, ..refusing(Mode::Forced) };
+    refusals_with_traffic = Scenario { failing: vec![CLOSE, CLOSE | OPEN | CONFIGS], ..refusing(Mode::Strict) };
+    #[ignore = "minutes"]
+    refusals_with_traffic_in_ordered_mode = refusing(Mode::Ordered);
+    #[ignore = "minutes"]
+    refusals_with_traffic_in_strict_mode = refusing(Mode::Strict);
+    #[ignore = "minutes"]
+    refusals_with_traffic_in_fast_mode = refusing(Mode::Fast);
+    #[ignore = "minutes"]
+    refusals_with_traffic_in_forced_mode = Scenario { checks_order: false, ..refusing(Mode::Forced) };
+    refusals_with_a_java_group = Scenario { java_members: 1, gap: true, producers: 0, ..refusing(Mode::Ordered) };
+    refusals_on_an_ordered_return = refusing_on_return(Mode::Ordered);
+    refusals_on_a_strict_return = refusing_on_return(Mode::Strict);
+    refusals_with_a_crash_and_an_abort =
+        Scenario { budgets: Budgets { crashes: 1, aborts: 1, ..budgets(2) }, ..refusing_on_return(Mode::Strict) };
+    refusals_beside_a_coordinator_with_other_credentials = Scenario {
+        chiefs: 2,
+        begins_in: Phase::Fence,
+        failing: vec![CLOSE | OPEN, CLOSE | OPEN | CONFIGS, ENDS],
+        ..strict_refusing(0)
+    };
+    timeouts_in_cut = Scenario { times_out: true, failing: vec![CLOSE, ENDS, ALL], ..refusing(Mode::Strict) };
+    timeouts_in_cut_on_a_return =
+        Scenario { times_out: true, failing: each_request(), ..refusing_on_return(Mode::Strict) };
+    strict_mode_is_aborted_in_any_phase =
+        Scenario { mode: Mode::Strict, budgets: Budgets { aborts: 1, ..budgets(1) }, ..one() };
+    writes_are_split_into_batches = Scenario { smallest_batches: true, ..dying(Mode::Ordered) };
+}
+
+mutations! {
+    refusals_leave_producers_paused = ReleaseOnRefusal, "a coordinator stopped while producers", strict_refusing(CLOSE);
+    refusals_by_a_closed_source_leave_producers_paused = ReleaseToTarget, "a coordinator stopped while producers",
+        strict_refusing(ALL);
+    refusals_release_producers_onto_a_closed_source = ReopenSource, "the topic is closed on", strict_refusing(ENDS);
+    refusals_race_with_another_coordinators_close = RollbackMark, "the topic is closed on",
+        Scenario { chiefs: 2, begins_in: Phase::Fence, ..strict_refusing(CLOSE) };
+}
+
+#[test]
+fn refusals_are_a_dead_end_unless_the_coordinator_stops() {
+    let scenario = Scenario { without: Some(Fix::StopOnRefusal), ..strict_refusing(CLOSE) };
+    assert!(tell("a refused close", scenario, false).is_some());
+}
+
+#[test]
+fn timeouts_are_a_dead_end_unless_cut_has_a_limit() {
+    let scenario = Scenario { times_out: true, without: Some(Fix::CutTimeout), ..strict_refusing(ALL) };
+    assert!(tell("a silent source", scenario, false).is_some());
 }
 
 // Larger ones: `./dev model`.

@@ -1,0 +1,337 @@
+//! Recovery from a step that cannot succeed: paused producers are released first, then the coordinator stops.
+//!
+//! In `fence` the round ends. In `cut` the source may be closed already, so the attempt is rolled back:
+//!
+//! 1. The record is marked. From then on no coordinator sends a request that closes the source.
+//! 2. The coordinator waits for requests in flight, and reopens the source if it is closed.
+//! 3. The phase returns to `prepare`, which releases producers onto the source.
+//! 4. The mark is removed once every earlier request has expired and the source is still open.
+//!
+//! If step 2 fails, producers are released onto the target through `settle`, where the cutover offsets are read later.
+
+use std::time::Duration;
+
+use super::{
+    BrokerAction, Fix, Obstacle, Step, Task, Writes,
+    memory::Memory,
+    refusal::{Overrides, Refusal, Remedy, Stopped},
+    scene::{Decision, Scene, wait},
+    without,
+};
+use crate::{
+    migration::{Phase, Record, Versioned, rollback::Rollback},
+    name::ClusterName,
+};
+
+/// The time that a configuration change normally needs to reach all leaders.
+const PROPAGATION: Duration = Duration::from_secs(2);
+
+/// The failures that one coordinator has seen.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+pub(super) struct Recovery {
+    refusals: Vec<Refusal>,
+    /// The round that this coordinator gave up, and the refusals that caused it.
+    cause: Option<(u64, Vec<Refusal>)>,
+    attempt: Option<Attempt>,
+}
+
+/// Progress in `cut` or in a rollback. It is valid for one version of the record.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Attempt {
+    version: i32,
+    since: Duration,
+    /// Clusters that have acknowledged a request to open the topic, with the time of the next step after that.
+    opened: Vec<(ClusterName, Option<Duration>)>,
+}
+
+impl Recovery {
+    pub(super) fn add(&mut self, refusal: Refusal) {
+        match self.refusals.iter_mut().find(|known| known.is_same_request(&refusal)) {
+            Some(known) => *known = refusal,
+            None => self.refusals.push(refusal),
+        }
+    }
+
+    pub(super) fn refusal_of(&self, action: &BrokerAction) -> Option<&String> {
+        self.refusals.iter().find_map(|refusal| refusal.reason_for(action))
+    }
+
+    /// Returns the refusals that a step waits for.
+    pub(super) fn blocking(&self, step: &Step) -> Vec<Refusal> {
+        let Step::Wait(obstacles) = step else { return Vec::new() };
+        let blocks = |refusal: &&Refusal| obstacles.iter().any(|obstacle| refusal.causes(obstacle));
+        self.refusals.iter().filter(blocks).cloned().collect()
+    }
+
+    pub(super) fn action_succeeded(&mut self, action: &BrokerAction) {
+        if let (BrokerAction::Open { cluster, .. }, Some(attempt)) = (action, &mut self.attempt)
+            && attempt.opened.iter().all(|(opened, _)| opened != cluster)
+        {
+            attempt.opened.push((cluster.clone(), None));
+        }
+    }
+
+    pub(super) fn attempt_since(&self) -> Option<Duration> {
+        self.attempt.as_ref().map(|attempt| attempt.since)
+    }
+
+    fn observe(&mut self, record: &Versioned<Record>, now: Duration) {
+        self.attempt.take_if(|attempt| attempt.version != record.version);
+        if record.value.phase == Phase::Cut || record.value.rollback().is_some() {
+            self.attempt.get_or_insert(Attempt { version: record.version, since: now, opened: Vec::new() });
+        }
+    }
+
+    fn opened_for(&mut self, cluster: &ClusterName, now: Duration) -> Option<Duration> {
+        let (_, since) = self.attempt.as_mut()?.opened.iter_mut().find(|(opened, _)| opened == cluster)?;
+        Some(now.saturating_sub(*since.get_or_insert(now)))
+    }
+}
+
+impl Scene<'_> {
+    /// Takes the next step of the migration, or a step that recovers from its failure.
+    pub(super) fn step_or_recover(&self, task: &Task, memory: &mut Memory) -> Decision {
+        let record = self.move_();
+        memory.recovery.observe(self.record, self.now.monotonic);
+        let rollback = record.rollback();
+        if record.phase == Phase::Cut {
+            // An attempt that is rolled back counts for the backoff.
+            memory.fence_since(&self.round(), self.now.monotonic);
+        }
+        let needs_rollback = record.phase == Phase::Cut || rollback.is_some();
+        if *task == Task::Abort && needs_rollback && rollback != Some(Rollback::Abort) {
+            if record.phase == Phase::Cut && self.has_opened_target()? {
+                return Ok(self.too_late());
+            }
+            return self.begin_rollback(Rollback::Abort);
+        }
+        let cause = memory.recovery.cause.as_ref();
+        let step = if rollback.is_some() && (!self.is_forced() || cause.is_some()) {
+            self.roll_back(task, memory)
+        } else if let Some((round, refusals)) = cause
+            && record.phase.is_before_the_flip()
+            && (record.phase == Phase::Prepare || record.round > *round)
+        {
+            return Ok(self.stop(task, refusals.clone()));
+        } else {
+            return self.advance(task, memory);
+        };
+        let step = self.fit(step.unwrap_or_else(|early| early));
+        Ok(step.unwrap_or_else(|refusal| self.stop(task, vec![*refusal])))
+    }
+
+    fn advance(&self, task: &Task, memory: &mut Memory) -> Decision {
+        let (refusals, step) = match self.fit(self.step(task, memory).unwrap_or_else(|early| early)) {
+            Ok(step) => (memory.recovery.blocking(&step), step),
+            Err(refusal) => (vec![*refusal], Step::Wait(Vec::new())),
+        };
+        let record = self.move_();
+        if refusals.is_empty() || without(Fix::StopOnRefusal) {
+            let is_overdue = record.phase == Phase::Cut
+                && !self.is_forced()
+                && is_failing(&step)
+                && self.elapsed(memory) >= self.hold_limit()
+                && !without(Fix::CutTimeout);
+            return if is_overdue { self.leave_cut(&step) } else { Ok(step) };
+        }
+        let is_paused = matches!(record.phase, Phase::Fence | Phase::Cut) || record.rollback().is_some();
+        if !is_paused || without(Fix::ReleaseOnRefusal) {
+            return Ok(self.stop(task, refusals));
+        }
+        memory.recovery.cause = Some((record.round, refusals));
+        match record.phase {
+            _ if record.rollback().is_some() => self.roll_back(task, memory),
+            Phase::Fence => Ok(self.end_round()),
+            _ => self.leave_cut(&step),
+        }
+    }
+
+    fn leave_cut(&self, failed: &Step) -> Decision {
+        // The source is confirmed closed and the target is open, so strict order holds without the end offsets.
+        let lacks_only_ends = matches!(failed, Step::Wait(obstacles) if matches!(
+            &obstacles[..],
+            [Obstacle::NoAnswer { fact: super::Fact::Ends { .. }, .. }]
+        ));
+        if lacks_only_ends
+            && self.may_release_to_target()
+            && matches!(self.world.writes(self.from), Ok(Writes::Closed))
+            && self.has_opened_target()?
+        {
+            return self.release_to_target(self.move_().clone());
+        }
+        self.begin_rollback(Rollback::ToPrepare)
+    }
+
+    fn begin_rollback(&self, rollback: Rollback) -> Decision {
+        if without(Fix::RollbackMark) && matches!(self.world.writes(self.from)?, Writes::Open { .. }) {
+            return Ok(self.end_round());
+        }
+        let record = self.move_().clone().with_rollback(Some(rollback));
+        Ok(self.commit(self.purpose("roll the cutover back"), record, Vec::new()))
+    }
+
+    fn roll_back(&self, task: &Task, memory: &mut Memory) -> Decision {
+        if self.move_().phase == Phase::Prepare {
+            return self.finish_rollback(task, memory);
+        }
+        self.await_requests(self.propagation(), memory)?;
+        let failed = match self.reopen_source(memory) {
+            Ok(()) => return Ok(self.end_round()),
+            Err(step) => step,
+        };
+        let mut refusals = memory.recovery.blocking(&failed);
+        let is_overdue = matches!(failed, Step::Wait(_))
+            && is_failing(&failed)
+            && self.elapsed(memory) >= self.hold_limit() / 2;
+        if refusals.is_empty() && !is_overdue {
+            return Ok(failed);
+        }
+        if *task != Task::Abort && self.may_release_to_target() {
+            match self.ensure_open(self.to, self.move_().was_closed, memory) {
+                Ok(()) => return self.release_to_target(self.move_().clone().downgraded()),
+                Err(step) => match memory.recovery.blocking(&step) {
+                    more if more.is_empty() || refusals.is_empty() => return Ok(step),
+                    more => refusals.extend(more),
+                },
+            }
+        }
+        Ok(if refusals.is_empty() { failed } else { self.stop(task, refusals) })
+    }
+
+    /// Producers use the source again. A delayed request of another coordinator could still close it.
+    fn finish_rollback(&self, task: &Task, memory: &mut Memory) -> Decision {
+        match self.world.writes(self.from) {
+            Err(look @ Step::Look(_)) => return Err(look),
+            Ok(Writes::Closed | Writes::Changing) if self.may_have_closed_source() => {
+                let step = self.open(self.from, memory);
+                let refusals = memory.recovery.blocking(&step);
+                return Ok(if refusals.is_empty() { step } else { self.stop(task, refusals) });
+            }
+            _ => {}
+        }
+        self.await_requests(BrokerAction::LIMIT.min(self.settings.rest), memory)?;
+        let mut record = self.move_().clone().with_rollback(None);
+        record.forget_fence(self.from);
+        // Strict mode cannot continue with a target that it opened before the source was closed.
+        if self.move_().rollback() == Some(Rollback::Abort) || self.may_have_opened()? {
+            let cause = memory.recovery.cause.clone();
+            memory.conflict = cause.map(|(_, refusals)| {
+                Obstacle::Stopped(Box::new(Stopped::before_start(self.topic, refusals)))
+            });
+            let record = Versioned::new(record, self.record.version);
+            return Scene { record: &record, ..*self }.abort();
+        }
+        Ok(self.commit(self.purpose("end the rollback"), record, Vec::new()))
+    }
+
+    fn await_requests(&self, duration: Duration, memory: &Memory) -> Decision<()> {
+        let left = duration.saturating_sub(self.elapsed(memory));
+        if left.is_zero() || !self.may_have_closed_source() {
+            return Ok(());
+        }
+        Err(wait(Obstacle::RollingBack { left }))
+    }
+
+    fn reopen_source(&self, memory: &mut Memory) -> Decision<()> {
+        if !self.may_have_closed_source() || without(Fix::ReopenSource) {
+            return Ok(());
+        }
+        self.ensure_open(self.from, true, memory)
+    }
+
+    /// Succeeds once the cluster accepts writes. If its settings may not be read, an acknowledged request counts.
+    fn ensure_open(&self, cluster: &ClusterName, may_be_closed: bool, memory: &mut Memory) -> Decision<()> {
+        let opened_for = memory.recovery.opened_for(cluster, self.now.monotonic);
+        match (self.world.writes(cluster), opened_for) {
+            (Ok(Writes::Open { .. }), _) => Ok(()),
+            (Err(step), _) if memory.recovery.blocking(&step).is_empty() => Err(step),
+            (Err(_), _) if !may_be_closed => Ok(()),
+            (_, None) => Err(self.open(cluster, memory)),
+            (Ok(_), Some(_)) => Err(wait(Obstacle::NotYet { cluster: cluster.clone(), wanted: "open" })),
+            (Err(_), Some(elapsed)) => match self.propagation().saturating_sub(elapsed) {
+                Duration::ZERO => Ok(()),
+                left => Err(wait(Obstacle::RollingBack { left })),
+            },
+        }
+    }
+
+    fn open(&self, cluster: &ClusterName, memory: &mut Memory) -> Step {
+        let previous = self.move_().closed.previous.get(cluster).cloned().flatten();
+        self.act(BrokerAction::Open { cluster: cluster.clone(), previous }, memory)
+    }
+
+    /// Every coordinator saves the source's settings in the record before it closes the source.
+    fn may_have_closed_source(&self) -> bool {
+        self.move_().closed.previous.contains_key(self.from)
+    }
+
+    fn has_opened_target(&self) -> Decision<bool> {
+        match self.move_().was_closed.then(|| self.world.writes(self.to)) {
+            Some(Err(look @ Step::Look(_))) => Err(look),
+            writes => Ok(matches!(writes, Some(Ok(Writes::Open { .. })))),
+        }
+    }
+
+    fn may_release_to_target(&self) -> bool {
+        let cluster = self.world.topic.as_ref().map(|node| &node.value.cluster);
+        [Some(self.from), Some(self.to)].contains(&cluster) && !without(Fix::ReleaseToTarget)
+    }
+
+    fn release_to_target(&self, record: Record) -> Decision {
+        let topic_version = self.topic_node()?.version + 1;
+        let record =
+            Record { phase: Phase::Settle, topic_version, ..self.as_opened(record.with_rollback(None)) };
+        Ok(self.commit(self.purpose("release producers onto the target"), record, vec![self.set_topic()?]))
+    }
+
+    fn stop(&self, task: &Task, refusals: Vec<Refusal>) -> Step {
+        let current = match task {
+            Task::Abort => Remedy::Abort,
+            Task::Move(_) | Task::Resume => Remedy::Resume(Overrides {
+                permits: self.permits.clone(),
+                without_offsets: self.without_offsets.to_vec(),
+            }),
+        };
+        Step::Refused(vec![Obstacle::Stopped(Box::new(Stopped::new(
+            self.topic,
+            refusals,
+            self.move_(),
+            current,
+        )))])
+    }
+
+    fn too_late(&self) -> Step {
+        Step::Refused(vec![Obstacle::TooLate { phase: self.move_().phase.to_string() }])
+    }
+
+    fn elapsed(&self, memory: &Memory) -> Duration {
+        memory
+            .recovery
+            .attempt_since()
+            .map_or(Duration::ZERO, |since| self.now.monotonic.saturating_sub(since))
+    }
+
+    fn hold_limit(&self) -> Duration {
+        Duration::from_millis(self.move_().hold_limit_ms())
+    }
+
+    /// `Settings::rest` is the upper bound for any broker request.
+    fn propagation(&self) -> Duration {
+        PROPAGATION.min(self.hold_limit() / 2).min(self.settings.rest)
+    }
+}
+
+/// Whether a step repeats or waits for something that has no deadline of its own.
+fn is_failing(step: &Step) -> bool {
+    match step {
+        Step::Broker { .. } => true,
+        Step::Wait(obstacles) => obstacles.iter().any(|obstacle| {
+            super::fence::ends_the_round(obstacle)
+                || matches!(
+                    obstacle,
+                    Obstacle::Failed { .. } | Obstacle::NotYet { .. } | Obstacle::UnknownWriter { .. }
+                )
+        }),
+        _ => false,
+    }
+}

@@ -1,0 +1,300 @@
+//! Requests that were refused permanently, and the commands that continue a migration after that.
+
+use std::fmt;
+
+use super::{BrokerAction, Fact, Obstacle, Permits, obstacle::asked, scene::said};
+use crate::{
+    migration::{Phase, Record},
+    name::{ClusterName, GroupName, TopicName, shell_quoted},
+};
+
+/// A request that was not carried out and would fail again: it is denied, unsupported, invalid or against a policy.
+///
+/// A timeout is not a refusal, because its outcome is unknown.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Refusal {
+    request: Request,
+    reason: String,
+    is_denied: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+enum Request {
+    Query(Fact),
+    Action(BrokerAction),
+    RegistryWrite,
+}
+
+impl Refusal {
+    /// A refused query. `reason` is the text of its [`Answer::Unreadable`](super::Answer::Unreadable).
+    pub fn of_query(fact: Fact, reason: String) -> Self {
+        Self { request: Request::Query(fact), reason, is_denied: false }
+    }
+
+    /// A refused action.
+    pub fn of_action(action: BrokerAction, reason: String) -> Self {
+        Self { request: Request::Action(action), reason, is_denied: false }
+    }
+
+    pub(super) fn of_registry_write(reason: String) -> Self {
+        Self { request: Request::RegistryWrite, reason, is_denied: false }
+    }
+
+    /// Sets whether the cause is a missing permission, which the message then names.
+    #[must_use]
+    pub fn denied(self, is_denied: bool) -> Self {
+        Self { is_denied, ..self }
+    }
+
+    pub(super) fn is_same_request(&self, other: &Self) -> bool {
+        self.request == other.request
+    }
+
+    pub(super) fn reason_for(&self, action: &BrokerAction) -> Option<&String> {
+        matches!(&self.request, Request::Action(refused) if refused == action).then_some(&self.reason)
+    }
+
+    /// Whether this refusal is the cause of the obstacle.
+    pub(super) fn causes(&self, obstacle: &Obstacle) -> bool {
+        match (&self.request, obstacle) {
+            (Request::Query(refused), Obstacle::NoAnswer { fact, reason }) => {
+                refused == fact && self.reason == *reason
+            }
+            (Request::Action(action), Obstacle::Failed { cluster, what, reason }) => {
+                action.cluster() == cluster && said(action) == *what && self.reason == *reason
+            }
+            _ => false,
+        }
+    }
+
+    fn cluster(&self) -> Option<&ClusterName> {
+        match &self.request {
+            Request::Query(fact) => Some(fact.cluster()),
+            Request::Action(action) => Some(action.cluster()),
+            Request::RegistryWrite => None,
+        }
+    }
+
+    fn group(&self) -> Option<&GroupName> {
+        match &self.request {
+            Request::Query(Fact::Committed { group, .. } | Fact::Members { group, .. })
+            | Request::Action(BrokerAction::CommitAsMember { group, .. }) => Some(group),
+            _ => None,
+        }
+    }
+
+    /// The Kafka ACL operations that the request needs.
+    fn rights(&self, topic: &TopicName) -> Option<String> {
+        let on_topic = |operations: &str| format!("{operations} on topic {topic}");
+        let is_cluster_right = self.reason.contains("ClusterAuthorizationFailed");
+        Some(match &self.request {
+            Request::RegistryWrite | Request::Query(Fact::Identity { .. }) => return None,
+            Request::Query(Fact::Access { .. }) => "Describe on the cluster".to_owned(),
+            Request::Query(_) if is_cluster_right => "Describe on the cluster".to_owned(),
+            Request::Query(Fact::Topic { .. } | Fact::Writes { .. }) => {
+                on_topic("Describe and DescribeConfigs")
+            }
+            Request::Query(Fact::Ends { .. }) => on_topic("Describe"),
+            Request::Query(Fact::Remainder { .. }) => on_topic("Read"),
+            Request::Query(Fact::Members { group, .. }) => format!("Describe on group {group}"),
+            Request::Query(Fact::Committed { group, .. }) => {
+                format!("Describe on group {group} and on topic {topic}")
+            }
+            Request::Action(BrokerAction::CreateTopic { .. }) => on_topic("Create"),
+            Request::Action(_) if is_cluster_right => "Alter on the cluster".to_owned(),
+            Request::Action(BrokerAction::Close { .. } | BrokerAction::Open { .. }) => {
+                on_topic("AlterConfigs")
+            }
+            Request::Action(BrokerAction::CommitAsMember { group, .. }) => {
+                format!("Read on group {group} and on topic {topic}")
+            }
+        })
+    }
+
+    fn describe(&self, topic: &TopicName) -> String {
+        let what = match &self.request {
+            Request::Query(fact) => {
+                format!("cluster {} refused a query about {}", fact.cluster(), asked(fact))
+            }
+            Request::Action(action) => format!("cluster {} refused {}", action.cluster(), said(action)),
+            Request::RegistryWrite => "the registry refused a write that cannot be split".to_owned(),
+        };
+        match self.rights(topic).filter(|_| self.is_denied) {
+            Some(rights) => format!("{what}: {}; this needs {rights}", self.reason),
+            None => format!("{what}: {}", self.reason),
+        }
+    }
+}
+
+/// The checks that an operator has waived for one run.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+pub(crate) struct Overrides {
+    pub(crate) permits: Permits,
+    pub(crate) without_offsets: Vec<GroupName>,
+}
+
+impl Overrides {
+    /// Adds the override that avoids a refused request after the cutover.
+    fn avoid(&mut self, refusal: &Refusal, record: &Record) -> Option<()> {
+        let add = |groups: &mut Vec<GroupName>, group: &GroupName| {
+            if !groups.contains(group) {
+                groups.push(group.clone());
+            }
+        };
+        let old_cluster = record.tail.as_ref().or(record.from.as_ref())?;
+        if refusal.cluster()? != old_cluster {
+            add(&mut self.without_offsets, refusal.group()?);
+            return Some(());
+        }
+        match (&record.phase, &refusal.request) {
+            (Phase::Closing, _)
+            | (Phase::Drain, Request::Action(_) | Request::Query(Fact::Writes { .. })) => {
+                self.permits.accept_stragglers = true;
+            }
+            (Phase::Drain, Request::Query(Fact::Committed { group, .. })) => {
+                add(&mut self.permits.skip, group);
+            }
+            _ => self.permits.source_is_dead = true,
+        }
+        Some(())
+    }
+}
+
+/// A command that continues a migration.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Remedy {
+    Abort,
+    Resume(Overrides),
+}
+
+impl Remedy {
+    /// Returns the command that gets past these refusals if their cause stays.
+    fn avoiding(refusals: &[Refusal], record: &Record, current: &Self) -> Option<Self> {
+        if record.phase == Phase::Cut || record.rollback().is_some() {
+            // Unlike an abort, a resumed migration can release producers onto the target.
+            return (*current == Self::Abort && record.phase == Phase::Cut)
+                .then(|| Self::Resume(Overrides::default()));
+        }
+        if record.phase.is_before_the_flip() {
+            return Some(Self::Abort);
+        }
+        let mut overrides = match current {
+            Self::Abort => Overrides::default(),
+            Self::Resume(overrides) => overrides.clone(),
+        };
+        refusals.iter().try_for_each(|refusal| overrides.avoid(refusal, record))?;
+        // Together the two would end the migration before consumers have read their backlog.
+        if overrides.permits.source_is_dead && record.phase != Phase::Closing {
+            overrides.permits.accept_stragglers = false;
+        }
+        Some(Self::Resume(overrides))
+    }
+
+    fn command(&self, topic: &TopicName) -> String {
+        let Self::Resume(Overrides { permits, without_offsets }) = self else {
+            return format!("zmsctl migrate abort {topic}");
+        };
+        let mut words = vec![if permits.accept_stragglers {
+            format!("zmsctl migrate finish {topic} --accept-stragglers")
+        } else {
+            format!("zmsctl migrate resume {topic}")
+        }];
+        words.extend(permits.source_is_dead.then(|| "--source-is-dead".to_owned()));
+        for (flag, groups) in [("skip-group", &permits.skip), ("without-offsets", without_offsets)] {
+            words.extend(groups.iter().map(|group| format!("--{flag}={}", shell_quoted(group))));
+        }
+        words.join(" ")
+    }
+
+    fn consequence(&self) -> String {
+        let Self::Resume(Overrides { permits, without_offsets }) = self else {
+            return "keep the topic where it is".to_owned();
+        };
+        let risks = [
+            (permits.accept_stragglers, "unread and late messages on the old cluster may never be consumed"),
+            (
+                permits.source_is_dead,
+                "groups switch at once, order is lost, and only SDK consumers read their backlog",
+            ),
+            (!permits.skip.is_empty(), "skipped groups may never read their backlog"),
+            (
+                !without_offsets.is_empty(),
+                "groups without offsets may repeat or miss messages on the new cluster",
+            ),
+        ];
+        let risks: Vec<_> = risks.into_iter().filter_map(|(applies, risk)| applies.then_some(risk)).collect();
+        if risks.is_empty() {
+            return "complete the cutover".to_owned();
+        }
+        format!("accept that {}", risks.join(", and that "))
+    }
+}
+
+/// The reason why a coordinator stopped: the refused requests, the state of the migration, and how to continue.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Stopped {
+    topic: TopicName,
+    refusals: Vec<Refusal>,
+    state: String,
+    /// The command to run once the cause is fixed. `None` if no migration is running.
+    pub(crate) retry: Option<Remedy>,
+    pub(crate) alternative: Option<Remedy>,
+}
+
+impl Stopped {
+    /// The number of refusals that the message lists.
+    const LISTED: usize = 5;
+
+    pub(super) fn before_start(topic: &TopicName, refusals: Vec<Refusal>) -> Self {
+        let state = "no migration is in progress; fix this and start it again".to_owned();
+        Self { topic: topic.clone(), refusals, state, retry: None, alternative: None }
+    }
+
+    pub(super) fn new(topic: &TopicName, refusals: Vec<Refusal>, record: &Record, current: Remedy) -> Self {
+        let name = |cluster: Option<&ClusterName>| cluster.map(ToString::to_string).unwrap_or_default();
+        let (from, to) = (name(record.from.as_ref()), name(record.to.as_ref()));
+        let traffic = match record.phase {
+            Phase::Fence | Phase::Cut => "producers are still paused: act now".to_owned(),
+            _ if record.rollback().is_some() => {
+                format!("{from} is closed for writes, so sends fail: act now")
+            }
+            Phase::Settle => format!("producers write to {to}, where no group consumes yet"),
+            Phase::Drain => {
+                format!("producers write to {to}, and groups still on {from} get no new messages")
+            }
+            Phase::Closing => format!("producers write to {}", name(record.kept())),
+            _ => format!("producers write to {from}"),
+        };
+        Self {
+            topic: topic.clone(),
+            state: format!("the migration stopped in phase {}; {traffic}", record.phase),
+            alternative: Remedy::avoiding(&refusals, record, &current).filter(|remedy| *remedy != current),
+            retry: Some(current),
+            refusals,
+        }
+    }
+
+    /// Returns the message, one statement per line. A line that offers a command ends with it.
+    pub fn lines(&self) -> Vec<String> {
+        let topic = &self.topic;
+        let mut lines: Vec<_> =
+            self.refusals.iter().take(Self::LISTED).map(|refusal| refusal.describe(topic)).collect();
+        if self.refusals.len() > Self::LISTED {
+            lines.push(format!("further refused requests: {}", self.refusals.len() - Self::LISTED));
+        }
+        lines.push(self.state.clone());
+        lines.extend(self.retry.iter().map(|retry| format!("fix this, then run: {}", retry.command(topic))));
+        lines.extend(
+            self.alternative
+                .iter()
+                .map(|remedy| format!("or {}: {}", remedy.consequence(), remedy.command(topic))),
+        );
+        lines
+    }
+}
+
+impl fmt::Display for Stopped {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.lines().join("; "))
+    }
+}
