@@ -8,7 +8,7 @@ use std::{
 };
 
 use zms_core::{
-    migration::{Answer, BrokerAction, Fact},
+    migration::{Answer, BrokerAction, Fact, FenceQuery, FenceSupport, WriteFence, Writes},
     name::TopicName,
     route::ClusterSpec,
 };
@@ -25,6 +25,31 @@ pub struct TopicConfig {
     pub settings: BTreeMap<String, String>,
     /// The names of those that are set on the topic rather than inherited from the brokers.
     pub overrides: BTreeSet<String>,
+}
+
+/// The ranges of Kafka versions that differ in how a topic can be fenced. The minimum describes a cluster of mixed brokers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum BrokerVersion {
+    /// Has no `IncrementalAlterConfigs`.
+    Before2_3,
+    /// Followers apply `max.message.bytes`, so a low limit stops replication.
+    Before2_6,
+    /// Could not be determined.
+    Unknown,
+    /// Supports the config fence.
+    From2_6,
+}
+
+impl fmt::Display for BrokerVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Before2_3 => "Kafka 2.2 or older",
+            Self::Before2_6 => "Kafka 2.3 to 2.5",
+            Self::Unknown => "an unknown version",
+            Self::From2_6 => "Kafka 2.6 or later",
+        })
+    }
 }
 
 /// Opens clusters for those who move topics.
@@ -78,6 +103,86 @@ pub trait MoveClient: Send + Sync + fmt::Debug {
         &self,
         _topic: &NewTopic,
         _validate_only: bool,
+        _timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    /// Returns the version of the oldest live broker, or `None` if the engine has no such versions.
+    ///
+    /// # Errors
+    /// [`EngineError`] when the brokers do not respond.
+    fn broker_version(
+        &self,
+        _topic: &TopicName,
+        _timeout: Duration,
+    ) -> Result<Option<BrokerVersion>, EngineError> {
+        Ok(None)
+    }
+
+    /// Returns the write fences that the cluster permits, without changing anything.
+    ///
+    /// With `None`, topics are closed by [`BrokerAction::Close`], and only `max.message.bytes` is saved. An engine that
+    /// implements or forwards this method must do so for the other fence methods too.
+    ///
+    /// # Errors
+    /// [`EngineError`] when the brokers do not respond.
+    fn fence_support(
+        &self,
+        _topic: &TopicName,
+        _query: &FenceQuery,
+        _timeout: Duration,
+    ) -> Result<Option<FenceSupport>, EngineError> {
+        Ok(None)
+    }
+
+    /// Returns whether the leaders enforce `fence`.
+    ///
+    /// # Errors
+    /// [`EngineError`] when a leader does not respond.
+    fn fence_state(
+        &self,
+        _topic: &TopicName,
+        _fence: &WriteFence,
+        _timeout: Duration,
+    ) -> Result<Option<Writes>, EngineError> {
+        Ok(None)
+    }
+
+    /// Sets `fence`, and waits until every leader enforces it. Idempotent.
+    ///
+    /// # Errors
+    /// [`EngineError`] when that fails, which may leave part of the fence in place.
+    fn set_fence(
+        &self,
+        _topic: &TopicName,
+        _fence: &WriteFence,
+        _timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    /// Removes `fence`, and waits until no leader enforces it. Idempotent.
+    ///
+    /// # Errors
+    /// [`EngineError`] when that fails, which may leave part of the fence in place.
+    fn remove_fence(
+        &self,
+        _topic: &TopicName,
+        _fence: &WriteFence,
+        _timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    /// Checks that the brokers would permit the removal of `fence`.
+    ///
+    /// # Errors
+    /// [`EngineError`] when they would not.
+    fn validate_fence_removal(
+        &self,
+        _topic: &TopicName,
+        _fence: &WriteFence,
         _timeout: Duration,
     ) -> Result<Option<()>, EngineError> {
         Ok(None)

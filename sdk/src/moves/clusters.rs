@@ -43,7 +43,7 @@ const LIFETIME: Duration = Duration::from_secs(60);
 /// Opens clusters as the registry describes them, and asks them away from the tasks.
 #[derive(Debug)]
 pub(super) struct Clusters {
-    registry: SharedRegistry,
+    pub(super) registry: SharedRegistry,
     engine: Arc<dyn MoveEngine>,
     known: Mutex<HashMap<ClusterName, Known>>,
     secrets: Secrets,
@@ -97,11 +97,12 @@ impl Clusters {
     }
 
     async fn try_answer(&self, topic: &TopicName, fact: &Fact) -> Result<Answer, EngineError> {
+        let fence = self.fence_for_fact(topic, fact).await?;
         let (asked, of) = (fact.clone(), topic.clone());
         let _permit = self.questions.acquire().await;
         let age = if matches!(fact, Fact::Identity { .. }) { LIFETIME } else { Duration::MAX };
-        let answer =
-            self.call((fact.cluster(), age), move |client| Ok(client.answer(&of, &asked, ANSWER_LIMIT)));
+        let answer = self
+            .call((fact.cluster(), age), move |client| Ok(fence.answer(client, &of, &asked, ANSWER_LIMIT)));
         answer.await.map_err(|reason| EngineError { kind: FailureKind::Other, reason })?
     }
 
@@ -169,7 +170,8 @@ impl Turn<'_> {
     /// Has brokers do it.
     pub(super) async fn act(self, topic: &TopicName, action: BrokerAction) -> Result<(), EngineError> {
         let (topic, cluster) = (topic.clone(), action.cluster().clone());
-        let act = move |client: &dyn MoveClient| Ok(client.carry_out(&topic, &action, BrokerAction::LIMIT));
+        let fence = self.clusters.recorded_fence(&topic, &cluster).await?;
+        let act = move |client: &dyn MoveClient| Ok(fence.carry_out(client, &topic, &action));
         let result = self.clusters.call((&cluster, Duration::MAX), act).await;
         result.map_err(|reason| EngineError { kind: FailureKind::Other, reason })?
     }

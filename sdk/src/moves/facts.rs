@@ -5,7 +5,7 @@ use zms_core::{
     name::TopicName,
 };
 
-use super::clusters::Clusters;
+use super::{clusters::Clusters, refusals::query_failed};
 
 /// Adds the brokers' responses to `world`, and resolves the start timestamps that the same decision depends on.
 pub(super) async fn look_up(
@@ -15,6 +15,12 @@ pub(super) async fn look_up(
     coordinator: &mut Coordinator,
     world: &mut World,
 ) {
+    if let Some(query) = coordinator.fence_query() {
+        let fact = Fact::Writes { cluster: query.cluster.clone() };
+        let response = clusters.fence_response(topic, query, world).await;
+        let response = response.map_err(|error| query_failed(coordinator, &fact, error));
+        return coordinator.fence_answered(response);
+    }
     let timestamps = Coordinator::timestamps_to_look_up(world, &facts);
     world.facts.extend(clusters.ask_for(coordinator, topic, facts).await);
     let Some(source) = world.current().and_then(|record| record.value.from.as_ref()) else { return };

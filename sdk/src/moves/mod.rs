@@ -58,6 +58,7 @@
 //! | have the topic stay where it is | [`Moves::abort`] |
 //! | see how far one or all are, without touching them | [`Moves::status`], [`Moves::running`] |
 //! | see how past ones ended | [`Moves::history`] |
+//! | remove a write fence | [`Moves::reopen`] |
 //! | empty a cluster; look what that would meet | [`Moves::drain_cluster`], [`Moves::plan_drain`] |
 //!
 //! What the phases mean, and what to do when one does not end, is in `docs/operations.md`.
@@ -76,6 +77,7 @@ mod preflight;
 mod progress;
 mod reader;
 mod refusals;
+mod reopen;
 mod report;
 mod run;
 mod shown;
@@ -83,6 +85,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 mod wake;
+mod write_fence;
 
 use std::{
     sync::Arc,
@@ -94,8 +97,8 @@ use tokio::{
     time::Instant,
 };
 pub use zms_core::migration::{
-    Access, Acl, Check, CheckStatus, GroupState, Mode, Obstacle, Operation, PastOutcome, Permits, Phase,
-    Right, Risk, Settings, Stopped, Survey, Warning,
+    Access, Acl, Check, CheckStatus, FenceKind, GroupState, Mode, Obstacle, Operation, PastOutcome, Permits,
+    Phase, Right, Risk, Settings, Stopped, Survey, Warning,
 };
 use zms_core::{
     migration::{Coordinator, History, Now, Record, Step, Task, Versioned},
@@ -111,6 +114,7 @@ pub use self::{
     past::PastMove,
     preflight::Preflight,
     progress::{Answer, ClientProgress, GroupProgress, Progress, Role},
+    reopen::ReopenOutcome,
     report::{Ending, Followed, Report},
     run::Run,
 };
@@ -189,7 +193,7 @@ impl Moves {
     /// Begins a move and sees it through. What refuses it is in the error of [`Run::end`].
     pub fn start(&self, topic: &TopicName, wanted: MoveOptions) -> Run {
         let task = Task::Move(wanted.to_move());
-        let coordinator = self.coordinator(topic, task, wanted.permits.clone());
+        let coordinator = self.coordinator(topic, task, wanted.permits.clone()).choosing_fence(wanted.fence);
         let (results, preflight) = watch::channel(None);
         let gate = Gate { options: wanted, results };
         let driver =
@@ -300,7 +304,7 @@ impl Moves {
     }
 
     fn coordinator(&self, topic: &TopicName, task: Task, permits: Permits) -> Coordinator {
-        Coordinator::new(topic.clone(), task, self.shared.settings.clone()).with(permits)
+        Coordinator::new(topic.clone(), task, self.shared.settings.clone()).with(permits).choosing_fence(None)
     }
 
     fn reader(&self) -> Reader<'_> {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use zms_core::{
-    migration::{Mode, Move, Permits, Record, Risk},
+    migration::{FenceKind, Mode, Move, Permits, Record, Risk},
     name::ClusterName,
     progress::StartTag,
 };
@@ -16,6 +16,7 @@ use zms_core::{
 pub struct MoveOptions {
     pub(super) to: ClusterName,
     pub(super) mode: Mode,
+    pub(super) fence: Option<FenceKind>,
     pub(super) accepts_legacy: bool,
     accepted_risks: Vec<Risk>,
     hold_limit: Duration,
@@ -28,6 +29,7 @@ impl MoveOptions {
         Self {
             to: cluster,
             mode: Mode::Ordered,
+            fence: None,
             accepts_legacy: false,
             accepted_risks: Vec::new(),
             hold_limit: Duration::from_millis(Record::DEFAULT_HOLD_LIMIT_MS),
@@ -39,6 +41,14 @@ impl MoveOptions {
     #[must_use]
     pub fn mode(mut self, mode: Mode) -> Self {
         self.mode = mode;
+        self
+    }
+
+    /// Requires this write fence on the source. The default is [`FenceKind::Config`] where it is safe and permitted, and
+    /// [`FenceKind::Unfenced`] elsewhere. A forced migration falls back to the default.
+    #[must_use]
+    pub fn fence(mut self, kind: FenceKind) -> Self {
+        self.fence = Some(kind);
         self
     }
 

@@ -66,7 +66,7 @@ impl MigrateArgs {
         };
         if context.output() == Output::Table {
             note(&format!(
-                "resuming the migration in phase {}, with its original --hold-limit and --legacy",
+                "resuming the migration in phase {}, with its original --fence, --hold-limit and --legacy",
                 record.phase
             ));
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use zms_sdk::{
     ClusterName,
-    moves::{Mode, MoveOptions, Risk, Settings},
+    moves::{FenceKind, Mode, MoveOptions, Risk, Settings},
 };
 
 use crate::text::duration;
@@ -16,12 +16,21 @@ enum ModeArg {
     /// Order by key. Producers pause for some tenths of a second. Needs all clients to be of this SDK.
     #[default]
     Ordered,
-    /// Order by key, with any producer: the old cluster is closed for writes while producers pause.
+    /// Order by key, with any producer: the old cluster is closed for writes while producers pause. Java producers do
+    /// not pause: their sends fail for a few seconds, until they follow.
     Strict,
     /// Order for each producer, without a pause.
     Fast,
     /// The old cluster is dead: go at once. What it still has is handled when it is back.
     Forced,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum FenceArg {
+    /// Topic settings that reject every record. Needs Kafka 2.6 and the right to alter the topic's settings.
+    Config,
+    /// An ACL that denies writes, which Java producers do not retry. Needs an authorizer and Alter on the cluster.
+    Acl,
 }
 
 #[derive(Debug, Args)]
@@ -32,6 +41,10 @@ pub(crate) struct MoveArgs {
     /// What the move promises.
     #[arg(long, value_enum, default_value_t)]
     mode: ModeArg,
+    /// How the old cluster is closed for writes. The default is config where that is safe and permitted; otherwise the old
+    /// cluster stays unfenced.
+    #[arg(long, value_enum)]
+    fence: Option<FenceArg>,
     /// Accepts Java clients and old SDKs, which follow without a word: what they send may overtake, nothing is lost.
     #[arg(long)]
     legacy: bool,
@@ -112,6 +125,11 @@ impl MoveArgs {
     pub(super) fn options(&self) -> MoveOptions {
         let options = MoveOptions::to(self.to.clone()).mode(self.mode()).hold_limit(self.hold_limit);
         let options = self.risks.accepted().fold(options, MoveOptions::accept);
+        let options = match self.fence {
+            Some(FenceArg::Config) => options.fence(FenceKind::Config),
+            Some(FenceArg::Acl) => options.fence(FenceKind::Acl),
+            None => options,
+        };
         if self.legacy { options.accept_legacy() } else { options }
     }
 }

@@ -169,6 +169,14 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
                 "stop that producer, or zmsctl migrate abort {topic} and use --mode strict, after which its sends fail until it uses the new cluster"
             )
         }
+        Obstacle::NoFence { .. } => format!(
+            "choose another --mode or --fence; end a running migration first with zmsctl migrate abort {topic}"
+        ),
+        Obstacle::JavaProducerNotLeft { .. } | Obstacle::UnfencedWriter { .. } => {
+            format!(
+                "restart or stop that producer, or leave its records behind with zmsctl migrate finish {topic} --accept-stragglers"
+            )
+        }
         Obstacle::OpenTransaction { .. } => "end the transaction, or wait for its timeout".to_owned(),
         Obstacle::GroupBehind { group, suspended: true, .. } => {
             format!("zmsctl group set {} --suspend false", shell_quoted(group))

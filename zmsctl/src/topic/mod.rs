@@ -1,6 +1,7 @@
 //! `zmsctl topic`.
 
 mod create;
+mod reopen;
 
 use std::collections::BTreeMap;
 
@@ -55,6 +56,9 @@ pub(crate) enum Command {
     /// Moves a topic to another cluster while services send and read, with its groups and what is left to handle.
     #[command(after_help = begin::EXAMPLES)]
     Migrate(MigrateArgs),
+    /// Removes the write fence that a migration has left on a cluster.
+    #[command(after_help = reopen::EXAMPLES)]
+    Reopen(reopen::ReopenArgs),
     /// Shows a topic.
     Show {
         /// Its name.
@@ -135,6 +139,7 @@ impl Command {
             Self::Add(args) => args.run(&admin.await?).await,
             Self::Set(args) => args.run(context).await,
             Self::Migrate(args) => args.run(context).await,
+            Self::Reopen(args) => args.run(context).await,
             Self::Show { name } => {
                 let topic = admin.await?.topic(&name).await?;
                 Ok(View::One(json(name.as_str(), &topic)))

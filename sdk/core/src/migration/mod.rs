@@ -57,9 +57,9 @@ pub use ack::{Ack, AckPhase, Round};
 pub use check::{Check, CheckStatus, Risk};
 pub use codec::OtherFields;
 pub use coordinator::{
-    Access, Acl, Answer, BrokerAction, Client, Commit, Coordinator, Ending, Fact, Found, Members, Move, Now,
-    Obstacle, Operation, PartitionEnds, Permits, Right, Settings, Step, Survey, Task, TopicFacts, Warning,
-    World, Writes,
+    Access, Acl, Answer, BrokerAction, Client, Commit, Coordinator, Ending, Fact, FenceQuery, FenceResponse,
+    Found, Members, Move, Now, Obstacle, Operation, PartitionEnds, Permits, Right, Settings, Step, Survey,
+    Task, TopicFacts, Warning, World, Writes,
 };
 pub use coordinator::{Refusal, Stopped};
 pub use group_part::{GroupKind, GroupPart, GroupState};

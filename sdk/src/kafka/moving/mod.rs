@@ -1,8 +1,10 @@
 //! A cluster as whoever moves a topic sees it.
 
+mod fence_support;
 mod member;
 mod remainder;
 mod topic_config;
+mod version;
 mod writes;
 
 pub(super) use remainder::has_messages;
@@ -11,7 +13,10 @@ use std::{fmt, time::Duration};
 
 use rdkafka::TopicPartitionList;
 use zms_core::{
-    migration::{Answer, BrokerAction, Commit, Fact, Members, PartitionEnds, TopicFacts},
+    migration::{
+        Answer, BrokerAction, Commit, Fact, FenceQuery, FenceSupport, Members, PartitionEnds, TopicFacts,
+        WriteFence, Writes,
+    },
     name::{GroupName, TopicName},
     progress::Progress,
     route::ClusterSpec,
@@ -25,7 +30,7 @@ use super::{
     tokens::Tokens,
 };
 use crate::engine::{
-    moving::{MoveClient, TopicConfig},
+    moving::{BrokerVersion, MoveClient, TopicConfig},
     port::{ClusterAdmin, EngineError, FailureKind, NewTopic, OpenError, TopicInfo},
 };
 
@@ -128,7 +133,7 @@ impl MoveClient for KafkaMoves {
             Fact::Topic { .. } => self.topic(topic, limit).map(Answer::Topic),
             Fact::Access { .. } => self.admin.access(topic, limit).map(Answer::Access),
             Fact::Ends { .. } => self.ends(topic, limit).map(Answer::Ends),
-            Fact::Writes { .. } => self.writes(topic, limit).map(Answer::Writes),
+            Fact::Writes { .. } => self.writes(topic, &WriteFence::default(), limit).map(Answer::Writes),
             Fact::Committed { group, .. } => self.committed(topic, group, limit).map(Answer::Committed),
             Fact::Members { group, .. } => self.members(group, limit).map(Answer::Members),
             Fact::Remainder { partition, from, to, .. } => {
@@ -161,6 +166,59 @@ impl MoveClient for KafkaMoves {
             .map(Some)
     }
 
+    fn broker_version(
+        &self,
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<Option<BrokerVersion>, EngineError> {
+        self.version(topic, timeout).map(Some)
+    }
+
+    fn fence_support(
+        &self,
+        topic: &TopicName,
+        query: &FenceQuery,
+        timeout: Duration,
+    ) -> Result<Option<FenceSupport>, EngineError> {
+        self.available_fences(topic, query, timeout).map(Some)
+    }
+
+    fn fence_state(
+        &self,
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<Writes>, EngineError> {
+        self.writes(topic, fence, timeout).map(Some)
+    }
+
+    fn set_fence(
+        &self,
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        self.fence(topic, fence, timeout).map(Some)
+    }
+
+    fn remove_fence(
+        &self,
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        self.unfence(topic, fence, timeout).map(Some)
+    }
+
+    fn validate_fence_removal(
+        &self,
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        self.validate_unfence(topic, fence, timeout).map(Some)
+    }
+
     fn carry_out(
         &self,
         topic: &TopicName,
@@ -177,8 +235,8 @@ impl MoveClient for KafkaMoves {
                     limit,
                 )
             }
-            BrokerAction::Close { .. } => self.set_write_limit(topic, Some(writes::CLOSED), limit),
-            BrokerAction::Open { previous, .. } => self.set_write_limit(topic, previous.as_deref(), limit),
+            BrokerAction::Close { .. } => self.close(topic, limit),
+            BrokerAction::Open { previous, .. } => self.reopen(topic, previous.as_deref(), limit),
             BrokerAction::CommitAsMember { group, offsets, tag, aborted, .. } => {
                 self.commit_as_member((topic, group), offsets, (tag.as_ref(), aborted), limit)
             }

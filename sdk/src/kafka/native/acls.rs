@@ -25,9 +25,32 @@ pub(in crate::kafka) fn topic_acls<C: ClientContext>(
     topic: &str,
     limit: Duration,
 ) -> Result<Vec<Acl>, ErrorCode> {
+    Ok(matching_acls(client, topic, None, limit)?.concat())
+}
+
+/// Whether any ACL matches a topic, whatever its operation. A refusal returns `false`, as in [`topic_acls`].
+pub(in crate::kafka) fn has_acls<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    broker: i32,
+    limit: Duration,
+) -> Result<bool, ErrorCode> {
+    Ok(!matching_acls(client, topic, Some(broker), limit)?.is_empty())
+}
+
+/// Returns one element for each of Kafka's ACLs.
+fn matching_acls<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    broker: Option<i32>,
+    limit: Duration,
+) -> Result<Vec<Vec<Acl>>, ErrorCode> {
     let filter = Filter::of_topic(topic)?;
     let queue = Queue::new(client);
     let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBEACLS, limit);
+    if let Some(broker) = broker {
+        options.set_broker(broker)?;
+    }
     // SAFETY: all are alive; the call copies the filter and the options, and answers with an event on `queue`.
     unsafe { sys::rd_kafka_DescribeAcls(client.native_ptr(), filter.0, options.0, queue.0) };
     let event = queue.answer(limit.saturating_add(ANSWER_GRACE))?;
@@ -41,7 +64,7 @@ pub(in crate::kafka) fn topic_acls<C: ClientContext>(
         }
         let acls = sys::rd_kafka_DescribeAcls_result_acls(result, &raw mut count);
         let acls = if acls.is_null() { &[] } else { slice::from_raw_parts(acls, count) };
-        Ok(acls.iter().flat_map(|acl| read(*acl)).collect())
+        Ok(acls.iter().map(|acl| read(*acl)).collect())
     }
 }
 
@@ -78,23 +101,46 @@ pub(in crate::kafka) fn may_describe_cluster<C: ClientContext>(
     client: &Client<C>,
     limit: Duration,
 ) -> Result<bool, ErrorCode> {
-    let queue = Queue::new(client);
-    let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, limit);
-    options.with_rights();
-    // SAFETY: all are alive; the call copies the options, and answers with an event on `queue`.
-    unsafe { sys::rd_kafka_DescribeCluster(client.native_ptr(), options.0, queue.0) };
-    let event = queue.answer(limit.saturating_add(ANSWER_GRACE))?;
-    let mut count = 0;
-    // SAFETY: as in `topic_acls`; the array is null when the brokers are too old to tell.
-    let operations = unsafe {
-        let result = sys::rd_kafka_event_DescribeCluster_result(event.0);
-        if result.is_null() {
-            return Err(ErrorCode::FAIL);
-        }
-        let operations = sys::rd_kafka_DescribeCluster_result_authorized_operations(result, &raw mut count);
-        if operations.is_null() { &[] } else { slice::from_raw_parts(operations, count) }
-    };
-    Ok(operations.contains(&AclOperation::RD_KAFKA_ACL_OPERATION_DESCRIBE))
+    Ok(ClusterRight::Describe.is_granted(client, limit)? == Some(true))
+}
+
+/// An operation on the cluster resource.
+#[derive(Clone, Copy)]
+pub(in crate::kafka) enum ClusterRight {
+    Describe,
+    ClusterAction,
+}
+
+impl ClusterRight {
+    /// Whether this client has the right; `None` before Kafka 2.3.
+    pub(in crate::kafka) fn is_granted<C: ClientContext>(
+        self,
+        client: &Client<C>,
+        limit: Duration,
+    ) -> Result<Option<bool>, ErrorCode> {
+        let queue = Queue::new(client);
+        let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, limit);
+        options.with_rights();
+        // SAFETY: all are alive; the call copies the options, and answers with an event on `queue`.
+        unsafe { sys::rd_kafka_DescribeCluster(client.native_ptr(), options.0, queue.0) };
+        let event = queue.answer(limit.saturating_add(ANSWER_GRACE))?;
+        let mut count = 0;
+        // SAFETY: as in `topic_acls`; the array is null when the brokers are too old to tell.
+        let operations = unsafe {
+            let result = sys::rd_kafka_event_DescribeCluster_result(event.0);
+            if result.is_null() {
+                return Err(ErrorCode::FAIL);
+            }
+            let operations =
+                sys::rd_kafka_DescribeCluster_result_authorized_operations(result, &raw mut count);
+            (!operations.is_null()).then(|| slice::from_raw_parts(operations, count))
+        };
+        let operation = match self {
+            Self::Describe => AclOperation::RD_KAFKA_ACL_OPERATION_DESCRIBE,
+            Self::ClusterAction => AclOperation::RD_KAFKA_ACL_OPERATION_CLUSTER_ACTION,
+        };
+        Ok(operations.map(|operations| operations.contains(&operation)))
+    }
 }
 
 /// Which ACLs are asked for.

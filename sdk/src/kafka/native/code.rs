@@ -24,7 +24,9 @@ impl ErrorCode {
     pub(crate) const GROUP_AUTHORIZATION_FAILED: Self = Self(Known::GroupAuthorizationFailed as i32);
     pub(crate) const GROUP_ID_NOT_FOUND: Self = Self(Known::GroupIdNotFound as i32);
     pub(crate) const INVALID_ARGUMENT: Self = Self(Known::InvalidArgument as i32);
+    pub(crate) const INVALID_CONFIG: Self = Self(Known::InvalidConfig as i32);
     pub(crate) const INVALID_GROUP_ID: Self = Self(Known::InvalidGroupId as i32);
+    pub(crate) const INVALID_REQUEST: Self = Self(Known::InvalidRequest as i32);
     pub(crate) const INVALID_TOPIC: Self = Self(Known::InvalidTopic as i32);
     pub(crate) const NO_ENT: Self = Self(Known::NoEnt as i32);
     pub(crate) const NO_ERROR: Self = Self(Known::NoError as i32);
@@ -35,10 +37,12 @@ impl ErrorCode {
     pub(crate) const PURGE_QUEUE: Self = Self(Known::PurgeQueue as i32);
     pub(crate) const RESOLVE: Self = Self(Known::Resolve as i32);
     pub(crate) const REVOKE_PARTITIONS: Self = Self(Known::RevokePartitions as i32);
+    pub(crate) const SECURITY_DISABLED: Self = Self(Known::SecurityDisabled as i32);
     pub(crate) const SSL: Self = Self(Known::SSL as i32);
     pub(crate) const UNKNOWN_GROUP: Self = Self(Known::UnknownGroup as i32);
     pub(crate) const UNKNOWN_TOPIC: Self = Self(Known::UnknownTopic as i32);
     pub(crate) const UNKNOWN_TOPIC_OR_PARTITION: Self = Self(Known::UnknownTopicOrPartition as i32);
+    pub(crate) const UNSUPPORTED_FEATURE: Self = Self(Known::UnsupportedFeature as i32);
 
     /// Reads the `err` field of a librdkafka struct without creating a value of the enum.
     ///

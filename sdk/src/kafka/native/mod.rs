@@ -10,6 +10,7 @@ mod code;
 mod consumer;
 mod create;
 mod event;
+mod fence_acls;
 mod groups;
 mod list;
 mod metadata;
@@ -35,11 +36,12 @@ pub(crate) use self::mock::MockHandle;
 #[cfg(all(test, feature = "testing"))]
 pub(super) use self::record::send_foreign;
 pub(super) use self::{
-    acls::{may_describe_cluster, topic_acls},
+    acls::{ClusterRight, has_acls, may_describe_cluster, topic_acls},
     client::{AdminClient, cluster_id, fatal_error},
     consumer::{Consumer, Rebalance, RebalanceHandler},
     create::create_topic,
     event::ClientError,
+    fence_acls::FenceAcl,
     groups::{describe_group, is_member},
     list::{
         Commit, End, ListEntry, LogEnds, ask_log_ends, commit, entries, known_log_end, known_log_start,
@@ -50,7 +52,7 @@ pub(super) use self::{
     produce::{Freight, FreightProducer, Outline, Rejected, Report},
     queue::{Messages, Wake, WatchedQueue},
     record::{MessageRef, Persistence, flush_slice},
-    settings::{ConfigEntry, Resource, describe_configs, set_topic_setting},
+    settings::{ConfigEntry, Resource, describe_configs, set_topic_settings, validate_topic_settings},
     token::give_token,
     topic_id::TopicIdRequest,
 };

@@ -1,4 +1,4 @@
-//! Reading the configuration of topics and brokers, and changing one setting of a topic.
+//! Reading the configuration of topics and brokers, and changing settings of a topic.
 
 use std::{
     ffi::{CStr, CString},
@@ -85,17 +85,44 @@ impl PendingConfigs {
     }
 }
 
-/// Sets one setting of a topic, or with `None` takes it back to the cluster's default, and changes no other.
-pub(in crate::kafka) fn set_topic_setting<C: ClientContext>(
+const ALTER: sys::rd_kafka_admin_op_t = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_INCREMENTALALTERCONFIGS;
+
+/// Changes these settings of a topic in one request, and no others. `None` restores the cluster's default.
+pub(in crate::kafka) fn set_topic_settings<C: ClientContext>(
     client: &Client<C>,
     topic: &str,
-    (name, value): (&str, Option<&str>),
+    settings: &[(&str, Option<&str>)],
     limit: Duration,
 ) -> Result<(), ErrorCode> {
-    let change = ConfigResource::change(topic, name, value)?;
+    alter(client, topic, settings, &Options::new(client, ALTER, limit), limit)
+}
+
+/// Checks that [`set_topic_settings`] would succeed, on `broker` if one is given.
+pub(in crate::kafka) fn validate_topic_settings<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    settings: &[(&str, Option<&str>)],
+    broker: Option<i32>,
+    limit: Duration,
+) -> Result<(), ErrorCode> {
+    let options = Options::new(client, ALTER, limit);
+    options.set_validate_only(true)?;
+    if let Some(broker) = broker {
+        options.set_broker(broker)?;
+    }
+    alter(client, topic, settings, &options, limit)
+}
+
+fn alter<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    settings: &[(&str, Option<&str>)],
+    options: &Options,
+    limit: Duration,
+) -> Result<(), ErrorCode> {
+    let change = ConfigResource::new(Resource::Topic(topic))?;
+    settings.iter().try_for_each(|(name, value)| change.add(name, *value))?;
     let queue = Queue::new(client);
-    let request = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_INCREMENTALALTERCONFIGS;
-    let options = Options::new(client, request, limit);
     // SAFETY: all four are alive; the call copies the change and the options and answers with an event on `queue`.
     unsafe {
         sys::rd_kafka_IncrementalAlterConfigs(
@@ -147,30 +174,25 @@ impl ConfigResource {
         if created.is_null() { Err(ErrorCode::INVALID_ARGUMENT) } else { Ok(Self(created)) }
     }
 
-    fn change(topic: &str, name: &str, value: Option<&str>) -> Result<Self, ErrorCode> {
+    fn add(&self, name: &str, value: Option<&str>) -> Result<(), ErrorCode> {
         use sys::rd_kafka_AlterConfigOpType_t::{
             RD_KAFKA_ALTER_CONFIG_OP_TYPE_DELETE as DELETE, RD_KAFKA_ALTER_CONFIG_OP_TYPE_SET as SET,
         };
         let text = |text: &str| CString::new(text).map_err(|_| ErrorCode::INVALID_ARGUMENT);
         let (name, value) = (text(name)?, value.map(text).transpose()?);
-        let change = Self::new(Resource::Topic(topic))?;
         let operation = if value.is_some() { SET } else { DELETE };
         let value = value.as_ref().map_or(ptr::null(), |value| value.as_ptr());
         // SAFETY: the change is alive, and the texts live through the call, which copies them; an error is the caller's.
         unsafe {
-            let refused = sys::rd_kafka_ConfigResource_add_incremental_config(
-                change.0,
-                name.as_ptr(),
-                operation,
-                value,
-            );
+            let refused =
+                sys::rd_kafka_ConfigResource_add_incremental_config(self.0, name.as_ptr(), operation, value);
             if !refused.is_null() {
                 let code = sys::rd_kafka_error_code(refused);
                 sys::rd_kafka_error_destroy(refused);
                 return Err(code);
             }
         }
-        Ok(change)
+        Ok(())
     }
 }
 

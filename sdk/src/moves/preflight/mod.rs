@@ -1,6 +1,7 @@
 //! The checks that precede a migration. A plan, a run and a cluster drain all use the list in [`run_checks`].
 
 mod context;
+mod fence;
 mod survey;
 mod target;
 
@@ -18,6 +19,7 @@ use super::{MoveError, MoveOptions, Shared};
 async fn run_checks(context: &Context<'_>) -> Vec<Check> {
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
         // One entry for each file of this folder.
+        Box::pin(fence::checks(context)),
         Box::pin(survey::checks(context)),
         Box::pin(target::checks(context)),
     ];

@@ -11,7 +11,9 @@ use super::{
 };
 use crate::{
     meta::TopicMeta,
-    migration::{Closed, Mode, Phase, Record, Versioned, Write, WriteOp},
+    migration::{
+        Closed, ConfigFence, Mode, Phase, Record, Versioned, Write, WriteOp, write_fence::FencePlan,
+    },
     name::{ClusterName, TopicName},
     path,
     statistics::is_internal,
@@ -44,18 +46,20 @@ impl Beginning<'_> {
         if let Some(left) = self.rest_left() {
             return Ok(wait(Obstacle::TooSoon { left }));
         }
+        let fence = self.plan_fence(from, memory)?;
         if self.topic_on(&self.wanted.to).is_none() {
             return Ok(self.create_topic(from, memory));
         }
         let was_closed = match self.world.writes(&self.wanted.to)? {
             Writes::Open { .. } => false,
             Writes::Closed => true,
+            Writes::Changing if self.target_fence().is_some() => true,
             Writes::Changing => {
                 let cluster = self.wanted.to.clone();
                 return Ok(wait(Obstacle::NotYet { cluster, wanted: "open or closed" }));
             }
         };
-        Ok(Step::Commit(self.write(node, was_closed)))
+        Ok(Step::Commit(self.write(node, was_closed, fence.as_ref())))
     }
 
     /// The dry run of the same.
@@ -254,7 +258,7 @@ impl Beginning<'_> {
         found
     }
 
-    fn write(&self, node: &Versioned<TopicMeta>, was_closed: bool) -> Write {
+    fn write(&self, node: &Versioned<TopicMeta>, was_closed: bool, fence: Option<&FencePlan>) -> Write {
         let last = self.world.current().map_or_else(Record::empty, |record| record.value.clone());
         let id = |cluster| self.identity(cluster).map(str::to_owned);
         let from = node.value.cluster.clone();
@@ -279,6 +283,7 @@ impl Beginning<'_> {
             past: last.past,
             others: last.others,
         };
+        let record = self.with_fence_plan(record, fence);
         let mut ops = vec![put(path::migration(self.topic), &self.world.record, record.encode())];
         // Somebody may have moved the topic, or one of its groups, since they were read.
         if !super::without(super::Fix::CheckedBeginning) {
@@ -316,7 +321,7 @@ fn differences(source: &TopicFacts, target: &TopicFacts) -> Vec<Warning> {
     for (name, from) in &source.settings {
         let to = target.settings.get(name).map_or("", String::as_str);
         // A closed target's limit is not its own.
-        if to != from && !(name == "max.message.bytes" && to == "0") {
+        if to != from && !(name == ConfigFence::LIMIT && ConfigFence::matches(Some(to), Some("gzip"))) {
             found.push(Warning::SettingDiffers { name: name.clone(), from: from.clone(), to: to.to_owned() });
         }
     }

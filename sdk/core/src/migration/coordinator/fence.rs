@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    BrokerAction, Fact, Obstacle, Step, Writes,
+    Fact, Obstacle, Step,
     memory::{Memory, Reading},
     scene::{Decision, Scene, wait},
 };
@@ -98,8 +98,9 @@ impl Scene<'_> {
     /// The source's ends, once they have stood still over two readings: whoever writes there without being registered is
     /// found out by this, if he is quick enough.
     fn source_at_rest(&self, what: &str, memory: &mut Memory) -> Decision<Vec<i64>> {
-        let ends = self.ends_now()?;
         let purpose = format!("{what} {} {}", self.move_().id, self.move_().round);
+        let since_closed = memory.ends_of(&purpose).filter(|_| self.move_().phase == Phase::Cut);
+        let ends = self.ends_without_markers(self.from, since_closed)?;
         match memory.ends_read(purpose, &ends, (self.now.monotonic, self.settings.quiet)) {
             Reading::Still => Ok(ends),
             Reading::Young { left } => Err(wait(Obstacle::EndsYoung { cluster: self.from.clone(), left })),
@@ -125,13 +126,10 @@ impl Scene<'_> {
         let mut record = self.in_phase(Phase::Drain);
         record.closed.from = true;
         if self.move_().was_closed {
-            match self.world.writes(self.to)? {
-                Writes::Closed => return Ok(self.open_target(memory)),
-                Writes::Changing => {
-                    return Ok(wait(Obstacle::NotYet { cluster: self.to.clone(), wanted: "open" }));
-                }
-                Writes::Open { .. } => record = self.as_opened(record),
+            if let Some(step) = self.reopen_target(memory)? {
+                return Ok(step);
             }
+            record = self.as_opened(record);
         }
         let ends = self.source_at_rest("cut", memory)?;
         self.flip(self.purpose("go to the target"), record, &ends)
@@ -174,28 +172,6 @@ impl Scene<'_> {
             }
         }
         Ok(Marks { drain_to, ..marks.clone() })
-    }
-
-    /// What it takes to have a cluster closed for writes: a step towards it, or nothing once every leader confirms it.
-    pub(super) fn close(
-        &self,
-        cluster: &crate::name::ClusterName,
-        memory: &mut Memory,
-    ) -> Decision<Option<Step>> {
-        match self.world.writes(cluster)? {
-            Writes::Closed => Ok(None),
-            Writes::Changing => Err(wait(Obstacle::NotYet { cluster: cluster.clone(), wanted: "closed" })),
-            Writes::Open { previous } => {
-                // Noted before it is overwritten, so that it can be opened again as it was.
-                if self.move_().closed.previous.get(cluster) != Some(previous) {
-                    let mut record = self.move_().clone();
-                    record.closed.previous.insert(cluster.clone(), previous.clone());
-                    let purpose = self.purpose(&format!("note the limit of {cluster} before it is closed"));
-                    return Ok(Some(self.commit(purpose, record, Vec::new())));
-                }
-                Ok(Some(self.act(BrokerAction::Close { cluster: cluster.clone() }, memory)))
-            }
-        }
     }
 }
 

@@ -43,6 +43,10 @@ pub(crate) enum Fix {
     FinalEndBeforeMove,
     /// The final end has stood still.
     StillFinalEnd,
+    /// The final end offsets of an unfenced cluster are read again before the migration ends.
+    FinalEndReadAgain,
+    /// Outside strict mode, Java producers leave the source before it is closed.
+    JavaProducersLeave,
     /// Strict mode opens the target with the cut.
     LateOpening,
     /// A coordinator stops with a remedy when a request is refused.

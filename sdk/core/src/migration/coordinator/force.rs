@@ -1,10 +1,10 @@
 //! The source is dead: everybody goes to the target at once, and what the source still holds is handled when it is back.
 
 use super::{
-    Obstacle, Step, Writes,
+    Step,
     drain::Mover,
     memory::Memory,
-    scene::{Decision, Scene, wait},
+    scene::{Decision, Scene},
 };
 use crate::migration::{GroupPart, GroupState, Mode, Phase, Record, WriteOp};
 
@@ -20,13 +20,7 @@ impl Scene<'_> {
         }
         // In strict mode a target that was closed is still so.
         if self.move_().was_closed && self.move_().phase.is_before_the_flip() {
-            match self.world.writes(self.to)? {
-                Writes::Closed => return Ok(self.open_target(memory)),
-                Writes::Changing => {
-                    return Ok(wait(Obstacle::NotYet { cluster: self.to.clone(), wanted: "open" }));
-                }
-                Writes::Open { .. } => {}
-            }
+            self.reopen_target(memory)?.map_or(Ok(()), Err)?;
         }
         let staying: Vec<Mover<'_>> =
             self.movers().filter(|group| group.node.value.cluster != *self.to).collect();

@@ -3,11 +3,11 @@
 use super::{
     BrokerAction, Fact, Obstacle, Step,
     drain::Mover,
-    memory::{FINAL_END, Memory, Reading},
+    memory::Memory,
     scene::{Decision, Scene, is_broadcast, wait},
 };
 use crate::{
-    migration::{AckPhase, Marks, member::covers},
+    migration::{AckPhase, member::covers},
     name::{ClusterName, GroupName},
 };
 
@@ -135,45 +135,5 @@ impl Scene<'_> {
         let (tag, aborted) = (self.move_().tag(), self.move_().aborted());
         let action = BrokerAction::CommitAsMember { cluster, group, offsets, tag, aborted };
         Err(self.act(action, memory))
-    }
-
-    /// What it takes to know the final end of a cluster: a step towards it, or nothing once it is closed and its end stands
-    /// in the marks.
-    pub(super) fn final_end(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
-        // Some transaction began before the topic is closed: let it end.
-        if let Some(step) = self.close(cluster, memory)? {
-            if matches!(step, Step::Broker { .. }) {
-                let open = self.open_transactions(cluster)?;
-                return if open.is_empty() { Ok(Some(step)) } else { Err(Step::Wait(open)) };
-            }
-            return Ok(Some(step));
-        }
-        let is_from = cluster == self.from;
-        let closed = &self.move_().closed;
-        let is_noted = if is_from { closed.from } else { closed.to };
-        if is_noted && self.marks().is_some_and(|marks| !marks.final_to.is_empty()) {
-            return Ok(None);
-        }
-        let ends: Vec<i64> = self.world.ends(cluster)?.iter().map(|ends| ends.high).collect();
-        let purpose = format!("{FINAL_END} {cluster}, {}", self.move_().id);
-        // What was acknowledged with `acks=1` becomes visible only when a follower has it, or is given up.
-        if !super::without(super::Fix::StillFinalEnd) {
-            match memory.ends_read(purpose, &ends, (self.now.monotonic, self.settings.lag)) {
-                Reading::Still => {}
-                Reading::Young { left } => {
-                    return Err(wait(Obstacle::EndsYoung { cluster: cluster.clone(), left }));
-                }
-                Reading::Moved { .. } => {
-                    let left = self.settings.lag;
-                    return Err(wait(Obstacle::EndsYoung { cluster: cluster.clone(), left }));
-                }
-            }
-        }
-        let mut record = self.move_().clone();
-        *(if is_from { &mut record.closed.from } else { &mut record.closed.to }) = true;
-        let known = self.marks().cloned();
-        let marks = Marks { id: record.id.clone(), final_to: ends, ..known.unwrap_or_default() };
-        let purpose = self.purpose(&format!("note the final end of {cluster}"));
-        Ok(Some(self.commit(purpose, record, vec![self.put_marks(&marks)])))
     }
 }

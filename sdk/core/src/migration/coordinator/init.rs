@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use super::{
-    BrokerAction, Fact, Obstacle, PartitionEnds, Step, Writes,
+    BrokerAction, Fact, Obstacle, PartitionEnds, Step,
     memory::Memory,
-    scene::{Decision, Scene, wait},
+    scene::{Decision, Scene},
 };
 use crate::{
     migration::{GroupKind, GroupPart, GroupState, Marks, Mode, OtherFields, Phase, Record},
@@ -27,10 +27,9 @@ impl<'a> Scene<'a> {
         }
         let record = self.in_phase(Phase::Prepare);
         if self.move_().was_closed && self.may_open_now() {
-            return match self.world.writes(self.to)? {
-                Writes::Closed => Ok(self.open_target(memory)),
-                Writes::Changing => Ok(wait(Obstacle::NotYet { cluster: self.to.clone(), wanted: "open" })),
-                Writes::Open { .. } => self.prepare_begins(self.as_opened(record)),
+            return match self.reopen_target(memory)? {
+                Some(step) => Ok(step),
+                None => self.prepare_begins(self.as_opened(record)),
             };
         }
         self.prepare_begins(record)
@@ -49,8 +48,7 @@ impl<'a> Scene<'a> {
 
     /// The record once the target is open.
     pub(super) fn as_opened(&self, mut record: Record) -> Record {
-        record.closed.to = false;
-        record.closed.previous.remove(self.to);
+        record.forget_fence(self.to);
         record
     }
 

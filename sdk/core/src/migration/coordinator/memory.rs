@@ -14,6 +14,7 @@ pub(super) struct Memory {
     pub(super) id: Option<String>,
     /// The fence that goes on, and since when it has been seen.
     fence: Option<(Round, Duration)>,
+    pub(super) fence_inputs: super::fence_choice::FenceInputs,
     /// The ends that stand still, and since when.
     ends: Option<Still>,
     /// Fences of this move that have ended without a flip, and when the next may begin.
@@ -97,6 +98,11 @@ impl Memory {
         reading
     }
 
+    /// The end offsets that were last read for this purpose.
+    pub(super) fn ends_of(&self, purpose: &str) -> Option<&[i64]> {
+        self.ends.as_ref().filter(|still| still.purpose == purpose).map(|still| still.ends.as_slice())
+    }
+
     /// Since when a final end has stood still.
     #[cfg(all(test, not(loom)))]
     pub(super) fn final_end_since(&self) -> Option<Duration> {
@@ -143,7 +149,8 @@ impl Memory {
     /// Another move than before is seen through: what was so for that one says nothing.
     pub(super) fn begin(&mut self, id: &str) {
         if self.id.as_deref() != Some(id) {
-            *self = Self { id: Some(id.to_owned()), ..Self::default() };
+            let fence_inputs = std::mem::take(&mut self.fence_inputs);
+            *self = Self { id: Some(id.to_owned()), fence_inputs, ..Self::default() };
         }
     }
 }

@@ -6,6 +6,8 @@ mod begin;
 mod closing;
 mod drain;
 mod fence;
+mod fence_choice;
+mod final_end;
 mod fix;
 mod force;
 mod groups;
@@ -19,8 +21,10 @@ mod scene;
 mod step;
 mod unread;
 mod world;
+mod write_fence;
 
 pub use access::{Access, Acl, Operation, Right};
+pub use fence_choice::{FenceQuery, FenceResponse};
 pub use obstacle::{Obstacle, Warning};
 pub use refusal::{Refusal, Stopped};
 pub use step::{BrokerAction, Ending, Move, Now, Permits, Settings, Step, Survey, Task};
@@ -101,6 +105,12 @@ impl Coordinator {
 
     /// What to do next, by what was read. `now` must not go back.
     pub fn step(&mut self, now: Now, world: &World) -> Step {
+        let step = self.decide(now, world);
+        self.memory.fence_inputs.step_ended(&step);
+        step
+    }
+
+    fn decide(&mut self, now: Now, world: &World) -> Step {
         if let Some(reason) = world.unreadable.get(&path::migration(&self.topic)) {
             let path = path::migration(&self.topic);
             return scene::wait(Obstacle::Unreadable { path, reason: reason.clone() });

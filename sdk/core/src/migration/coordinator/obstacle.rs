@@ -283,10 +283,40 @@ pub enum Obstacle {
         /// `closed` or `open`.
         wanted: &'static str,
     },
+    /// The migration needs a write fence that the cluster does not permit.
+    #[error("cannot fence cluster {cluster}: {reason}")]
+    NoFence {
+        /// The source.
+        cluster: ClusterName,
+        /// The missing version, right or authorizer.
+        reason: String,
+    },
+    /// A write fence was not removed.
+    #[error("cannot reopen the topic on cluster {cluster}: {reason}")]
+    NotReopened {
+        /// The cluster.
+        cluster: ClusterName,
+        /// The cause.
+        reason: String,
+    },
+    /// A Java producer still has its registration from before the cutover.
+    #[error("Java producer {client} has not left cluster {cluster} yet")]
+    JavaProducerNotLeft {
+        /// The producer's node.
+        client: String,
+        /// The source.
+        cluster: ClusterName,
+    },
+    /// An unfenced cluster still receives records after the cutover.
+    #[error("cluster {cluster} is unfenced, and a producer still writes to partition {partition} there")]
+    UnfencedWriter {
+        /// The cluster that the topic has left.
+        cluster: ClusterName,
+        /// The partition.
+        partition: usize,
+    },
     /// An open transaction.
-    #[error(
-        "cluster {cluster}, partition {partition}: an open transaction at offset {stable} keeps it from being closed"
-    )]
+    #[error("cluster {cluster}, partition {partition}: waiting for an open transaction at offset {stable}")]
     OpenTransaction {
         /// The cluster.
         cluster: ClusterName,

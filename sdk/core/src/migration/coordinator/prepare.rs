@@ -31,6 +31,7 @@ impl Scene<'_> {
         obstacles.extend(self.unfit_clusters()?);
         obstacles.extend(self.foreign_members()?);
         if self.move_().mode == Mode::Strict {
+            self.require_fence(memory)?;
             obstacles.extend(self.open_transactions(self.from)?);
         }
         if !obstacles.is_empty() {
@@ -138,7 +139,7 @@ impl Scene<'_> {
         let is_fit = match self.world.writes(self.to)? {
             Writes::Open { .. } => true,
             Writes::Closed => opens_later,
-            Writes::Changing => false,
+            Writes::Changing => opens_later && self.move_().write_fence(self.to).is_some(),
         };
         if !is_fit {
             found.push(Obstacle::NotYet { cluster: self.to.clone(), wanted: "open" });
@@ -169,7 +170,7 @@ impl Scene<'_> {
         Ok((to_count < from_count).then_some(Obstacle::FewerPartitions { from, from_count, to, to_count }))
     }
 
-    /// Closing a topic also keeps the markers out by which transactions end.
+    /// The partitions with a transaction that is neither committed nor aborted.
     pub(super) fn open_transactions(&self, cluster: &ClusterName) -> Decision<Vec<Obstacle>> {
         let open = self.world.ends(cluster)?.iter().enumerate().filter(|(_, ends)| ends.stable < ends.high);
         Ok(open

@@ -49,12 +49,12 @@ pub enum BrokerAction {
         /// With these settings of the topic on the other cluster.
         settings: BTreeMap<String, String>,
     },
-    /// Close the topic for writes: `max.message.bytes=0`, by the incremental call, nothing else changed.
+    /// Close the topic for writes with its [recorded fence](crate::migration::Record::write_fence), or else the engine's own.
     Close {
         /// Where.
         cluster: ClusterName,
     },
-    /// Open the topic for writes: `max.message.bytes` back to `previous`; `None`: to the cluster's default.
+    /// Remove the recorded fence. Without one, set `max.message.bytes` back to `previous`; `None`: to the cluster's default.
     Open {
         /// Where.
         cluster: ClusterName,

@@ -208,9 +208,9 @@ pub enum Writes {
         /// The topic's own `max.message.bytes`; `None`: not set for the topic.
         previous: Option<String>,
     },
-    /// No: `max.message.bytes=0` at every leader.
+    /// No: every leader enforces the write fence.
     Closed,
-    /// Leaders differ: a change is on its way.
+    /// The leaders differ, or only part of the fence is in place.
     Changing,
 }
 

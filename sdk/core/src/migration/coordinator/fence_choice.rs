@@ -1,0 +1,208 @@
+//! Chooses a migration's write fence from what the cluster permits.
+
+use std::collections::BTreeMap;
+
+use super::{
+    Coordinator, Fact, Obstacle, Step,
+    begin::Beginning,
+    memory::Memory,
+    scene::{Decision, Scene, wait},
+};
+use crate::{
+    migration::{FenceKind, FenceSupport, Mode, Phase, Record, WriteFence, write_fence::FencePlan},
+    name::ClusterName,
+    route::ChangeId,
+};
+
+/// A request for the fences that a cluster permits.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct FenceQuery {
+    /// The cluster.
+    pub cluster: ClusterName,
+    /// Whether the ACL fence is of interest.
+    pub includes_acl: bool,
+    /// The fence was validated when it was chosen. Only the values that it replaces are needed.
+    pub is_chosen: bool,
+}
+
+impl FenceQuery {
+    /// Creates a query that validates both fences.
+    pub fn new(cluster: ClusterName) -> Self {
+        Self { cluster, includes_acl: true, is_chosen: false }
+    }
+
+    fn of(cluster: &ClusterName, kind: Option<FenceKind>) -> Self {
+        Self { includes_acl: kind == Some(FenceKind::Acl), ..Self::new(cluster.clone()) }
+    }
+}
+
+/// The response to a [`FenceQuery`].
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct FenceResponse {
+    /// The brokers' part.
+    pub support: FenceSupport,
+    /// The last change of the topic's node. Needed only while Java producers are registered.
+    pub topic_changed: ChangeId,
+    /// The creation of each Java producer's registration, by node name.
+    pub java_producers: BTreeMap<String, ChangeId>,
+}
+
+impl FenceResponse {
+    /// Creates a response for a topic without Java producers.
+    pub fn new(support: FenceSupport) -> Self {
+        Self { support, topic_changed: ChangeId(0), java_producers: BTreeMap::new() }
+    }
+}
+
+/// The coordinator's inputs for the write fence. A response is valid for as long as the world that it was read with.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+pub(super) struct FenceInputs {
+    is_enabled: bool,
+    requested: Option<FenceKind>,
+    query: Option<FenceQuery>,
+    response: Option<Result<Option<FenceResponse>, String>>,
+}
+
+impl FenceInputs {
+    pub(super) fn step_ended(&mut self, step: &Step) {
+        if !matches!(step, Step::Look(_)) {
+            (self.query, self.response) = (None, None);
+        }
+    }
+
+    /// Reads the current values that a chosen fence would replace.
+    pub(super) fn current(
+        &mut self,
+        cluster: &ClusterName,
+        kind: FenceKind,
+    ) -> Decision<Option<FenceResponse>> {
+        self.ask(FenceQuery { is_chosen: true, ..FenceQuery::of(cluster, Some(kind)) })
+    }
+
+    /// `None` if the driver or the engine offers no choice of fence.
+    fn ask(&mut self, query: FenceQuery) -> Decision<Option<FenceResponse>> {
+        if !self.is_enabled {
+            return Ok(None);
+        }
+        let fact = Fact::Writes { cluster: query.cluster.clone() };
+        if let Some(response) = self.response.clone() {
+            return response.map_err(|reason| wait(Obstacle::NoAnswer { fact, reason }));
+        }
+        self.query = Some(query);
+        Err(Step::Look(vec![fact]))
+    }
+}
+
+impl Coordinator {
+    /// Makes the coordinator choose a write fence and store it in the record. `requested` applies to a migration that it
+    /// starts. The driver must then serve [`fence_query`](Self::fence_query) on every [`Step::Look`], and close and open
+    /// topics as [`Record::write_fence`] says.
+    #[must_use]
+    pub fn choosing_fence(mut self, requested: Option<FenceKind>) -> Self {
+        self.memory.fence_inputs = FenceInputs { is_enabled: true, requested, ..FenceInputs::default() };
+        self
+    }
+
+    /// The query that belongs to the last [`Step::Look`], if there is one.
+    pub fn fence_query(&self) -> Option<FenceQuery> {
+        self.memory.fence_inputs.query.clone()
+    }
+
+    /// Supplies the response to [`fence_query`](Self::fence_query): `Ok(None)` if the engine offers no choice of fence.
+    pub fn fence_answered(&mut self, response: Result<Option<FenceResponse>, String>) {
+        let inputs = &mut self.memory.fence_inputs;
+        (inputs.query, inputs.response) = (None, Some(response));
+    }
+}
+
+impl Beginning<'_> {
+    /// Chooses the fence of the source, or refuses the migration. A forced migration only stores the request.
+    pub(super) fn plan_fence(
+        &self,
+        source: &ClusterName,
+        memory: &mut Memory,
+    ) -> Decision<Option<FencePlan>> {
+        let inputs = &mut memory.fence_inputs;
+        let requested = inputs.requested;
+        let target_kind = self.target_fence().map(|fence| fence.kind());
+        let plan = FencePlan { requested, target_kind, ..FencePlan::default() };
+        if self.wanted.mode == Mode::Forced {
+            return Ok(inputs.is_enabled.then_some(plan));
+        }
+        let Some(response) = inputs.ask(FenceQuery::of(source, requested))? else { return Ok(None) };
+        let refuse = |reason| Step::Refused(vec![Obstacle::NoFence { cluster: source.clone(), reason }]);
+        let fence = response.support.choose(requested).map_err(refuse)?;
+        if fence.kind() == FenceKind::Unfenced && self.wanted.mode == Mode::Strict {
+            return Err(refuse(strict_refusal(&response.support)));
+        }
+        Ok(Some(FencePlan { chosen: Some((source.clone(), fence)), ..plan }))
+    }
+
+    /// The fence that an earlier migration has recorded for the target.
+    pub(super) fn target_fence(&self) -> Option<WriteFence> {
+        self.world.current()?.value.write_fence(&self.wanted.to)
+    }
+
+    /// Completes the first record of a migration.
+    pub(super) fn with_fence_plan(&self, mut record: Record, plan: Option<&FencePlan>) -> Record {
+        if !record.was_closed {
+            record.forget_fence(&self.wanted.to);
+        }
+        if let Some(plan) = plan {
+            record.set_fence_plan(plan);
+        }
+        record
+    }
+}
+
+impl Scene<'_> {
+    /// Returns the fence chosen for `cluster`, or `None` if the engine offers no choice.
+    ///
+    /// A forced migration, one started by version 0.1.0 and an aborted way back choose only now. They can no longer be
+    /// refused, so they use the default if the requested fence is unavailable.
+    pub(super) fn chosen_fence(
+        &self,
+        cluster: &ClusterName,
+        memory: &mut Memory,
+    ) -> Decision<Option<WriteFence>> {
+        let plan = self.move_().fence_plan().unwrap_or_default();
+        if let Some((_, fence)) = plan.chosen.as_ref().filter(|(chosen_for, _)| chosen_for == cluster) {
+            return Ok(Some(fence.clone()));
+        }
+        let requested = if cluster == self.from { plan.requested } else { plan.target_kind };
+        let query = FenceQuery::of(cluster, requested);
+        let Some(FenceResponse { support, .. }) = memory.fence_inputs.ask(query)? else { return Ok(None) };
+        let fence = support.choose(requested).or_else(|_| support.choose(None)).unwrap_or_default();
+        if fence.kind() == FenceKind::Unfenced && self.move_().phase == Phase::Prepare {
+            return Err(wait(Obstacle::NoFence {
+                cluster: cluster.clone(),
+                reason: strict_refusal(&support),
+            }));
+        }
+        let purpose = self.purpose(&format!("choose the write fence of {cluster}: {}", fence.kind()));
+        let mut record = self.move_().clone();
+        record.set_fence_plan(&FencePlan { chosen: Some((cluster.clone(), fence)), is_saved: false, ..plan });
+        Err(self.commit(purpose, record, Vec::new()))
+    }
+
+    /// Strict mode pauses no producer unless the source can be fenced.
+    pub(super) fn require_fence(&self, memory: &mut Memory) -> Decision<()> {
+        match self.chosen_fence(self.from, memory)?.map(|fence| fence.kind()) {
+            Some(FenceKind::Unfenced) => {
+                Err(wait(Obstacle::NoFence { cluster: self.from.clone(), reason: NEEDS_FENCE.to_owned() }))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+const NEEDS_FENCE: &str = "strict mode needs a write fence";
+
+fn strict_refusal(support: &FenceSupport) -> String {
+    match &support.config {
+        Ok(_) => NEEDS_FENCE.to_owned(),
+        Err(reason) => format!("{reason}; {NEEDS_FENCE}"),
+    }
+}

@@ -1,0 +1,95 @@
+//! Determines the final end offsets of the cluster that a migration leaves behind.
+
+use super::{
+    Fact, Fix, Obstacle, Step, Writes,
+    memory::{FINAL_END, Memory, Reading},
+    scene::{Decision, Scene, wait},
+    without,
+};
+use crate::{
+    migration::{FenceKind, Marks},
+    name::ClusterName,
+};
+
+impl Scene<'_> {
+    /// Returns the next step towards the final end offsets of `cluster`, or `None` once they are stored.
+    ///
+    /// An unfenced cluster accepts later records, as an ACL fence does from super users. The offsets are then stored again.
+    pub(super) fn final_end(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
+        let kind = self.move_().chosen_fence(cluster);
+        if let Some(step) = self.close(cluster, memory)? {
+            // An engine's own fence may reject the markers that end a transaction.
+            if kind.is_none() && matches!(step, Step::Broker { .. }) {
+                self.await_transactions(cluster)?;
+            }
+            return Ok(Some(step));
+        }
+        if kind.is_some() {
+            self.await_transactions(cluster)?;
+        }
+        let mut record = self.move_().clone();
+        let is_closed = if cluster == self.from { &mut record.closed.from } else { &mut record.closed.to };
+        let stored = self.marks().map(|marks| &marks.final_to).filter(|ends| !ends.is_empty());
+        if let Some(stored) = stored.filter(|_| *is_closed || kind == Some(FenceKind::Unfenced))
+            && (kind.is_none()
+                || without(Fix::FinalEndReadAgain)
+                || !self.has_records_after(cluster, stored)?)
+        {
+            return Ok(None);
+        }
+        let purpose = format!("{FINAL_END} {cluster}, {}", self.move_().id);
+        let ends = self.ends_without_markers(cluster, memory.ends_of(&purpose))?;
+        // A record acknowledged with `acks=1` becomes visible only when the followers have it or have fallen out of sync.
+        if !without(Fix::StillFinalEnd) {
+            let young = |left| Err(wait(Obstacle::EndsYoung { cluster: cluster.clone(), left }));
+            match memory.ends_read(purpose, &ends, (self.now.monotonic, self.settings.lag)) {
+                Reading::Still => {}
+                Reading::Young { left } => return young(left),
+                Reading::Moved { partition, .. } if kind == Some(FenceKind::Unfenced) => {
+                    return Err(wait(Obstacle::UnfencedWriter { cluster: cluster.clone(), partition }));
+                }
+                Reading::Moved { .. } => return young(self.settings.lag),
+            }
+        }
+        *is_closed = *self.world.writes(cluster)? == Writes::Closed;
+        let marks =
+            Marks { id: record.id.clone(), final_to: ends, ..self.marks().cloned().unwrap_or_default() };
+        let purpose = self.purpose(&format!("note the final end of {cluster}"));
+        Ok(Some(self.commit(purpose, record, vec![self.put_marks(&marks)])))
+    }
+
+    /// Returns the end offsets, or the `previous` reading if no record was added since. A transactional producer that keeps
+    /// retrying against the fence appends an abort marker each time.
+    pub(super) fn ends_without_markers(
+        &self,
+        cluster: &ClusterName,
+        previous: Option<&[i64]>,
+    ) -> Decision<Vec<i64>> {
+        match previous.filter(|_| self.move_().chosen_fence(cluster).is_some()) {
+            Some(previous) if !self.has_records_after(cluster, previous)? => Ok(previous.to_vec()),
+            _ => Ok(self.world.ends(cluster)?.iter().map(|ends| ends.high).collect()),
+        }
+    }
+
+    /// A range that cannot be read counts as holding records, and so does a log that has shrunk.
+    fn has_records_after(&self, cluster: &ClusterName, offsets: &[i64]) -> Decision<bool> {
+        let mut ranges = Vec::new();
+        for (partition, ends) in self.world.ends(cluster)?.iter().enumerate() {
+            let from = offsets.get(partition).copied().unwrap_or(0);
+            if from > ends.high {
+                return Ok(true);
+            }
+            if from < ends.high {
+                ranges.push(Fact::Remainder { cluster: cluster.clone(), partition, from, to: ends.high });
+            }
+        }
+        self.world.ask(ranges.clone())?;
+        Ok(ranges.into_iter().any(|range| self.world.has_remainder(range).unwrap_or(true)))
+    }
+
+    /// A transaction that was open when the fence was set can still commit.
+    fn await_transactions(&self, cluster: &ClusterName) -> Decision<()> {
+        let open = self.open_transactions(cluster)?;
+        if open.is_empty() { Ok(()) } else { Err(Step::Wait(open)) }
+    }
+}

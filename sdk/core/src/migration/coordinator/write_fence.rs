@@ -1,0 +1,121 @@
+//! Closes a cluster for writes, and reopens it. The record holds the data to undo a fence before any broker is changed.
+
+use super::{
+    BrokerAction, FenceResponse, Fix, Obstacle, Step, Writes,
+    memory::Memory,
+    scene::{Decision, Scene, wait},
+    without,
+};
+use crate::{
+    migration::{ConfigFence, FenceKind, Mode, Phase, Record, WriteFence, WriteOp, write_fence::FencePlan},
+    name::ClusterName,
+    path,
+};
+
+impl Scene<'_> {
+    /// Returns the next step towards closing `cluster`, or `None` once every leader enforces the fence. After the cutover
+    /// it also returns `None` for a cluster that stays unfenced.
+    pub(super) fn close(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
+        let mut record = self.move_().clone();
+        match self.world.writes(cluster)? {
+            Writes::Closed => return Ok(None),
+            // A coordinator may have stopped between the parts of a fence.
+            Writes::Changing if record.write_fence(cluster).is_some() => {}
+            Writes::Changing => {
+                return Err(wait(Obstacle::NotYet { cluster: cluster.clone(), wanted: "closed" }));
+            }
+            Writes::Open { previous } => {
+                if let Some(fence) = self.chosen_fence(cluster, memory)?
+                    && let Some(current) = memory.fence_inputs.current(cluster, fence.kind())?
+                {
+                    if fence.acl.is_none() {
+                        self.await_java_producers(cluster, &current)?;
+                    }
+                    if fence.kind() == FenceKind::Unfenced && record.phase != Phase::Cut {
+                        return Ok(None);
+                    }
+                    save_fence(&mut record, cluster, fence, current)?;
+                }
+                record.closed.previous.insert(cluster.clone(), previous.clone());
+            }
+        }
+        Ok(Some(if record == *self.move_() {
+            self.act(BrokerAction::Close { cluster: cluster.clone() }, memory)
+        } else {
+            self.commit(
+                self.purpose(&format!("save the settings of {cluster} before it is closed")),
+                record,
+                Vec::new(),
+            )
+        }))
+    }
+
+    /// Returns the next step towards reopening the target, or `None` once every leader accepts writes.
+    pub(super) fn reopen_target(&self, memory: &mut Memory) -> Decision<Option<Step>> {
+        match self.world.writes(self.to)? {
+            Writes::Open { .. } => Ok(None),
+            Writes::Changing if self.move_().write_fence(self.to).is_none() => {
+                Err(wait(Obstacle::NotYet { cluster: self.to.clone(), wanted: "open" }))
+            }
+            Writes::Closed | Writes::Changing => Ok(Some(self.open_target(memory))),
+        }
+    }
+
+    /// Waits for the Java producers that have not followed the cutover. Under the config fence they would retry until they
+    /// run out of memory, and without a fence their records would be lost. One that follows deletes its registration.
+    fn await_java_producers(&self, cluster: &ClusterName, current: &FenceResponse) -> Decision<()> {
+        let record = self.move_();
+        let applies = cluster == self.from && record.mode != Mode::Strict && record.phase != Phase::Cut;
+        if !applies || without(Fix::JavaProducersLeave) {
+            return Ok(());
+        }
+        let plan = record.fence_plan().unwrap_or_default();
+        let cutover = plan.cutover.unwrap_or(current.topic_changed);
+        let remaining = current.java_producers.iter().filter(|(_, registered)| **registered < cutover);
+        let obstacles: Vec<_> = remaining
+            .map(|(client, _)| Obstacle::JavaProducerNotLeft {
+                client: client.clone(),
+                cluster: cluster.clone(),
+            })
+            .collect();
+        if obstacles.is_empty() {
+            return Ok(());
+        }
+        if plan.cutover.is_some() {
+            return Err(Step::Wait(obstacles));
+        }
+        // A Java client can miss a change for good. Writing the same data again notifies it.
+        let node = self.topic_node()?;
+        let notify =
+            WriteOp::Set { path: path::topic(self.topic), data: node.value.encode(), version: node.version };
+        let mut record = record.clone();
+        record.set_fence_plan(&FencePlan { cutover: Some(cutover), ..plan });
+        Err(self.commit(self.purpose("notify Java producers again"), record, vec![notify]))
+    }
+}
+
+/// Stores `fence` with the values that it replaces now, which may have changed since it was chosen.
+///
+/// Once the fence is saved, another coordinator may be setting it while this one reads. Its settings can be recognised
+/// but its ACLs cannot, so the ACLs are read only before the first save.
+fn save_fence(
+    record: &mut Record,
+    cluster: &ClusterName,
+    mut fence: WriteFence,
+    current: FenceResponse,
+) -> Decision<()> {
+    let plan = record.fence_plan().unwrap_or_default();
+    if let (Some(config), Ok(now)) = (&mut fence.config, current.support.config) {
+        if ConfigFence::matches(now.previous_limit.as_deref(), now.previous_compression.as_deref()) {
+            return Err(wait(Obstacle::NotYet { cluster: cluster.clone(), wanted: "closed" }));
+        }
+        *config = ConfigFence { is_limit_only: config.is_limit_only, ..now };
+    }
+    let is_saved = plan.is_saved && record.write_fence(cluster).is_some();
+    if let (Some(acl), Ok(now), false) = (&mut fence.acl, current.support.acl, is_saved) {
+        *acl = now;
+    }
+    record.set_write_fence(cluster, Some(&fence).filter(|fence| fence.kind() != FenceKind::Unfenced));
+    record.set_fence_plan(&FencePlan { chosen: Some((cluster.clone(), fence)), is_saved: true, ..plan });
+    Ok(())
+}

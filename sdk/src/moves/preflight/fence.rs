@@ -1,0 +1,255 @@
+//! The checks `broker-versions` and `write-fence`.
+
+use futures_util::future::{join, join_all};
+use zms_core::{
+    migration::{
+        Answer, Check, ConfigFence, Fact, FenceKind, FenceQuery, FenceSupport, Mode, WriteFence, Writes,
+    },
+    name::ClusterName,
+};
+
+use super::Context;
+use crate::{engine::moving::BrokerVersion, moves::write_fence::java_producers};
+
+const VERSIONS: &str = "broker-versions";
+const FENCE: &str = "write-fence";
+
+pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
+    let clusters = [context.source, context.target].into_iter().skip(context.is_forced().into());
+    let versions = join_all(clusters.map(|cluster| version(context, cluster)));
+    let (versions, (source, target)) =
+        join(versions, join(source_fence(context), target_fence(context))).await;
+    versions.into_iter().flatten().chain(source).chain(target).collect()
+}
+
+async fn version(context: &Context<'_>, cluster: &ClusterName) -> Option<Check> {
+    let topic = context.topic.clone();
+    let version =
+        context.clusters.query(cluster, move |client, timeout| client.broker_version(&topic, timeout));
+    Some(match version.await.transpose()? {
+        Ok(version @ BrokerVersion::From2_6) => {
+            Check::pass(VERSIONS, format!("cluster {cluster} runs {version}"))
+        }
+        Ok(BrokerVersion::Unknown) => Check::unknown(
+            VERSIONS,
+            format!(
+                "the Kafka version of cluster {cluster} is unknown; it decides how the topic is fenced when it leaves {cluster}"
+            ),
+            match context.topic_on(cluster) {
+                Some(_) => format!("grant AlterConfigs on topic {} on {cluster}", context.topic),
+                None => {
+                    format!("create the topic on {cluster} first, or grant DescribeConfigs on that cluster")
+                }
+            },
+        ),
+        Ok(version) => Check::warn(
+            VERSIONS,
+            format!("cluster {cluster} runs {version}, where only an ACL can fence a topic that leaves it"),
+            format!("upgrade {cluster} to Kafka 2.6 or later for the config fence"),
+        ),
+        Err(error) => Check::unknown(
+            VERSIONS,
+            format!("cannot read the Kafka version of cluster {cluster}: {error}"),
+            format!("zmsctl doctor --cluster {cluster}"),
+        ),
+    })
+}
+
+/// Reports the fence that the coordinator will choose.
+async fn source_fence(context: &Context<'_>) -> Vec<Check> {
+    let Context { topic, source, options, .. } = context;
+    if context.is_forced() {
+        return vec![Check::unknown(
+            FENCE,
+            format!(
+                "the write fence is chosen when {source} is back; if none is safe there, {source} stays unfenced"
+            ),
+            format!("when {source} is back, run `zmsctl migrate resume {topic}`"),
+        )];
+    }
+    let support = match support(context, source, options.fence == Some(FenceKind::Acl)).await {
+        Ok(Some(support)) => support,
+        Ok(None) if options.fence.is_none() => return Vec::new(),
+        Ok(None) => {
+            return vec![Check::block(
+                FENCE,
+                "this engine offers no choice of write fence",
+                "request no fence",
+            )];
+        }
+        Err(check) => return vec![check],
+    };
+    let fence = match support.choose(options.fence) {
+        Ok(fence) => fence,
+        Err(reason) => {
+            let remedy = "fix that, or run the command without --fence";
+            return vec![Check::block(FENCE, format!("cannot fence {source}: {reason}"), remedy)];
+        }
+    };
+    let mut checks = vec![chosen(context, &support, &fence)];
+    checks.extend(java(context, &support, fence.kind()));
+    checks
+}
+
+async fn support(
+    context: &Context<'_>,
+    cluster: &ClusterName,
+    needs_acl: bool,
+) -> Result<Option<FenceSupport>, Check> {
+    let ask = |includes_acl| {
+        let (topic, mut query) = (context.topic.clone(), FenceQuery::new(cluster.clone()));
+        query.includes_acl = includes_acl;
+        context.clusters.query(cluster, move |client, timeout| client.fence_support(&topic, &query, timeout))
+    };
+    let support = match ask(true).await {
+        // The ACL fence is only a recommendation then.
+        Err(_) if !needs_acl => ask(false).await,
+        support => support,
+    };
+    support.map_err(|error| {
+        let detail = format!("cannot check the write fence on {cluster}: {error}");
+        Check::block(FENCE, detail, format!("zmsctl doctor --cluster {cluster}"))
+    })
+}
+
+fn chosen(context: &Context<'_>, support: &FenceSupport, fence: &WriteFence) -> Check {
+    let Context { topic, source, .. } = context;
+    let no_config = support.config.as_ref().err().map_or("no fence was requested", String::as_str);
+    let later_writes = format!("`zmsctl doctor --topic {topic}` reports later writes");
+    let settings = |config: &ConfigFence| {
+        config.settings().iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(", ")
+    };
+    let acl = |adds_allow| {
+        let allow = if adds_allow { ", and Allow All so that consumers keep their access" } else { "" };
+        format!("{source} will get the acl fence (Deny Write for User:*{allow})")
+    };
+    match (&fence.config, fence.acl) {
+        (Some(config), Some(own)) => Check::pass(
+            FENCE,
+            format!(
+                "{}, and {} for super users; a Java producer that stays there as a super user retries without end",
+                acl(own.adds_allow),
+                settings(config)
+            ),
+        ),
+        (None, Some(own)) => Check::warn(
+            FENCE,
+            format!("{}; super users can still write, because {no_config}", acl(own.adds_allow)),
+            format!("stop unregistered producers that run as super users; {later_writes}"),
+        ),
+        (Some(config), None) => {
+            let advice =
+                if support.acl.is_ok() { "; --fence acl avoids that and is recommended" } else { "" };
+            let risk = "an unregistered Java producer that stays there retries without end";
+            Check::pass(
+                FENCE,
+                format!("{source} will get the config fence ({}); {risk}{advice}", settings(config)),
+            )
+        }
+        (None, None) => {
+            let no_acl = support.acl.as_ref().err().map(|reason| format!("; {reason}")).unwrap_or_default();
+            let or_acl = |remedy| if support.acl.is_ok() { "use --fence acl".to_owned() } else { remedy };
+            if context.options.mode == Mode::Strict {
+                let detail = format!("strict mode needs a write fence on {source}: {no_config}{no_acl}");
+                let legacy = if context
+                    .world
+                    .producers
+                    .values()
+                    .chain(context.world.members.values().flat_map(|group| group.values()))
+                    .any(Option::is_none)
+                {
+                    " --legacy"
+                } else {
+                    ""
+                };
+                return Check::block(
+                    FENCE,
+                    detail,
+                    or_acl(format!("fix that, or migrate unfenced with --mode ordered{legacy}")),
+                );
+            }
+            let detail = format!(
+                "{source} will stay unfenced: {no_config}{no_acl}. The migration ends once the end offsets there stay unchanged; \
+                 records written after that are not consumed"
+            );
+            Check::warn(
+                FENCE,
+                detail,
+                or_acl(format!("stop producers that bypass the registry; {later_writes}")),
+            )
+        }
+    }
+}
+
+fn java(context: &Context<'_>, support: &FenceSupport, kind: FenceKind) -> Option<Check> {
+    let producers = Some(java_producers(context.world).join(", ")).filter(|names| !names.is_empty())?;
+    let source = context.source;
+    let ordered = "use --mode ordered --legacy, which fences only after the cutover";
+    Some(match (context.options.mode == Mode::Strict, kind) {
+        (true, FenceKind::Config) => Check::warn(
+            FENCE,
+            format!(
+                "Java producers do not pause ({producers}): their sends fail with RecordTooLargeException or are retried in a loop \
+                 until they follow, which takes about 4 s; one that does not follow can run out of memory"
+            ),
+            if support.acl.is_ok() { "use --fence acl" } else { ordered },
+        ),
+        (true, FenceKind::Acl) => Check::warn(
+            FENCE,
+            format!(
+                "Java producers do not pause ({producers}): their sends fail with TopicAuthorizationException until they follow"
+            ),
+            format!("make sure that they retry failed sends, or {ordered}"),
+        ),
+        (true, _) | (false, FenceKind::Acl) => return None,
+        (false, _) => Check::pass(
+            FENCE,
+            format!(
+                "after the cutover, the migration waits for these Java producers to leave {source}: {producers}"
+            ),
+        ),
+    })
+}
+
+/// Checks that a fenced target can be reopened.
+async fn target_fence(context: &Context<'_>) -> Option<Check> {
+    let Context { topic, target, .. } = context;
+    let record = context.world.current().map(|record| &record.value);
+    let recorded = record.and_then(|record| record.write_fence(target));
+    let limit = context.topic_on(target).and_then(|facts| facts.settings.get(ConfigFence::LIMIT));
+    // A fence's ACLs outlive a deleted topic.
+    if limit.is_none() && recorded.as_ref().is_none_or(|fence| fence.acl.is_none()) {
+        return None;
+    }
+    let block = |reason: String| {
+        let remedy = format!(
+            "fix that, or have a permitted user run `zmsctl topic reopen {topic} --cluster {target}`"
+        );
+        Check::block(FENCE, format!("cannot reopen the topic on {target}: {reason}"), remedy)
+    };
+    match context.ask(Fact::Writes { cluster: (*target).clone() }).await {
+        Answer::Writes(Writes::Closed | Writes::Changing) => {}
+        Answer::Unreadable(reason) => return Some(block(reason)),
+        _ => return None,
+    }
+    let is_ours =
+        recorded.is_some() || record.is_some_and(|record| record.closed.previous.contains_key(*target));
+    if let Some(limit) = limit.filter(|limit| !is_ours && *limit != "0") {
+        return Some(Check::block(
+            FENCE,
+            format!(
+                "the topic rejects writes on {target} with max.message.bytes={limit}, which no migration has set"
+            ),
+            "raise that limit with kafka-configs",
+        ));
+    }
+    let mut fence = recorded.unwrap_or_default();
+    fence.config = limit
+        .filter(|_| fence.config.is_some() || fence.acl.is_none())
+        .map(|_| fence.config.clone().unwrap_or_default());
+    let name = (*topic).clone();
+    let validated = context
+        .clusters
+        .query(target, move |client, timeout| client.validate_fence_removal(&name, &fence, timeout));
+    validated.await.err().map(|error| block(error.reason))
+}
