@@ -63,6 +63,12 @@ pub trait MoveEngine: Send + Sync + fmt::Debug + 'static {
 
 /// A cluster as whoever moves a topic sees it. All calls block, up to about their limit.
 pub trait MoveClient: Send + Sync + fmt::Debug {
+    /// Returns the queries of the preflight checks. Without them, those checks report that their facts are unknown.
+    #[doc(hidden)]
+    fn inspector(&self) -> Option<&dyn super::inspect::Inspector> {
+        None
+    }
+
     /// Asks the brokers about a topic.
     ///
     /// # Errors

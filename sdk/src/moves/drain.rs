@@ -1,20 +1,23 @@
 //! Moving every topic of a cluster to another one.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::{
+    StreamExt, TryStreamExt,
+    stream::{self, FuturesUnordered},
+};
 use serde::Serialize;
 use tokio::{
     sync::{Semaphore, watch},
     task::JoinHandle,
 };
 use zms_core::{
-    migration::{Obstacle, Permits, Phase, Record, Survey},
+    migration::{Check, Obstacle, Permits, Phase, Record, Survey},
     name::{ClusterName, TopicName},
     path,
 };
 
-use super::{MoveError, MoveOptions, Moves, Progress, Report, Run, shown};
+use super::{MoveError, MoveOptions, Moves, Preflight, Progress, Report, Run, preflight::Batch, shown};
 use crate::admin::{Admin, AdminError};
 
 /// Topics between the beginning of their move and the target, unless told otherwise.
@@ -93,16 +96,28 @@ pub struct ClusterDrain {
     /// Closed once no more topics are to begin.
     turns: Arc<Semaphore>,
     progress: watch::Receiver<DrainProgress>,
+    preflights: Arc<Preflights>,
     task: JoinHandle<Result<(), MoveError>>,
 }
+
+/// At most one entry for each topic.
+type Preflights = Mutex<Vec<(TopicName, Preflight)>>;
 
 impl ClusterDrain {
     pub(super) fn begin(moves: Moves, from: ClusterName, options: DrainOptions) -> Self {
         let (told, progress) = watch::channel(DrainProgress::default());
         let turns = Arc::new(Semaphore::new(options.concurrency));
         let own = Arc::clone(&turns);
-        let task = tokio::spawn(async move { drain(&moves, &from, (&options.each, &own), &told).await });
-        Self { turns, progress, task }
+        let preflights = Arc::<Preflights>::default();
+        let results = Arc::clone(&preflights);
+        let task =
+            tokio::spawn(async move { drain(&moves, &from, (&options.each, &own), &told, &results).await });
+        Self { turns, progress, preflights, task }
+    }
+
+    /// Returns the preflight results of the topics that were checked since the last call.
+    pub fn take_preflights(&self) -> Vec<(TopicName, Preflight)> {
+        std::mem::take(&mut self.preflights.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Begins no further topic: those stay [`TopicState::Waiting`]. The ones on their way are seen through, and then the
@@ -139,7 +154,9 @@ async fn drain(
     from: &ClusterName,
     (each, turns): (&MoveOptions, &Semaphore),
     progress: &watch::Sender<DrainProgress>,
+    preflights: &Preflights,
 ) -> Result<(), MoveError> {
+    let batch = &Arc::<Batch>::default();
     let topics = topics_of(moves, from, &each.to).await?;
     let begin =
         |(topic, _): &(TopicName, Todo)| TopicDrain { topic: topic.clone(), state: TopicState::Waiting };
@@ -150,11 +167,14 @@ async fn drain(
         .map(|(place, (topic, todo))| async move {
             let tell = |state| progress.send_modify(|progress| progress.topics[place].state = state);
             let Ok(turn) = turns.acquire().await else { return };
-            let run = match todo {
-                Todo::Move => moves.start(&topic, each.clone()),
+            let mut run = match todo {
+                Todo::Move => moves.start_in(&topic, each.clone(), Arc::clone(batch)),
                 Todo::Resume(_) => moves.resume(&topic, Permits::default()),
                 Todo::Nothing { error: reason, .. } => return tell(TopicState::Failed(reason)),
             };
+            if let Some(preflight) = run.checked().await {
+                preflights.lock().unwrap_or_else(PoisonError::into_inner).push((topic, preflight));
+            }
             let state = match follow(run, turn, &tell).await {
                 Ok(report) => TopicState::Ended(Box::new(report)),
                 Err(error) => TopicState::Failed(error),
@@ -171,20 +191,21 @@ pub(super) async fn plan(
     moves: &Moves,
     from: &ClusterName,
     each: &MoveOptions,
-) -> Result<Vec<TopicPlan>, MoveError> {
-    let mut plans = Vec::new();
-    for (topic, todo) in topics_of(moves, from, &each.to).await? {
-        let (resumes, survey) = match todo {
-            Todo::Move => (None, moves.plan(&topic, each).await?),
-            Todo::Resume(progress) => (Some(progress), Survey::default()),
+) -> Result<Vec<(TopicPlan, Preflight)>, MoveError> {
+    let batch = &Batch::default();
+    let plan = |(topic, todo)| async move {
+        let (resumes, preflight) = match todo {
+            Todo::Move => (None, moves.preflight_in(&topic, each, batch).await?),
+            Todo::Resume(progress) => (Some(progress), Preflight::default()),
             Todo::Nothing { path, error } => {
-                let refusals = vec![Obstacle::Unreadable { path, reason: error.to_string() }];
-                (None, Survey { refusals, ..Survey::default() })
+                let refusal = Obstacle::Unreadable { path, reason: error.to_string() };
+                let checks = vec![Check::block("registry", refusal.to_string(), "zmsctl doctor")];
+                (None, Preflight { checks, survey: Survey { refusals: vec![refusal], ..Survey::default() } })
             }
         };
-        plans.push(TopicPlan { topic, resumes, survey });
-    }
-    Ok(plans)
+        Ok((TopicPlan { topic, resumes, survey: preflight.survey.clone() }, preflight))
+    };
+    stream::iter(topics_of(moves, from, &each.to).await?).map(plan).buffered(CONCURRENCY).try_collect().await
 }
 
 /// Sees one move to its end; its turn is over once the topic is on the target.

@@ -71,6 +71,7 @@ mod facts;
 mod following;
 mod groups;
 mod holds;
+mod inventory;
 mod options;
 mod past;
 mod preflight;
@@ -106,10 +107,17 @@ use zms_core::{
     path,
 };
 
-use self::{clusters::Clusters, driver::Driver, groups::Groups, preflight::Gate, reader::Reader};
+use self::{
+    clusters::Clusters,
+    driver::Driver,
+    groups::Groups,
+    preflight::{Batch, Gate},
+    reader::Reader,
+};
 pub use self::{
     drain::{ClusterDrain, DrainOptions, DrainProgress, TopicDrain, TopicPlan, TopicState},
     error::MoveError,
+    inventory::Inventory,
     options::MoveOptions,
     past::PastMove,
     preflight::Preflight,
@@ -185,17 +193,30 @@ impl Moves {
     /// # Errors
     /// [`MoveError::Registry`].
     pub async fn preflight(&self, topic: &TopicName, wanted: &MoveOptions) -> Result<Preflight, MoveError> {
+        self.preflight_in(topic, wanted, &Batch::default()).await
+    }
+
+    async fn preflight_in(
+        &self,
+        topic: &TopicName,
+        wanted: &MoveOptions,
+        batch: &Batch,
+    ) -> Result<Preflight, MoveError> {
         let coordinator = self.coordinator(topic, Task::Move(wanted.to_move()), Permits::default());
         let world = self.reader().read(topic).await?;
-        Ok(preflight::run(&self.shared, topic, wanted, &coordinator, world).await)
+        Ok(preflight::run(&self.shared, topic, wanted, &coordinator, world, batch).await)
     }
 
     /// Begins a move and sees it through. What refuses it is in the error of [`Run::end`].
     pub fn start(&self, topic: &TopicName, wanted: MoveOptions) -> Run {
+        self.start_in(topic, wanted, Arc::default())
+    }
+
+    fn start_in(&self, topic: &TopicName, wanted: MoveOptions, batch: Arc<Batch>) -> Run {
         let task = Task::Move(wanted.to_move());
         let coordinator = self.coordinator(topic, task, wanted.permits.clone()).choosing_fence(wanted.fence);
         let (results, preflight) = watch::channel(None);
-        let gate = Gate { options: wanted, results };
+        let gate = Gate { options: wanted, batch, results };
         let driver =
             |progress| Driver::new(Arc::clone(&self.shared), topic, coordinator, progress).gated(gate);
         Run::begin(self, topic, driver).with_preflight(preflight)
@@ -293,7 +314,28 @@ impl Moves {
         from: &ClusterName,
         each: &MoveOptions,
     ) -> Result<Vec<TopicPlan>, MoveError> {
+        Ok(self.preflight_drain(from, each).await?.into_iter().map(|(plan, _)| plan).collect())
+    }
+
+    /// Like [`plan_drain`](Self::plan_drain), with the results of each topic's checks. Cancel safe.
+    ///
+    /// # Errors
+    /// The same as those of `plan_drain`.
+    pub async fn preflight_drain(
+        &self,
+        from: &ClusterName,
+        each: &MoveOptions,
+    ) -> Result<Vec<(TopicPlan, Preflight)>, MoveError> {
         drain::plan(self, from, each).await
+    }
+
+    /// Compares a cluster's topics and groups with the registry. A drain migrates only registered topics, so call this
+    /// before you switch a cluster off. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MoveError::Registry`]. Broker failures are in [`Inventory::unknown`].
+    pub async fn inventory(&self, cluster: &ClusterName) -> Result<Inventory, MoveError> {
+        inventory::read(self, cluster).await
     }
 
     fn run(&self, topic: &TopicName, task: Task, permits: Permits) -> Run {

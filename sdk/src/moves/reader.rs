@@ -105,7 +105,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Clients registered below a node. One that goes while it is read is gone.
-    async fn clients(&self, parent: &str) -> Result<BTreeMap<String, Client>, RegistryError> {
+    pub(super) async fn clients(&self, parent: &str) -> Result<BTreeMap<String, Client>, RegistryError> {
         let names = self.registry.children(parent).await?.unwrap_or_default();
         let clients = stream::iter(names).map(|name| async move {
             let node = self.node(&format!("{parent}/{name}")).await?;

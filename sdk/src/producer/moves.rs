@@ -193,6 +193,9 @@ impl Topic {
     }
 
     async fn lease_of(&self, route: &TopicRoute, spec: Arc<ClusterSpec>) -> Result<Lease, String> {
+        // In strict mode, the ACL fence of an earlier migration denies all writes until the cutover.
+        let fence = route.moving.as_ref().and_then(|moving| moving.record.value.write_fence(&spec.name));
+        let is_fenced = fence.is_some_and(|fence| fence.acl.is_some());
         let route = TopicRoute { cluster: spec, ..route.clone() };
         let settings = self.settings(&route).map_err(|error| error.to_string())?;
         let key = self.client_key(route.cluster, settings.properties);
@@ -201,7 +204,13 @@ impl Topic {
         let (client, name, limit) =
             (lease.client().clone(), self.name.clone(), self.core.config.options.warm_limit);
         // One that panicked has met nobody, which is no reason not to be ready.
-        drop(self.core.runtime.spawn_blocking(move || client.meet(&name, limit)).await);
+        let is_denied = self.core.runtime.spawn_blocking(move || {
+            client.meet(&name, limit);
+            !is_fenced && client.is_write_denied(&name, limit)
+        });
+        if is_denied.await.unwrap_or(false) {
+            return Err("this producer's principal lacks Write on the topic there".to_owned());
+        }
         Ok(lease)
     }
 

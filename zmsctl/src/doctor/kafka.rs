@@ -40,8 +40,8 @@ pub(super) struct Facts {
     pub(super) settings: BTreeMap<String, String>,
 }
 
-/// Asks the clusters in scope, all at the same time.
-pub(super) async fn check(estate: &Estate, limit: Duration) -> Vec<Finding> {
+/// Asks the clusters in scope, all at the same time. Also returns those that responded with the expected id.
+pub(super) async fn check(estate: &Estate, limit: Duration) -> (Vec<Finding>, Vec<ClusterName>) {
     let asked =
         estate.scope.clusters.iter().filter_map(|name| Some(question(name, estate.cluster(name)?, estate)));
     let asked: Vec<_> =
@@ -51,8 +51,13 @@ pub(super) async fn check(estate: &Estate, limit: Duration) -> Vec<Finding> {
         checked.extend(answer.await.ok());
     }
     let mut findings = same_cluster(&checked);
+    let responding = checked.iter().filter_map(|checked| {
+        let (id, stated) = (checked.id.as_ref()?, &estate.cluster(&checked.cluster)?.kafka_id);
+        ClusterName::new(&checked.cluster).ok().filter(|_| stated.as_ref().is_none_or(|stated| stated == id))
+    });
+    let responding = responding.collect();
     findings.extend(checked.into_iter().flat_map(|checked| checked.findings));
-    findings
+    (findings, responding)
 }
 
 /// What one cluster is to be asked.

@@ -4,6 +4,7 @@ mod estate;
 mod finding;
 mod kafka;
 mod limits;
+mod migration;
 mod registry;
 mod spelling;
 mod topic;
@@ -24,6 +25,7 @@ Checks that entries can be read, refer to things that exist and agree with one a
 is the one that is meant; that clients can be opened with the settings of every topic and group; and that every topic
 exists on its cluster, has leaders, and has limits that fit: those of brokers, topics, and producers by the registry.
 Also reports unread records on clusters that neither a topic nor its group points to.
+Names topics and groups that a cluster has and the registry lacks, and consumers that a migration has left behind.
 Nothing is changed. A finding that applies to several entries is printed once; --output json lists each.
 
 Clusters are asked in parallel, each with --wait for an answer, so that dead ones cost that time once.
@@ -35,6 +37,7 @@ Examples:
   zmsctl doctor
   zmsctl doctor --topic orders
   zmsctl doctor --cluster b --wait 3s
+  zmsctl doctor --cluster a --to b
   zmsctl doctor --output json | jq '.findings[] | select(.severity == \"error\")'
 ";
 
@@ -47,6 +50,9 @@ pub(crate) struct DoctorArgs {
     /// Only this topic, with its clusters and groups.
     #[arg(long)]
     topic: Option<TopicName>,
+    /// Also runs the preflight checks of a migration to this cluster. A block is an error.
+    #[arg(long, value_name = "CLUSTER")]
+    to: Option<ClusterName>,
 }
 
 impl DoctorArgs {
@@ -63,12 +69,13 @@ impl DoctorArgs {
         let (estate, mut findings) = Estate::read(&admin, self).await?;
         findings.extend(registry::check(&estate));
         findings.extend(spelling::check(&estate));
-        let (clusters, unread) = futures_util::future::join(
+        let ((clusters, responding), unread) = futures_util::future::join(
             kafka::check(&estate, context.wait()),
             unread::check(context, &estate, self),
         )
         .await;
         findings.extend(clusters.into_iter().chain(unread));
+        findings.extend(migration::check(context, &estate, self, &responding).await?);
         findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));
         Ok((estate.scope, findings))
     }

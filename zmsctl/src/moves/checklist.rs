@@ -62,6 +62,13 @@ impl Checklist {
         format!("Checks:\n{}\n{}", self.lines().join("\n"), self.summary())
     }
 
+    /// The summary and the results that did not pass, for one of many topics.
+    pub(super) fn brief(mut self, topic: &TopicName) -> String {
+        let heading = format!("{topic}: {}", self.summary());
+        self.0.retain(|check| check.status != CheckStatus::Pass);
+        [vec![heading], self.lines()].concat().join("\n")
+    }
+
     /// Counts the verdicts, and states their consequence.
     pub(super) fn summary(&self) -> String {
         let [pass, warn, unknown, block] =

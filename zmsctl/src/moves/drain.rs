@@ -8,12 +8,13 @@ use tokio::time::timeout;
 use zms_sdk::{
     ClusterName,
     moves::{
-        ClusterDrain, DrainOptions, DrainProgress, Ending, Moves, Preflight, TopicDrain, TopicPlan,
-        TopicState,
+        ClusterDrain, DrainOptions, DrainProgress, Ending, Inventory, Mode, Moves, Preflight, TopicDrain,
+        TopicPlan, TopicState,
     },
 };
 
 use super::{
+    checklist::Checklist,
     options::{MoveArgs, PatienceArgs},
     plan::Plan,
     report,
@@ -22,8 +23,9 @@ use super::{
 use crate::{
     context::Context,
     failure::Failure,
+    print::note,
     signal::Interrupt,
-    text::{counted, visible},
+    text::{counted, first_few, visible},
     view::{Output, View, table},
 };
 
@@ -52,6 +54,9 @@ pub(crate) struct DrainArgs {
     /// Only says what speaks against it, for each topic.
     #[arg(long)]
     plan: bool,
+    /// Exits with 0 although topics that are not in the registry stay on the cluster.
+    #[arg(long)]
+    accept_unregistered_topics: bool,
     #[command(flatten)]
     patience: PatienceArgs,
 }
@@ -59,12 +64,47 @@ pub(crate) struct DrainArgs {
 impl DrainArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, Failure> {
         if self.plan {
-            return self.plans(&self.moves(context).await?).await;
+            return self.plans(&self.moves(context).await?, context.output()).await;
         }
         let options = DrainOptions::new(self.how.options()).concurrency(usize::from(self.concurrency.get()));
         let drain = async { Ok(self.moves(context).await?.drain_cluster(&self.name, options)) };
         let ended = watch(drain, context.output()).await?;
-        Ok(self.result(&ended))
+        let was_interrupted =
+            ended.topics.iter().any(|it| matches!(it.state, TopicState::Waiting | TopicState::Moving(_)));
+        let inventory =
+            if was_interrupted { None } else { self.inventory(&self.moves(context).await?).await? };
+        Ok(self.result(&ended, inventory.as_ref()))
+    }
+
+    /// Forced mode does not query the source.
+    async fn inventory(&self, moves: &Moves) -> Result<Option<Inventory>, Failure> {
+        Ok(if self.how.mode() == Mode::Forced { None } else { Some(moves.inventory(&self.name).await?) })
+    }
+
+    /// Describes the topics and groups that stay on the cluster.
+    fn remainder(&self, inventory: Option<&Inventory>) -> Vec<String> {
+        let from = &self.name;
+        let Some(inventory) = inventory else {
+            return vec![format!("{from} was not checked for unregistered topics and groups")];
+        };
+        let mut lines = Vec::new();
+        for (kind, names) in
+            [("group", &inventory.unregistered_groups), ("topic", &inventory.unregistered_topics)]
+        {
+            if !names.is_empty() {
+                let count = counted(names.len() as u64, kind);
+                lines.push(format!("not in the registry, and left on {from}: {count}: {}", names.join(", ")));
+            }
+        }
+        if let Some(topic) =
+            inventory.unregistered_topics.first().filter(|_| !self.accept_unregistered_topics)
+        {
+            lines.push(format!(
+                "  do: accept this with --accept-unregistered-topics, or register each topic: zmsctl topic add {topic} --cluster {from}"
+            ));
+        }
+        lines.extend(Checklist(inventory.unknown.clone()).lines());
+        lines.iter().map(|line| visible(line)).collect()
     }
 
     /// For clusters that the registry knows.
@@ -75,37 +115,71 @@ impl DrainArgs {
         context.moves(self.patience.settings()).await
     }
 
-    async fn plans(&self, moves: &Moves) -> Result<View, Failure> {
-        let plans = moves.plan_drain(&self.name, &self.how.options()).await?;
-        let plans: Vec<Plan> = plans.into_iter().map(|plan| self.plan(plan)).collect();
-        let rows: Vec<Value> = plans.iter().map(Plan::row).collect();
+    async fn plans(&self, moves: &Moves, output: Output) -> Result<View, Failure> {
+        let plans = moves.preflight_drain(&self.name, &self.how.options()).await?;
+        let plans: Vec<Plan> =
+            plans.into_iter().map(|(plan, preflight)| self.plan(plan, preflight)).collect();
+        let inventory = self.inventory(moves).await?;
+        let remainder = self.remainder(inventory.as_ref());
+        if output == Output::Json && !remainder.is_empty() {
+            // Stdout is an array with one element for each registered topic.
+            note(&json!({ "unregistered": inventory.as_ref().map(unregistered) }).to_string());
+        }
         let stuck = plans.iter().filter(|plan| !plan.can_begin()).count();
         let failure = (stuck > 0).then(|| {
             Failure::Refused(format!("{stuck} of {} topics cannot be moved as things stand", plans.len()))
         });
         let value = Value::Array(plans.iter().map(Plan::value).collect());
-        Ok(View::Report { value, text: table(super::plan::COLUMNS, &rows), failure })
+        let total = format!(
+            "{} of {} can migrate\n",
+            plans.len() - stuck,
+            counted(plans.len() as u64, "registered topic")
+        );
+        let lines: Vec<_> = plans.iter().map(Plan::brief).chain(remainder).chain([total]).collect();
+        Ok(View::Report { value, text: lines.join("\n"), failure })
     }
 
-    fn plan(&self, TopicPlan { topic, resumes, survey }: TopicPlan) -> Plan {
+    fn plan(&self, TopicPlan { topic, resumes, .. }: TopicPlan, preflight: Preflight) -> Plan {
         let mode = resumes.as_ref().map_or_else(|| self.how.mode(), |progress| progress.mode.clone());
         let resumes = resumes.map(|progress| progress.phase);
-        let mut preflight = Preflight::default();
-        preflight.survey = survey;
         Plan { topic, from: self.name.clone(), to: self.how.to.clone(), mode, resumes, preflight }
     }
 
-    fn result(&self, ended: &DrainProgress) -> View {
+    fn result(&self, ended: &DrainProgress, inventory: Option<&Inventory>) -> View {
         let tally = Tally::of(ended);
         let (from, to) = (&self.name, &self.how.to);
         let what = format!("{} of {} are on {to}", tally.moved, counted(tally.all, "topic"));
         let rows: Vec<_> = ended.topics.iter().map(row).collect();
-        let value =
-            json!({ "from": from.as_str(), "to": to.as_str(), "moved": tally.moved, "topics": ended.topics });
-        let text = table(RESULTS, &rows) + &what + "\n";
-        let failure = (tally.moved < tally.all).then_some(Failure::Found { what, code: 32 });
-        View::Report { value, text, failure }
+        let value = json!({
+            "from": from.as_str(),
+            "to": to.as_str(),
+            "moved": tally.moved,
+            "topics": ended.topics,
+            "unregistered": inventory.map(unregistered),
+        });
+        let lines = [self.remainder(inventory), vec![what.clone()]].concat();
+        let text = table(RESULTS, &rows) + &lines.join("\n") + "\n";
+        let failure = match inventory.filter(|_| !self.accept_unregistered_topics) {
+            _ if tally.moved < tally.all => Some(what),
+            Some(inventory) if !inventory.responded => Some(format!(
+                "{what}, but {from} did not list its topics; run this again, or add --accept-unregistered-topics"
+            )),
+            Some(Inventory { unregistered_topics: topics, .. }) if !topics.is_empty() => {
+                let names: Vec<_> = topics.iter().map(String::as_str).collect();
+                Some(format!("{from} is not empty: it has unregistered topics ({})", first_few(&names)))
+            }
+            _ => None,
+        };
+        View::Report { value, text, failure: failure.map(|what| Failure::Found { what, code: 32 }) }
     }
+}
+
+fn unregistered(inventory: &Inventory) -> Value {
+    json!({
+        "topics": inventory.unregistered_topics,
+        "groups": inventory.unregistered_groups,
+        "unknown": Checklist(inventory.unknown.clone()).value(),
+    })
 }
 
 /// Sees all moves through to their end, or to the operator's Ctrl-C.
@@ -119,13 +193,14 @@ async fn watch(
     // None until the topics are listed.
     let mut progress = None;
     let mut is_stopping = false;
-    loop {
+    let mut has_ended = false;
+    while !has_ended {
         tokio::select! {
             // What was begun counts before the wish to stop.
             biased;
             changed = timeout(LOOK, drain.changed()) => match changed {
                 Ok(Some(changed)) => progress = Some(changed),
-                Ok(None) => return Ok(drain.end().await?),
+                Ok(None) => has_ended = true,
                 Err(_nothing_new) => {}
             },
             () = interrupt.received() => {
@@ -137,10 +212,14 @@ async fn watch(
                 screen.say("no more topics are begun; those on their way are seen through. Ctrl-C again stops at once");
             }
         }
+        for (topic, preflight) in drain.take_preflights().iter().filter(|_| output == Output::Table) {
+            screen.say(&Checklist::new(topic, preflight).brief(topic));
+        }
         if let Some(progress) = &progress {
             screen.show(progress);
         }
     }
+    Ok(drain.end().await?)
 }
 
 fn not_begun() -> Failure {

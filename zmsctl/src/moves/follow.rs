@@ -72,13 +72,19 @@ pub(super) async fn follow(
         }
         if checklist_is_due && let Some(preflight) = run.preflight() {
             screen.say(&Checklist::new(topic, &preflight).text());
+            warned = preflight.survey.warnings;
             checklist_is_due = false;
         }
         screen.show(&progress);
-        for warning in progress.warnings.iter().filter(|warning| !warned.contains(*warning)) {
-            screen.warn(warning);
+        for warning in &progress.warnings {
+            if !warned.contains(warning) {
+                screen.warn(warning);
+                warned.push(warning.clone());
+            }
         }
-        warned.clone_from(&progress.warnings);
+    }
+    if checklist_is_due && let Some(preflight) = run.preflight() {
+        screen.say(&Checklist::new(topic, &preflight).text());
     }
     drop(screen);
     let report = run.end().await.map_err(|error| refused(topic, error))?;

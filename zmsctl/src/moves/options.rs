@@ -65,6 +65,9 @@ struct RiskArgs {
     /// Migrates although some producers cannot follow. Their sends fail once the old cluster is fenced.
     #[arg(long)]
     accept_stranded_producers: bool,
+    /// Migrates although the ACLs of the target appear to deny producers or consumers.
+    #[arg(long)]
+    accept_denied_clients: bool,
     /// Migrates a compacted topic although its records stay on the old cluster.
     #[arg(long)]
     accept_history_loss: bool,
@@ -87,6 +90,7 @@ impl RiskArgs {
         [
             self.accept_stranded_consumers.then_some(Risk::StrandedConsumers),
             self.accept_stranded_producers.then_some(Risk::StrandedProducers),
+            self.accept_denied_clients.then_some(Risk::DeniedClients),
             self.accept_history_loss.then_some(Risk::HistoryLoss),
             self.accept_fewer_replicas.then_some(Risk::FewerReplicas),
             self.accept_shorter_retention.then_some(Risk::ShorterRetention),
@@ -103,6 +107,7 @@ pub(super) fn override_flag(risk: Risk) -> Option<&'static str> {
     match risk {
         Risk::StrandedConsumers => Some("--accept-stranded-consumers"),
         Risk::StrandedProducers => Some("--accept-stranded-producers"),
+        Risk::DeniedClients => Some("--accept-denied-clients"),
         Risk::HistoryLoss => Some("--accept-history-loss"),
         Risk::FewerReplicas => Some("--accept-fewer-replicas"),
         Risk::ShorterRetention => Some("--accept-shorter-retention"),

@@ -14,9 +14,6 @@ use super::{
 };
 use crate::{failure::Failure, text::visible, view::View};
 
-/// What a list of plans shows of each.
-pub(super) const COLUMNS: &[&str] = &["topic", "canBegin", "resumes", "refusals", "warnings"];
-
 /// A move that has not begun, or that would be resumed.
 pub(super) struct Plan {
     pub(super) topic: TopicName,
@@ -34,14 +31,11 @@ impl Plan {
     }
 
     /// For a list of plans.
-    pub(super) fn row(&self) -> Value {
-        json!({
-            "topic": self.topic.as_str(),
-            "canBegin": self.can_begin(),
-            "resumes": self.resumes.as_ref().map(ToString::to_string),
-            "refusals": texts(&self.preflight.survey.refusals).join("; "),
-            "warnings": texts(&self.preflight.survey.warnings).join("; "),
-        })
+    pub(super) fn brief(&self) -> String {
+        match &self.resumes {
+            Some(phase) => format!("{}: would be resumed in phase {phase}.", self.topic),
+            None => self.checklist().brief(&self.topic),
+        }
     }
 
     pub(super) fn view(&self) -> View {

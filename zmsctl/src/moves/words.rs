@@ -166,7 +166,7 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
         }
         Obstacle::UnknownWriter { .. } => {
             format!(
-                "stop that producer, or zmsctl migrate abort {topic} and use --mode strict, after which its sends fail until it uses the new cluster"
+                "stop that producer, or zmsctl migrate abort {topic} and use --mode strict --accept-stranded-producers, after which its sends fail until it uses the new cluster"
             )
         }
         Obstacle::NoFence { .. } => format!(

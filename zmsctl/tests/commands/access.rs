@@ -57,22 +57,25 @@ fn who_may_use_a_topic_here_and_not_there_is_named_before_it_moves() {
 
     let guarded = plan(&topic, "new");
     for who in ["billing", "audit"] {
-        let lost = format!("  - User:{who} may read from any host on the source and not on the target\n");
+        let lost = format!("User:{who} may read from any host on the source and not on the target\n");
         assert!(guarded.contains(&lost), "{guarded}");
     }
-    assert_eq!(guarded.matches("User:").count(), 2, "{guarded}");
+    assert_eq!(guarded.matches("not on the target").count(), 2, "{guarded}");
     let unchecked = plan(&topic, "open");
-    assert!(!unchecked.contains("User:") && !unchecked.contains("may use"), "{unchecked}");
+    assert!(
+        unchecked.contains("open does not enforce ACLs") && !unchecked.contains("may read"),
+        "{unchecked}"
+    );
     let free = Shared::unique("free");
     operator.done(&["topic", "create", &free, "--cluster", "open", "--partitions", "1", "--register"]);
-    assert!(plan(&free, "new").contains("but new enforces ACLs"));
+    assert!(plan(&free, "new").contains("no ACL allows it to any principal"));
 
     // Who may not ask is told so, and nothing speaks against the move.
     operator.add_cluster_as("ops", "shy", new);
-    let shy = operator.run(&["topic", "migrate", &topic, "--to", "shy", "--plan"]).expect(0);
+    let shy = operator.run(&["topic", "migrate", &topic, "--to", "shy", "--plan", "-o", "json"]).expect(0);
     assert!(shy.stdout.contains("who may use the topic on cluster shy is not known: "), "{shy:?}");
 
     let moving = ["topic", "migrate", &topic, "--to", "new", "--replica-lag", "1s", "--linger", "1s"];
     let moved = operator.run(&moving).expect(0);
-    assert!(moved.stderr.contains("to know: User:billing may read"), "{moved:?}");
+    assert!(moved.stderr.contains("User:billing may read"), "{moved:?}");
 }

@@ -72,7 +72,8 @@ fn a_sound_estate_has_no_error_and_no_warning() {
     assert_eq!((&report["errors"], &report["warnings"]), (&0.into(), &0.into()), "{report:#}");
     assert_eq!(report["checked"], serde_json::json!({ "clusters": 2, "topics": 1, "groups": 1 }));
     assert_found(&report, "note", &format!("topic {name}"), "single replica");
-    assert!(operator.done(&["doctor"]).contains("0 errors, 0 warnings, 1 note"));
+    // The topics of other tests are unregistered here, and would each be a note.
+    assert!(operator.done(&["doctor", "--topic", &name]).contains("0 errors, 0 warnings, 1 note"));
 }
 
 #[test]

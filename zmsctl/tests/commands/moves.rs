@@ -277,6 +277,8 @@ fn a_cluster_is_emptied_as_far_as_its_topics_can_go() {
     );
 
     operator.done(&["topic", "remove", &stuck]);
-    let empty = operator.run(&drain).expect(0).json(&drain);
+    operator.run(&drain).expect(32);
+    let empty =
+        operator.run(&[&drain[..], &["--accept-unregistered-topics"]].concat()).expect(0).json(&drain);
     assert_eq!(empty["topics"], serde_json::json!([]));
 }

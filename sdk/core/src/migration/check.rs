@@ -39,6 +39,8 @@ pub enum Risk {
     StrandedConsumers,
     /// Producers that cannot follow the migration fail once the source is fenced.
     StrandedProducers,
+    /// The ACLs of the target deny producers or consumers access.
+    DeniedClients,
     /// The records of a compacted topic stay on the source.
     HistoryLoss,
     /// The topic has fewer replicas on the target.

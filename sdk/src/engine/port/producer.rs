@@ -191,6 +191,11 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// wait for that. Nothing where the engine cannot.
     fn meet(&self, _topic: &TopicName, _limit: Duration) {}
 
+    /// Blocking: returns `true` if the brokers report that this client may not write to the topic.
+    fn is_write_denied(&self, _topic: &TopicName, _timeout: Duration) -> bool {
+        false
+    }
+
     /// Blocking: whether the topic was deleted and created again since the first call for it. The SDK then sends to the
     /// topic through another client. Engines whose clients recover by themselves keep the default, `false`.
     ///

@@ -1,6 +1,7 @@
 //! A cluster as whoever moves a topic sees it.
 
 mod fence_support;
+mod inspect;
 mod member;
 mod remainder;
 mod topic_config;
@@ -30,6 +31,7 @@ use super::{
     tokens::Tokens,
 };
 use crate::engine::{
+    inspect::Inspector,
     moving::{BrokerVersion, MoveClient, TopicConfig},
     port::{ClusterAdmin, EngineError, FailureKind, NewTopic, OpenError, TopicInfo},
 };
@@ -127,6 +129,10 @@ impl KafkaMoves {
 }
 
 impl MoveClient for KafkaMoves {
+    fn inspector(&self) -> Option<&dyn Inspector> {
+        Some(self)
+    }
+
     fn answer(&self, topic: &TopicName, fact: &Fact, limit: Duration) -> Result<Answer, EngineError> {
         match fact {
             Fact::Identity { .. } => self.admin.cluster_id(limit).map(Answer::Identity),

@@ -90,7 +90,7 @@ impl KafkaMoves {
         Err(failure(FailureKind::Other, reason))
     }
 
-    fn reader(&self, topic: &TopicName) -> Result<Consumer<DefaultClientContext>, OpenError> {
+    pub(super) fn reader(&self, topic: &TopicName) -> Result<Consumer<DefaultClientContext>, OpenError> {
         // Never joined: the client library wants a name.
         let settings = Settings::questions(&self.cluster)?.for_group(&format!("zms-remainder-{topic}"));
         let reader: Consumer<_> = settings.for_remainders().open(DefaultClientContext)?;

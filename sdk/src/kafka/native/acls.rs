@@ -5,6 +5,7 @@ use std::{ffi::CString, ptr, slice, time::Duration};
 use rdkafka::client::{Client, ClientContext};
 use sys::{
     rd_kafka_AclOperation_t as AclOperation, rd_kafka_AclPermissionType_t as Permission,
+    rd_kafka_ResourceType_t::{RD_KAFKA_RESOURCE_GROUP as GROUP, RD_KAFKA_RESOURCE_TOPIC as TOPIC},
     rd_kafka_admin_op_t::{RD_KAFKA_ADMIN_OP_DESCRIBEACLS, RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER},
 };
 use zms_core::migration::{Acl, Operation, Right};
@@ -25,7 +26,16 @@ pub(in crate::kafka) fn topic_acls<C: ClientContext>(
     topic: &str,
     limit: Duration,
 ) -> Result<Vec<Acl>, ErrorCode> {
-    Ok(matching_acls(client, topic, None, limit)?.concat())
+    Ok(matching_acls(client, &Filter::new(TOPIC, topic)?, None, limit)?.concat())
+}
+
+/// The same for a group.
+pub(in crate::kafka) fn group_acls<C: ClientContext>(
+    client: &Client<C>,
+    group: &str,
+    limit: Duration,
+) -> Result<Vec<Acl>, ErrorCode> {
+    Ok(matching_acls(client, &Filter::new(GROUP, group)?, None, limit)?.concat())
 }
 
 /// Whether any ACL matches a topic, whatever its operation. A refusal returns `false`, as in [`topic_acls`].
@@ -35,17 +45,16 @@ pub(in crate::kafka) fn has_acls<C: ClientContext>(
     broker: i32,
     limit: Duration,
 ) -> Result<bool, ErrorCode> {
-    Ok(!matching_acls(client, topic, Some(broker), limit)?.is_empty())
+    Ok(!matching_acls(client, &Filter::new(TOPIC, topic)?, Some(broker), limit)?.is_empty())
 }
 
 /// Returns one element for each of Kafka's ACLs.
 fn matching_acls<C: ClientContext>(
     client: &Client<C>,
-    topic: &str,
+    filter: &Filter,
     broker: Option<i32>,
     limit: Duration,
 ) -> Result<Vec<Vec<Acl>>, ErrorCode> {
-    let filter = Filter::of_topic(topic)?;
     let queue = Queue::new(client);
     let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBEACLS, limit);
     if let Some(broker) = broker {
@@ -147,14 +156,14 @@ impl ClusterRight {
 struct Filter(*mut sys::rd_kafka_AclBindingFilter_t);
 
 impl Filter {
-    fn of_topic(topic: &str) -> Result<Self, ErrorCode> {
-        let topic = CString::new(topic).map_err(|_| ErrorCode::INVALID_TOPIC)?;
+    fn new(resource: sys::rd_kafka_ResourceType_t, name: &str) -> Result<Self, ErrorCode> {
+        let name = CString::new(name).map_err(|_| ErrorCode::INVALID_ARGUMENT)?;
         // SAFETY: the name lives through the call, which copies it; null asks for everybody, for every host, and for no
         // words about an error.
         let filter = unsafe {
             sys::rd_kafka_AclBindingFilter_new(
-                sys::rd_kafka_ResourceType_t::RD_KAFKA_RESOURCE_TOPIC,
-                topic.as_ptr(),
+                resource,
+                name.as_ptr(),
                 sys::rd_kafka_ResourcePatternType_t::RD_KAFKA_RESOURCE_PATTERN_MATCH,
                 ptr::null(),
                 ptr::null(),
@@ -170,7 +179,7 @@ impl Filter {
 
 impl Drop for Filter {
     fn drop(&mut self) {
-        // SAFETY: made by `of_topic`, destroyed once.
+        // SAFETY: made by `new`, destroyed once.
         unsafe { sys::rd_kafka_AclBinding_destroy(self.0) }
     }
 }

@@ -23,6 +23,17 @@ pub(in crate::kafka) fn describe_group<C: ClientContext>(
     topic: Option<&str>,
     limit: Duration,
 ) -> Result<Vec<GroupMember>, ErrorCode> {
+    // SAFETY: the description is alive during the closure.
+    with_description(client, group, limit, |group| unsafe { members(group, topic) })
+}
+
+/// Passes a group's description to `read`. Returns the default value for a missing group.
+pub(super) fn with_description<C: ClientContext, T: Default>(
+    client: &Client<C>,
+    group: &str,
+    limit: Duration,
+    read: impl FnOnce(*const sys::rd_kafka_ConsumerGroupDescription_t) -> T,
+) -> Result<T, ErrorCode> {
     let group = CString::new(group).map_err(|_| ErrorCode::INVALID_GROUP_ID)?;
     let queue = Queue::new(client);
     let request = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECONSUMERGROUPS;
@@ -40,9 +51,9 @@ pub(in crate::kafka) fn describe_group<C: ClientContext>(
             sys::rd_kafka_DescribeConsumerGroups_result_groups(result, count)
         })?;
         match error(sys::rd_kafka_ConsumerGroupDescription_error(group)) {
-            Err(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(Vec::new()),
+            Err(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(T::default()),
             Err(code) => Err(code),
-            Ok(()) => Ok(members(group, topic)),
+            Ok(()) => Ok(read(group)),
         }
     }
 }

@@ -56,7 +56,7 @@ pub(super) fn pointers<T>(start: *const T, count: i32) -> impl Iterator<Item = *
 
 /// # Safety
 /// `element` must be live.
-unsafe fn entry(element: *const sys::rd_kafka_topic_partition_t) -> ListEntry {
+pub(super) unsafe fn entry(element: *const sys::rd_kafka_topic_partition_t) -> ListEntry {
     // SAFETY: live by contract; metadata that is not null has `metadata_size` bytes.
     unsafe {
         let metadata = bytes_at((*element).metadata, (*element).metadata_size).unwrap_or_default();

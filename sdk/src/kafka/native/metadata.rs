@@ -1,6 +1,6 @@
 //! Metadata requests.
 
-use std::{ptr, time::Duration};
+use std::{collections::BTreeSet, ptr, time::Duration};
 
 use rdkafka::client::{Client, ClientContext};
 
@@ -14,6 +14,7 @@ pub(in crate::kafka) struct PartitionMetadata {
     /// Negative when there is none.
     pub(in crate::kafka) leader: i32,
     pub(in crate::kafka) replicas: i32,
+    pub(in crate::kafka) in_sync: i32,
 }
 
 /// Fetches the partitions of a topic. The error is that of the request or of the topic.
@@ -55,9 +56,26 @@ fn partitions(metadata: &Metadata, topic: &str) -> Result<Vec<PartitionMetadata>
         succeeded(ErrorCode::read(&raw const (*found).err))?;
         let partitions = pointers((*found).partitions, (*found).partition_cnt);
         Ok(partitions
-            .map(|it| PartitionMetadata { id: (*it).id, leader: (*it).leader, replicas: (*it).replica_cnt })
+            .map(|it| PartitionMetadata {
+                id: (*it).id,
+                leader: (*it).leader,
+                replicas: (*it).replica_cnt,
+                in_sync: (*it).isr_cnt,
+            })
             .collect())
     }
+}
+
+/// Fetches the names of the topics that this client may describe.
+pub(in crate::kafka) fn topic_names<C: ClientContext>(
+    client: &Client<C>,
+    timeout: Duration,
+) -> Result<BTreeSet<String>, ErrorCode> {
+    let metadata = Metadata::fetch(client, None, timeout)?;
+    // SAFETY: the array has the stated length and lives as long as the response.
+    Ok(unsafe {
+        pointers((*metadata.0).topics, (*metadata.0).topic_cnt).map(|it| text((*it).topic)).collect()
+    })
 }
 
 /// Fetches the ids of the live brokers.

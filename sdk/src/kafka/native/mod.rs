@@ -12,6 +12,7 @@ mod create;
 mod event;
 mod fence_acls;
 mod groups;
+mod inventory;
 mod list;
 mod metadata;
 #[cfg(feature = "testing")]
@@ -36,25 +37,26 @@ pub(crate) use self::mock::MockHandle;
 #[cfg(all(test, feature = "testing"))]
 pub(super) use self::record::send_foreign;
 pub(super) use self::{
-    acls::{ClusterRight, has_acls, may_describe_cluster, topic_acls},
+    acls::{ClusterRight, group_acls, has_acls, may_describe_cluster, topic_acls},
     client::{AdminClient, cluster_id, fatal_error},
     consumer::{Consumer, Rebalance, RebalanceHandler},
     create::create_topic,
     event::ClientError,
     fence_acls::FenceAcl,
     groups::{describe_group, is_member},
+    inventory::{group_names, inspect_group},
     list::{
         Commit, End, ListEntry, LogEnds, ask_log_ends, commit, entries, known_log_end, known_log_start,
         position,
     },
-    metadata::{PartitionMetadata, TopicOverview, broker_ids, topic_overview, topic_partitions},
+    metadata::{PartitionMetadata, TopicOverview, broker_ids, topic_names, topic_overview, topic_partitions},
     positions::{group_positions, set_group_positions},
     produce::{Freight, FreightProducer, Outline, Rejected, Report},
     queue::{Messages, Wake, WatchedQueue},
     record::{MessageRef, Persistence, flush_slice},
     settings::{ConfigEntry, Resource, describe_configs, set_topic_settings, validate_topic_settings},
     token::give_token,
-    topic_id::TopicIdRequest,
+    topic_id::{TopicIdRequest, may_write},
 };
 pub(crate) use self::{
     code::ErrorCode,

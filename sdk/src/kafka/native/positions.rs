@@ -25,6 +25,21 @@ pub(in crate::kafka) fn group_positions<C: ClientContext>(
     list: &TopicPartitionList,
     limit: Duration,
 ) -> Result<Vec<ListEntry>, ErrorCode> {
+    // SAFETY: both lists are alive during the call.
+    unsafe { with_offsets(client, group, list.ptr(), limit, |found| raw_entries(found)) }
+}
+
+/// Fetches a group's offsets for `list`, or for all partitions if it is null, and passes the response to `read`.
+///
+/// # Safety
+/// `list` must be null or live.
+pub(super) unsafe fn with_offsets<C: ClientContext, T>(
+    client: &Client<C>,
+    group: &str,
+    list: *const sys::rd_kafka_topic_partition_list_t,
+    limit: Duration,
+    read: impl FnOnce(*const sys::rd_kafka_topic_partition_list_t) -> T,
+) -> Result<T, ErrorCode> {
     use sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_LISTCONSUMERGROUPOFFSETS;
     let group = CString::new(group).map_err(|_| ErrorCode::INVALID_GROUP_ID)?;
     check_group(client)?;
@@ -33,7 +48,7 @@ pub(in crate::kafka) fn group_positions<C: ClientContext>(
     // SAFETY: all are alive; the calls copy name and list, then the request and the options, and the answer is an event
     // on `queue`. The request is destroyed once.
     let event = unsafe {
-        let mut request = sys::rd_kafka_ListConsumerGroupOffsets_new(group.as_ptr(), list.ptr());
+        let mut request = sys::rd_kafka_ListConsumerGroupOffsets_new(group.as_ptr(), list);
         sys::rd_kafka_ListConsumerGroupOffsets(client.native_ptr(), &raw mut request, 1, options.0, queue.0);
         sys::rd_kafka_ListConsumerGroupOffsets_destroy(request);
         queue.answer(limit.saturating_add(ANSWER_GRACE))?
@@ -45,7 +60,7 @@ pub(in crate::kafka) fn group_positions<C: ClientContext>(
             sys::rd_kafka_ListConsumerGroupOffsets_result_groups(result, count)
         })?;
         error(sys::rd_kafka_group_result_error(group))?;
-        Ok(raw_entries(sys::rd_kafka_group_result_partitions(group)))
+        Ok(read(sys::rd_kafka_group_result_partitions(group)))
     }
 }
 
@@ -62,7 +77,7 @@ pub(in crate::kafka) fn set_group_positions<C: ClientContext>(
     check_group(client)?;
     let queue = Queue::new(client);
     let options = Options::new(client, RD_KAFKA_ADMIN_OP_ALTERCONSUMERGROUPOFFSETS, limit);
-    // SAFETY: as in `group_positions`.
+    // SAFETY: as in `with_offsets`.
     let event = unsafe {
         let mut request = sys::rd_kafka_AlterConsumerGroupOffsets_new(group.as_ptr(), list.ptr());
         sys::rd_kafka_AlterConsumerGroupOffsets(client.native_ptr(), &raw mut request, 1, options.0, queue.0);

@@ -245,6 +245,11 @@ impl ProducerClient for KafkaProducer {
         drop(known_log_ranges(native.client(), topic.as_str(), &all, limit));
     }
 
+    fn is_write_denied(&self, topic: &TopicName, timeout: Duration) -> bool {
+        let Some(native) = self.native.load_full() else { return false };
+        native::may_write(native.client(), topic.as_str(), timeout) == Ok(Some(false))
+    }
+
     fn was_recreated(&self, topic: &TopicName, limit: Duration) -> Result<bool, EngineError> {
         let native = self.native.load_full().ok_or_else(closed)?;
         let now = TopicIdLookup::default().topic_metadata(native.client(), topic.as_str(), limit)?;

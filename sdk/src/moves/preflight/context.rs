@@ -1,11 +1,23 @@
 //! The input of every check.
 
+use std::{collections::BTreeMap, time::Duration};
+
 use zms_core::{
-    migration::{Answer, Fact, Mode, TopicFacts, World},
-    name::{ClusterName, TopicName},
+    migration::{Answer, Client, Fact, Mode, PartitionEnds, TopicFacts, World},
+    name::{ClusterName, GroupName, TopicName},
 };
 
-use crate::moves::{MoveOptions, clusters::Clusters};
+use super::Batch;
+use crate::{
+    engine::{
+        inspect::{Inspector, ReadAccess},
+        port::EngineError,
+    },
+    moves::{MoveOptions, Shared, clusters::Clusters, reader::Reader},
+};
+
+/// Records up to this age count as signs of a client that may still be running.
+pub(super) const RECENT: Duration = Duration::from_secs(600);
 
 /// A migration that has not started. Both clusters have responded and the topic exists on the source, except in forced
 /// mode, where checks must not query the source.
@@ -17,6 +29,8 @@ pub(super) struct Context<'a> {
     /// The registry's state, and the broker responses that the coordinator requested.
     pub(super) world: &'a World,
     pub(super) clusters: &'a Clusters,
+    pub(super) shared: &'a Shared,
+    pub(super) batch: &'a Batch,
 }
 
 impl Context<'_> {
@@ -30,6 +44,58 @@ impl Context<'_> {
             Answer::Topic(facts) => facts.as_ref(),
             _ => None,
         }
+    }
+
+    /// Returns `true` if the group's entry, or each of its registrations, says that every instance handles every record.
+    pub(super) fn is_broadcast(&self, group: &GroupName) -> bool {
+        let members = self.world.members.get(group).filter(|members| !members.is_empty());
+        self.world.groups.get(group).is_some_and(|entry| entry.value.broadcast)
+            || members
+                .is_some_and(|members| members.values().all(|it| it.as_ref().is_some_and(|it| it.broadcast)))
+    }
+
+    /// Reads the current registrations under `parent`, or returns `None` if the registry does not respond.
+    pub(super) async fn registrations(&self, parent: &str) -> Option<BTreeMap<String, Client>> {
+        Reader::new(&self.shared.registry, &self.shared.groups, None).clients(parent).await.ok()
+    }
+
+    /// Runs a blocking query about the topic.
+    pub(super) async fn inspect<T: Send + 'static>(
+        &self,
+        cluster: &ClusterName,
+        query: impl FnOnce(&dyn Inspector, &TopicName, Duration) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        let topic = self.topic.clone();
+        self.clusters.inspect(cluster, move |brokers, timeout| query(brokers, &topic, timeout)).await
+    }
+
+    pub(super) async fn may_consume(
+        &self,
+        cluster: &ClusterName,
+        group: &str,
+    ) -> Result<ReadAccess, EngineError> {
+        let group = group.to_owned();
+        self.inspect(cluster, move |brokers, topic, timeout| brokers.may_consume(topic, &group, timeout))
+            .await
+    }
+
+    /// Reads the current offsets of every partition.
+    pub(super) async fn ends(&self, cluster: &ClusterName) -> Result<Vec<PartitionEnds>, String> {
+        match self.clusters.answer(self.topic, Fact::Ends { cluster: cluster.clone() }).await.1 {
+            Answer::Ends(ends) => Ok(ends),
+            Answer::Unreadable(reason) => Err(reason),
+            other => Err(format!("unexpected response: {other:?}")),
+        }
+    }
+
+    /// Returns the offset of the first record of at most this age, for each partition of the source that has one.
+    pub(super) async fn written_within(&self, age: Duration) -> Result<BTreeMap<i32, i64>, String> {
+        let since = Duration::from_millis(self.shared.now().unix_ms).saturating_sub(age);
+        let since = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
+        let offsets = self.inspect(self.source, move |brokers, topic, timeout| {
+            brokers.offsets_since(topic, since, timeout)
+        });
+        offsets.await.map_err(|error| error.reason)
     }
 
     /// Queries the brokers, unless the coordinator already has the response.

@@ -1,29 +1,50 @@
 //! The checks that precede a migration. A plan, a run and a cluster drain all use the list in [`run_checks`].
 
+mod client_access;
+mod consumers;
 mod context;
 mod fence;
+mod members;
+mod producers;
+mod replicas;
+mod rights;
 mod survey;
 mod target;
+mod target_contents;
+mod transactions;
+
+use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
-use tokio::sync::watch;
+use tokio::sync::{OnceCell, watch};
 use zms_core::{
     migration::{Check, CheckStatus, Coordinator, Obstacle, Survey, Warning, World},
     name::TopicName,
 };
 
 use self::context::Context;
-use super::{MoveError, MoveOptions, Shared};
+use super::{MoveError, MoveOptions, Shared, inventory::GroupScan};
 
 /// Runs every check that queries the brokers, concurrently. The results keep this order.
 async fn run_checks(context: &Context<'_>) -> Vec<Check> {
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
-        // One entry for each file of this folder.
         Box::pin(fence::checks(context)),
-        Box::pin(survey::checks(context)),
+        Box::pin(rights::checks(context)),
+        Box::pin(client_access::checks(context)),
+        Box::pin(consumers::checks(context)),
+        Box::pin(producers::checks(context)),
+        Box::pin(transactions::checks(context)),
+        Box::pin(replicas::checks(context)),
+        Box::pin(target_contents::checks(context)),
         Box::pin(target::checks(context)),
     ];
     join_all(checks).await.into_iter().flatten().collect()
+}
+
+/// Cluster-wide listings, read once for all migrations of a cluster drain.
+#[derive(Debug, Default)]
+pub(super) struct Batch {
+    groups: OnceCell<GroupScan>,
 }
 
 /// The results of all checks of one migration.
@@ -46,6 +67,9 @@ impl Preflight {
         if check.status == CheckStatus::Block && check.risk.is_some_and(|risk| options.accepts(risk)) {
             check.status = CheckStatus::Warn;
         }
+        if self.checks.contains(&check) {
+            return;
+        }
         match check.status {
             CheckStatus::Pass => {}
             CheckStatus::Block => self.survey.refusals.push(Obstacle::Check(Box::new(check.clone()))),
@@ -53,7 +77,9 @@ impl Preflight {
                 self.survey.warnings.push(Warning::Check(Box::new(check.clone())));
             }
         }
-        self.checks.push(check);
+        // Keep the results of one check together.
+        let last = self.checks.iter().rposition(|other| other.name == check.name);
+        self.checks.insert(last.map_or(self.checks.len(), |last| last + 1), check);
     }
 }
 
@@ -64,19 +90,24 @@ pub(super) async fn run(
     options: &MoveOptions,
     coordinator: &Coordinator,
     mut world: World,
+    batch: &Batch,
 ) -> Preflight {
-    let survey = loop {
+    let mut survey = loop {
         let survey = coordinator.survey(shared.now(), &world);
         if survey.look.is_empty() {
             break survey;
         }
         world.facts.extend(shared.clusters.ask(topic, survey.look).await);
     };
+    for refusal in &mut survey.refusals {
+        survey::name_missing_right(topic, refusal);
+    }
     let is_checkable = !survey.refusals.iter().any(survey::prevents_checks);
     let mut preflight = Preflight { checks: survey::results(topic, &survey), survey };
     let Some(entry) = world.topic.as_ref().filter(|_| is_checkable) else { return preflight };
     let (source, target) = (&entry.value.cluster, &options.to);
-    let context = Context { topic, source, target, options, world: &world, clusters: &shared.clusters };
+    let context =
+        Context { topic, source, target, options, world: &world, clusters: &shared.clusters, shared, batch };
     let checks = run_checks(&context).await;
     if checks.iter().any(|check| check.name == super::target::SETTINGS) {
         // These results cover the settings that the coordinator compares.
@@ -91,6 +122,7 @@ pub(super) async fn run(
 /// Runs the checks at the start of a run, and publishes their results.
 pub(super) struct Gate {
     pub(super) options: MoveOptions,
+    pub(super) batch: Arc<Batch>,
     pub(super) results: watch::Sender<Option<Preflight>>,
 }
 
@@ -103,7 +135,7 @@ impl Gate {
         coordinator: &Coordinator,
         world: World,
     ) -> Result<(), MoveError> {
-        let preflight = run(shared, topic, &self.options, coordinator, world).await;
+        let preflight = run(shared, topic, &self.options, coordinator, world, &self.batch).await;
         let refusals = preflight.survey.refusals.clone();
         self.results.send_replace(Some(preflight));
         if refusals.is_empty() { Ok(()) } else { Err(MoveError::Refused(refusals)) }

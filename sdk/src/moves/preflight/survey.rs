@@ -1,11 +1,11 @@
 //! Presents the coordinator's own refusals and warnings as named checks.
 
 use zms_core::{
-    migration::{Answer, Check, Fact, Obstacle, Survey, Warning},
+    migration::{Check, Obstacle, Survey, Warning},
     name::{TopicName, shell_quoted},
 };
 
-use super::Context;
+use super::{client_access, rights};
 
 const REGISTRY: &str = "registry";
 const CLUSTERS: &str = "clusters";
@@ -21,23 +21,36 @@ pub(super) fn prevents_checks(refusal: &Obstacle) -> bool {
             | Obstacle::SameCluster { .. }
             | Obstacle::NoSuchTopic { .. }
             | Obstacle::NoAnswer { .. }
+            | Obstacle::Check(_)
     )
 }
 
-pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
-    let (source, target) = (context.source, context.target);
-    if context.is_forced() || context.topic_on(source).is_none() {
-        return Vec::new();
+/// Replaces a refusal that reports a denied request with one that names the missing right.
+pub(super) fn name_missing_right(topic: &TopicName, refusal: &mut Obstacle) {
+    let Obstacle::NoAnswer { fact, reason } = refusal else { return };
+    if reason.contains("TopicAuthorizationFailed") {
+        let rights = if reason.contains("DescribeConfigs") {
+            "DescribeConfigs"
+        } else {
+            "Describe and DescribeConfigs"
+        };
+        let check = rights::missing(
+            &format!("{rights} on topic {topic}"),
+            fact.cluster(),
+            "read the topic's settings",
+        );
+        *refusal = Obstacle::Check(Box::new(check));
     }
-    let Answer::Identity(_) = context.ask(Fact::Identity { cluster: target.clone() }).await else {
-        return Vec::new();
-    };
-    vec![Check::pass(CLUSTERS, format!("{source} and {target} respond, and are different Kafka clusters"))]
 }
 
 pub(super) fn results(topic: &TopicName, survey: &Survey) -> Vec<Check> {
     let refusals = survey.refusals.iter().map(|refusal| from_refusal(topic, refusal));
-    let mut checks: Vec<Check> = refusals.chain(survey.warnings.iter().map(from_warning)).collect();
+    // The `client-access` check covers these two in more detail.
+    let warnings = survey
+        .warnings
+        .iter()
+        .filter(|it| !matches!(it, Warning::AccessChecked { .. } | Warning::UnknownAccess { .. }));
+    let mut checks: Vec<Check> = refusals.chain(warnings.map(from_warning)).collect();
     if survey.refusals.iter().any(prevents_checks) {
         let remedy = "resolve the blocks above, then run the command again";
         checks.push(Check::unknown("other-checks", "the remaining checks did not run", remedy));
@@ -45,6 +58,7 @@ pub(super) fn results(topic: &TopicName, survey: &Survey) -> Vec<Check> {
     }
     for (name, detail) in [
         (CLIENTS, "every registered client takes part in migrations"),
+        (CLUSTERS, "source and target respond, and are different Kafka clusters"),
         (REGISTRY, "the topic and its groups are on one cluster, and no migration is in progress"),
     ] {
         if checks.iter().all(|check| check.name != name) {
@@ -56,6 +70,7 @@ pub(super) fn results(topic: &TopicName, survey: &Survey) -> Vec<Check> {
 
 fn from_refusal(topic: &TopicName, refusal: &Obstacle) -> Check {
     let (name, remedy) = match refusal {
+        Obstacle::Check(check) => return (**check).clone(),
         Obstacle::AnotherMove { .. } => (REGISTRY, format!("zmsctl migrate status {topic}")),
         Obstacle::NoTopic => (REGISTRY, "zmsctl topic list".to_owned()),
         Obstacle::AlreadyThere { .. } | Obstacle::SameCluster { .. } => {
@@ -86,12 +101,11 @@ fn from_warning(warning: &Warning) -> Check {
         Warning::MorePartitions { .. } => {
             Check::warn("target-topic", detail, "recreate the topic on the target, unless this is intended")
         }
-        Warning::AccessLost { .. } | Warning::AccessChecked { .. } => {
-            Check::warn("client-access", detail, "create the clients' ACLs on the target")
-        }
-        Warning::UnknownAccess { cluster, .. } => {
-            Check::unknown("client-access", detail, format!("grant Describe on cluster {cluster}"))
-        }
+        Warning::AccessLost { .. } => Check::warn(
+            client_access::NAME,
+            detail,
+            "create that ACL on the target, unless the principal is unused",
+        ),
         Warning::UnknownIdentity { cluster } => {
             Check::unknown(CLUSTERS, detail, format!("zmsctl doctor --cluster {cluster}"))
         }

@@ -49,8 +49,8 @@ const EVERYBODY: &str = "User:*";
 const ANYWHERE: &str = "*";
 
 impl Right {
-    /// Whether whoever has the other right has this one with it.
-    fn is_part_of(&self, other: &Self) -> bool {
+    /// Returns `true` if `other` includes this right.
+    pub fn is_part_of(&self, other: &Self) -> bool {
         self.operation == other.operation
             && (other.principal == EVERYBODY || other.principal == self.principal)
             && (other.host == ANYWHERE || other.host == self.host)

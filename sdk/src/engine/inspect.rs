@@ -1,0 +1,137 @@
+//! Read-only queries for the checks that precede a migration. Not part of the public API.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use zms_core::{migration::Acl, name::TopicName};
+
+use super::port::EngineError;
+
+/// Inspects a cluster. Every call blocks for up to about its timeout, and changes nothing.
+pub trait Inspector {
+    fn topics(&self, timeout: Duration) -> Result<Listing, EngineError>;
+
+    fn groups(&self, timeout: Duration) -> Result<Listing, EngineError>;
+
+    /// A group that does not exist has no members and no offsets.
+    fn group(&self, group: &str, timeout: Duration) -> Result<BrokerGroup, EngineError>;
+
+    fn replicas(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<Replicas>, EngineError>;
+
+    /// Returns the first offset at or after a time, for each partition that has one.
+    fn offsets_since(
+        &self,
+        topic: &TopicName,
+        unix_ms: i64,
+        timeout: Duration,
+    ) -> Result<BTreeMap<i32, i64>, EngineError>;
+
+    /// Reads each partition from its offset to its end, and returns whether an offset held no record. In a log that has
+    /// not been compacted, such an offset holds a transaction marker.
+    fn has_gaps(
+        &self,
+        topic: &TopicName,
+        ranges: &BTreeMap<i32, std::ops::Range<i64>>,
+        timeout: Duration,
+    ) -> Result<bool, EngineError>;
+
+    /// Returns whether this client has Write on an existing topic, or `None` if the brokers do not report it.
+    fn may_write(&self, topic: &TopicName, timeout: Duration) -> Result<Option<bool>, EngineError>;
+
+    /// Returns whether this client has Read on a group and a topic. Neither has to exist.
+    fn may_consume(
+        &self,
+        topic: &TopicName,
+        group: &str,
+        timeout: Duration,
+    ) -> Result<ReadAccess, EngineError>;
+
+    /// Returns whether this client has `DescribeConfigs` on a topic, which does not have to exist.
+    fn may_describe_configs(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError>;
+
+    /// Returns the Read ACLs that match a group. Empty if this client may not list ACLs.
+    fn group_acls(&self, group: &str, timeout: Duration) -> Result<Vec<Acl>, EngineError>;
+
+    /// Returns the principal of every client that uses the cluster's registry entry, or `None` if that depends on the
+    /// client's environment, certificate or token.
+    fn shared_principal(&self) -> Option<String>;
+}
+
+/// The names of a cluster's topics or groups.
+#[derive(Debug)]
+pub struct Listing {
+    pub names: BTreeSet<String>,
+    /// `false` if the brokers may have omitted names that this client is not allowed to describe.
+    pub is_complete: bool,
+}
+
+/// A consumer group as its coordinator reports it.
+#[derive(Debug, Clone, Default)]
+pub struct BrokerGroup {
+    pub members: Vec<BrokerMember>,
+    /// No consumer has joined the group: its offsets come from manually assigned consumers or from a tool.
+    pub is_simple: bool,
+    /// Assignments may be missing during a rebalance.
+    pub is_rebalancing: bool,
+    /// By topic and partition.
+    pub offsets: BTreeMap<String, BTreeMap<i32, CommittedOffset>>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct BrokerMember {
+    pub client_id: String,
+    pub host: String,
+    /// Partitions by topic.
+    pub assignment: BTreeMap<String, Vec<i32>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CommittedOffset {
+    pub offset: i64,
+    pub committer: Committer,
+}
+
+/// The kind of client that committed an offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Committer {
+    /// The commit has this SDK's metadata.
+    Sdk,
+    /// The commit has a leader epoch or metadata that this SDK never sends.
+    Other,
+    Unknown,
+}
+
+/// The replicas of one partition.
+#[derive(Debug, Clone, Copy)]
+pub struct Replicas {
+    pub partition: i32,
+    pub has_leader: bool,
+    pub assigned: i32,
+    pub in_sync: i32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadAccess {
+    Allowed,
+    /// Brokers check the group first, so access to the topic is unknown.
+    GroupDenied,
+    TopicDenied,
+}
+
+impl BrokerGroup {
+    /// Returns the members that consume `topic`. A member without an assignment counts if the group is rebalancing and
+    /// has offsets on the topic.
+    pub fn members_on(&self, topic: &str) -> Vec<&BrokerMember> {
+        let is_rejoining = self.is_rebalancing && self.offsets.contains_key(topic);
+        let consumes = |member: &&BrokerMember| {
+            member.assignment.contains_key(topic) || (is_rejoining && member.assignment.is_empty())
+        };
+        self.members.iter().filter(consumes).collect()
+    }
+
+    pub fn has_commit_by(&self, topic: &str, committer: Committer) -> bool {
+        self.offsets.get(topic).is_some_and(|offsets| offsets.values().any(|it| it.committer == committer))
+    }
+}

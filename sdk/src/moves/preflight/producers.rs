@@ -1,0 +1,101 @@
+//! Finds writes to the source that no registered producer explains.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use zms_core::{
+    migration::{Check, Mode, Risk},
+    path,
+    statistics::is_internal,
+};
+
+use super::{Context, context::RECENT};
+use crate::moves::inventory::unreadable;
+
+const NAME: &str = "producers";
+/// A producer that has been silent for this long may have exited, so it only causes a warning.
+const SILENCE: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const CONSEQUENCE: &str = "an unregistered producer stays on the source, where the fence rejects its sends \
+                           (\"Message size too large\", or \"Topic authorization failed\" with an ACL fence)";
+
+enum Activity {
+    None,
+    Registered,
+    /// There are recent records, but none arrived during the check.
+    Recent,
+    Ongoing,
+}
+
+pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
+    // The producers of statistics topics follow the registry without registering.
+    if context.is_forced() || is_internal(context.topic.as_str()) {
+        return Vec::new();
+    }
+    let (source, minutes) = (context.source, RECENT.as_secs() / 60);
+    let remedy = format!("stop any such producer and point it to {} after the migration", context.target);
+    vec![match observe(context).await {
+        Err(error) => unreadable(NAME, "the recent writes", source, &error),
+        Ok(Activity::None) => {
+            Check::pass(NAME, format!("no record on {source} is dated within the last {minutes} minutes"))
+        }
+        Ok(Activity::Registered) => {
+            let detail = format!(
+                "registered producers are running, and their writes cannot be told from others; {CONSEQUENCE}"
+            );
+            let remedy =
+                format!("confirm that every producer is listed: zmsctl clients --topic {}", context.topic);
+            Check::unknown(NAME, detail, remedy)
+        }
+        Ok(Activity::Recent) => {
+            let detail = format!(
+                "records were written in the last {minutes} minutes and no producer is registered, which is harmless if \
+                 the writer has exited; {CONSEQUENCE}"
+            );
+            Check::warn(NAME, detail, remedy)
+        }
+        Ok(Activity::Ongoing) => {
+            let detail =
+                format!("records are arriving on {source} and no producer is registered; {CONSEQUENCE}");
+            if may_have_java_producers(context) {
+                Check::warn(
+                    NAME,
+                    format!("{detail}; ZMS's Java producers follow even without a registration"),
+                    remedy,
+                )
+            } else {
+                Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedProducers)
+            }
+        }
+    }]
+}
+
+/// ZMS's Java producer removes its registration when it follows a change of the topic's entry.
+fn may_have_java_producers(context: &Context<'_>) -> bool {
+    let expects_java = context.options.accepts_legacy || context.options.mode == Mode::Strict;
+    expects_java && context.world.topic.as_ref().is_some_and(|entry| entry.version > 0)
+}
+
+/// Watches the log end offsets until they advance or the last record is older than [`SILENCE`].
+async fn observe(context: &Context<'_>) -> Result<Activity, String> {
+    let has_recent = !context.written_within(RECENT).await?.is_empty();
+    if !context.world.producers.is_empty() {
+        return Ok(if has_recent { Activity::Registered } else { Activity::None });
+    }
+    let before = context.ends(context.source).await?;
+    let deadline = Instant::now() + SILENCE;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let is_over = Instant::now() >= deadline || context.written_within(SILENCE).await?.is_empty();
+        let now = context.ends(context.source).await?;
+        if context.registrations(&path::topic(context.topic)).await.is_some_and(|it| !it.is_empty()) {
+            return Ok(Activity::Registered);
+        }
+        if now.iter().zip(&before).any(|(now, before)| now.high > before.high) {
+            return Ok(Activity::Ongoing);
+        }
+        if is_over {
+            return Ok(if has_recent { Activity::Recent } else { Activity::None });
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Reports the records, offsets and group members that the target already has.
+
+use futures_util::future::join_all;
+use zms_core::{
+    migration::{Answer, Check, Fact, PartitionEnds},
+    name::{GroupName, shell_quoted},
+};
+
+use super::{Context, transactions::open_partitions};
+use crate::moves::inventory::{first_few, unreadable};
+
+const NAME: &str = "target-contents";
+
+pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
+    check(context)
+        .await
+        .unwrap_or_else(|error| vec![unreadable(NAME, "the log end offsets", context.target, &error)])
+}
+
+async fn check(context: &Context<'_>) -> Result<Vec<Check>, String> {
+    let target = context.target;
+    let ends = if context.topic_on(target).is_some() { context.ends(target).await? } else { Vec::new() };
+    let mut checks = Vec::new();
+    let records: i64 = ends.iter().map(|ends| ends.high - ends.start).sum();
+    if records > 0 {
+        let detail = format!(
+            "the topic already has records on {target} (up to {records}): migrating groups without offsets there skip \
+             them, and new groups can read them"
+        );
+        checks.push(Check::warn(
+            NAME,
+            detail,
+            "confirm that they belong to this topic, as after an earlier migration",
+        ));
+    }
+    let open = open_partitions(context, target, &ends).await?;
+    if !open.is_empty() {
+        let detail = format!(
+            "a transaction is open on {target} (partitions: {}); consumers cannot read past it",
+            first_few(open)
+        );
+        checks.push(Check::warn(NAME, detail, "end the transaction, or wait for its timeout"));
+    }
+    let groups = join_all(context.world.groups.keys().map(|group| check_group(context, group, &ends))).await;
+    checks.extend(groups.into_iter().flatten());
+    if checks.is_empty() {
+        checks.push(Check::pass(
+            NAME,
+            format!("{target} has no records of the topic and no members of its groups"),
+        ));
+    }
+    Ok(checks)
+}
+
+async fn check_group(context: &Context<'_>, group: &GroupName, ends: &[PartitionEnds]) -> Option<Check> {
+    let target = context.target;
+    let unknown = |reason: String| Some(unreadable(NAME, &format!("group {group}"), target, &reason));
+    match context.ask(Fact::Members { cluster: target.clone(), group: group.clone() }).await {
+        Answer::Members(members) if members.count > 0 => {
+            let effect = if context.is_forced() {
+                "they would share its partitions"
+            } else {
+                "the migration waits until they leave"
+            };
+            let detail = format!(
+                "group {group} already has members on {target} ({}); {effect}",
+                first_few(&members.names)
+            );
+            return Some(Check::warn(NAME, detail, "stop those consumers"));
+        }
+        Answer::Unreadable(reason) => return unknown(reason),
+        _ if ends.is_empty() => return None,
+        _ => {}
+    }
+    let commits = match context.ask(Fact::Committed { cluster: target.clone(), group: group.clone() }).await {
+        Answer::Committed(commits) => commits,
+        Answer::Unreadable(reason) => return unknown(reason),
+        _ => return None,
+    };
+    let unread = commits.iter().zip(ends).filter_map(|(commit, ends)| {
+        let offset = commit.as_ref()?.offset;
+        Some(ends.high - if (ends.start..=ends.high).contains(&offset) { offset } else { ends.start })
+    });
+    let unread: i64 = unread.sum();
+    let detail = format!(
+        "group {group} has offsets on {target}, and would first consume existing records there (up to {unread})"
+    );
+    let remedy = format!("review them: zmsctl group lag {} --cluster {target}", shell_quoted(group));
+    (unread > 0).then(|| Check::warn(NAME, detail, remedy))
+}

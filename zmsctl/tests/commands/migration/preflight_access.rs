@@ -1,0 +1,117 @@
+//! Preflight checks of the coordinator's and the clients' rights.
+
+use std::{io::Write, process::Stdio};
+
+use zms_integration_tests::{
+    services::{KafkaCluster, KafkaVersion, Shared, require_services_and_jdk},
+    wait::await_that,
+};
+
+use super::preflight::{Plan, Process, QUICK};
+use crate::operator::{Operator, end, messages_of};
+
+/// Returns an operator whose cluster b has an authorizer, and the user that connects to it.
+fn with_target(target: &KafkaCluster) -> (Operator, String) {
+    let (operator, user) = (Operator::new(), Shared::unique_user());
+    operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
+    operator.add_cluster_as(&user, "b", target);
+    (operator, user)
+}
+
+#[test]
+fn each_missing_right_on_the_target_is_named() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let oldest = KafkaCluster::builder().version(KafkaVersion::V2_2).authorizer().start().unwrap();
+    for target in [Shared::authorized(), &oldest] {
+        let (operator, user) = with_target(target);
+        let name = operator.topic_and_group("1");
+        for operation in ["Describe", "DescribeConfigs", "Create"] {
+            target.acls().add(&format!("allow {user} {operation} cluster kafka-cluster"));
+        }
+        for (check, operation, resource) in [
+            ("rights", "Describe", "topic"),
+            ("rights", "DescribeConfigs", "topic"),
+            ("rights", "Describe", "group"),
+            ("rights", "Read", "group"),
+            ("rights", "Read", "topic"),
+            ("client-access", "Write", "topic"),
+        ] {
+            let plan = Plan::of(&operator, &name, &[]);
+            plan.expect(check, "block", &format!("{operation} "));
+            plan.expect(check, "block", &format!("on {resource} {name} on b"));
+            target.acls().add(&format!("allow {user} {operation} {resource} {name}"));
+        }
+        let plan = Plan::of(&operator, &name, &[]);
+        plan.expect_no_block();
+        plan.expect("rights", "pass", "");
+        let report = operator.json(&["doctor", "--cluster", "b", "-o", "json"]);
+        crate::doctor::assert_found(&report, "note", "cluster b", "lists only the topics");
+    }
+}
+
+#[test]
+fn unreadable_settings_block_and_a_filtered_group_list_is_unknown() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let (source, operator) = (Shared::authorized(), Operator::new());
+    let (user, topic) = (Shared::unique_user(), Shared::unique("orders"));
+    operator.add_cluster_as(&user, "a", source);
+    operator.done(&["cluster", "add", "b", "--bootstrap", &Shared::get().b().bootstrap()]);
+    source.create_topic(&topic, 1).unwrap();
+    let allow = |operation| source.acls().add(&format!("allow {user} {operation} topic {topic}"));
+    allow("Read");
+    allow("Write");
+    operator.done(&["topic", "add", &topic, "--cluster", "a"]);
+    let refused = operator.run(&["topic", "migrate", &topic, "--to", "b"]).expect(5);
+    assert!(refused.stderr.contains(&format!("grant DescribeConfigs on topic {topic} on a")), "{refused:?}");
+
+    allow("DescribeConfigs");
+    allow("AlterConfigs");
+    Plan::of(&operator, &topic, &[]).expect("consumers", "unknown", "lists only the groups");
+    let text = operator.done(&["topic", "migrate", &topic, "--to", "b", "--plan"]);
+    assert!(text.ends_with("the unknown risks have not been ruled out.\n"), "{text}");
+    source.acls().add(&format!("allow {user} Describe group *"));
+    assert_eq!(Plan::of(&operator, &topic, &[]).find("consumers", "unknown", "lists only"), None);
+}
+
+#[test]
+fn a_producer_without_write_on_the_target_stays_on_the_source() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let target = Shared::authorized();
+    let ((operator, user), topic) = (with_target(target), Shared::unique("orders"));
+    operator.done(&["topic", "create", &topic, "--cluster", "a", "--partitions", "1", "--register"]);
+    target.create_topic(&topic, 1).unwrap();
+    let allow = |operation| target.acls().add(&format!("allow {user} {operation} topic {topic}"));
+    allow("Describe");
+    allow("DescribeConfigs");
+    let mut produce = operator.command(&["produce", &topic]);
+    let mut producer = Process(produce.stdin(Stdio::piped()).env("RUST_LOG", "warn").spawn().unwrap());
+    let mut input = producer.0.stdin.take().unwrap();
+    writeln!(input, "before").unwrap();
+    await_that("the producer is running", || messages_of(&topic) == 1);
+    let plan = Plan::of(&operator, &topic, &[]);
+    let flag = plan.expect("client-access", "block", "need Write")["overrideFlag"].as_str().unwrap();
+
+    let migration = operator.spawn(&[&["topic", "migrate", &topic, "--to", "b", flag], &QUICK[..]].concat());
+    let log = std::io::BufRead::lines(std::io::BufReader::new(producer.0.stderr.take().unwrap()));
+    let (found, warned) = std::sync::mpsc::sync_channel(1);
+    std::thread::spawn(move || {
+        for line in log.map_while(Result::ok).filter(|line| line.contains("lacks Write")) {
+            let _ = found.try_send(line);
+        }
+    });
+    await_that("the producer reports the missing right", || warned.try_recv().is_ok());
+    writeln!(input, "during").unwrap();
+    await_that("the producer still writes to the source", || messages_of(&topic) == 2);
+
+    allow("Write");
+    end(migration).expect(0);
+    writeln!(input, "after").unwrap();
+    drop(input);
+    assert!(producer.0.wait().unwrap().success());
+}
