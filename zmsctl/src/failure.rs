@@ -36,7 +36,8 @@ Exit codes:
   22  watch --once: a rule holds
   30  topic migrate, migrate: interrupted; the move stays where it is, and can be resumed
   31  topic migrate, migrate: the topic did not end up where it was wanted
-  32  cluster drain: not all topics are on the other cluster";
+  32  cluster drain: not all topics are on the other cluster
+  33  topic migrate, migrate, cluster drain: migrated, but the target rejects writes or a consumer has not followed";
 
 /// Why a command did not do what it was asked.
 #[derive(Debug, thiserror::Error)]

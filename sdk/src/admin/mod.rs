@@ -29,6 +29,7 @@ mod cluster;
 mod edits;
 mod error;
 mod group;
+pub(crate) mod membership;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -39,6 +40,7 @@ use std::sync::Arc;
 pub use client::LiveClient;
 pub use cluster::shown_properties;
 pub use error::AdminError;
+pub use membership::absent_consumers;
 pub use zms_core::{
     meta::{BrokerKind, ClusterMeta, Format, Gate, GroupMeta, MetaError, StatisticsLogger, TopicMeta},
     route::ConsumeFrom,

@@ -49,7 +49,7 @@ impl DrainOptions {
 #[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DrainProgress {
-    /// All topics that were on the cluster at the beginning, by name.
+    /// All topics that were on the cluster at the beginning, by name; then those that left it earlier and fail verification.
     pub topics: Vec<TopicDrain>,
 }
 
@@ -74,7 +74,7 @@ pub enum TopicState {
     Moving(Box<Progress>),
     /// Its move has ended.
     Ended(Box<Report>),
-    /// It could not be moved, for this reason. The others go on.
+    /// It could not be moved, or failed verification ([`MoveError::Unverified`]). The others go on.
     Failed(#[serde(serialize_with = "shown::text")] MoveError),
 }
 
@@ -183,6 +183,27 @@ async fn drain(
         })
         .collect();
     while all.next().await.is_some() {}
+    if turns.is_closed() { Ok(()) } else { add_unverified(moves, from, &each.to, progress).await }
+}
+
+/// Adds the topics that migrated before this drain and fail verification, so that repeating a drain does not hide them.
+async fn add_unverified(
+    moves: &Moves,
+    from: &ClusterName,
+    to: &ClusterName,
+    progress: &watch::Sender<DrainProgress>,
+) -> Result<(), MoveError> {
+    let names = moves.shared.registry.children(path::MIGRATIONS).await?.unwrap_or_default();
+    let mut earlier: Vec<_> = names.iter().filter_map(|name| TopicName::new(name).ok()).collect();
+    earlier.retain(|topic| progress.borrow().topics.iter().all(|listed| listed.topic != *topic));
+    let verify = |topic: TopicName| async move {
+        if let Err(error) = moves.verify_earlier(&topic, from, to).await {
+            progress.send_modify(|progress| {
+                progress.topics.push(TopicDrain { topic, state: TopicState::Failed(error) });
+            });
+        }
+    };
+    stream::iter(earlier).for_each_concurrent(CONCURRENCY, verify).await;
     Ok(())
 }
 

@@ -11,14 +11,14 @@ use tokio::{
 };
 use zms_core::{
     migration::{
-        BrokerAction, Coordinator, Found, Obstacle, Phase, Record, Step, Warning, World, Write, WriteOp,
+        BrokerAction, Coordinator, Found, Obstacle, Phase, Record, Step, Task, Warning, World, Write, WriteOp,
     },
     name::TopicName,
     path,
 };
 
 use super::{
-    MoveError, Progress, Report, Shared,
+    MoveError, Moves, Progress, Report, Shared,
     facts::look_up,
     following::Following,
     holds::HoldTimer,
@@ -27,6 +27,7 @@ use super::{
     reader::Reader,
     refusals::action_ended,
     target,
+    verify::ConsumerObserver,
     wake::Wake,
 };
 use crate::registry::{
@@ -54,6 +55,7 @@ pub(super) struct Driver {
     fence: Option<OwnedSemaphorePermit>,
     holds: HoldTimer,
     following: Following,
+    consumers: ConsumerObserver,
     warnings: Vec<Warning>,
     /// Writes refused one after the other.
     refusals: u32,
@@ -71,6 +73,7 @@ impl Driver {
         Self {
             shared,
             topic: topic.clone(),
+            consumers: ConsumerObserver::new(coordinator.permits().source_is_dead),
             coordinator,
             progress,
             wake,
@@ -88,8 +91,19 @@ impl Driver {
         Self { gate: Some(gate), ..self }
     }
 
+    /// Runs the task, then verifies the result unless the task is an abort.
+    pub(super) async fn run_verified(self, moves: Moves) -> Result<Report, MoveError> {
+        let (progress, is_abort) = (self.progress.clone(), self.is_abort());
+        let report = self.run().await?;
+        if is_abort { Ok(report) } else { moves.verified(report, &progress).await }
+    }
+
+    fn is_abort(&self) -> bool {
+        *self.coordinator.task() == Task::Abort
+    }
+
     /// Until the task is done, or cannot be.
-    pub(super) async fn run(mut self) -> Result<Report, MoveError> {
+    async fn run(mut self) -> Result<Report, MoveError> {
         let begun = Instant::now();
         let mut world = self.read().await?;
         let options = self.gate.as_ref().map(|gate| gate.options.clone());
@@ -114,7 +128,12 @@ impl Driver {
             }
             match step {
                 Step::Look(_) => {}
-                Step::Commit(write) => self.write(&world, write).await?,
+                Step::Commit(mut write) => {
+                    if let Some(options) = &options {
+                        write = write.accepting(&self.topic, |risk| options.accepts(risk));
+                    }
+                    self.write(&world, write).await?;
+                }
                 Step::Broker { action, record_version } => self.act(action, record_version).await?,
                 Step::Wait(obstacles) => self.wait(&world, &obstacles).await,
                 Step::Done(ending) => {
@@ -136,9 +155,12 @@ impl Driver {
         loop {
             let reader = Reader::new(&self.shared.registry, &self.shared.groups, Some(&self.wake));
             match reader.read(&self.topic).await {
-                Ok(world) => {
+                Ok(mut world) => {
                     self.note_fence(world.current().map(|record| &record.value));
                     self.following.see(&world);
+                    if !self.is_abort() {
+                        self.consumers.observe(&self.shared, &self.topic, &mut world).await;
+                    }
                     return Ok(world);
                 }
                 Err(error) => self.pass(error).await?,

@@ -1,7 +1,11 @@
 //! Why a move did not go on.
 
-use zms_core::{meta::MetaError, migration::Obstacle};
+use zms_core::{
+    meta::MetaError,
+    migration::{Check, Obstacle},
+};
 
+use super::Report;
 use crate::registry::port::RegistryError;
 
 /// Why a run of a move ended without one, or a question about moves has no answer.
@@ -21,6 +25,22 @@ pub enum MoveError {
     /// The run was stopped from inside. The move stays as it is: resume it.
     #[error("migration interrupted: {0}; continue with `zmsctl migrate resume`")]
     BrokeOff(String),
+    /// The topic has migrated, but the target does not accept writes or a consumer has not followed. Apply the remedies, then
+    /// call [`Moves::verify`](super::Moves::verify).
+    #[error("{topic} has migrated, but {}; check again: zmsctl migrate verify {topic}", findings(failures), topic = report.topic)]
+    #[non_exhaustive]
+    Unverified {
+        /// The run's report. Its list of groups that followed omits those that failed.
+        report: Box<Report>,
+        /// The checks that failed.
+        failures: Vec<Check>,
+    },
+}
+
+fn findings(failures: &[Check]) -> String {
+    let finding =
+        |check: &Check| format!("{} (do: {})", check.detail, check.remedy.as_deref().unwrap_or_default());
+    failures.iter().map(finding).collect::<Vec<_>>().join("; ")
 }
 
 fn words(obstacles: &[Obstacle]) -> String {

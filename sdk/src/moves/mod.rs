@@ -57,6 +57,7 @@
 //! | go on with one that was begun, also with permits: end it without the source's last messages, skip a group, give the source up | [`Moves::resume`] |
 //! | have the topic stay where it is | [`Moves::abort`] |
 //! | see how far one or all are, without touching them | [`Moves::status`], [`Moves::running`] |
+//! | check again that the target accepts writes and the consumers have followed | [`Moves::verify`] |
 //! | see how past ones ended | [`Moves::history`] |
 //! | remove a write fence | [`Moves::reopen`] |
 //! | empty a cluster; look what that would meet | [`Moves::drain_cluster`], [`Moves::plan_drain`] |
@@ -85,6 +86,7 @@ mod shown;
 mod target;
 #[cfg(test)]
 mod tests;
+mod verify;
 mod wake;
 mod write_fence;
 
@@ -138,6 +140,7 @@ const FENCED: usize = 8;
 #[derive(Debug, Clone)]
 pub struct Moves {
     shared: Arc<Shared>,
+    verify_timeout: std::time::Duration,
 }
 
 /// What all moves that one program runs have in common.
@@ -146,6 +149,7 @@ struct Shared {
     registry: SharedRegistry,
     clusters: Clusters,
     groups: Groups,
+    scans: verify::ScanCache,
     fences: Arc<Semaphore>,
     settings: Settings,
     begun: Instant,
@@ -176,7 +180,16 @@ impl Moves {
         let groups = Groups::new(Arc::clone(&registry));
         let fences = Arc::new(Semaphore::new(FENCED));
         Self {
-            shared: Arc::new(Shared { registry, clusters, groups, fences, settings, begun: Instant::now() }),
+            shared: Arc::new(Shared {
+                registry,
+                clusters,
+                groups,
+                scans: verify::ScanCache::default(),
+                fences,
+                settings,
+                begun: Instant::now(),
+            }),
+            verify_timeout: verify::DEFAULT_TIMEOUT,
         }
     }
 

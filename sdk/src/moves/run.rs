@@ -26,7 +26,7 @@ impl Run {
         driver: impl FnOnce(watch::Sender<Progress>) -> Driver,
     ) -> Self {
         let (told, progress) = watch::channel(Progress::of(topic, None));
-        let task = tokio::spawn(driver(told).run());
+        let task = tokio::spawn(driver(told).run_verified(moves.clone()));
         Self { moves: moves.clone(), topic: topic.clone(), progress, preflight: None, task }
     }
 
@@ -60,7 +60,7 @@ impl Run {
     /// Waits for the end. Dropping the future stops the run, as dropping the run does.
     ///
     /// # Errors
-    /// [`MoveError`]: why the move was not begun, or not seen through.
+    /// [`MoveError`]: why the move was not begun, or not seen through. With [`MoveError::Unverified`] the topic has migrated.
     pub async fn end(mut self) -> Result<Report, MoveError> {
         let ended = (&mut self.task).await;
         ended.unwrap_or_else(|error| Err(MoveError::BrokeOff(error.to_string())))

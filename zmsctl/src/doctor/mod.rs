@@ -4,6 +4,7 @@ mod estate;
 mod finding;
 mod kafka;
 mod limits;
+mod members;
 mod migration;
 mod registry;
 mod spelling;
@@ -26,6 +27,7 @@ is the one that is meant; that clients can be opened with the settings of every 
 exists on its cluster, has leaders, and has limits that fit: those of brokers, topics, and producers by the registry.
 Also reports unread records on clusters that neither a topic nor its group points to.
 Names topics and groups that a cluster has and the registry lacks, and consumers that a migration has left behind.
+Compares the registered consumers of each group with its members at the brokers.
 Nothing is changed. A finding that applies to several entries is printed once; --output json lists each.
 
 Clusters are asked in parallel, each with --wait for an answer, so that dead ones cost that time once.
@@ -69,12 +71,13 @@ impl DoctorArgs {
         let (estate, mut findings) = Estate::read(&admin, self).await?;
         findings.extend(registry::check(&estate));
         findings.extend(spelling::check(&estate));
-        let ((clusters, responding), unread) = futures_util::future::join(
+        let ((clusters, responding), unread, members) = futures_util::future::join3(
             kafka::check(&estate, context.wait()),
             unread::check(context, &estate, self),
+            members::check(&admin, &estate, context.wait()),
         )
         .await;
-        findings.extend(clusters.into_iter().chain(unread));
+        findings.extend(clusters.into_iter().chain(unread).chain(members));
         findings.extend(migration::check(context, &estate, self, &responding).await?);
         findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));
         Ok((estate.scope, findings))

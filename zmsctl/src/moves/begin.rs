@@ -90,6 +90,6 @@ impl MigrateArgs {
     /// For a target that the registry knows.
     async fn moves(&self, context: &Context) -> Result<Moves, Failure> {
         context.admin().await?.cluster(&self.how.to).await?;
-        context.moves(self.patience.settings()).await
+        self.patience.moves(context).await
     }
 }

@@ -8,8 +8,8 @@ use tokio::time::timeout;
 use zms_sdk::{
     ClusterName,
     moves::{
-        ClusterDrain, DrainOptions, DrainProgress, Ending, Inventory, Mode, Moves, Preflight, TopicDrain,
-        TopicPlan, TopicState,
+        ClusterDrain, DrainOptions, DrainProgress, Ending, Inventory, Mode, MoveError, Moves, Preflight,
+        TopicDrain, TopicPlan, TopicState,
     },
 };
 
@@ -112,7 +112,7 @@ impl DrainArgs {
         for cluster in [&self.name, &self.how.to] {
             context.admin().await?.cluster(cluster).await?;
         }
-        context.moves(self.patience.settings()).await
+        self.patience.moves(context).await
     }
 
     async fn plans(&self, moves: &Moves, output: Output) -> Result<View, Failure> {
@@ -148,19 +148,26 @@ impl DrainArgs {
     fn result(&self, ended: &DrainProgress, inventory: Option<&Inventory>) -> View {
         let tally = Tally::of(ended);
         let (from, to) = (&self.name, &self.how.to);
-        let what = format!("{} of {} are on {to}", tally.moved, counted(tally.all, "topic"));
+        let moved = tally.moved + tally.unverified;
+        let what = format!("{moved} of {} are on {to}", counted(tally.all, "topic"));
+        let unverified = (tally.unverified > 0).then(|| Failure::Found {
+            what: format!("{what}, but {} failed verification", tally.unverified),
+            code: super::verify::UNVERIFIED,
+        });
         let rows: Vec<_> = ended.topics.iter().map(row).collect();
         let value = json!({
             "from": from.as_str(),
             "to": to.as_str(),
-            "moved": tally.moved,
+            "moved": moved,
+            "unverified": tally.unverified,
             "topics": ended.topics,
             "unregistered": inventory.map(unregistered),
         });
         let lines = [self.remainder(inventory), vec![what.clone()]].concat();
         let text = table(RESULTS, &rows) + &lines.join("\n") + "\n";
         let failure = match inventory.filter(|_| !self.accept_unregistered_topics) {
-            _ if tally.moved < tally.all => Some(what),
+            _ if moved < tally.all => Some(what),
+            _ if unverified.is_some() => None,
             Some(inventory) if !inventory.responded => Some(format!(
                 "{what}, but {from} did not list its topics; run this again, or add --accept-unregistered-topics"
             )),
@@ -170,7 +177,11 @@ impl DrainArgs {
             }
             _ => None,
         };
-        View::Report { value, text, failure: failure.map(|what| Failure::Found { what, code: 32 }) }
+        View::Report {
+            value,
+            text,
+            failure: failure.map(|what| Failure::Found { what, code: 32 }).or(unverified),
+        }
     }
 }
 
@@ -236,6 +247,9 @@ fn row(topic: &TopicDrain) -> Value {
             Ending::Moved(_) => ("moved", format!("{report}")),
             _ => ("stayed", report::summary(report)),
         },
+        TopicState::Failed(error @ MoveError::Unverified { .. }) => {
+            ("unverified", visible(&error.to_string()))
+        }
         TopicState::Failed(error) => ("failed", visible(&error.to_string())),
     };
     json!({ "topic": topic.topic.as_str(), "state": state, "detail": detail })

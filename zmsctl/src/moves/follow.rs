@@ -48,6 +48,8 @@ pub(super) async fn follow(
     let mut run = interrupt.before(run).await.unwrap_or_else(|| Err(not_begun(topic)))?;
     let mut screen = Screen::new(output);
     let mut progress = run.progress();
+    // Verification follows the last phase, when the migration is idle again.
+    let mut last_running = run.progress();
     let mut warned = Vec::new();
     let mut wants_to_stop = false;
     // With JSON output, every line of stderr is a progress object.
@@ -61,14 +63,17 @@ pub(super) async fn follow(
             },
             () = interrupt.received() => {
                 if wants_to_stop || !has_senders_hold(&progress) {
-                    return Err(stop(run, &progress).await);
+                    return Err(stop(run, &last_running).await);
                 }
                 wants_to_stop = true;
                 screen.say("producers are paused: stopping as soon as they resume; Ctrl-C again stops at once");
             }
         }
+        if progress.phase != Phase::Idle {
+            last_running.clone_from(&progress);
+        }
         if wants_to_stop && !has_senders_hold(&progress) {
-            return Err(stop(run, &progress).await);
+            return Err(stop(run, &last_running).await);
         }
         if checklist_is_due && let Some(preflight) = run.preflight() {
             screen.say(&Checklist::new(topic, &preflight).text());
@@ -87,7 +92,12 @@ pub(super) async fn follow(
         screen.say(&Checklist::new(topic, &preflight).text());
     }
     drop(screen);
-    let report = run.end().await.map_err(|error| refused(topic, error))?;
+    let report = match run.end().await {
+        Err(MoveError::Unverified { report, failures, .. }) => {
+            return Ok(super::verify::unverified(&report, failures));
+        }
+        ended => ended.map_err(|error| refused(topic, error))?,
+    };
     let is_wished = match report.ending {
         Ending::Moved(_) => wish != Wish::Stays,
         Ending::Aborted(None) => wish != Wish::Moves,

@@ -17,6 +17,7 @@ mod status;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod verify;
 mod words;
 
 use clap::{Args, Subcommand};
@@ -27,7 +28,7 @@ use zms_sdk::{
 
 use self::{
     follow::{Wish, follow},
-    options::PatienceArgs,
+    options::{PatienceArgs, VerifyArgs},
 };
 use crate::{context::Context, failure::Failure, view::View};
 
@@ -89,6 +90,13 @@ pub(crate) enum Command {
         #[arg(required = true)]
         groups: Vec<GroupName>,
     },
+    /// Checks again that a migrated topic accepts writes and that its consumers have followed.
+    Verify {
+        /// The topic.
+        topic: TopicName,
+        #[command(flatten)]
+        options: VerifyArgs,
+    },
     /// Shows how the last moves of a topic ended.
     History {
         /// The topic.
@@ -123,6 +131,7 @@ impl Command {
         match self {
             Self::Status { topic: None } => status::all(context).await,
             Self::Status { topic: Some(topic) } => status::one(context, &topic).await,
+            Self::Verify { topic, options } => verify::run(context, &topic, options.verify_timeout).await,
             Self::History { topic } => status::history(context, &topic).await,
             Self::Abort { of } => {
                 let run = async { Ok(of.moves(context).await?.abort(&of.topic)) };
@@ -143,7 +152,7 @@ impl Command {
 impl RunArgs {
     /// For a topic that the registry knows, or knew when its move began: a misspelt one has no move, which would look well.
     async fn moves(&self, context: &Context) -> Result<Moves, Failure> {
-        let moves = context.moves(self.patience.settings()).await?;
+        let moves = self.patience.moves(context).await?;
         let entry = context.admin().await?.topic(&self.topic).await;
         match entry {
             Err(missing) if moves.status(&self.topic).await?.is_none() => Err(missing.into()),

@@ -5,10 +5,10 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use zms_sdk::{
     ClusterName,
-    moves::{FenceKind, Mode, MoveOptions, Risk, Settings},
+    moves::{FenceKind, Mode, MoveOptions, Moves, Risk, Settings},
 };
 
-use crate::text::duration;
+use crate::{context::Context, failure::Failure, text::duration};
 
 /// What a move promises.
 #[derive(Debug, Clone, Copy, Default, ValueEnum)]
@@ -148,10 +148,23 @@ pub(crate) struct PatienceArgs {
     /// For how long at least the old cluster stays watched for late messages.
     #[arg(long, default_value = "30s", value_parser = duration, value_name = "DURATION")]
     linger: Duration,
+    #[command(flatten)]
+    verify: VerifyArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct VerifyArgs {
+    /// How long to wait at the end for the new cluster to accept writes and for the consumers to join it.
+    #[arg(long, default_value = "60s", value_parser = duration, value_name = "DURATION")]
+    pub(super) verify_timeout: Duration,
 }
 
 impl PatienceArgs {
-    pub(super) fn settings(&self) -> Settings {
+    pub(super) async fn moves(&self, context: &Context) -> Result<Moves, Failure> {
+        Ok(context.moves(self.settings()).await?.verify_timeout(self.verify.verify_timeout))
+    }
+
+    fn settings(&self) -> Settings {
         Settings { name: operator(), lag: self.replica_lag, linger: self.linger, ..Settings::default() }
     }
 }

@@ -31,7 +31,7 @@ pub(super) fn summary(report: &Report) -> String {
 }
 
 /// What this run has seen or counted, and nothing else.
-fn text(report: &Report) -> String {
+pub(super) fn text(report: &Report) -> String {
     let mut lines = vec![summary(report)];
     if report.ending != Ending::NothingToDo {
         let mut line = |name: &str, value: String| lines.push(format!("  {name:18} {value}"));

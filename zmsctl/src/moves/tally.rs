@@ -10,7 +10,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 use zms_sdk::{
     TopicName,
-    moves::{DrainProgress, Ending, Phase, TopicState},
+    moves::{DrainProgress, Ending, MoveError, Phase, TopicState},
 };
 
 use crate::{print::note, view::Output};
@@ -23,6 +23,8 @@ const TICK: Duration = Duration::from_millis(250);
 pub(super) struct Tally {
     pub(super) all: u64,
     pub(super) moved: u64,
+    /// Migrated, but failed verification.
+    pub(super) unverified: u64,
     failed: u64,
     /// On the new cluster, while the old one is closed and handled to its end.
     closing: u64,
@@ -38,6 +40,7 @@ impl Tally {
                 TopicState::Moving(progress) if progress.phase == Phase::Closing => &mut tally.closing,
                 TopicState::Moving(_) => &mut tally.moving,
                 TopicState::Ended(report) if matches!(report.ending, Ending::Moved(_)) => &mut tally.moved,
+                TopicState::Failed(MoveError::Unverified { .. }) => &mut tally.unverified,
                 TopicState::Ended(_) | TopicState::Failed(_) => &mut tally.failed,
             };
             *count += 1;
@@ -46,7 +49,8 @@ impl Tally {
     }
 
     fn text(self) -> String {
-        let Self { all, moved, failed, closing, moving } = self;
+        let Self { all, moved, unverified, failed, closing, moving } = self;
+        let failed = failed + unverified;
         format!("{moved} of {all} moved, {closing} there and closing, {moving} on their way, {failed} failed")
     }
 }
@@ -74,7 +78,7 @@ impl Screen {
             Self::Bar(bar) => {
                 let tally = Tally::of(progress);
                 bar.set_length(tally.all);
-                bar.set_position(tally.moved + tally.failed);
+                bar.set_position(tally.moved + tally.unverified + tally.failed);
                 bar.set_message(tally.text());
             }
             Self::Lines { output, told } => tell(*output, told, progress),

@@ -49,6 +49,9 @@ pub(super) fn what_happens((mode, phase): (&Mode, &Phase), from: &str, to: &str)
 pub(super) fn now(progress: &Progress) -> String {
     let name = |cluster: &Option<_>| cluster.as_ref().map_or_else(|| "?".to_owned(), ToString::to_string);
     let (from, to) = (name(&progress.from), name(&progress.to));
+    if let [Obstacle::Unverified { .. }, ..] = progress.waits_for[..] {
+        return format!("verifying that {to} accepts writes and that the consumers have followed");
+    }
     let words = if stays(progress) {
         format!("the topic stays on {from}; {}", what_happens((&Mode::Ordered, &Phase::Closing), &to, &from))
     } else {
@@ -76,7 +79,8 @@ pub(super) fn stopped(seen: &Progress, now: &Progress) -> String {
         }
         Phase::Idle => {
             return format!(
-                "stopped watching; the migration of {topic} has ended\n  look:  zmsctl migrate history {topic}"
+                "stopped watching; the migration of {topic} has ended\n  look:  zmsctl migrate history {topic}\n  \
+                 check: zmsctl migrate verify {topic}"
             );
         }
         Phase::Fence => "producers are paused until the hold limit expires".to_owned(),

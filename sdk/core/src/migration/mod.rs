@@ -36,6 +36,7 @@
 mod ack;
 mod check;
 mod codec;
+mod consumers;
 mod coordinator;
 mod group_part;
 mod guard;
@@ -56,6 +57,7 @@ mod write_fence;
 pub use ack::{Ack, AckPhase, Round};
 pub use check::{Check, CheckStatus, Risk};
 pub use codec::OtherFields;
+pub use consumers::ObservedConsumers;
 pub use coordinator::{
     Access, Acl, Answer, BrokerAction, Client, Commit, Coordinator, Ending, Fact, FenceQuery, FenceResponse,
     Found, Members, Move, Now, Obstacle, Operation, PartitionEnds, Permits, Right, Settings, Step, Survey,

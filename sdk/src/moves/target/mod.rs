@@ -17,7 +17,7 @@ use zms_core::{
     name::{ClusterName, TopicName, shell_quoted},
 };
 
-pub(super) use self::compare::MinInSyncRule;
+pub(super) use self::compare::{MinInSyncRule, min_in_sync};
 use self::{compare::Comparison, defaults::TopicDefaults, definition::Definition};
 use super::{MoveError, MoveOptions, clusters::Clusters};
 use crate::engine::{

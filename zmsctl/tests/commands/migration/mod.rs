@@ -1,5 +1,9 @@
 //! Migrations on clusters with old brokers, ACLs, replicas and third-party clients.
 
+mod backlog;
 mod preflight;
 mod preflight_access;
+mod route;
+mod target;
+mod verification;
 mod versions;

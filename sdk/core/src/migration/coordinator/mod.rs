@@ -103,6 +103,16 @@ impl Coordinator {
         self
     }
 
+    /// Returns the coordinator's task.
+    pub fn task(&self) -> &Task {
+        &self.task
+    }
+
+    /// Returns the operator's overrides.
+    pub fn permits(&self) -> &Permits {
+        &self.permits
+    }
+
     /// What to do next, by what was read. `now` must not go back.
     pub fn step(&mut self, now: Now, world: &World) -> Step {
         let step = self.decide(now, world);

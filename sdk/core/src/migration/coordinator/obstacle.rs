@@ -382,6 +382,12 @@ pub enum Obstacle {
         /// How long.
         left: Duration,
     },
+    /// The topic has migrated, but the target does not accept writes yet, or a consumer has not joined it.
+    #[error("{reason}")]
+    Unverified {
+        /// The failed check's finding.
+        reason: String,
+    },
     /// Somebody else wrote a node that the move depends on.
     #[error(
         "{path} was changed outside the migration: it says {found}, the migration needs {needed}; correct it manually"

@@ -1,0 +1,78 @@
+//! The stored state by which any coordinator can verify that a migration's consumers have reached the target.
+//!
+//! No step of the protocol depends on it.
+
+use super::{GroupPart, Record, Risk, Write, WriteOp};
+use crate::{
+    json::{Value, object},
+    name::TopicName,
+    path,
+};
+
+/// The field of a group's part for its [`ObservedConsumers`].
+const CONSUMERS: &str = "consumers";
+/// The risks that affect verification. Each has a field in the record, for the id of the migration that accepts it.
+const RISKS: [(Risk, &str); 2] =
+    [(Risk::StrandedConsumers, "acceptsStranded"), (Risk::DeniedClients, "acceptsDenied")];
+/// The names are for people, and every consumer of the group reads the node.
+const MAX_NAMES: usize = 5;
+
+/// The consumers that a group had before the cutover.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ObservedConsumers {
+    /// The first few, each with its address.
+    pub names: Vec<String>,
+    /// The target's brokers have since reported a member of the group.
+    pub reached_target: bool,
+}
+
+impl ObservedConsumers {
+    /// Describes consumers that have not reached the target yet.
+    pub fn new(mut names: Vec<String>) -> Self {
+        names.truncate(MAX_NAMES);
+        Self { names, reached_target: false }
+    }
+}
+
+impl GroupPart {
+    /// Returns the group's consumers, if a coordinator has observed any.
+    pub fn consumers(&self) -> Option<ObservedConsumers> {
+        let value = self.others.get(CONSUMERS)?;
+        let names = value.get("names")?.as_array()?.iter().filter_map(Value::as_str).map(str::to_owned);
+        Some(ObservedConsumers { names: names.collect(), reached_target: value.get("reached")?.as_bool()? })
+    }
+
+    /// Stores the group's consumers. Each migration replaces the whole part, so they need no migration id.
+    pub fn set_consumers(&mut self, consumers: ObservedConsumers) {
+        self.others
+            .set(CONSUMERS, Some(object!({ "names": consumers.names, "reached": consumers.reached_target })));
+    }
+}
+
+impl Record {
+    /// Whether this migration was started with `risk` accepted. Only the risks that affect verification are stored.
+    pub fn accepts(&self, risk: Risk) -> bool {
+        let field =
+            RISKS.iter().find(|(known, _)| *known == risk).and_then(|(_, field)| self.others.get(field));
+        field.is_some_and(|id| id.as_str() == Some(&self.id))
+    }
+}
+
+impl Write {
+    /// Adds the accepted risks to the record that this write stores, for [`Record::accepts`].
+    #[must_use]
+    pub fn accepting(mut self, topic: &TopicName, accepts: impl Fn(Risk) -> bool) -> Self {
+        let path = path::migration(topic);
+        let op = self.ops.iter_mut().find(|op| op.path() == path);
+        if let Some(WriteOp::Create { data, .. } | WriteOp::Set { data, .. }) = op
+            && let Ok(Some(mut record)) = Record::parse(&path, data)
+        {
+            for (risk, field) in RISKS {
+                record.others.set(field, accepts(risk).then(|| record.id.as_str().into()));
+            }
+            *data = record.encode();
+        }
+        self
+    }
+}

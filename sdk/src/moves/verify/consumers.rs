@@ -1,0 +1,242 @@
+//! Checks that a group's consumers are members on the target, and that none is left on the source.
+
+use futures_util::future::join;
+use zms_core::{
+    migration::{Answer, Check, Client, Commit, Fact, GroupKind, GroupState, ObservedConsumers, Risk},
+    name::{ClusterName, GroupName},
+    registration::RegistrationName,
+};
+
+use super::Migration;
+use crate::{
+    admin::{absent_consumers, membership::describe},
+    engine::port::{EngineError, FailureKind, GroupMember},
+};
+
+pub(super) const NAME: &str = "consumers";
+/// The `client.id` with which a coordinator joins a group to commit its start offsets.
+const COORDINATOR: &str = "zms-move";
+
+pub(super) async fn checks(migration: &Migration<'_>, group: &GroupName) -> Vec<Check> {
+    let Migration { source, target, .. } = *migration;
+    let on_source =
+        async { if migration.is_forced() { Ok(None) } else { migration.members(source, group).await } };
+    let (on_source, on_target) = join(on_source, migration.members(target, group)).await;
+    let group = Group::new(migration, group);
+    let members = match on_target {
+        Ok(Some(members)) => members,
+        Ok(None) => {
+            return vec![Check::unknown(
+                NAME,
+                format!("the engine does not report the members of group {}", group.name),
+                "check its consumers manually",
+            )];
+        }
+        Err(error) => return vec![group.unreadable(target, &error, group.had_consumers())],
+    };
+    let stranded = match on_source {
+        Ok(on_source) => group.stranded(&on_source.unwrap_or_default(), &members),
+        Err(error) => Some(group.unreadable(source, &error, false)),
+    };
+    [group.on_target(&members).await].into_iter().chain(stranded).collect()
+}
+
+impl Migration<'_> {
+    /// Returns the registered consumers that join the group. Java consumers do so even in a broadcast group.
+    pub(super) fn registrations(&self, group: &GroupName) -> impl Iterator<Item = (&String, &Client)> {
+        let is_broadcast = self.world.groups.get(group).is_some_and(|entry| entry.value.broadcast);
+        let clients = self.world.members.get(group).into_iter().flatten();
+        clients.filter(move |(_, client)| client.as_ref().is_none_or(|data| !data.broadcast && !is_broadcast))
+    }
+
+    /// Returns `None` if the engine does not report members.
+    pub(super) async fn members(
+        &self,
+        cluster: &ClusterName,
+        group: &GroupName,
+    ) -> Result<Option<Vec<GroupMember>>, EngineError> {
+        let (topic, group) = (self.topic.clone(), group.clone());
+        let members = self.shared.clusters.query(cluster, move |client, timeout| {
+            client.admin().map(|admin| admin.members(&group, &topic, timeout)).transpose()
+        });
+        Ok(members
+            .await?
+            .map(|members| members.into_iter().filter(|member| member.client_id != COORDINATOR).collect()))
+    }
+
+    pub(super) async fn ask(&self, fact: Fact) -> Answer {
+        self.shared.clusters.answer(self.topic, fact).await.1
+    }
+}
+
+/// The registry's view of one group.
+struct Group<'a> {
+    migration: &'a Migration<'a>,
+    name: &'a GroupName,
+    registered: Vec<&'a str>,
+    /// The registrations of Java consumers.
+    java: Vec<&'a str>,
+    observed: Option<ObservedConsumers>,
+}
+
+impl<'a> Group<'a> {
+    fn new(migration: &'a Migration<'a>, name: &'a GroupName) -> Self {
+        let part = migration.part(name).map(|part| &part.value);
+        // A coordinator of version 0.1.0 stores only the group's kind.
+        let by_kind = || {
+            (part?.kind == GroupKind::Java)
+                .then(|| ObservedConsumers::new(vec!["its Java consumers".to_owned()]))
+        };
+        let java = migration.registrations(name).filter(|(_, client)| client.is_none());
+        Self {
+            migration,
+            name,
+            registered: migration.registrations(name).map(|(node, _)| node.as_str()).collect(),
+            java: java.map(|(node, _)| node.as_str()).collect(),
+            observed: part.and_then(zms_core::migration::GroupPart::consumers).or_else(by_kind),
+        }
+    }
+
+    fn had_consumers(&self) -> bool {
+        self.observed.is_some() || !self.registered.is_empty()
+    }
+
+    async fn on_target(&self, members: &[GroupMember]) -> Check {
+        let (group, target) = (self.name, self.migration.target);
+        if let Some(absent) = absent_consumers(&self.registered, members) {
+            let detail =
+                format!("group {group} has registered consumers that are not members on {target}: {absent}");
+            let check = Check::block(NAME, detail, format!("restart {absent}"));
+            return if self.java.is_empty() { check } else { check.unless_accepted(Risk::StrandedConsumers) };
+        }
+        if members.is_empty() || !self.had_consumers() {
+            return self.without_members().await;
+        }
+        let names = if self.java.is_empty() {
+            list(members.iter())
+        } else {
+            self.java.iter().map(|node| describe_registration(node)).collect::<Vec<_>>().join(", ")
+        };
+        let problem = if members.iter().all(|member| member.partitions.is_empty()) {
+            "none is assigned a partition of the topic"
+        } else if self.is_stalled().await {
+            "has committed none of the records there"
+        } else {
+            return Check::pass(
+                NAME,
+                format!("group {group} has members on {target}: {}", list(members.iter())),
+            );
+        };
+        Check::block(
+            NAME,
+            format!("group {group} has members on {target}, but {problem}"),
+            format!("restart {names}"),
+        )
+    }
+
+    async fn without_members(&self) -> Check {
+        let Migration { target, world, .. } = *self.migration;
+        let group = self.name;
+        if world.members.get(group).is_some_and(|instances| !instances.is_empty()) {
+            return Check::pass(
+                NAME,
+                format!("group {group} has only broadcast instances, which join no group"),
+            );
+        }
+        let Some(observed) = &self.observed else {
+            return Check::pass(NAME, format!("group {group} had no members"));
+        };
+        if observed.reached_target || self.commits().await.is_some_and(|commits| self.has_advanced(&commits))
+        {
+            return Check::pass(
+                NAME,
+                format!("group {group} joined {target}, and its consumers have stopped since"),
+            );
+        }
+        let names = observed.names.join(", ");
+        let (detail, remedy) =
+            (format!("group {group} had members, but none has joined {target}"), format!("restart {names}"));
+        if self.migration.part(group).is_some_and(|part| part.value.state == GroupState::Skipped) {
+            return Check::warn(NAME, detail, remedy);
+        }
+        Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedConsumers)
+    }
+
+    /// SDK consumers are members on both clusters until they notice the end of the migration.
+    fn stranded(&self, on_source: &[GroupMember], on_target: &[GroupMember]) -> Option<Check> {
+        let Migration { source, target, .. } = *self.migration;
+        let is_on_both =
+            |member: &GroupMember| on_target.iter().any(|other| other.client_id == member.client_id);
+        let names =
+            list(on_source.iter().filter(|member| !member.partitions.is_empty() && !is_on_both(member)));
+        let detail = format!("group {} still has members on {source}: {names}", self.name);
+        let check =
+            Check::block(NAME, detail, format!("restart {names} with the bootstrap servers of {target}"));
+        (!names.is_empty()).then(|| check.unless_accepted(Risk::StrandedConsumers))
+    }
+
+    /// A Java consumer that lost its workers in the restart stays a member until its first record arrives.
+    async fn is_stalled(&self) -> bool {
+        let migration = self.migration;
+        if self.java.is_empty()
+            || migration.world.groups.get(self.name).is_some_and(|entry| entry.value.suspend)
+        {
+            return false;
+        }
+        let Some(commits) = self.commits().await.filter(|commits| !self.has_advanced(commits)) else {
+            return false;
+        };
+        let Answer::Ends(ends) = migration.ask(Fact::Ends { cluster: migration.target.clone() }).await else {
+            return false;
+        };
+        for (partition, (commit, ends)) in commits.iter().zip(ends).enumerate() {
+            let (from, to) = (commit.as_ref().map_or(ends.start, |commit| commit.offset), ends.stable);
+            let unread = Fact::Remainder { cluster: migration.target.clone(), partition, from, to };
+            if from < to && migration.ask(unread).await == Answer::Remainder(true) {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn commits(&self) -> Option<Vec<Option<Commit>>> {
+        let fact = Fact::Committed { cluster: self.migration.target.clone(), group: self.name.clone() };
+        let Answer::Committed(commits) = self.migration.ask(fact).await else { return None };
+        Some(commits)
+    }
+
+    /// Whether a consumer has committed beyond the start offsets, which carry a migration's tag.
+    fn has_advanced(&self, commits: &[Option<Commit>]) -> bool {
+        let starts = self.migration.part(self.name).map(|part| &part.value.start_at[..]).unwrap_or_default();
+        commits.iter().enumerate().any(|(partition, commit)| {
+            commit
+                .as_ref()
+                .is_some_and(|commit| commit.tag.is_none() && Some(&commit.offset) > starts.get(partition))
+        })
+    }
+
+    fn unreadable(&self, cluster: &ClusterName, error: &EngineError, is_required: bool) -> Check {
+        let remedy = match error.kind {
+            FailureKind::Denied => format!("grant Describe on group {} on {cluster}", self.name),
+            _ => format!("zmsctl doctor --cluster {cluster}"),
+        };
+        let check = if is_required { Check::block } else { Check::unknown };
+        check(
+            NAME,
+            format!("the members of group {} on {cluster} cannot be read: {error}", self.name),
+            remedy,
+        )
+    }
+}
+
+pub(super) fn describe_registration(node: &str) -> String {
+    describe(&RegistrationName::parse(node))
+}
+
+pub(super) fn describe_member(member: &GroupMember) -> String {
+    format!("{} at {}", member.client_id, member.host.trim_start_matches('/'))
+}
+
+fn list<'a>(members: impl Iterator<Item = &'a GroupMember>) -> String {
+    members.map(describe_member).collect::<Vec<_>>().join(", ")
+}

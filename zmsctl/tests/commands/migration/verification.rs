@@ -1,0 +1,234 @@
+//! A migration succeeds only if the target accepts writes and the consumers have followed.
+
+use std::{process::Child, time::Duration};
+
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+use zms_integration_tests::{
+    services::{KafkaCluster, Shared, require_services},
+    wait::await_that,
+};
+
+use super::route::{QUICK, Route, check, client};
+use crate::{
+    doctor::{assert_found, write},
+    operator::{Ended, end, interrupt},
+};
+
+const BRIEFLY: &str = "--verify-timeout 1s";
+
+fn route() -> Route {
+    let route = Route::new(Shared::get().a(), Shared::get().b(), "");
+    route.done("group add $T --topic $T");
+    route
+}
+
+/// Joins a group without the SDK.
+fn join(route: &Route, cluster: &KafkaCluster, group: &str, client_id: &str) -> BaseConsumer {
+    let consumer: BaseConsumer = client(cluster)
+        .set("group.id", group)
+        .set("client.id", client_id)
+        .set("enable.auto.commit", "false")
+        .create()
+        .unwrap();
+    consumer.subscribe(&[&route.topic]).unwrap();
+    await_that("the consumer has partitions", || {
+        drop(consumer.poll(Duration::from_millis(50)));
+        consumer.assignment().unwrap().count() > 0
+    });
+    consumer
+}
+
+fn consume(route: &Route, group: &str) -> Child {
+    let consumer = route.spawn(&format!("consume {group}"));
+    await_that("the consumer is registered", || {
+        route.done(&format!("clients --group {group}")).contains("zmsctl")
+    });
+    consumer
+}
+
+fn stop(consumer: Child) {
+    interrupt(&consumer);
+    end(consumer);
+}
+
+/// Starts a migration and kills its coordinator in `phase`.
+fn kill_in(route: &Route, phase: &str, options: &str) {
+    let mut coordinator =
+        route.spawn(&format!("topic migrate $T --to b --replica-lag 1s --linger 10m {options}"));
+    route.await_status(|status| status["phase"] == phase);
+    coordinator.kill().unwrap();
+    coordinator.wait().unwrap();
+}
+
+fn resume(route: &Route) -> Ended {
+    route.run(&format!("migrate resume $T {QUICK} {BRIEFLY}"))
+}
+
+/// Returns the error message.
+#[track_caller]
+fn assert_unverified(ended: Ended, words: &str) -> String {
+    let ended = ended.expect(33);
+    let (_, error) = ended.stderr.split_once("error: ").unwrap();
+    assert!(error.contains("has migrated") && error.contains(words), "{ended:?}");
+    assert!(!ended.stdout.contains("followed"), "{ended:?}");
+    error.to_owned()
+}
+
+#[test]
+fn a_dead_java_consumer_is_named_until_it_consumes_on_the_target() {
+    if !require_services() {
+        return;
+    }
+    let route = route();
+    let (topic, instance) = (&route.topic, "billing-7 at 127.0.0.7");
+    write(
+        &route.operator,
+        &[(&format!("/zms/consumergroup/{topic}/127.0.0.7||billing-7||1.0||2024-05-01T10:00:00||1"), "")],
+    );
+    let error =
+        assert_unverified(route.migrate(&format!("--legacy {BRIEFLY}")), &format!("restart {instance}"));
+    assert_unverified(resume(&route), instance);
+    assert_unverified(route.run(&format!("migrate finish $T --accept-stragglers {BRIEFLY}")), instance);
+    let drain = route.run(&format!("cluster drain a --to b {BRIEFLY}")).expect(33);
+    assert!(drain.stdout.contains(instance), "{drain:?}");
+    assert_found(
+        &route.run("doctor -o json").expect(20).json(&[]),
+        "error",
+        &format!("group {topic}"),
+        instance,
+    );
+
+    let restarted = join(&route, Shared::get().b(), topic, &format!("{topic}--127.0.0.7--1"));
+    route.produce("first\n");
+    assert_unverified(resume(&route), "has committed none");
+    await_that("the record arrives", || matches!(restarted.poll(Duration::from_millis(50)), Some(Ok(_))));
+    restarted.commit_consumer_state(CommitMode::Sync).unwrap();
+    route.paste(&error).expect(0);
+    route.done("doctor");
+}
+
+#[test]
+fn a_group_that_never_joins_the_target_is_remembered_after_a_coordinator_kill() {
+    if !require_services() {
+        return;
+    }
+    let route = route();
+    let consumer = consume(&route, "$T");
+    // The suspended process stays registered, and keeps the migration in `prepare`.
+    let pid = rustix::process::Pid::from_child(&consumer);
+    rustix::process::kill_process(pid, rustix::process::Signal::STOP).unwrap();
+    kill_in(&route, "prepare", "");
+    let mut consumer = consumer;
+    consumer.kill().unwrap();
+    consumer.wait().unwrap();
+    let error = assert_unverified(resume(&route), "had members, but none has joined b");
+    assert!(error.contains("restart zmsctl"), "{error}");
+
+    let consumer = consume(&route, "$T");
+    let verified = route.paste(&error);
+    stop(consumer);
+    verified.expect(0);
+}
+
+#[test]
+fn stopped_suspended_broadcast_and_skipped_groups_are_no_failure() {
+    if !require_services() {
+        return;
+    }
+    let route = route();
+    route.done("group add $T-suspended --topic $T --suspend true --consume-from latest");
+    route.done("group add $T-broadcast --topic $T --broadcast");
+    route.done("group add $T-skipped --topic $T");
+    route.produce("unread\n");
+    let [stopped, suspended, broadcast] =
+        ["$T", "$T-suspended", "$T-broadcast"].map(|group| consume(&route, group));
+    kill_in(&route, "drain", "");
+    route.await_status(|status| status["groups"][0]["cluster"] == "b");
+    stop(stopped);
+    let migrated = route.run(&format!("migrate skip-group $T $T-skipped {QUICK}"));
+    let (verified, doctor) = (route.run("migrate verify $T -o json"), route.run("doctor"));
+    [suspended, broadcast].into_iter().for_each(stop);
+    migrated.expect(0);
+    doctor.expect(0);
+    let verified = verified.expect(0).json(&[]);
+    for words in [
+        "have stopped since",
+        "suspended has members on b",
+        "only broadcast instances",
+        "skipped had no members",
+    ] {
+        check(&verified, "pass", words);
+    }
+}
+
+#[test]
+fn plain_consumers_that_start_during_the_migration_fail_it() {
+    if !require_services() {
+        return;
+    }
+    let route = route();
+    kill_in(&route, "closing", "");
+    let groups = [route.topic.clone(), format!("{}-unregistered", route.topic)];
+    let consumers = groups.each_ref().map(|group| join(&route, Shared::get().a(), group, "plain"));
+    let error = assert_unverified(resume(&route), "restart plain");
+    assert!(groups.iter().all(|group| error.contains(&format!("{group} still has members on a"))), "{error}");
+    drop(consumers);
+    route.paste(&error).expect(0);
+}
+
+#[test]
+fn an_accepted_plain_consumer_is_a_warning_for_every_coordinator() {
+    if !require_services() {
+        return;
+    }
+    let route = route();
+    let _consumer = join(&route, Shared::get().a(), &route.topic, "rdkafka");
+    let migrated = route.migrate("--accept-stranded-consumers").expect(0);
+    assert!(!migrated.stdout.contains("followed"), "{migrated:?}");
+    for ended in [migrated, resume(&route).expect(0)] {
+        assert!(ended.stderr.contains("still has members on a"), "{ended:?}");
+    }
+}
+
+#[test]
+fn a_target_that_rejects_writes_fails_the_migration() {
+    if !require_services() {
+        return;
+    }
+    let fenced = Route::new(Shared::get().a(), Shared::get().b(), "");
+    kill_in(&fenced, "closing", "");
+    fenced.configure(Shared::get().b(), "max.message.bytes", "0");
+    fenced.paste(&assert_unverified(resume(&fenced), "is fenced on b")).expect(0);
+    resume(&fenced).expect(0);
+
+    let short = Route::new(Shared::get().a(), Shared::oldest(), "");
+    kill_in(&short, "closing", "");
+    short.configure(Shared::oldest(), "min.insync.replicas", "2");
+    assert_unverified(resume(&short), "min.insync.replicas=2");
+
+    let (denied, user, target) = (Route::empty(), Shared::unique_user(), Shared::authorized());
+    denied.done(&format!("cluster add a --bootstrap {}", Shared::get().a().bootstrap()));
+    denied.operator.add_cluster_as(&user, "b", target);
+    denied.create(Shared::get().a(), "--cluster a --register");
+    target.acls().add(&format!("allow {user} All topic {}", denied.topic));
+    target.acls().add(&format!("allow {user} Describe cluster kafka-cluster"));
+    kill_in(&denied, "closing", "");
+    target.acls().add(&format!("deny * Write topic {}", denied.topic));
+    assert_unverified(resume(&denied), "denies Write");
+}
+
+#[test]
+fn a_forced_migration_verifies_its_consumers_too() {
+    if !require_services() {
+        return;
+    }
+    let route = route();
+    route.create(Shared::get().b(), "--cluster b");
+    write(
+        &route.operator,
+        &[(&format!("/zms/consumergroup/{}/127.0.0.7||billing-7||1.0||t||1", route.topic), "")],
+    );
+    let report = route.migrate(&format!("--mode forced {BRIEFLY} -o json")).expect(33).json(&[]);
+    assert_eq!((&report["ending"]["moved"], &report["followed"]), (&"b".into(), &serde_json::json!([])));
+    assert_eq!(report["unverified"][0]["remedy"], "restart billing-7 at 127.0.0.7");
+}
