@@ -40,6 +40,8 @@ pub(super) struct Holding {
     pub(super) looking: bool,
     /// What is known of messages that are refused where they should be taken.
     pub(super) known: Option<Known>,
+    /// The cluster that has denied a send since the last release began.
+    pub(super) denied_by: Option<ClusterName>,
     /// Since when a move holds sends.
     held_since: Option<Instant>,
 }
@@ -101,6 +103,7 @@ impl Holding {
             expiring: false,
             looking: false,
             known: None,
+            denied_by: None,
             held_since: None,
         }
     }
@@ -213,7 +216,8 @@ impl Topic {
 
     async fn release_from(self: &Arc<Self>, next: fn(&Self) -> Vec<Parcel>) {
         let _completing = CompletionGuard::new(&**self);
-        loop {
+        self.holding().begin_release();
+        while !self.hold_if_denied() {
             let held = next(self);
             if held.is_empty() {
                 return;

@@ -129,6 +129,8 @@ pub(super) struct Tried {
     pub(super) error: EngineError,
     /// That cluster may have persisted it all the same.
     pub(super) maybe_there: bool,
+    /// The client's metadata was refreshed after a denial, so the next denial comes from the brokers.
+    pub(super) is_refreshed: bool,
 }
 
 impl Tried {
@@ -398,7 +400,11 @@ impl Sent {
         // One that may be on another cluster already stays so, whatever this one says.
         if claim.tried.as_ref().is_none_or(|tried| !tried.maybe_there) {
             let (cluster, error) = (active.cluster().clone(), error.clone());
-            claim.tried = Some(Box::new(Tried { cluster, error, maybe_there: false }));
+            let is_refreshed =
+                claim.tried.is_some_and(|tried| tried.is_refreshed && tried.cluster == cluster);
+            claim.tried = Some(Box::new(Tried { cluster, error, maybe_there: false, is_refreshed }));
+        } else if error.kind == FailureKind::Denied {
+            return Some(Self { in_flight, claim, partition });
         }
         let parcel = Parcel::new(mem::take(message), claim);
         let back = match active.topic() {
@@ -458,13 +464,15 @@ impl Sent {
         let reason = "it was given up before it answered".to_owned();
         let error = EngineError { kind: FailureKind::Unreachable, reason };
         let cluster = in_flight.active().cluster().clone();
-        claim.tried = Some(Box::new(Tried { cluster, error, maybe_there: true }));
+        claim.tried = Some(Box::new(Tried { cluster, error, maybe_there: true, is_refreshed: false }));
         (claim, in_flight)
     }
 
-    /// The refused record's result.
-    pub(super) fn refused(self, error: EngineError, message: Message) {
-        let Self { in_flight, claim: Claim { room, reply, .. }, partition } = self;
+    /// Fails a record that the client did not accept. A denied record is kept, because a write fence may be the cause.
+    pub(super) fn refused(self, error: EngineError, mut message: Message) {
+        let failed =
+            if error.kind == FailureKind::Denied { self.keep(&error, &mut message) } else { Some(self) };
+        let Some(Self { in_flight, claim: Claim { room, reply, .. }, partition }) = failed else { return };
         let active = in_flight.active().clone();
         drop(room);
         drop(in_flight);

@@ -3,6 +3,9 @@
 //! Two things do that: the topic has been closed there because it lives elsewhere now, or it will never take such a
 //! message. The registry tells which. Until it has, the topic is held: a closed topic refuses every message, and each
 //! refusal makes the client begin its numbering anew for all topics that it serves.
+//!
+//! The config fence refuses a message as too large, the ACL fence as denied. librdkafka caches a denial until its next
+//! metadata response, and meanwhile refuses sends itself, even if the topic has been reopened.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +15,7 @@ use zms_core::{hold::Held, name::ClusterName, route::TopicRoute};
 use super::{
     error::Returned,
     flush::CompletionGuard,
-    holding::{Door, Why},
+    holding::{Door, Holding, Why},
     report::{Parcel, Sent, Tried},
     stats::Counters,
     topic::Topic,
@@ -32,17 +35,55 @@ const PACE: Duration = Duration::from_millis(100);
 /// How long a refusal by the topic's own cluster explains further ones of messages as large.
 const EXPLAINS: Duration = Duration::from_secs(5);
 
+/// The same for a denial.
+const DENIAL_EXPLAINS: Duration = Duration::from_secs(1);
+
 /// A cluster that refused a message although the topic lives there.
 pub(super) struct Known {
     cluster: ClusterName,
     /// The smallest that it refused.
     size: usize,
+    pub(super) is_denial: bool,
     until: Instant,
 }
 
 impl Known {
     fn explains(&self, tried: &Tried, size: usize) -> bool {
-        self.cluster == tried.cluster && size >= self.size && Instant::now() < self.until
+        let is_alike = self.is_denial == tried.is_denial() && (self.is_denial || size >= self.size);
+        self.cluster == tried.cluster && is_alike && Instant::now() < self.until
+    }
+}
+
+impl Tried {
+    fn is_denial(&self) -> bool {
+        self.error.kind == FailureKind::Denied
+    }
+}
+
+impl Holding {
+    /// Restores the send order. After a denial the client refuses new sends before it reports those in flight.
+    pub(super) fn begin_release(&mut self) {
+        self.denied_by = None;
+        let mut returned = self.returned.take_all();
+        returned.sort_by_key(|held| held.item.claim.accepted);
+        for Held { item, deadline } in returned {
+            self.returned.push(item, deadline);
+        }
+    }
+
+    /// Marks the sends that `cluster` has denied for one retry. Returns `false` if there are none, or a retry has failed.
+    fn mark_for_retry(&mut self, cluster: &ClusterName) -> bool {
+        let (mut has_denials, mut was_retried) = (false, false);
+        for Held { mut item, deadline } in self.returned.take_all() {
+            if let Some(tried) =
+                item.claim.tried.as_mut().filter(|tried| tried.is_denial() && tried.cluster == *cluster)
+            {
+                has_denials = true;
+                was_retried |= std::mem::replace(&mut tried.is_refreshed, true);
+            }
+            self.returned.push(item, deadline);
+        }
+        has_denials && !was_retried
     }
 }
 
@@ -60,6 +101,9 @@ impl Topic {
         if is_known || in_vain || Instant::now().into_std() >= deadline {
             return Err(parcel);
         }
+        if tried.is_denial() {
+            holding.denied_by = Some(cluster.clone());
+        }
         holding.returned.push(parcel, deadline);
         if matches!(holding.why, Why::Open | Why::Switching(_) | Why::ClientFailed) {
             holding.held_for(Why::Refused(cluster));
@@ -74,6 +118,17 @@ impl Topic {
             self.core.runtime.spawn(self.clone().look());
         }
         Ok(())
+    }
+
+    /// Stops a release at its first denial, because the client would return every further send at once.
+    pub(super) fn hold_if_denied(self: &Arc<Self>) -> bool {
+        let mut holding = self.holding();
+        let Some(cluster) = holding.denied_by.clone() else { return false };
+        holding.held_for(Why::Refused(cluster));
+        if !std::mem::replace(&mut holding.looking, true) {
+            self.core.runtime.spawn(self.clone().look());
+        }
+        true
     }
 
     /// Lets a message wait before all new ones that was taken back from a client which had it.
@@ -103,19 +158,47 @@ impl Topic {
             };
             let turn = self.turn.lock().await;
             match turn.wanted().filter(|_| is_answered) {
+                Some(_) if self.retry_denied().await => {}
                 Some(route) => self.decide(&route).await,
                 None => self.try_new_ones().await,
             }
             drop(turn);
             {
                 let mut holding = self.holding();
-                if holding.returned.is_empty() || holding.is_held_by_route() {
+                let is_settled = holding.returned.is_empty() && !matches!(holding.why, Why::Refused(_));
+                if is_settled || holding.is_held_by_route() {
                     holding.looking = false;
                     return;
                 }
             }
             sleep(PACE).await;
         }
+    }
+
+    /// Sends messages that the topic's own cluster has denied once more, with fresh metadata. Returns whether their
+    /// outcome is still open.
+    async fn retry_denied(self: &Arc<Self>) -> bool {
+        let Some(active) = self.active.load_full() else { return false };
+        {
+            let mut holding = self.holding();
+            if !matches!(holding.why, Why::Refused(_) | Why::Open) {
+                return false;
+            }
+            // Earlier sends are about to be returned too, and must not be overtaken.
+            if holding.denied_by.as_ref() == Some(active.cluster()) && !active.link.is_idle() {
+                return true;
+            }
+            if !holding.mark_for_retry(active.cluster()) {
+                return false;
+            }
+            holding.held_for(Why::Refused(active.cluster().clone()));
+            self.gate.hold();
+        }
+        if self.warm_up(&active.link.lease).await.is_err() {
+            return false;
+        }
+        self.release().await;
+        true
     }
 
     /// The route is the latest that there is. Messages that were refused where it leads end; all others go on.
@@ -133,8 +216,10 @@ impl Topic {
             }
             let size = refused.iter().map(|held| held.item.message.size()).min();
             if let Some(size) = size {
-                let (cluster, until) = (route.cluster.name.clone(), Instant::now() + EXPLAINS);
-                holding.known = Some(Known { cluster, size, until });
+                let is_denial =
+                    refused.iter().any(|held| held.item.claim.tried.as_deref().is_some_and(Tried::is_denial));
+                let until = Instant::now() + if is_denial { DENIAL_EXPLAINS } else { EXPLAINS };
+                holding.known = Some(Known { cluster: route.cluster.name.clone(), size, is_denial, until });
             }
             refused
         };
@@ -175,8 +260,8 @@ fn was_refused_by(held: &Held<Parcel>, route: &TopicRoute) -> bool {
 
 /// What the sender learns of a refusal by the cluster that the topic lives on, as far as anybody knows.
 pub(super) fn refused_for_good(route: &TopicRoute, error: &EngineError, size: usize) -> EngineError {
-    if error.kind == FailureKind::Other {
-        // The engine attributes the failure to another record of the batch.
+    if matches!(error.kind, FailureKind::Other | FailureKind::Denied) {
+        // The size of this record is not the cause.
         return error.clone();
     }
     let (topic, cluster) = (&route.topic, &route.cluster.name);

@@ -76,6 +76,7 @@ impl Topic {
         self.reports.notify_waiters();
         let mut turn = self.turn.lock().await;
         self.newer.fetch_sub(1, Ordering::AcqRel);
+        self.holding().known.take_if(|known| known.is_denial);
         turn.wanted = Some(route.clone());
         turn.waits = Some(waits);
         self.answer(&mut turn, &route, voice).await;

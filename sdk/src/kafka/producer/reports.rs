@@ -154,7 +154,7 @@ impl Desk {
 /// live elsewhere.
 fn ended(outcome: Outcome, load: &Load) -> (Outcome, Option<Ticket>) {
     match outcome {
-        Outcome::NotSent(error) if error.kind == FailureKind::TooLarge => {
+        Outcome::NotSent(error) if matches!(error.kind, FailureKind::TooLarge | FailureKind::Denied) => {
             let (message, ticket) = load.unpacked();
             (Outcome::Returned(error, Box::new(message)), ticket)
         }

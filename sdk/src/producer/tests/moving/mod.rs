@@ -3,6 +3,7 @@
 
 mod crowd;
 mod dead_source;
+mod denied;
 mod phases;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
