@@ -197,14 +197,22 @@ impl Scenario {
             ..Permits::default()
         };
         let coordinator = Coordinator::new(topic_name(), task, settings).with(permits);
+        let coordinator = if self.fence.is_some() { coordinator.choosing_fence(None) } else { coordinator };
         if self.smallest_batches { coordinator.with_smallest_batches() } else { coordinator }
     }
 
     fn decide(&self, state: &mut State, who: usize, world: World) {
         let now = self.now(state, who);
+        let step = state.chiefs[who].machine.as_mut().expect("a coordinator").step(now, &world);
+        self.end_unfenced_writes(state, &step);
+        let fences = self.fence.map(|_| self.fence_response(state));
         let chief = &mut state.chiefs[who];
         let machine = chief.machine.as_mut().expect("a coordinator");
-        match machine.step(now, &world) {
+        match step {
+            Step::Look(_) if machine.fence_query().is_some() => {
+                machine.fence_answered(Ok(fences));
+                self.decide(state, who, world);
+            }
             Step::Look(facts) if !self.looks_apart => {
                 let mut world = world;
                 for fact in facts {
@@ -292,7 +300,6 @@ impl Scenario {
     }
 
     fn act(&self, state: &mut State, action: &BrokerAction) -> Result<(), String> {
-        let _ = self;
         let (BrokerAction::CreateTopic { cluster, .. }
         | BrokerAction::Close { cluster }
         | BrokerAction::Open { cluster, .. }
@@ -303,7 +310,10 @@ impl Scenario {
         }
         match action {
             BrokerAction::CreateTopic { .. } => {}
-            BrokerAction::Close { .. } => state.brokers[at].closed = true,
+            BrokerAction::Close { .. } => {
+                self.judge_close(state, at);
+                state.brokers[at].closed = true;
+            }
             BrokerAction::Open { .. } => state.brokers[at].closed = false,
             BrokerAction::CommitAsMember { offsets, tag, aborted, .. } => {
                 if state.members.iter().any(|member| member.joined[at].is_some()) {

@@ -2,6 +2,7 @@
 //! small modelled world.
 
 mod chiefs;
+mod fences;
 mod graph;
 mod judge;
 mod members;

@@ -50,6 +50,8 @@ pub(super) struct Scenario {
     /// The first move has come so far when the story begins.
     pub(super) begins_in: Phase,
     pub(super) mode: Mode,
+    /// The fence that the clusters permit; `None` for an engine that offers no choice.
+    pub(super) fence: Option<crate::migration::FenceKind>,
     /// Cluster A is dead when the story begins, and until it comes back; the operator says so.
     pub(super) down: bool,
     /// Once dead it does not come back.
@@ -103,6 +105,7 @@ impl Default for Scenario {
             budgets: Budgets { moves: 1, ..Budgets::default() },
             begins_in: Phase::Idle,
             mode: Mode::Ordered,
+            fence: None,
             down: false,
             for_good: false,
             acks_one: false,

@@ -9,7 +9,7 @@ use super::{
 use crate::migration::{Fix, Mode, Phase};
 
 /// Tells a story in every order of events. Panics with the shortest one that goes wrong, or cannot end well.
-fn holds(name: &str, scenario: Scenario) {
+pub(super) fn holds(name: &str, scenario: Scenario) {
     if let Some(hopeless) = tell(name, scenario, true) {
         panic!("{name}: {hopeless}");
     }
@@ -39,7 +39,7 @@ fn told(path: stateright::Path<State, Action>) -> String {
 }
 
 /// Takes a part of the protocol away, and expects that then this goes wrong.
-fn fails(name: &str, (fix, expected): (Fix, &'static str), scenario: Scenario) {
+pub(super) fn fails(name: &str, (fix, expected): (Fix, &'static str), scenario: Scenario) {
     let scenario = Scenario { without: Some(fix), expects: Some(expected), ..scenario };
     let checker = scenario.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     println!("{name}: {} states, depth {}", checker.unique_state_count(), checker.max_depth());
