@@ -27,7 +27,8 @@ import org.apache.zookeeper.ZooKeeper;
 
 /**
  * A service that uses the registry as ZMS's Java clients do: it reads its node, registers beside it, and follows a change
- * of the cluster by tearing its client down and opening another. It knows nothing of moves.
+ * of the cluster by tearing its client down and opening another. It knows nothing of moves. A producer that follows
+ * deletes its registration, and registers under the same name at its next send.
  *
  * <ul>
  *   <li>{@code send CONNECT TOPIC NAME JOURNAL}: about 100 numbered messages in a second.
@@ -79,10 +80,12 @@ public final class ZmsService {
         KafkaProducer<String, String> producer = producer(cluster);
         for (long index = 0; route.isOpen(); index++) {
             if (!route.cluster().equals(cluster)) {
+                route.setRegistered(false);
                 // What is in flight fails.
                 producer.close(Duration.ZERO);
                 cluster = route.cluster();
                 producer = producer(cluster);
+                route.setRegistered(true);
             }
             send(producer, cluster, topic, index);
             pause(10);
@@ -178,6 +181,7 @@ public final class ZmsService {
         private volatile Cluster cluster;
         private volatile String topic;
         private volatile boolean isOpen = true;
+        private boolean isRegistered;
 
         Route(String connect, String path, String name) throws Exception {
             this.path = path;
@@ -190,8 +194,24 @@ public final class ZmsService {
             read();
             int random = ThreadLocalRandom.current().nextInt(100_000);
             String node = String.join("||", "127.0.0.1", name, "2.0.0", LocalDateTime.now().toString(), "" + random);
-            this.registration =
-                    zookeeper.create(path + "/" + node, new byte[0], Ids.OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL);
+            this.registration = path + "/" + node;
+            setRegistered(true);
+        }
+
+        synchronized void setRegistered(boolean wanted) {
+            if (wanted == isRegistered || !isOpen) {
+                return;
+            }
+            try {
+                if (wanted) {
+                    zookeeper.create(registration, new byte[0], Ids.OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL);
+                } else {
+                    zookeeper.delete(registration, -1);
+                }
+            } catch (Exception error) {
+                throw new IllegalStateException(error);
+            }
+            isRegistered = wanted;
         }
 
         private void changed(WatchedEvent event) {
@@ -219,8 +239,8 @@ public final class ZmsService {
         }
 
         /** As ZMS does it: the registration goes first, whatever is still in flight. */
-        void leave() throws Exception {
-            zookeeper.delete(registration, -1);
+        synchronized void leave() {
+            setRegistered(false);
             isOpen = false;
         }
 

@@ -221,7 +221,14 @@ pub(super) async fn plan(
             Todo::Nothing { path, error } => {
                 let refusal = Obstacle::Unreadable { path, reason: error.to_string() };
                 let checks = vec![Check::block("registry", refusal.to_string(), "zmsctl doctor")];
-                (None, Preflight { checks, survey: Survey { refusals: vec![refusal], ..Survey::default() } })
+                (
+                    None,
+                    Preflight {
+                        fence: None,
+                        checks,
+                        survey: Survey { refusals: vec![refusal], ..Survey::default() },
+                    },
+                )
             }
         };
         Ok((TopicPlan { topic, resumes, survey: preflight.survey.clone() }, preflight))

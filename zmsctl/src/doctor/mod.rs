@@ -1,6 +1,7 @@
 //! `zmsctl doctor`: what is wrong, what it means, what to do.
 
 mod estate;
+mod fence;
 mod finding;
 mod kafka;
 mod limits;
@@ -25,7 +26,8 @@ pub(crate) const ABOUT: &str = "\
 Checks that entries can be read, refer to things that exist and agree with one another; that every cluster answers and
 is the one that is meant; that clients can be opened with the settings of every topic and group; and that every topic
 exists on its cluster, has leaders, and has limits that fit: those of brokers, topics, and producers by the registry.
-Also reports unread records on clusters that neither a topic nor its group points to.
+Also reports unread records on clusters that neither a topic nor its group points to, and writes to a cluster that
+a topic has left.
 Names topics and groups that a cluster has and the registry lacks, and consumers that a migration has left behind.
 Compares the registered consumers of each group with its members at the brokers.
 Nothing is changed. A finding that applies to several entries is printed once; --output json lists each.
@@ -71,13 +73,14 @@ impl DoctorArgs {
         let (estate, mut findings) = Estate::read(&admin, self).await?;
         findings.extend(registry::check(&estate));
         findings.extend(spelling::check(&estate));
-        let ((clusters, responding), unread, members) = futures_util::future::join3(
+        let ((clusters, responding), unread, members, fences) = futures_util::future::join4(
             kafka::check(&estate, context.wait()),
             unread::check(context, &estate, self),
             members::check(&admin, &estate, context.wait()),
+            fence::check(context, &estate, self),
         )
         .await;
-        findings.extend(clusters.into_iter().chain(unread).chain(members));
+        findings.extend(clusters.into_iter().chain(unread).chain(members).chain(fences));
         findings.extend(migration::check(context, &estate, self, &responding).await?);
         findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));
         Ok((estate.scope, findings))

@@ -40,7 +40,12 @@ pub(super) fn judge(
     }
     findings.extend(replicas(&subject, info.replication, number(settings, "min.insync.replicas")));
     let client = number(&meta.properties, "message.max.bytes").unwrap_or(CLIENT_LIMIT);
-    findings.extend(sizes(&subject, cluster, client, number(settings, "max.message.bytes")));
+    findings.extend(match number(settings, "max.message.bytes") {
+        Some(limit) if zms_core::migration::is_fence_config(settings) => {
+            Some(super::fence::fenced(name.as_str(), cluster, &format!("max.message.bytes is {limit}")))
+        }
+        limit => sizes(&subject, cluster, client, limit),
+    });
     if settings.get("unclean.leader.election.enable").is_some_and(|value| value == "true") {
         findings.push(
             Finding::warning(&subject, "unclean.leader.election.enable is true")
@@ -95,11 +100,6 @@ fn replicas(subject: &str, replicas: i32, in_sync: Option<u64>) -> Option<Findin
 
 fn sizes(subject: &str, cluster: &str, client: u64, topic: Option<u64>) -> Option<Finding> {
     match topic? {
-        0 => Some(
-            Finding::error(subject, format!("is closed on cluster {cluster}: max.message.bytes is 0"))
-                .means("every send is refused; a topic is closed on the cluster that it was moved away from")
-                .todo("look whether the topic should live elsewhere; if not, give max.message.bytes its old value"),
-        ),
         topic if topic < client => Some(
             Finding::warning(subject, format!("max.message.bytes is {topic}, below the clients' message.max.bytes of {client}"))
                 .means("messages between the two are taken by the client and refused by the broker, and so are full batches of smaller ones unless `batchSize` is set below")

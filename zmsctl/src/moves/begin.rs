@@ -47,7 +47,9 @@ pub(crate) struct MigrateArgs {
 impl MigrateArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, Failure> {
         if !self.plan {
-            return follow(&self.name, self.start_or_resume(context), Wish::Moves, context.output()).await;
+            let report =
+                follow(&self.name, self.start_or_resume(context), Wish::Moves, context.output()).await?;
+            return Ok(super::fence::add_to_report(context, &self.name, report).await);
         }
         let moves = self.moves(context).await?;
         let current = context.admin().await?.topic(&self.name).await?.cluster;

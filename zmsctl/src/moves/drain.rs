@@ -73,7 +73,7 @@ impl DrainArgs {
             ended.topics.iter().any(|it| matches!(it.state, TopicState::Waiting | TopicState::Moving(_)));
         let inventory =
             if was_interrupted { None } else { self.inventory(&self.moves(context).await?).await? };
-        Ok(self.result(&ended, inventory.as_ref()))
+        Ok(super::fence::add_to_drain_report(context, &ended, self.result(&ended, inventory.as_ref())).await)
     }
 
     /// Forced mode does not query the source.

@@ -7,6 +7,7 @@
 pub(crate) mod begin;
 pub(crate) mod checklist;
 pub(crate) mod drain;
+mod fence;
 mod follow;
 mod options;
 mod picture;
@@ -174,7 +175,8 @@ impl RunArgs {
             self.check(&moves, &[&permits.skip[..], &without_offsets].concat()).await?;
             Ok(moves.resume_without_offsets(&self.topic, permits, without_offsets))
         };
-        follow(&self.topic, run, wish, context.output()).await
+        let report = follow(&self.topic, run, wish, context.output()).await?;
+        Ok(fence::add_to_report(context, &self.topic, report).await)
     }
 
     /// A misspelt group would be waited for as before.

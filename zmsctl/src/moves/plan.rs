@@ -52,6 +52,7 @@ impl Plan {
             "from": self.from.as_str(),
             "to": self.to.as_str(),
             "mode": self.mode.to_string(),
+            "fence": self.preflight.fence.map(|kind| kind.to_string()),
             "canBegin": self.can_begin(),
             "resumes": self.resumes.as_ref().map(ToString::to_string),
             "steps": self.steps().map(step).collect::<Vec<_>>(),

@@ -40,7 +40,9 @@ pub(super) fn what_happens((mode, phase): (&Mode, &Phase), from: &str, to: &str)
         Phase::Drain => {
             format!("producers are on {to}; each group consumes its backlog on {from}, then follows")
         }
-        Phase::Closing => format!("{from} is closed for writes, and late messages are consumed"),
+        Phase::Closing => {
+            format!("{from} is closed for writes if it can be fenced, and late messages are consumed")
+        }
         Phase::Unknown(what) => format!("{what} is not known to this version"),
     }
 }

@@ -1,4 +1,4 @@
-//! A topic with `max.message.bytes=0` takes nothing from anybody, and is whole in every other way.
+//! A topic with the config fence rejects every record, and works in every other way.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,7 +58,10 @@ fn a_closed_topic_takes_no_record_while_reading_and_replication_go_on_and_it_ope
 
     let closed = own_settings(&kafka);
     let differs = |name: &String| before.get(name) != closed.get(name);
-    assert_eq!(closed.keys().filter(|name| differs(name)).collect::<Vec<_>>(), ["max.message.bytes"]);
+    assert_eq!(
+        closed.keys().filter(|name| differs(name)).collect::<Vec<_>>(),
+        ["compression.type", "max.message.bytes"]
+    );
 
     let open = BrokerAction::Open { cluster: cluster(), previous: Some("70000".to_owned()) };
     broker.carry_out(&topic(NAME), &open, LIMIT).unwrap();

@@ -27,6 +27,7 @@
 //! | R | [`Record`], less than 2 KiB, never deleted | all three machines |
 //! | `R/offsets` | [`Marks`] | the coordinator |
 //! | `R/g-<group>` | [`GroupPart`] | the coordinator, and members when the group moves |
+//! | `R/g-upgrade-zmsctl-to-migrate-this-topic` | the guard against coordinators of version 0.1.0 | the driver, by [`Write::guarded`] |
 //! | `R/history` | [`History`]: the marks of past moves, for readers that come late; bounded | the coordinator |
 //! | the registration of a client | [`RegistrationData`](crate::registration::RegistrationData) with an [`Ack`] | its owner |
 //!

@@ -219,6 +219,16 @@ impl Record {
         (chosen_for == *cluster).then(|| fence.kind())
     }
 
+    /// The fence that a completed migration has left on its source. `None` if the operator ended the migration before the
+    /// fence was confirmed.
+    pub fn source_fence(&self) -> Option<FenceKind> {
+        let source = self.from.as_ref()?;
+        if self.closed.from {
+            return Some(self.write_fence(source).map_or(FenceKind::Config, |fence| fence.kind()));
+        }
+        (!self.closed.previous.contains_key(source)).then_some(FenceKind::Unfenced)
+    }
+
     /// Records that `cluster` accepts writes again.
     pub fn forget_fence(&mut self, cluster: &ClusterName) {
         self.set_write_fence(cluster, None);

@@ -260,7 +260,8 @@ impl KafkaMoves {
                 view.has_allow = acl.adds_allow && exists(FenceAcl::AllowAll)?;
             }
             if views.iter().any(|(_, view)| !view.has_deny) {
-                self.check_acls_are_visible(topic, timeout).map_err(acl_error)?;
+                self.check_acls_are_visible(topic, timeout)
+                    .map_err(|code| with_right(code, "Describe on the cluster"))?;
             }
         }
         Ok(views.into_iter().map(|(_, view)| view).collect())

@@ -50,17 +50,13 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 impl Target<'_> {
     async fn producers(&self) -> Check {
         let context = self.context;
-        let verdict = if self.is_fenced() {
-            Verdict::Unknown("the fence of an earlier migration still denies all writes".to_owned())
-        } else {
-            match (&self.principal, self.shared_write().await) {
-                (Some(principal), Some(true)) => Verdict::Allowed(principal.clone()),
-                // A principal that cannot write on the source either is not the one that producers use.
-                (Some(principal), Some(false)) if self.may_write(context.source).await != Some(false) => {
-                    Verdict::Denied(format!("it is denied to {principal}"))
-                }
-                _ => by_acls(self.acls, Operation::Write, !context.world.producers.is_empty()),
+        let verdict = match (&self.principal, self.shared_write().await) {
+            (Some(principal), Some(true)) => Verdict::Allowed(principal.clone()),
+            // A principal that cannot write on the source either is not the one that producers use.
+            (Some(principal), Some(false)) if self.may_write(context.source).await != Some(false) => {
+                Verdict::Denied(format!("it is denied to {principal}"))
             }
+            _ => by_acls(self.acls, Operation::Write, !context.world.producers.is_empty()),
         };
         self.result("producers", &format!("Write on topic {}", context.topic), verdict)
     }
@@ -84,7 +80,10 @@ impl Target<'_> {
     /// Brokers report rights only from Kafka 2.3, and only on existing topics. Otherwise the ACLs decide.
     async fn shared_write(&self) -> Option<bool> {
         let (context, principal) = (self.context, self.principal.as_ref()?);
-        if let Some(reported) = self.may_write(context.target).await {
+        // The listed ACLs omit those of the fence, whereas the brokers would apply them.
+        if !self.is_fenced()
+            && let Some(reported) = self.may_write(context.target).await
+        {
             return Some(reported);
         }
         let acls = self.acls?;

@@ -29,6 +29,8 @@ pub(super) struct Context<'a> {
     /// The registry's state, and the broker responses that the coordinator requested.
     pub(super) world: &'a World,
     pub(super) clusters: &'a Clusters,
+    /// Set by the check `write-fence`.
+    pub(super) fence: std::sync::OnceLock<crate::moves::FenceKind>,
     pub(super) shared: &'a Shared,
     pub(super) batch: &'a Batch,
 }

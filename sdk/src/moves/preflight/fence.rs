@@ -86,6 +86,7 @@ async fn source_fence(context: &Context<'_>) -> Vec<Check> {
             return vec![Check::block(FENCE, format!("cannot fence {source}: {reason}"), remedy)];
         }
     };
+    context.fence.get_or_init(|| fence.kind());
     let mut checks = vec![chosen(context, &support, &fence)];
     checks.extend(java(context, &support, fence.kind()));
     checks

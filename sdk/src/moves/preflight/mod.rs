@@ -55,6 +55,8 @@ pub struct Preflight {
     pub checks: Vec<Check>,
     /// The same results without those that passed: blocks are refusals, and the others are warnings.
     pub survey: Survey,
+    /// The write fence that the source will get; `None` if it cannot be chosen yet.
+    pub fence: Option<super::FenceKind>,
 }
 
 impl Preflight {
@@ -103,12 +105,22 @@ pub(super) async fn run(
         survey::name_missing_right(topic, refusal);
     }
     let is_checkable = !survey.refusals.iter().any(survey::prevents_checks);
-    let mut preflight = Preflight { checks: survey::results(topic, &survey), survey };
+    let mut preflight = Preflight { checks: survey::results(topic, &survey), survey, fence: None };
     let Some(entry) = world.topic.as_ref().filter(|_| is_checkable) else { return preflight };
     let (source, target) = (&entry.value.cluster, &options.to);
-    let context =
-        Context { topic, source, target, options, world: &world, clusters: &shared.clusters, shared, batch };
+    let context = Context {
+        topic,
+        source,
+        target,
+        options,
+        world: &world,
+        clusters: &shared.clusters,
+        fence: std::sync::OnceLock::new(),
+        shared,
+        batch,
+    };
     let checks = run_checks(&context).await;
+    preflight.fence = context.fence.get().copied();
     if checks.iter().any(|check| check.name == super::target::SETTINGS) {
         // These results cover the settings that the coordinator compares.
         preflight.checks.retain(|check| check.name != super::target::SETTINGS);

@@ -1,6 +1,7 @@
 //! Migrations on clusters with old brokers, ACLs, replicas and third-party clients.
 
 mod backlog;
+mod fence;
 mod preflight;
 mod preflight_access;
 mod route;

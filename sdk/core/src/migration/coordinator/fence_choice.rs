@@ -176,10 +176,10 @@ impl Scene<'_> {
         let Some(FenceResponse { support, .. }) = memory.fence_inputs.ask(query)? else { return Ok(None) };
         let fence = support.choose(requested).or_else(|_| support.choose(None)).unwrap_or_default();
         if fence.kind() == FenceKind::Unfenced && self.move_().phase == Phase::Prepare {
-            return Err(wait(Obstacle::NoFence {
+            return Err(Step::Refused(vec![Obstacle::NoFence {
                 cluster: cluster.clone(),
                 reason: strict_refusal(&support),
-            }));
+            }]));
         }
         let purpose = self.purpose(&format!("choose the write fence of {cluster}: {}", fence.kind()));
         let mut record = self.move_().clone();
@@ -190,9 +190,10 @@ impl Scene<'_> {
     /// Strict mode pauses no producer unless the source can be fenced.
     pub(super) fn require_fence(&self, memory: &mut Memory) -> Decision<()> {
         match self.chosen_fence(self.from, memory)?.map(|fence| fence.kind()) {
-            Some(FenceKind::Unfenced) => {
-                Err(wait(Obstacle::NoFence { cluster: self.from.clone(), reason: NEEDS_FENCE.to_owned() }))
-            }
+            Some(FenceKind::Unfenced) => Err(Step::Refused(vec![Obstacle::NoFence {
+                cluster: self.from.clone(),
+                reason: NEEDS_FENCE.to_owned(),
+            }])),
             _ => Ok(()),
         }
     }

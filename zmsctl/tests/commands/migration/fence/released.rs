@@ -1,0 +1,57 @@
+//! Records as version 0.1.0 writes them, and topics as it closes them.
+
+use serde_json::json;
+use zms_integration_tests::services::require_services;
+
+use super::*;
+
+fn record(phase: &str, mode: &str, closed: &Value) -> Value {
+    json!({
+        "schema": 1, "id": "m0123456789abcdef", "phase": phase, "mode": mode, "round": 0, "from": "a", "to": "b",
+        "topicVersion": 0, "closed": closed, "wasClosed": false, "legacy": false, "holdLimitMs": 10_000,
+        "coordinator": "zmsctl", "startedAt": 0, "history": [],
+    })
+}
+
+#[test]
+fn a_topic_closed_with_limit_0_is_reopened() {
+    if !require_services() {
+        return;
+    }
+    for command in ["topic reopen TOPIC --cluster a", &format!("topic migrate TOPIC --to a {QUICK}")] {
+        let fixture =
+            Fixture::new(Shared::get().a(), &[("max.message.bytes", "0"), ("compression.type", "gzip")]);
+        fixture.run("topic create TOPIC --cluster b --partitions 1").expect(0);
+        fixture.run("topic set TOPIC --cluster b --force").expect(0);
+        fixture.set_record(&record(
+            "idle",
+            "ordered",
+            &json!({ "from": true, "to": false, "prev": { "a": "2000000" } }),
+        ));
+        fixture.run(command).expect(0);
+        assert_eq!(fixture.settings(), ["compression.type=gzip", "max.message.bytes=2000000"]);
+    }
+}
+
+#[test]
+fn a_resumed_migration_chooses_a_safe_fence() {
+    if !require_services() {
+        return;
+    }
+    let started = |source, mode| {
+        let fixture = Fixture::new(source, &[]);
+        fixture.run("topic create TOPIC --cluster b --partitions 1").expect(0);
+        fixture.set_record(&record("init", mode, &json!({ "from": false, "to": false, "prev": {} })));
+        fixture
+    };
+    let current = started(Shared::get().a(), "strict");
+    assert_eq!(current.migrate("--to b --mode strict"), "config");
+    assert!(current.is_guarded() && current.settings() == FENCE_SETTINGS);
+    assert_eq!(started(Shared::oldest(), "ordered").migrate("--to b"), "unfenced");
+
+    let strict = started(Shared::oldest(), "strict");
+    let refusal = strict.run("migrate resume TOPIC").expect(5).stderr;
+    assert_contains(&refusal, "strict mode needs a write fence");
+    assert_contains(&strict.node(""), r#""round":0"#);
+    strict.run_remedy(&refusal, "migrate abort");
+}
