@@ -13,12 +13,14 @@ use super::{
     super::{
         config::Settings,
         error::{coded, deadline, failure, reported, translated},
-        native::{Consumer, ErrorCode},
+        native::{Consumer, ErrorCode, position},
         tokens::{Tokens, are_wanted},
     },
     KafkaMoves,
 };
 use crate::engine::port::{EngineError, FailureKind, OpenError};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether a stretch of a partition's log holds any message, for one who moves nothing.
 pub(in crate::kafka) fn has_messages(
@@ -60,7 +62,7 @@ impl KafkaMoves {
                 let reason = format!("{topic}/{partition} was not read from {from} to {to} in time");
                 return Err(failure(FailureKind::Unreachable, reason));
             }
-            match reader.poll(left, |message| message.offset() < to) {
+            match reader.poll(left.min(POLL_INTERVAL), |message| message.offset() < to) {
                 Some(Ok(is_inside)) => return Ok(is_inside),
                 // At the end of what transactions let be read; one that is open may yet add to what is asked about.
                 Some(Err(error)) if error.code == ErrorCode::PARTITION_EOF => {
@@ -69,6 +71,8 @@ impl KafkaMoves {
                 // librdkafka looks up the coordinator of any `group.id`. Fetching from an explicit offset does not need it.
                 Some(Err(error)) if error.code == ErrorCode::GROUP_AUTHORIZATION_FAILED => {}
                 Some(Err(error)) => return Err(reported(&error)),
+                // There is no end-of-partition event while transaction markers keep arriving.
+                None if position(reader.client(), topic.as_str(), partition) >= Some(to) => return Ok(false),
                 None => {}
             }
         }
