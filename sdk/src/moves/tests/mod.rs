@@ -8,6 +8,7 @@ mod cluster;
 mod groups;
 mod mortal;
 mod notice;
+mod recovery;
 mod resumption;
 
 use zms_core::name::{ClusterName, GroupName, TopicName};

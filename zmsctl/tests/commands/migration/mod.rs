@@ -4,6 +4,7 @@ mod backlog;
 mod fence;
 mod preflight;
 mod preflight_access;
+mod recovery;
 mod route;
 mod target;
 mod verification;

@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use super::{
-    BrokerAction, Fix, Obstacle, Step, Task, Writes,
+    BrokerAction, Fix, Obstacle, Permits, Step, Task, Writes,
     memory::Memory,
     refusal::{Overrides, Refusal, Remedy, Stopped},
     scene::{Decision, Scene, wait},
@@ -288,7 +288,12 @@ impl Scene<'_> {
         let current = match task {
             Task::Abort => Remedy::Abort,
             Task::Move(_) | Task::Resume => Remedy::Resume(Overrides {
-                permits: self.permits.clone(),
+                permits: Permits {
+                    // It has no effect before the cutover, so it is not recommended there.
+                    accept_stragglers: self.permits.accept_stragglers
+                        && !self.move_().phase.is_before_the_flip(),
+                    ..self.permits.clone()
+                },
                 without_offsets: self.without_offsets.to_vec(),
             }),
         };

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{BrokerAction, Fact, Obstacle, Permits, obstacle::asked, scene::said};
+use super::{BrokerAction, Fact, Obstacle, Permits, Warning, obstacle::asked, scene::said};
 use crate::{
     migration::{Phase, Record},
     name::{ClusterName, GroupName, TopicName, shell_quoted},
@@ -265,9 +265,11 @@ impl Stopped {
             Phase::Closing => format!("producers write to {}", name(record.kept())),
             _ => format!("producers write to {from}"),
         };
+        let downgrade =
+            if record.is_downgraded() { format!("; {}", Warning::Downgraded) } else { String::new() };
         Self {
             topic: topic.clone(),
-            state: format!("the migration stopped in phase {}; {traffic}", record.phase),
+            state: format!("the migration stopped in phase {}; {traffic}{downgrade}", record.phase),
             alternative: Remedy::avoiding(&refusals, record, &current).filter(|remedy| *remedy != current),
             retry: Some(current),
             refusals,

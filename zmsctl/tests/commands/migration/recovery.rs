@@ -1,0 +1,364 @@
+//! Migrations that meet a refusal, a registry limit or an outage after they have started.
+
+use std::{
+    io::{BufRead, BufReader},
+    path::Path,
+    process::Child,
+};
+
+use rdkafka::{
+    ClientConfig,
+    admin::{AdminClient, AdminOptions, NewPartitions},
+    client::DefaultClientContext,
+};
+use tokio::runtime::Runtime;
+use zms_core::{
+    migration::{Ack, AckPhase, PROTO, Phase, Record},
+    registration::{RegistrationData, Role},
+};
+use zms_integration_tests::{
+    proxy::Proxy,
+    services::{KafkaCluster, Shared, ZooKeeperServer, require_services, require_services_and_jdk},
+    wait::await_that,
+};
+use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions, port::Registry};
+
+use crate::operator::{Ended, Operator, end, interrupt};
+
+const QUICK: [&str; 4] = ["--replica-lag", "1s", "--linger", "1s"];
+/// The starts of the lines that offer a command.
+const AFTER_FIX: &str = "fix this, then run";
+const WITHOUT_FIX: &str = "or ";
+
+/// A topic on cluster a with a group of the same name. On the cluster with an authorizer its user has all rights.
+struct Fixture {
+    operator: Operator,
+    name: String,
+    user: String,
+    registry: ZooKeeper,
+    runtime: Runtime,
+}
+
+impl Fixture {
+    fn new(operator: Operator, source: &KafkaCluster, target: &KafkaCluster) -> Self {
+        let (name, user) = (Shared::unique("recovery"), Shared::unique_user());
+        for (alias, cluster) in [("a", source), ("b", target)] {
+            if cluster.bootstrap() == cluster.direct_bootstrap() {
+                operator.done(&["cluster", "add", alias, "--bootstrap", &cluster.bootstrap()]);
+                continue;
+            }
+            for resource in [&format!("topic {name}"), &format!("group {name}"), "cluster kafka-cluster"] {
+                cluster.acls().add(&format!("allow {user} All {resource}"));
+            }
+            operator.add_cluster_as(&user, alias, cluster);
+        }
+        source.create_topic(&name, 2).unwrap();
+        operator.done(&["topic", "add", &name, "--cluster", "a"]);
+        operator.done(&["group", "add", &name, "--topic", &name]);
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let registry =
+            runtime.block_on(ZooKeeper::connect(ZooKeeperOptions::new(&operator.registry))).unwrap();
+        Self { operator, name, user, registry, runtime }
+    }
+
+    fn plain(operator: Operator) -> Self {
+        Self::new(operator, Shared::get().a(), Shared::get().b())
+    }
+
+    fn with_authorized_source() -> Self {
+        Self::new(Operator::new(), Shared::authorized(), Shared::get().b())
+    }
+
+    fn with_authorized_target() -> Self {
+        Self::new(Operator::new(), Shared::get().a(), Shared::authorized())
+    }
+
+    fn record(&self) -> Option<Record> {
+        let path = format!("/zms/migration/{}", self.name);
+        Record::parse(&path, &self.runtime.block_on(self.registry.read(&path)).unwrap()?.data).unwrap()
+    }
+
+    fn await_phase(&self, phase: &Phase) {
+        await_that(&format!("phase {phase}"), || self.record().is_some_and(|record| record.phase == *phase));
+    }
+
+    /// Registers a producer that acknowledges nothing more, so that the migration waits for it.
+    fn block(&self, ack: Option<Ack>) {
+        let data = RegistrationData { proto: PROTO, ack, ..RegistrationData::new(Role::Producer) }.to_json();
+        let path = format!("/zms/topic/{}/blocker", self.name);
+        self.runtime.block_on(self.registry.register(&path, data.into())).unwrap();
+    }
+
+    fn unblock(&self) {
+        self.runtime
+            .block_on(self.registry.unregister(&format!("/zms/topic/{}/blocker", self.name)))
+            .unwrap();
+    }
+
+    fn migrate(&self, flags: &[&str]) -> Child {
+        self.operator.spawn(&[&["topic", "migrate", &self.name, "--to", "b"], &QUICK[..], flags].concat())
+    }
+
+    /// The ACL that takes a right such as `Read group` away.
+    fn denial(&self, right: &str) -> String {
+        format!("deny {} {right} {}", self.user, self.name)
+    }
+
+    /// Starts a migration, revokes a right once the preflight checks have passed, and waits for the command's end.
+    fn revoking(&self, right: &str, start: impl FnOnce() -> Child) -> Ended {
+        self.block(None);
+        let command = start();
+        self.await_phase(&Phase::Prepare);
+        Shared::authorized().acls().add(&self.denial(right));
+        self.unblock();
+        end(command)
+    }
+
+    /// Starts `zmsctl verify`, which exits with 0 only if every send is acknowledged and consumed once, in order.
+    fn load(&self) -> Child {
+        let name = &self.name;
+        let load = self
+            .operator
+            .spawn(&["verify", "--topic", name, "--group", name, "--count", "1000", "--rate", "40"]);
+        let producers = || self.runtime.block_on(self.registry.children(&format!("/zms/topic/{name}")));
+        await_that("the producer is registered", || !producers().unwrap().unwrap().is_empty());
+        load
+    }
+
+    /// Runs the command that ends the line starting with `start`, through a shell.
+    #[track_caller]
+    fn run_remedy(&self, stopped: &Ended, start: &str) -> Ended {
+        let line = stopped.stderr.lines().rfind(|line| line.trim_start().starts_with(start));
+        let (_, command) =
+            line.and_then(|line| line.rsplit_once(": ")).unwrap_or_else(|| panic!("{stopped:?}"));
+        let mut shell = self.operator.program("/bin/sh");
+        shell.env("PATH", Path::new(env!("CARGO_BIN_EXE_zmsctl")).parent().unwrap());
+        end(shell.args(["-c", &format!("exec {command} {}", QUICK.join(" "))]).spawn().unwrap())
+    }
+
+    #[track_caller]
+    fn assert_idle_and_writable_on(&self, cluster: &str) {
+        assert_eq!(self.record().unwrap().phase, Phase::Idle);
+        for entry in ["topic", "group"] {
+            assert_eq!(self.operator.json(&[entry, "show", &self.name, "-o", "json"])["cluster"], cluster);
+        }
+        self.operator.done(&["produce", &self.name, "afterwards"]);
+    }
+}
+
+#[track_caller]
+fn assert_says(ended: &Ended, parts: &[&str]) {
+    for part in parts {
+        assert!(ended.stderr.contains(part) || ended.stdout.contains(part), "{part}: {ended:?}");
+    }
+}
+
+#[test]
+fn a_refused_close_releases_producers_onto_the_source() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let fixture = Fixture::with_authorized_source();
+    let load = fixture.load();
+    let stopped = fixture.revoking("AlterConfigs topic", || fixture.migrate(&["--mode", "strict"])).expect(5);
+    assert_says(
+        &stopped,
+        &["cluster a refused closing", "needs AlterConfigs on topic", "producers write to a"],
+    );
+    assert!(!stopped.stderr.contains("--accept-stragglers"), "{stopped:?}");
+    assert_eq!(fixture.record().unwrap().round, 1);
+    fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
+    end(load).expect(0);
+    fixture.assert_idle_and_writable_on("a");
+}
+
+#[test]
+fn a_half_applied_fence_is_removed() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let fixture = Fixture::with_authorized_source();
+    let acls = Shared::authorized().acls();
+    let load = fixture.load();
+    let migrate = || fixture.migrate(&["--mode", "strict", "--fence", "acl"]);
+    let stopped = fixture.revoking("AlterConfigs topic", migrate).expect(5);
+    assert_says(&stopped, &["needs AlterConfigs on topic", "producers write to a"]);
+    acls.remove(&fixture.denial("AlterConfigs topic"));
+    assert_eq!(acls.of_topic(&fixture.name), [format!("allow User:{} all", fixture.user)]);
+    end(load).expect(0);
+    fixture.run_remedy(&stopped, AFTER_FIX).expect(0);
+    fixture.assert_idle_and_writable_on("b");
+}
+
+#[test]
+fn the_source_is_reopened_when_the_target_refuses_to_open() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let fixture = Fixture::with_authorized_target();
+    Shared::authorized().create_topic_with(&fixture.name, 2, &[("max.message.bytes", "0")]).unwrap();
+    let load = fixture.load();
+    let stopped = fixture.revoking("AlterConfigs topic", || fixture.migrate(&["--mode", "strict"])).expect(5);
+    assert_says(&stopped, &["cluster b refused opening", "producers write to a"]);
+    fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
+    end(load).expect(0);
+    fixture.assert_idle_and_writable_on("a");
+}
+
+#[test]
+fn a_cluster_drain_names_the_refused_topic_and_migrates_the_others() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let fixture = Fixture::with_authorized_source();
+    let Fixture { operator, name, user, .. } = &fixture;
+    let other = format!("{name}-other");
+    Shared::authorized().acls().add(&format!("allow {user} All topic {other}"));
+    operator.done(&["topic", "create", &other, "--cluster", "a", "--partitions", "1", "--register"]);
+    let drain = [&["cluster", "drain", "a", "--to", "b", "--concurrency", "1"], &QUICK[..]].concat();
+    let drained = fixture.revoking("AlterConfigs topic", || operator.spawn(&drain)).expect(32);
+    assert_says(&drained, &["1 of 2 topics", &format!("zmsctl migrate finish {name} --accept-stragglers")]);
+
+    let stopped = operator.run(&["migrate", "resume", name]).expect(5);
+    operator.run(&["migrate", "abort", name]).expect(5);
+    fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
+    fixture.assert_idle_and_writable_on("b");
+}
+
+#[test]
+fn a_group_can_switch_although_the_target_refuses_its_offsets() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let fixture = Fixture::with_authorized_target();
+    let stopped = fixture.revoking("Read group", || fixture.migrate(&[])).expect(5);
+    assert_says(&stopped, &["needs Read on group", "--without-offsets"]);
+    fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
+    fixture.assert_idle_and_writable_on("b");
+}
+
+#[test]
+fn a_migration_that_version_0_1_0_left_in_cut_gets_out() {
+    if !require_services() {
+        return;
+    }
+    for command in ["abort", "finish"] {
+        let fixture = Fixture::new(Operator::new(), Shared::oldest(), Shared::get().b());
+        let Fixture { operator, name, .. } = &fixture;
+        Shared::get().b().create_topic(name, 2).unwrap();
+        let record = r#"{"schema":1,"id":"m1","phase":"cut","mode":"strict","round":1,"from":"a","to":"b",
+            "topicVersion":0,"closed":{"from":false,"to":false,"prev":{"a":null}},"holdLimitMs":10000,"history":[]}"#;
+        crate::doctor::write(operator, &[(&format!("/zms/migration/{name}"), record)]);
+        if command == "abort" {
+            operator.done(&["migrate", "abort", name]);
+        } else {
+            let stopped = operator.run(&["migrate", "finish", name, "--accept-stragglers"]).expect(5);
+            assert_says(&stopped, &["producers write to a"]);
+            assert!(!stopped.stderr.contains("--accept-stragglers"), "{stopped:?}");
+            fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
+        }
+        fixture.assert_idle_and_writable_on("a");
+    }
+}
+
+#[test]
+fn many_groups_migrate_under_a_small_zookeeper_request_limit() {
+    if !require_services() {
+        return;
+    }
+    let zookeeper = ZooKeeperServer::builder().max_request_bytes(4096).start().unwrap();
+    for mode in ["ordered", "forced"] {
+        let fixture = Fixture::plain(Operator { registry: format!("{}/{mode}", zookeeper.connect_string()) });
+        let Fixture { operator, name, .. } = &fixture;
+        Shared::get().b().create_topic(name, 2).unwrap();
+        // The coordinator does not have to join a broadcast group, which takes seconds.
+        for number in 1..=30 {
+            operator.done(&["group", "add", &format!("{name}-{number}"), "--topic", name, "--broadcast"]);
+        }
+        end(fixture.migrate(&["--mode", mode])).expect(0);
+        let groups = operator.json(&["group", "list", "-o", "json"]);
+        assert_eq!(groups.as_array().unwrap().iter().filter(|group| group["cluster"] == "b").count(), 31);
+        fixture.assert_idle_and_writable_on("b");
+    }
+}
+
+#[test]
+fn a_write_that_cannot_be_split_is_a_permanent_error() {
+    if !require_services() {
+        return;
+    }
+    let zookeeper = ZooKeeperServer::builder().max_request_bytes(1500).start().unwrap();
+    let fixture = Fixture::plain(Operator { registry: zookeeper.connect_string() });
+    add_partitions(&fixture, 150);
+    let stopped = end(fixture.migrate(&[])).expect(5);
+    assert_says(&stopped, &["raise jute.maxbuffer", "phase init"]);
+    fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
+    fixture.assert_idle_and_writable_on("a");
+}
+
+#[test]
+fn a_pause_during_a_registry_outage_is_reported_as_not_measured() {
+    if !require_services() {
+        return;
+    }
+    for output in ["table", "json"] {
+        let fixture = Fixture::plain(Operator::new());
+        let zookeeper = Shared::get().zookeeper();
+        let proxy = Proxy::start(zookeeper.port()).unwrap();
+        let registry = fixture.operator.registry.replace(&zookeeper.connect_string(), &proxy.address());
+        fixture.block(None);
+        let mut command = fixture.migrate(&["--zk", &registry, "--hold-limit", "60s", "-o", output]);
+        let mut progress = BufReader::new(command.stderr.take().unwrap()).lines().map(Result::unwrap);
+        fixture.await_phase(&Phase::Prepare);
+        fixture.block(Some(Ack::of(&fixture.record().unwrap(), AckPhase::Prepare)));
+        fixture.await_phase(&Phase::Fence);
+        proxy.cut();
+        assert!(progress.any(|line| line.contains("registry unavailable")));
+        fixture.unblock();
+        proxy.restore().unwrap();
+        let ended = end(command).expect(0);
+        if output == "json" {
+            assert_eq!(ended.json(&[])["holdMeasured"], false, "{ended:?}");
+        } else {
+            assert_says(&ended, &["a pause was not measured"]);
+        }
+    }
+}
+
+fn add_partitions(fixture: &Fixture, total: usize) {
+    let admin: AdminClient<DefaultClientContext> =
+        ClientConfig::new().set("bootstrap.servers", Shared::get().a().bootstrap()).create().unwrap();
+    let partitions = NewPartitions::new(&fixture.name, total);
+    let added = fixture.runtime.block_on(admin.create_partitions([&partitions], &AdminOptions::new()));
+    added.unwrap().remove(0).unwrap();
+    let produce = ["produce", &fixture.name, "new partition", "--partition", &(total - 1).to_string()];
+    await_that("the new partition accepts a record", || fixture.operator.run(&produce).code == 0);
+}
+
+/// Without a refresh the group waits five minutes, which exceeds the timeout of `end`.
+#[test]
+fn consumers_find_partitions_added_before_and_during_a_migration() {
+    if !require_services() {
+        return;
+    }
+    let fixture = Fixture::plain(Operator::new());
+    let Fixture { operator, name, .. } = &fixture;
+    Shared::get().b().create_topic(name, 4).unwrap();
+    let consumer = operator.spawn(&["consume", name]);
+    let has_no_lag = || {
+        let partitions = operator.json(&["group", "lag", name, "-o", "json"]);
+        partitions.as_array().unwrap().iter().all(|partition| partition["lag"] == 0)
+    };
+    operator.done(&["produce", name, "first"]);
+    await_that("the consumer has joined", has_no_lag);
+    add_partitions(&fixture, 3);
+    fixture.block(None);
+    let command = fixture.migrate(&[]);
+    await_that("the third partition is consumed in prepare", has_no_lag);
+    add_partitions(&fixture, 4);
+    fixture.unblock();
+    end(command).expect(0);
+    interrupt(&consumer);
+    assert_eq!(end(consumer).expect(0).stdout.matches("new partition").count(), 2);
+}
