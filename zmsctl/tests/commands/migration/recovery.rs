@@ -40,19 +40,21 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn new(operator: Operator, source: &KafkaCluster, target: &KafkaCluster) -> Self {
+    /// `None` stands for the cluster with an authorizer.
+    fn new(operator: Operator, source: Option<&KafkaCluster>, target: Option<&KafkaCluster>) -> Self {
         let (name, user) = (Shared::unique("recovery"), Shared::unique_user());
         for (alias, cluster) in [("a", source), ("b", target)] {
-            if cluster.bootstrap() == cluster.direct_bootstrap() {
+            if let Some(cluster) = cluster {
                 operator.done(&["cluster", "add", alias, "--bootstrap", &cluster.bootstrap()]);
                 continue;
             }
+            let cluster = Shared::authorized();
             for resource in [&format!("topic {name}"), &format!("group {name}"), "cluster kafka-cluster"] {
                 cluster.acls().add(&format!("allow {user} All {resource}"));
             }
             operator.add_cluster_as(&user, alias, cluster);
         }
-        source.create_topic(&name, 2).unwrap();
+        source.unwrap_or_else(|| Shared::authorized()).create_topic(&name, 2).unwrap();
         operator.done(&["topic", "add", &name, "--cluster", "a"]);
         operator.done(&["group", "add", &name, "--topic", &name]);
         let runtime =
@@ -63,15 +65,15 @@ impl Fixture {
     }
 
     fn plain(operator: Operator) -> Self {
-        Self::new(operator, Shared::get().a(), Shared::get().b())
+        Self::new(operator, Some(Shared::get().a()), Some(Shared::get().b()))
     }
 
     fn with_authorized_source() -> Self {
-        Self::new(Operator::new(), Shared::authorized(), Shared::get().b())
+        Self::new(Operator::new(), None, Some(Shared::get().b()))
     }
 
     fn with_authorized_target() -> Self {
-        Self::new(Operator::new(), Shared::get().a(), Shared::authorized())
+        Self::new(Operator::new(), Some(Shared::get().a()), None)
     }
 
     fn record(&self) -> Option<Record> {
@@ -244,18 +246,22 @@ fn a_migration_that_version_0_1_0_left_in_cut_gets_out() {
         return;
     }
     for command in ["abort", "finish"] {
-        let fixture = Fixture::new(Operator::new(), Shared::oldest(), Shared::get().b());
+        let fixture = Fixture::new(Operator::new(), Some(Shared::oldest()), Some(Shared::get().b()));
         let Fixture { operator, name, .. } = &fixture;
         Shared::get().b().create_topic(name, 2).unwrap();
         let record = r#"{"schema":1,"id":"m1","phase":"cut","mode":"strict","round":1,"from":"a","to":"b",
             "topicVersion":0,"closed":{"from":false,"to":false,"prev":{"a":null}},"holdLimitMs":10000,"history":[]}"#;
-        crate::doctor::write(operator, &[(&format!("/zms/migration/{name}"), record)]);
+        let offsets = r#"{"schema":1,"id":"m1","drainTo":[],"finalTo":[],"baseStart":[0,0]}"#;
+        let path = format!("/zms/migration/{name}");
+        crate::doctor::write(operator, &[(&path, record), (&format!("{path}/offsets"), offsets)]);
         if command == "abort" {
             operator.done(&["migrate", "abort", name]);
         } else {
             let stopped = operator.run(&["migrate", "finish", name, "--accept-stragglers"]).expect(5);
             assert_says(&stopped, &["producers write to a"]);
             assert!(!stopped.stderr.contains("--accept-stragglers"), "{stopped:?}");
+            let stopped = fixture.run_remedy(&stopped, AFTER_FIX).expect(5);
+            assert_eq!(fixture.record().unwrap().round, 1, "producers were paused again");
             fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
         }
         fixture.assert_idle_and_writable_on("a");

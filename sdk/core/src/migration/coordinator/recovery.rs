@@ -59,6 +59,12 @@ impl Recovery {
     /// Returns the refusals that a step waits for.
     pub(super) fn blocking(&self, step: &Step) -> Vec<Refusal> {
         let Step::Wait(obstacles) = step else { return Vec::new() };
+        if let [Obstacle::NoFence { cluster, reason }] = &obstacles[..] {
+            return vec![Refusal::of_action(
+                BrokerAction::Close { cluster: cluster.clone() },
+                reason.clone(),
+            )];
+        }
         let blocks = |refusal: &&Refusal| obstacles.iter().any(|obstacle| refusal.causes(obstacle));
         self.refusals.iter().filter(blocks).cloned().collect()
     }
@@ -212,6 +218,11 @@ impl Scene<'_> {
         self.await_requests(BrokerAction::LIMIT.min(self.settings.rest), memory)?;
         let mut record = self.move_().clone().with_rollback(None);
         record.forget_fence(self.from);
+        if let Some(mut plan) = record.fence_plan() {
+            // The next attempt validates the fence again before it pauses producers.
+            (plan.chosen, plan.is_saved) = (None, false);
+            record.set_fence_plan(&plan);
+        }
         // Strict mode cannot continue with a target that it opened before the source was closed.
         if self.move_().rollback() == Some(Rollback::Abort) || self.may_have_opened()? {
             let cause = memory.recovery.cause.clone();
