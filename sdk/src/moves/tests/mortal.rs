@@ -1,4 +1,4 @@
-//! A registry's client whose program is killed at one of its writes.
+//! A registry's client whose program is killed at one of its writes, or whose transactions have a size limit.
 
 use std::sync::{
     Weak,
@@ -19,12 +19,23 @@ pub(super) struct Mortal {
     inner: MemoryRegistry,
     writes_left: AtomicUsize,
     died: Notify,
+    max_ops: usize,
 }
 
 impl Mortal {
     /// Dies at the write after so many.
     pub(super) fn after(writes: usize, registry: &MemoryRegistry) -> Self {
-        Self { inner: registry.connect(), writes_left: AtomicUsize::new(writes), died: Notify::new() }
+        Self {
+            inner: registry.connect(),
+            writes_left: AtomicUsize::new(writes),
+            died: Notify::new(),
+            max_ops: usize::MAX,
+        }
+    }
+
+    /// Never dies, and rejects transactions with more operations than this.
+    pub(super) fn limited(max_ops: usize, registry: &MemoryRegistry) -> Self {
+        Self { max_ops, ..Self::after(usize::MAX, registry) }
     }
 
     pub(super) async fn death(&self) {
@@ -34,6 +45,9 @@ impl Mortal {
 
 impl Registry for Mortal {
     fn commit(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<(), RegistryError>> {
+        if ops.len() > self.max_ops {
+            return Box::pin(async { Err(RegistryError::Invalid { reason: "too large".to_owned() }) });
+        }
         let lives = |left: usize| left.checked_sub(1);
         if self.writes_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, lives).is_ok() {
             return self.inner.commit(ops);

@@ -127,3 +127,33 @@ async fn a_group_can_be_skipped_in_closing() {
     let report = estate.moves().resume(&topic("orders"), permits).end().await.unwrap();
     assert_eq!(report.skipped, [group("billing")]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_transaction_has_to_hold_all_groups() {
+    for source_is_dead in [false, true] {
+        let (estate, orders) = (Estate::new().await, topic("orders"));
+        estate.brokers.add(&cluster("a"), &orders, &[0, 0]);
+        let add_groups = async |prefix: &str| {
+            for number in 0..40 {
+                let name = group(&format!("{prefix}-{number}"));
+                estate.admin().add_group(&name, Format::Json, &orders, |_| ()).await.unwrap();
+            }
+        };
+        let moves = || {
+            let registry = Arc::new(Mortal::limited(30, &estate.registry));
+            Moves::on(registry, Arc::new(estate.brokers.clone()), Settings::default())
+        };
+        add_groups("early").await;
+        let mut run = moves().start(&orders, to_b());
+        while run.changed().await.expect("it pauses producers").phase != Phase::Fence {}
+        drop(run);
+        add_groups("late").await;
+        moves().resume(&orders, Permits { source_is_dead, ..Permits::default() }).end().await.unwrap();
+        estate.assert_on("b", "a").await;
+        for entry in estate.admin().groups().await.unwrap() {
+            let path = format!("{}/{}", path::GROUPS, entry.name);
+            let node = estate.registry.shared().read(&path).await.unwrap().unwrap();
+            assert_eq!(node.version, 2, "{path} is switched once and rewritten once");
+        }
+    }
+}

@@ -253,7 +253,8 @@ fn a_migration_that_version_0_1_0_left_in_cut_gets_out() {
             "topicVersion":0,"closed":{"from":false,"to":false,"prev":{"a":null}},"holdLimitMs":10000,"history":[]}"#;
         let offsets = r#"{"schema":1,"id":"m1","drainTo":[],"finalTo":[],"baseStart":[0,0]}"#;
         let path = format!("/zms/migration/{name}");
-        crate::doctor::write(operator, &[(&path, record), (&format!("{path}/offsets"), offsets)]);
+        fixture.runtime.block_on(fixture.registry.set(&path, record.into(), 0)).unwrap();
+        crate::doctor::write(operator, &[(&format!("{path}/offsets"), offsets)]);
         if command == "abort" {
             operator.done(&["migrate", "abort", name]);
         } else {
