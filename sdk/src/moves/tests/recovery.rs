@@ -99,7 +99,8 @@ async fn producers_leave_a_closed_source_that_refuses_or_ignores_every_request()
             assert_eq!(run.progress().warnings, [Warning::Downgraded]);
             drop(run);
         }
-        estate.moves().resume(&topic("orders"), Permits::default()).end().await.unwrap();
+        let error = estate.moves().resume(&topic("orders"), Permits::default()).end().await.unwrap_err();
+        assert!(error.to_string().contains("may be out of order"), "{error}");
         estate.assert_on("b", "a").await;
     }
 }

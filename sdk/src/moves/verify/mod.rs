@@ -62,9 +62,15 @@ impl Moves {
                 .map(|check| Obstacle::Unverified { reason: check.detail });
             progress.send_modify(|progress| progress.waits_for = waits_for.collect());
         };
-        let Some(verification) = poll(&self.shared, &report.topic, self.verify_timeout, show).await? else {
+        let Some(mut verification) = poll(&self.shared, &report.topic, self.verify_timeout, show).await?
+        else {
             return Ok(report);
         };
+        // Reported only by the run that ends the migration, because no later action can change it.
+        if verification.is_downgraded && report.ending != Ending::NothingToDo {
+            let remedy = "check the order of their messages around the cutover";
+            verification.checks.push(Check::block("strict-order", Warning::Downgraded.to_string(), remedy));
+        }
         let warnings = verification.with(CheckStatus::Warn).map(|check| Warning::Check(Box::new(check)));
         progress.send_modify(|progress| {
             progress.waits_for.clear();
@@ -134,6 +140,7 @@ struct Verification {
     checks: Vec<Check>,
     /// The groups that have not fully followed, even if the operator accepts that.
     missing: Vec<GroupName>,
+    is_downgraded: bool,
 }
 
 impl Verification {
@@ -217,6 +224,11 @@ impl<'a> Migration<'a> {
                 check.status = CheckStatus::Warn;
             }
         }
-        Verification { target: self.target.clone(), checks, missing }
+        Verification {
+            target: self.target.clone(),
+            checks,
+            missing,
+            is_downgraded: self.record.is_downgraded(),
+        }
     }
 }
