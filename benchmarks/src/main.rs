@@ -6,6 +6,7 @@
 mod allocations;
 mod child;
 mod cluster;
+mod copy;
 mod frame;
 mod job;
 mod registry;
@@ -42,6 +43,8 @@ struct Cli {
 enum Command {
     /// Prints the works, their incumbents and goals.
     List,
+    /// The rate of `--copy-history` beside a plain rdkafka copy loop.
+    Copy(copy::CopyArgs),
     /// Many topics in one process: start, memory, threads, and how soon all follow the registry to other clusters.
     Scale(scale::ScaleArgs),
     /// An instance of the service that `scale` looks at.
@@ -113,6 +116,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
             print!("{}", report::list(works::ALL));
             Ok(())
         }
+        Some(Command::Copy(arguments)) => copy::run(&arguments),
         Some(Command::Scale(arguments)) => scale::run(&arguments),
         Some(Command::Instance { registry, orders }) => scale::serve(&registry, &orders),
         Some(Command::Measure { job }) => {

@@ -77,7 +77,7 @@ fn client(job: &Job, settings: Settings) -> ClientConfig {
     config
 }
 
-fn set_all(config: &mut ClientConfig, settings: Settings) {
+pub(crate) fn set_all(config: &mut ClientConfig, settings: Settings) {
     for (property, value) in settings {
         config.set(*property, *value);
     }

@@ -182,7 +182,7 @@ impl Holdings {
         let is_committed = |slot: &Slot| {
             slot.assignment.as_ref().is_some_and(|assignment| assignment.book().tracker.committed().is_some())
         };
-        is_of_it && self.is_joined() && self.slots().values().all(is_committed)
+        is_of_it && self.is_joined() && (self.awaits_cutover() || self.slots().values().all(is_committed))
     }
 
     /// Whether everything that is held is handled, and committed, up to these marks.

@@ -298,7 +298,7 @@ impl Member {
     }
 
     fn resolve(&mut self) {
-        if self.holdings.unresolved().is_empty() {
+        if self.holdings.unresolved().is_empty() || self.holdings.awaits_cutover() {
             self.search = None;
             return;
         }

@@ -19,7 +19,7 @@ use super::{
     delivery::Origin,
     holdings::Holdings,
     mode::Mode,
-    moving::{arrival_on, place_on},
+    moving::{arrival_on, place_on, start_after_copy},
     options::{Options, max_poll_interval},
     overrides::{properties, usable},
     pool::Pool,
@@ -105,8 +105,10 @@ impl Away {
         let consume_from = told.consume_from.unwrap_or(route.consume_from);
         let moved = self.moved || elsewhere || self.heritage.is_some();
         let arrival = self.heritage.clone().unwrap_or(arrival);
+        let arrives_alone = self.moved && !self.resumes && matches!(mode, Mode::Alone(_));
         let policy = StartOffsetPolicy {
             migration: place_on(route).start,
+            after_copy: start_after_copy(route).filter(|_| arrives_alone),
             consume_from,
             arrival: moved.then_some(arrival),
             explicit: told.start_at.get(route.cluster.name.as_str()).cloned().unwrap_or_default(),

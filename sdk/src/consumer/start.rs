@@ -20,6 +20,8 @@ use crate::engine::port::{ConsumerControl, EngineError, Position};
 pub(super) struct StartOffsetPolicy {
     /// The start offsets of a running migration.
     pub(super) migration: Option<StartRule>,
+    /// The end of the copied history, for a consumer with offsets of its own that has read those records on the source.
+    pub(super) after_copy: Option<StartRule>,
     pub(super) consume_from: ConsumeFrom,
     /// Set if the consumer comes from another cluster; see [`GroupHistory::Switched`].
     pub(super) arrival: Option<Vec<i64>>,
@@ -32,7 +34,7 @@ pub(super) struct StartOffsetPolicy {
 impl StartOffsetPolicy {
     /// The history, unless it depends on the group's offsets.
     fn history(&self) -> Option<GroupHistory<'_>> {
-        match &self.migration {
+        match self.migration.as_ref().or(self.after_copy.as_ref()) {
             Some(rule) => Some(GroupHistory::Migrating(rule)),
             None if self.topic_recreated => Some(GroupHistory::TopicRecreated),
             None => self.arrival.as_deref().map(GroupHistory::Switched),
@@ -41,6 +43,11 @@ impl StartOffsetPolicy {
 }
 
 impl Holdings {
+    /// Returns `true` while a history copy leaves the start offsets unknown.
+    pub(super) fn awaits_cutover(&self) -> bool {
+        self.policy().migration.as_ref().is_some_and(StartRule::is_pending)
+    }
+
     /// Looks up where `partitions` start. Partitions that the cluster does not answer for in time are left out.
     pub(super) fn start_offsets(
         &self,
@@ -48,6 +55,9 @@ impl Holdings {
         partitions: &[i32],
         timeout: Duration,
     ) -> BTreeMap<i32, StartOffset> {
+        if self.awaits_cutover() {
+            return BTreeMap::new();
+        }
         self.look_up(control, partitions, Instant::now() + timeout).unwrap_or_else(|error| {
             self.keep_error(Some(error));
             BTreeMap::new()

@@ -13,6 +13,7 @@ use zms_core::{
     route::ClusterSpec,
 };
 
+pub use super::copy::{CopyError, CopyOffsets, HistoryCopier};
 use super::port::{ClusterAdmin, EngineError, NewTopic, OpenError};
 
 /// The configuration of a topic on one cluster.
@@ -59,6 +60,19 @@ pub trait MoveEngine: Send + Sync + fmt::Debug + 'static {
     /// # Errors
     /// [`OpenError`] when the configuration is refused.
     fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MoveClient>, OpenError>;
+
+    /// Creates a copier for a topic, without waiting for the clusters; `None` if the engine does not offer this.
+    ///
+    /// # Errors
+    /// [`OpenError`] when the configuration is refused.
+    fn history_copier(
+        &self,
+        _topic: &TopicName,
+        _source: &ClusterSpec,
+        _target: &ClusterSpec,
+    ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
+        Ok(None)
+    }
 }
 
 /// A cluster as whoever moves a topic sees it. All calls block, up to about their limit.

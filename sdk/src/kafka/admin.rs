@@ -367,7 +367,7 @@ impl Drop for KafkaAdmin {
     }
 }
 
-fn drop_in_background(clients: impl Send + 'static) {
+pub(super) fn drop_in_background(clients: impl Send + 'static) {
     // Without a thread they are destroyed here, which takes longer and does no harm.
     let _ = thread::Builder::new().name("zms-admin-drop".to_owned()).spawn(move || drop(clients));
 }

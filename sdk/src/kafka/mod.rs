@@ -33,13 +33,16 @@ mod topic_id;
 
 use std::{error::Error, sync::Arc, time::Duration};
 
-use zms_core::{name::ClusterName, route::ClusterSpec};
+use zms_core::{
+    name::{ClusterName, TopicName},
+    route::ClusterSpec,
+};
 
 pub use self::tokens::Token;
 use self::tokens::Tokens;
 
 use crate::engine::{
-    moving::{MoveClient, MoveEngine},
+    moving::{HistoryCopier, MoveClient, MoveEngine},
     port::{
         AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, OpenError,
         ProducerClient, ProducerSpec,
@@ -122,6 +125,15 @@ impl Engine for KafkaEngine {
 }
 
 impl MoveEngine for KafkaEngine {
+    fn history_copier(
+        &self,
+        topic: &TopicName,
+        source: &ClusterSpec,
+        target: &ClusterSpec,
+    ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
+        Ok(Some(Box::new(moving::KafkaCopier::new(topic, source, target, &self.tokens)?)))
+    }
+
     fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MoveClient>, OpenError> {
         Ok(Arc::new(moving::KafkaMoves::open(cluster, &self.tokens)?))
     }

@@ -23,7 +23,7 @@ use zms_core::{
 use super::refusals::query_failed;
 use crate::{
     engine::{
-        moving::{MoveClient, MoveEngine},
+        moving::{CopyError, HistoryCopier, MoveClient, MoveEngine},
         port::{EngineError, FailureKind},
     },
     registry::port::SharedRegistry,
@@ -134,7 +134,22 @@ impl Clusters {
         called.unwrap_or_else(|error| Err(format!("the call broke off: {error}")))
     }
 
-    async fn spec(&self, cluster: &ClusterName) -> Result<ClusterSpec, String> {
+    pub(super) async fn copier(
+        &self,
+        topic: &TopicName,
+        source: &ClusterName,
+        target: &ClusterName,
+    ) -> Result<Box<dyn HistoryCopier>, CopyError> {
+        let (source, target) =
+            tokio::try_join!(self.spec(source), self.spec(target)).map_err(CopyError::Interrupted)?;
+        let copier = self
+            .engine
+            .history_copier(topic, &source, &target)
+            .map_err(|error| CopyError::Refused(error.to_string()))?;
+        copier.ok_or_else(|| CopyError::Refused("this engine cannot copy history".to_owned()))
+    }
+
+    pub(super) async fn spec(&self, cluster: &ClusterName) -> Result<ClusterSpec, String> {
         let path = path::cluster(cluster);
         let node = self.registry.read(&path).await.map_err(|error| error.to_string())?;
         let missing = || format!("cluster {cluster} is not in the registry");

@@ -157,7 +157,7 @@ async fn drain(
     preflights: &Preflights,
 ) -> Result<(), MoveError> {
     let batch = &Arc::<Batch>::default();
-    let topics = topics_of(moves, from, &each.to).await?;
+    let topics = topics_of(moves, from, each).await?;
     let begin =
         |(topic, _): &(TopicName, Todo)| TopicDrain { topic: topic.clone(), state: TopicState::Waiting };
     progress.send_replace(DrainProgress { topics: topics.iter().map(begin).collect() });
@@ -233,7 +233,7 @@ pub(super) async fn plan(
         };
         Ok((TopicPlan { topic, resumes, survey: preflight.survey.clone() }, preflight))
     };
-    stream::iter(topics_of(moves, from, &each.to).await?).map(plan).buffered(CONCURRENCY).try_collect().await
+    stream::iter(topics_of(moves, from, each).await?).map(plan).buffered(CONCURRENCY).try_collect().await
 }
 
 /// Sees one move to its end; its turn is over once the topic is on the target.
@@ -265,7 +265,7 @@ enum Todo {
 async fn topics_of(
     moves: &Moves,
     from: &ClusterName,
-    to: &ClusterName,
+    each: &MoveOptions,
 ) -> Result<Vec<(TopicName, Todo)>, MoveError> {
     let topics =
         Admin::new(Arc::clone(&moves.shared.registry)).topics().await.map_err(|error| match error {
@@ -273,7 +273,7 @@ async fn topics_of(
             error => MoveError::BrokeOff(error.to_string()),
         })?;
     let leaves = |record: &Record| {
-        record.is_running() && record.from.as_ref() == Some(from) && record.to.as_ref() == Some(to)
+        record.is_running() && record.from.as_ref() == Some(from) && record.to.as_ref() == Some(&each.to)
     };
     let mut found = Vec::new();
     for entry in topics {
@@ -282,6 +282,12 @@ async fn topics_of(
             continue;
         };
         let todo = match (moves.record(&topic).await, entry.meta) {
+            // The coordinator refuses it, and names the migration in progress.
+            (Ok(Some(record)), _)
+                if leaves(&record.value) && record.value.history_copy().is_some() != each.copies_history =>
+            {
+                Todo::Move
+            }
             (Ok(Some(record)), _) if leaves(&record.value) => {
                 Todo::Resume(Box::new(Progress::of(&topic, Some(&record.value))))
             }

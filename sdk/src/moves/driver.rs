@@ -18,7 +18,7 @@ use zms_core::{
 };
 
 use super::{
-    MoveError, Moves, Progress, Report, Shared,
+    MoveError, Moves, Progress, Report, Shared, copy,
     facts::look_up,
     following::Following,
     holds::HoldTimer,
@@ -111,6 +111,7 @@ impl Driver {
             gate.check(&self.shared, &self.topic, &self.coordinator, world).await?;
             world = self.read().await?;
         }
+        let mut copier = copy::CopyDriver::new(Arc::clone(&self.shared), &self.topic);
         loop {
             let step = self.coordinator.step(self.shared.now(), &world);
             if let Step::Look(facts) = step {
@@ -126,7 +127,13 @@ impl Driver {
             if !matches!(step, Step::Refused(_)) {
                 self.tell(&world, &step);
             }
+            if matches!(step, Step::Wait(_)) && !self.holds.is_paused() {
+                // Our turn has come, and something else is in the way by now.
+                self.fence = None;
+            }
+            let has_copied = copier.serve(&mut self.coordinator, &world, &step).await;
             match step {
+                Step::Wait(_) if has_copied => {}
                 Step::Look(_) => {}
                 Step::Commit(mut write) => {
                     if let Some(options) = &options {
@@ -262,10 +269,6 @@ impl Driver {
     }
 
     async fn wait(&mut self, world: &World, obstacles: &[Obstacle]) {
-        if !self.holds.is_paused() {
-            // Our turn has come, and something else is in the way by now.
-            self.fence = None;
-        }
         let phase = world.current().map(|record| &record.value.phase);
         let poll = match phase {
             Some(Phase::Fence | Phase::Cut | Phase::Settle) => WHILE_HELD,

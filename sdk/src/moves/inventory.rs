@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_core::{
-    migration::{Check, PastOutcome},
+    migration::{Check, HistoryCopy, PastOutcome},
     name::{ClusterName, TopicName},
     path,
 };
@@ -82,7 +82,11 @@ impl GroupScan {
                     let detail = format!("{cluster} lists only the groups that this principal may describe");
                     self.unknown.push(Check::unknown("consumers", detail, grant_describe("groups", cluster)));
                 }
-                listing.names
+                listing
+                    .names
+                    .into_iter()
+                    .filter(|name| !name.starts_with(HistoryCopy::GROUP_PREFIX))
+                    .collect()
             }
             Err(error) => {
                 self.unknown.push(unreadable("consumers", "the list of groups", cluster, &error));

@@ -65,6 +65,7 @@
 //! What the phases mean, and what to do when one does not end, is in `docs/operations.md`.
 
 mod clusters;
+mod copy;
 mod drain;
 mod driver;
 mod error;
@@ -91,6 +92,7 @@ mod wake;
 mod write_fence;
 
 use std::{
+    num::NonZeroU64,
     sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -123,7 +125,7 @@ pub use self::{
     options::MoveOptions,
     past::PastMove,
     preflight::Preflight,
-    progress::{Answer, ClientProgress, GroupProgress, Progress, Role},
+    progress::{Answer, ClientProgress, CopyProgress, GroupProgress, Progress, Role},
     reopen::ReopenOutcome,
     report::{Ending, Followed, Report},
     run::Run,
@@ -140,6 +142,7 @@ const FENCED: usize = 8;
 #[derive(Debug, Clone)]
 pub struct Moves {
     shared: Arc<Shared>,
+    copy_rate: Option<NonZeroU64>,
     verify_timeout: std::time::Duration,
 }
 
@@ -151,6 +154,7 @@ struct Shared {
     groups: Groups,
     scans: verify::ScanCache,
     fences: Arc<Semaphore>,
+    copies: copy::CopyLimits,
     settings: Settings,
     begun: Instant,
 }
@@ -186,11 +190,22 @@ impl Moves {
                 groups,
                 scans: verify::ScanCache::default(),
                 fences,
+                copies: copy::CopyLimits::new(),
                 settings,
                 begun: Instant::now(),
             }),
             verify_timeout: verify::DEFAULT_TIMEOUT,
+            copy_rate: None,
         }
+    }
+
+    /// Limits the history copies that this handle starts or resumes to so many bytes per second together, counting keys,
+    /// values and headers before compression. With `None`, the default, a new copy is unlimited and a resumed one keeps its
+    /// limit. The limit does not apply while producers are paused.
+    #[must_use]
+    pub fn copy_rate(mut self, bytes_per_second: Option<NonZeroU64>) -> Self {
+        self.copy_rate = bytes_per_second;
+        self
     }
 
     /// What a move would meet: the same conditions that [`start`](Self::start) checks, and nothing written. Cancel safe.
@@ -215,7 +230,9 @@ impl Moves {
         wanted: &MoveOptions,
         batch: &Batch,
     ) -> Result<Preflight, MoveError> {
-        let coordinator = self.coordinator(topic, Task::Move(wanted.to_move()), Permits::default());
+        let coordinator = self
+            .coordinator(topic, Task::Move(wanted.to_move()), Permits::default())
+            .copy_history(wanted.copies_history);
         let world = self.reader().read(topic).await?;
         Ok(preflight::run(&self.shared, topic, wanted, &coordinator, world, batch).await)
     }
@@ -227,7 +244,10 @@ impl Moves {
 
     fn start_in(&self, topic: &TopicName, wanted: MoveOptions, batch: Arc<Batch>) -> Run {
         let task = Task::Move(wanted.to_move());
-        let coordinator = self.coordinator(topic, task, wanted.permits.clone()).choosing_fence(wanted.fence);
+        let coordinator = self
+            .coordinator(topic, task, wanted.permits.clone())
+            .choosing_fence(wanted.fence)
+            .copy_history(wanted.copies_history);
         let (results, preflight) = watch::channel(None);
         let gate = Gate { options: wanted, batch, results };
         let driver =
@@ -267,7 +287,7 @@ impl Moves {
         if was_never_moved && !world.unreadable.contains_key(&path::migration(topic)) {
             return Ok(None);
         }
-        let mut coordinator = self.coordinator(topic, Task::Resume, Permits::default());
+        let mut coordinator = self.coordinator(topic, Task::Resume, Permits::default()).without_copier();
         loop {
             match coordinator.step(self.shared.now(), &world) {
                 Step::Look(facts) => {
@@ -359,7 +379,10 @@ impl Moves {
     }
 
     fn coordinator(&self, topic: &TopicName, task: Task, permits: Permits) -> Coordinator {
-        Coordinator::new(topic.clone(), task, self.shared.settings.clone()).with(permits).choosing_fence(None)
+        Coordinator::new(topic.clone(), task, self.shared.settings.clone())
+            .with(permits)
+            .choosing_fence(None)
+            .with_copier(self.copy_rate)
     }
 
     fn reader(&self) -> Reader<'_> {

@@ -19,6 +19,7 @@ pub struct MoveOptions {
     pub(super) fence: Option<FenceKind>,
     pub(super) accepts_legacy: bool,
     accepted_risks: Vec<Risk>,
+    pub(super) copies_history: bool,
     hold_limit: Duration,
     pub(super) permits: Permits,
 }
@@ -31,6 +32,7 @@ impl MoveOptions {
             mode: Mode::Ordered,
             fence: None,
             accepts_legacy: false,
+            copies_history: false,
             accepted_risks: Vec::new(),
             hold_limit: Duration::from_millis(Record::DEFAULT_HOLD_LIMIT_MS),
             permits: Permits::default(),
@@ -69,6 +71,14 @@ impl MoveOptions {
 
     pub(super) fn accepts(&self, risk: Risk) -> bool {
         self.accepted_risks.contains(&risk)
+    }
+
+    /// Copies the source's retained records to the target before the cutover. Needs ordered or strict mode, and a target that
+    /// is empty or does not exist. [`Moves::copy_rate`](super::Moves::copy_rate) limits the rate.
+    #[must_use]
+    pub fn copy_history(mut self) -> Self {
+        self.copies_history = true;
+        self
     }
 
     /// How long a producer holds what is sent in one attempt at most; 10 s by default. No send fails by it whose own

@@ -126,7 +126,25 @@ impl ClientProgress {
     }
 }
 
+/// The progress of a history copy, in source offsets over all partitions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct CopyProgress {
+    /// The offsets that have been copied.
+    pub copied: u64,
+    /// The offsets that the source retains. Grows while producers send.
+    pub total: u64,
+}
+
 impl Progress {
+    /// Returns the progress of the history copy while the migration waits for it.
+    pub fn copy(&self) -> Option<CopyProgress> {
+        self.waits_for.iter().find_map(|obstacle| match *obstacle {
+            Obstacle::Copying { copied, total } => Some(CopyProgress { copied, total }),
+            _ => None,
+        })
+    }
+
     /// As far as this was read, with what is to be done next.
     pub(super) fn new(topic: &TopicName, world: &World, step: &Step) -> Self {
         let record = world.current().map(|record| &record.value);

@@ -4,7 +4,7 @@ use std::{fmt, path::PathBuf, slice, sync::Arc, time::Duration};
 
 use tokio::{runtime::Handle, time::Instant};
 use zms_core::{
-    migration::PROTO,
+    migration::COPY_PROTO,
     name::{GroupName, TopicName},
     registration::{RegistrationData, Role},
 };
@@ -268,7 +268,7 @@ impl Zms {
         let group = GroupName::new(group)?;
         let seat = self.inner.subscriptions.take(&group)?;
         let registration =
-            RegistrationData { proto: PROTO, broadcast, ..RegistrationData::new(Role::Member) };
+            RegistrationData { proto: COPY_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
         let lease = self.inner.router.member(&group, registration).await?;
         let route = lease.routes.clone();
         let answering =

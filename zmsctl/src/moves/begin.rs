@@ -24,6 +24,7 @@ pub(crate) const EXAMPLES: &str = "\
 Examples:
   zmsctl topic migrate orders --to b --plan         # what would happen, and what speaks against it; changes nothing
   zmsctl topic migrate orders --to b                # moves it, and shows how far it is
+  zmsctl topic migrate orders --to b --copy-history # with its retained records
   zmsctl topic migrate orders --to b --mode strict  # order by key although Java services send, too
   zmsctl topic migrate orders --to b --mode forced  # cluster a is dead
 
@@ -82,16 +83,24 @@ impl MigrateArgs {
             Err(AdminError::Missing { .. } | AdminError::Unreadable(_)) => None,
             record => record?,
         };
-        Ok(record.filter(|record| {
+        let record = record.filter(|record| {
             let is_aborted = record.phase == Phase::Closing && record.tail == record.to;
             let is_requested = record.to.as_ref() == Some(&self.how.to) && record.mode == self.how.mode();
             record.is_running() && !matches!(record.phase, Phase::Unknown(_)) && is_requested && !is_aborted
-        }))
+        });
+        if record.as_ref().is_some_and(|record| record.history_copy().is_some() != self.how.copy_history) {
+            let (topic, started) = (&self.name, if self.how.copy_history { "without" } else { "with" });
+            return Err(Failure::Refused(format!(
+                "{topic}: the migration in progress was started {started} --copy-history; do: zmsctl migrate resume {topic}, \
+                 or before the cutover zmsctl migrate abort {topic}"
+            )));
+        }
+        Ok(record)
     }
 
     /// For a target that the registry knows.
     async fn moves(&self, context: &Context) -> Result<Moves, Failure> {
         context.admin().await?.cluster(&self.how.to).await?;
-        self.patience.moves(context).await
+        Ok(self.patience.moves(context).await?.copy_rate(self.how.copy_rate))
     }
 }

@@ -112,7 +112,7 @@ impl DrainArgs {
         for cluster in [&self.name, &self.how.to] {
             context.admin().await?.cluster(cluster).await?;
         }
-        self.patience.moves(context).await
+        Ok(self.patience.moves(context).await?.copy_rate(self.how.copy_rate))
     }
 
     async fn plans(&self, moves: &Moves, output: Output) -> Result<View, Failure> {

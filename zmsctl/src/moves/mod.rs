@@ -109,6 +109,9 @@ pub(crate) enum Command {
 pub(crate) struct RunArgs {
     /// The topic.
     topic: TopicName,
+    /// Replaces the rate limit of a history copy, in bytes per second, such as 20MiB.
+    #[arg(long, value_parser = options::copy_rate, value_name = "BYTES")]
+    copy_rate: Option<std::num::NonZeroU64>,
     #[command(flatten)]
     patience: PatienceArgs,
 }
@@ -153,7 +156,7 @@ impl Command {
 impl RunArgs {
     /// For a topic that the registry knows, or knew when its move began: a misspelt one has no move, which would look well.
     async fn moves(&self, context: &Context) -> Result<Moves, Failure> {
-        let moves = self.patience.moves(context).await?;
+        let moves = self.patience.moves(context).await?.copy_rate(self.copy_rate);
         let entry = context.admin().await?.topic(&self.topic).await;
         match entry {
             Err(missing) if moves.status(&self.topic).await?.is_none() => Err(missing.into()),

@@ -1,6 +1,6 @@
 //! How a move is to be, on the command line.
 
-use std::time::Duration;
+use std::{num::NonZeroU64, time::Duration};
 
 use clap::{Args, ValueEnum};
 use zms_sdk::{
@@ -51,6 +51,12 @@ pub(crate) struct MoveArgs {
     /// The longest pause of producers in one cutover attempt. After it they resume on the old cluster until the next attempt.
     #[arg(long, default_value = "10s", value_parser = duration, value_name = "DURATION")]
     hold_limit: Duration,
+    /// Copies the retained records to the new cluster before the cutover. Existing groups skip them; new groups read them.
+    #[arg(long)]
+    pub(super) copy_history: bool,
+    /// Limits the copy to so many bytes per second, such as 20MiB, over all topics. Default: unlimited.
+    #[arg(long, value_parser = copy_rate, value_name = "BYTES", requires = "copy_history")]
+    pub(super) copy_rate: Option<NonZeroU64>,
     #[command(flatten)]
     risks: RiskArgs,
 }
@@ -135,6 +141,7 @@ impl MoveArgs {
             Some(FenceArg::Acl) => options.fence(FenceKind::Acl),
             None => options,
         };
+        let options = if self.copy_history { options.copy_history() } else { options };
         if self.legacy { options.accept_legacy() } else { options }
     }
 }
@@ -167,6 +174,13 @@ impl PatienceArgs {
     fn settings(&self) -> Settings {
         Settings { name: operator(), lag: self.replica_lag, linger: self.linger, ..Settings::default() }
     }
+}
+
+pub(super) fn copy_rate(text: &str) -> Result<NonZeroU64, String> {
+    let bytes = zms_core::input::size(text.strip_suffix("/s").unwrap_or(text));
+    bytes
+        .and_then(NonZeroU64::new)
+        .ok_or_else(|| "expected bytes per second above 0, such as 512KiB or 20MiB".to_owned())
 }
 
 /// Who runs a move, as others will read it.

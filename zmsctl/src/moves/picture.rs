@@ -50,8 +50,10 @@ pub(super) fn group(progress: &Progress, group: &GroupProgress) -> String {
 /// What it waits for, each with what to do, and what keeps the run from going on.
 pub(super) fn waits(progress: &Progress) -> Vec<String> {
     let mut lines: Vec<String> = progress.trouble.iter().map(|trouble| visible(trouble)).collect();
-    lines.extend(progress.waits_for.iter().take(OBSTACLES).map(|obstacle| with_remedy(progress, obstacle)));
-    let more = progress.waits_for.len().saturating_sub(OBSTACLES);
+    let obstacles =
+        progress.waits_for.iter().filter(|obstacle| !matches!(obstacle, Obstacle::Copying { .. }));
+    lines.extend(obstacles.clone().take(OBSTACLES).map(|obstacle| with_remedy(progress, obstacle)));
+    let more = obstacles.count().saturating_sub(OBSTACLES);
     if more > 0 {
         lines.push(format!("and {more} more"));
     }
@@ -74,10 +76,26 @@ fn with_remedy(progress: &Progress, obstacle: &Obstacle) -> String {
     }
 }
 
+/// The progress of one or more history copies.
+pub(super) fn copied(copied: u64, total: u64) -> String {
+    let percent = copied.saturating_mul(100).checked_div(total).unwrap_or(100);
+    format!("{copied} of {total} offsets copied ({percent}%)")
+}
+
+/// All of it, for programs.
+pub(super) fn value(progress: &Progress) -> serde_json::Value {
+    let mut value = serde_json::json!(progress);
+    if let Some(copy) = progress.copy() {
+        value["copy"] = serde_json::json!(copy);
+    }
+    value
+}
+
 /// All of it, as lines.
 pub(super) fn lines(progress: &Progress) -> Vec<String> {
     let mut lines = vec![headline(progress)];
     if progress.phase != Phase::Idle {
+        lines.extend(progress.copy().map(|copy| format!("  history  {}", copied(copy.copied, copy.total))));
         if let Some((given, all)) = answers(progress) {
             lines.push(format!("  clients  {given} of {all} are ready"));
         }

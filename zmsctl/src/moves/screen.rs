@@ -13,7 +13,7 @@ use zms_sdk::{
     moves::{Obstacle, Phase, Progress, Warning},
 };
 
-use super::picture::{answers, group, headline, lines, waits};
+use super::picture::{answers, copied, group, headline, lines, value, waits};
 use crate::{
     print::{escape, note},
     text::visible,
@@ -71,6 +71,7 @@ impl Screen {
 pub(super) struct Bars {
     all: MultiProgress,
     head: ProgressBar,
+    copy: Option<ProgressBar>,
     clients: ProgressBar,
     groups: BTreeMap<GroupName, ProgressBar>,
     waits: ProgressBar,
@@ -83,11 +84,22 @@ impl Bars {
         let head = add("{spinner} {msg}  {elapsed}");
         head.enable_steady_tick(TICK);
         let (clients, waits) = (add("  {msg}"), add("{msg}"));
-        Self { all, head, clients, groups: BTreeMap::new(), waits }
+        Self { all, head, copy: None, clients, groups: BTreeMap::new(), waits }
     }
 
     fn show(&mut self, progress: &Progress) {
         self.head.set_message(escape(&headline(progress)));
+        if let Some(copy) = progress.copy() {
+            let bar = self.copy.get_or_insert_with(|| {
+                let bar = ProgressBar::new(copy.total).with_style(style("  [{bar:20}] history  {msg}"));
+                self.all.insert_after(&self.head, bar)
+            });
+            bar.set_length(copy.total);
+            bar.set_position(copy.copied);
+            bar.set_message(copied(copy.copied, copy.total));
+        } else if let Some(bar) = self.copy.take() {
+            bar.finish_and_clear();
+        }
         match answers(progress) {
             Some((given, all)) => {
                 self.clients.set_style(style("  [{bar:20}] {pos} of {len} clients are ready"));
@@ -121,7 +133,7 @@ impl Bars {
 impl Drop for Bars {
     fn drop(&mut self) {
         // What is left to say comes in their place. Each bar by itself: one that ticks would come back.
-        for bar in self.groups.values().chain([&self.head, &self.clients, &self.waits]) {
+        for bar in self.groups.values().chain(&self.copy).chain([&self.head, &self.clients, &self.waits]) {
             bar.finish_and_clear();
         }
         let _ = self.all.clear();
@@ -166,7 +178,7 @@ impl Lines {
         }
         let said = match self.output {
             Output::Table => lines(progress).into_iter().take(news.len()).collect(),
-            Output::Json => vec![json!({ "progress": progress }).to_string()],
+            Output::Json => vec![json!({ "progress": value(progress) }).to_string()],
         };
         self.told = Some(Told { at: now, lines: news });
         said

@@ -60,7 +60,7 @@ pub(super) async fn history(context: &Context, topic: &TopicName) -> Result<View
 }
 
 fn value(progress: &Progress) -> Value {
-    let mut value = json!(progress);
+    let mut value = picture::value(progress);
     value["startedAt"] = json!(utc(progress.started_at_ms));
     value
 }

@@ -10,7 +10,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 use zms_sdk::{
     TopicName,
-    moves::{DrainProgress, Ending, MoveError, Phase, TopicState},
+    moves::{CopyProgress, DrainProgress, Ending, MoveError, Phase, TopicState},
 };
 
 use crate::{print::note, view::Output};
@@ -29,12 +29,19 @@ pub(super) struct Tally {
     /// On the new cluster, while the old one is closed and handled to its end.
     closing: u64,
     moving: u64,
+    /// Offsets of the history copies in progress.
+    copied: u64,
+    to_copy: u64,
 }
 
 impl Tally {
     pub(super) fn of(progress: &DrainProgress) -> Self {
         let mut tally = Self { all: progress.topics.len() as u64, ..Self::default() };
         for topic in &progress.topics {
+            if let Some(copy) = copy_of(&topic.state) {
+                tally.copied += copy.copied;
+                tally.to_copy += copy.total;
+            }
             let count = match &topic.state {
                 TopicState::Waiting => continue,
                 TopicState::Moving(progress) if progress.phase == Phase::Closing => &mut tally.closing,
@@ -49,9 +56,16 @@ impl Tally {
     }
 
     fn text(self) -> String {
-        let Self { all, moved, unverified, failed, closing, moving } = self;
+        let Self { all, moved, unverified, failed, closing, moving, copied, to_copy } = self;
+        let history = if to_copy > 0 {
+            format!("; {}", super::picture::copied(copied, to_copy))
+        } else {
+            String::new()
+        };
         let failed = failed + unverified;
-        format!("{moved} of {all} moved, {closing} there and closing, {moving} on their way, {failed} failed")
+        format!(
+            "{moved} of {all} moved, {closing} there and closing, {moving} on their way, {failed} failed{history}"
+        )
     }
 }
 
@@ -102,6 +116,10 @@ impl Drop for Screen {
     }
 }
 
+fn copy_of(state: &TopicState) -> Option<CopyProgress> {
+    if let TopicState::Moving(progress) = state { progress.copy() } else { None }
+}
+
 fn tell(output: Output, told: &mut BTreeMap<TopicName, String>, progress: &DrainProgress) {
     for topic in &progress.topics {
         let state = match &topic.state {
@@ -110,13 +128,22 @@ fn tell(output: Output, told: &mut BTreeMap<TopicName, String>, progress: &Drain
             TopicState::Ended(report) => super::report::summary(report),
             TopicState::Failed(error) => format!("failed: {error}"),
         };
-        if told.get(&topic.topic) == Some(&state) {
+        // A copy gets one line for each tenth.
+        let copy = copy_of(&topic.state);
+        let key =
+            format!("{state} {:?}", copy.map(|copy| copy.copied.saturating_mul(10).checked_div(copy.total)));
+        if told.get(&topic.topic) == Some(&key) {
             continue;
         }
-        match output {
-            Output::Table => note(&format!("{}: {state}", topic.topic)),
-            Output::Json => note(&json!({ "topic": topic.topic.as_str(), "state": state }).to_string()),
-        }
-        told.insert(topic.topic.clone(), state);
+        let name = topic.topic.as_str();
+        note(&match (output, copy) {
+            (Output::Table, None) => format!("{name}: {state}"),
+            (Output::Table, Some(copy)) => {
+                format!("{name}: {state}, {}", super::picture::copied(copy.copied, copy.total))
+            }
+            (Output::Json, None) => json!({ "topic": name, "state": state }).to_string(),
+            (Output::Json, Some(copy)) => json!({ "topic": name, "state": state, "copy": copy }).to_string(),
+        });
+        told.insert(topic.topic.clone(), key);
     }
 }

@@ -183,6 +183,10 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
                 "restart or stop that producer, or leave its records behind with zmsctl migrate finish {topic} --accept-stragglers"
             )
         }
+        Obstacle::CopyRefused { .. } => {
+            format!("after the fix zmsctl migrate resume {topic}, or zmsctl migrate abort {topic}")
+        }
+        Obstacle::TooOldToCopy { .. } => "update or stop that client".to_owned(),
         Obstacle::OpenTransaction { .. } => "end the transaction, or wait for its timeout".to_owned(),
         Obstacle::GroupBehind { group, suspended: true, .. } => {
             format!("zmsctl group set {} --suspend false", shell_quoted(group))

@@ -16,7 +16,8 @@ pub struct GroupPart {
     /// What kind of members it had when the move was created.
     pub kind: GroupKind,
     /// Where the group begins on `to`, for every partition there: its own valid position from an earlier stay, else
-    /// the end before the move. Written once for each move and never changed.
+    /// the end before the move. Written once for each move and never changed. With a history copy it is
+    /// the end of the copy, and is written at the cutover.
     pub start_at: Vec<i64>,
     /// Its position on `from` when the move was created, where it had one: stands in for a commit that the broker has
     /// forgotten.

@@ -17,11 +17,12 @@ const DATA: &[u8] = br#"{"schema":2,"guard":1}"#;
 
 impl Record {
     /// Whether a coordinator of version 0.1.0 would do harm. It reads a fenced topic as open, and would set its own fence.
+    /// It would also cut over without finishing a history copy.
     /// During a rollback it would close the source again.
     fn needs_guard(&self) -> bool {
         self.rollback().is_some()
             || self.has_write_fences()
-            || (self.is_running() && self.fence_plan().is_some())
+            || (self.is_running() && (self.fence_plan().is_some() || self.history_copy().is_some()))
     }
 }
 

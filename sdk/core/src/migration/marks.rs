@@ -21,7 +21,7 @@ pub struct Marks {
     pub drain_to: Vec<i64>,
     /// Written when the cluster left behind is closed: its final end (exclusive). Empty before.
     pub final_to: Vec<i64>,
-    /// The end of `to` when the move was created: where a group that comes later begins.
+    /// The end of `to` when the move was created, or at the cutover of a history copy: where a group that comes later begins.
     pub base_start: Vec<i64>,
     /// Fields that this version does not know.
     pub others: OtherFields,

@@ -1,8 +1,8 @@
 //! A member's part in a move.
 
 use super::{
-    Ack, AckPhase, GroupPart, GroupState, GroupView, PROTO, Phase, Record, Standing, StartRule, Versioned,
-    Write, WriteOp, Written,
+    Ack, AckPhase, COPY_PROTO, GroupPart, GroupState, GroupView, Phase, Record, Standing, StartRule,
+    Versioned, Write, WriteOp, Written,
     coordinator::{Fix, without},
     member_plan,
 };
@@ -164,6 +164,7 @@ impl MemberPart {
             && self.membership == Membership::Shared
             && view.session.is_some()
             && view.node.value.cluster == from
+            && !part.value.is_pending()
             && !marks.drain_to.is_empty();
         let start_at = part.value.start_at.clone();
         is_due.then(|| Watch { from, drain_to: marks.drain_to.clone(), to, start_at })
@@ -204,7 +205,7 @@ impl MemberPart {
     /// What the registration of `session` has to say now.
     pub fn data(&self, session: u64) -> RegistrationData {
         let ack = self.acked.as_ref().filter(|(of, _)| *of == session).map(|(_, ack)| ack.clone());
-        RegistrationData { proto: PROTO, ack, ..RegistrationData::new(Role::Member) }
+        RegistrationData { proto: COPY_PROTO, ack, ..RegistrationData::new(Role::Member) }
     }
 
     /// Where the member stands, as the effects so far have said.

@@ -39,6 +39,7 @@ mod check;
 mod codec;
 mod consumers;
 mod coordinator;
+mod copy;
 mod group_part;
 mod guard;
 mod marks;
@@ -65,6 +66,7 @@ pub use coordinator::{
     Task, TopicFacts, Warning, World, Writes,
 };
 pub use coordinator::{Refusal, Stopped};
+pub use copy::{COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};
 pub use group_part::{GroupKind, GroupPart, GroupState};
 pub use marks::{History, Marks, PastMarks};
 pub use member::{MemberEffect, MemberPart, Membership, Watch};

@@ -41,7 +41,7 @@ impl Moving {
 
     /// The group's part, if it belongs to the record's move.
     pub fn current_part(&self) -> Option<&Versioned<GroupPart>> {
-        self.part.as_ref().filter(|part| part.value.id == self.record.value.id)
+        self.part.as_ref().filter(|part| part.value.belongs_to(&self.record.value.id))
     }
 }
 
@@ -89,7 +89,7 @@ impl GroupView {
     /// The group's part in the running move.
     pub fn current_part(&self) -> Option<&Versioned<GroupPart>> {
         let id = &self.running()?.value.id;
-        self.part.as_deref().filter(|part| part.value.id == *id)
+        self.part.as_deref().filter(|part| part.value.belongs_to(id))
     }
 }
 
@@ -186,6 +186,12 @@ pub fn member_plan(view: &GroupView) -> Standing {
         Phase::Prepare | Phase::Fence | Phase::Cut | Phase::Settle => {
             standing.add(from, true, view);
             standing.add(to, false, view);
+        }
+        // A group created on the target finds the source's records there.
+        Phase::Drain | Phase::Closing
+            if node == to && view.current_part().is_none() && record.history_copy().is_some() =>
+        {
+            standing.add(to, true, view);
         }
         Phase::Drain => {
             standing.add(from, true, view);

@@ -18,4 +18,4 @@ mod place;
 
 pub(super) use home::Home;
 pub(crate) use part::Answering;
-pub(super) use place::{arrival_on, begins_anew, left_before, place_on};
+pub(super) use place::{arrival_on, begins_anew, left_before, place_on, start_after_copy};

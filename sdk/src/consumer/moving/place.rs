@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use zms_core::{
-    migration::{GroupView, Guest, Standing, member_plan},
+    migration::{GroupView, Guest, Standing, StartRule, member_plan},
     name::ClusterName,
     route::GroupRoute,
 };
@@ -46,7 +46,9 @@ fn resident(cluster: &ClusterName) -> Guest {
 /// an earlier stay.
 pub(in crate::consumer) fn begins_anew(before: &Guest, now: &Guest) -> bool {
     let tag = |guest: &Guest| guest.start.as_ref().map(|start| start.tag.clone());
-    (before.handled && !now.handled) || (now.start.is_some() && tag(before) != tag(now))
+    // A consumer that missed the cutover of a history copy never learned its start offsets.
+    let was_pending = before.start.as_ref().is_some_and(StartRule::is_pending);
+    (before.handled && !now.handled) || ((now.start.is_some() || was_pending) && tag(before) != tag(now))
 }
 
 /// The same route for a client on another cluster of the move; `None` while that cluster's entry cannot be used.
@@ -65,6 +67,15 @@ pub(in crate::consumer) fn arrival_on(route: &GroupRoute) -> Vec<i64> {
     }
     let last = moving.history.as_ref().and_then(|history| history.moves.last());
     last.filter(|past| past.to == *cluster).map(|past| past.base_start.clone()).unwrap_or_default()
+}
+
+/// Returns the offsets behind the history that the last migration copied to the route's cluster.
+pub(in crate::consumer) fn start_after_copy(route: &GroupRoute) -> Option<StartRule> {
+    let record = &route.moving.as_ref()?.record.value;
+    record
+        .history_copy()
+        .filter(|_| !record.is_copying() && record.to.as_ref() == Some(&route.cluster.name))?;
+    Some(StartRule { tag: record.tag()?, start_at: arrival_on(route), aborted: record.aborted() })
 }
 
 /// Of a reader that has positions on a cluster that its topic has left since, and none where it is now: the same route for

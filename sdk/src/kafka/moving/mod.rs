@@ -1,5 +1,6 @@
 //! A cluster as whoever moves a topic sees it.
 
+mod copy;
 mod fence_support;
 mod inspect;
 mod member;
@@ -8,6 +9,7 @@ mod topic_config;
 mod version;
 mod writes;
 
+pub(super) use copy::KafkaCopier;
 pub(super) use remainder::has_messages;
 
 use std::{fmt, time::Duration};

@@ -201,7 +201,48 @@ impl<C: RebalanceHandler> Consumer<C> {
     }
 }
 
+/// A result of [`Consumer::fetch`].
+pub(in crate::kafka) enum Fetched<'a> {
+    Record(MessageRef<'a>),
+    /// The consumer has read everything below `offset`, which is the partition's current end.
+    End {
+        partition: i32,
+        offset: i64,
+    },
+}
+
 impl Consumer<DefaultClientContext> {
+    /// Like [`poll`](Self::poll), but also passes the ends of partitions to `read`. Needs `enable.partition.eof`.
+    pub(in crate::kafka) fn fetch<T>(
+        &self,
+        timeout: Duration,
+        read: impl FnOnce(Fetched<'_>) -> T,
+    ) -> Result<Option<T>, ClientError> {
+        let Some(event) = self.events.poll(timeout) else { return Ok(None) };
+        if event.kind() == sys::RD_KAFKA_EVENT_FETCH {
+            let Some(message) = event.next_message() else { return Ok(None) };
+            // SAFETY: the message belongs to the event, which outlives `read`.
+            let message = unsafe { MessageRef::new(message) };
+            return message
+                .error()
+                .map_or_else(|| Ok(Some(read(Fetched::Record(message)))), |code| Err(code.into()));
+        }
+        if event.code() != ErrorCode::PARTITION_EOF {
+            return event.serve(&self.client).map(|()| None);
+        }
+        // SAFETY: the event is alive. The entry is null or ours, and is destroyed once.
+        let end = unsafe {
+            let entry = sys::rd_kafka_event_topic_partition(event.0);
+            if entry.is_null() {
+                return Ok(None);
+            }
+            let end = Fetched::End { partition: (*entry).partition, offset: (*entry).offset };
+            sys::rd_kafka_topic_partition_destroy(entry);
+            end
+        };
+        Ok(Some(read(end)))
+    }
+
     /// Takes the errors reported since the last call. Only for a consumer without partitions.
     pub(in crate::kafka) fn errors(&self) -> impl Iterator<Item = ClientError> {
         iter::from_fn(|| self.events.poll(Duration::ZERO)).filter_map(|event| event.serve(&self.client).err())

@@ -29,6 +29,7 @@ mod sys;
 mod token;
 mod topic_id;
 mod topics;
+mod transaction;
 
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ pub(super) use self::record::send_foreign;
 pub(super) use self::{
     acls::{ClusterRight, group_acls, has_acls, may_describe_cluster, topic_acls},
     client::{AdminClient, cluster_id, fatal_error},
-    consumer::{Consumer, Rebalance, RebalanceHandler},
+    consumer::{Consumer, Fetched, Rebalance, RebalanceHandler},
     create::create_topic,
     event::ClientError,
     fence_acls::FenceAcl,
@@ -57,6 +58,7 @@ pub(super) use self::{
     settings::{ConfigEntry, Resource, describe_configs, set_topic_settings, validate_topic_settings},
     token::give_token,
     topic_id::{TopicIdRequest, may_write},
+    transaction::TransactionalProducer,
 };
 pub(crate) use self::{
     code::ErrorCode,

@@ -38,6 +38,10 @@ impl<'a> MessageRef<'a> {
         Self { message, lives: PhantomData }
     }
 
+    pub(super) fn as_ptr(self) -> *mut sys::rd_kafka_message_t {
+        self.message
+    }
+
     /// Whether it is no message but an error that is reported in place of one.
     pub(in crate::kafka) fn is_error(self) -> bool {
         self.error().is_some()
@@ -123,7 +127,7 @@ pub(super) unsafe fn bytes_at<'a>(start: *const c_void, length: usize) -> Option
 
 /// # Safety
 /// `list` must be a header list that lives for `'a`.
-unsafe fn header<'a>(
+pub(super) unsafe fn header<'a>(
     list: *const sys::rd_kafka_headers_t,
     index: usize,
 ) -> Option<(&'a CStr, Option<&'a [u8]>)> {

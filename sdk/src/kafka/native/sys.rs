@@ -94,6 +94,10 @@ unsafe extern "C" {
         sizep: *mut usize,
     ) -> ErrorCode;
     pub(super) fn rd_kafka_last_error() -> ErrorCode;
+    pub(super) fn rd_kafka_message_detach_headers(
+        rkmessage: *mut rd_kafka_message_t,
+        hdrsp: *mut *mut rd_kafka_headers_t,
+    ) -> ErrorCode;
     pub(super) fn rd_kafka_message_headers(
         rkmessage: *const rd_kafka_message_t,
         hdrsp: *mut *mut rd_kafka_headers_t,

@@ -4,6 +4,7 @@ mod client_access;
 mod consumers;
 mod context;
 mod fence;
+mod history;
 mod members;
 mod producers;
 mod replicas;
@@ -37,6 +38,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
         Box::pin(replicas::checks(context)),
         Box::pin(target_contents::checks(context)),
         Box::pin(target::checks(context)),
+        Box::pin(history::checks(context)),
     ];
     join_all(checks).await.into_iter().flatten().collect()
 }

@@ -45,11 +45,10 @@ pub(super) fn name_missing_right(topic: &TopicName, refusal: &mut Obstacle) {
 
 pub(super) fn results(topic: &TopicName, survey: &Survey) -> Vec<Check> {
     let refusals = survey.refusals.iter().map(|refusal| from_refusal(topic, refusal));
-    // The `client-access` check covers these two in more detail.
-    let warnings = survey
-        .warnings
-        .iter()
-        .filter(|it| !matches!(it, Warning::AccessChecked { .. } | Warning::UnknownAccess { .. }));
+    // The checks `client-access` and `history` cover these in more detail.
+    let warnings = survey.warnings.iter().filter(|it| {
+        !matches!(it, Warning::Compacted | Warning::AccessChecked { .. } | Warning::UnknownAccess { .. })
+    });
     let mut checks: Vec<Check> = refusals.chain(warnings.map(from_warning)).collect();
     if survey.refusals.iter().any(prevents_checks) {
         let remedy = "resolve the blocks above, then run the command again";
@@ -92,7 +91,6 @@ fn from_warning(warning: &Warning) -> Check {
     match warning {
         Warning::WillBeCreated { .. } | Warning::WillBeOpened { .. } => Check::pass("target-topic", detail),
         Warning::WillRest { .. } => Check::pass(REGISTRY, detail),
-        Warning::Compacted => Check::warn("history", detail, "send every key again after the migration"),
         Warning::SettingDiffers { .. } => Check::warn(
             "target-settings",
             detail,

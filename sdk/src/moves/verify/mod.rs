@@ -1,6 +1,7 @@
 //! Confirms at the brokers that a migrated topic accepts writes and that its consumers have followed.
 
 mod consumers;
+mod history;
 mod observer;
 mod unregistered;
 mod writes;
@@ -70,6 +71,11 @@ impl Moves {
         if verification.is_downgraded && report.ending != Ending::NothingToDo {
             let remedy = "check the order of their messages around the cutover";
             verification.checks.push(Check::block("strict-order", Warning::Downgraded.to_string(), remedy));
+        }
+        for check in verification.checks.iter_mut().filter(|check| check.name == history::NAME) {
+            if check.status == CheckStatus::Warn && report.ending != Ending::NothingToDo {
+                check.status = CheckStatus::Block;
+            }
         }
         let warnings = verification.with(CheckStatus::Warn).map(|check| Warning::Check(Box::new(check)));
         progress.send_modify(|progress| {
@@ -198,7 +204,7 @@ impl<'a> Migration<'a> {
     }
 
     fn part(&self, group: &GroupName) -> Option<&'a Versioned<GroupPart>> {
-        self.world.parts.get(group)?.content().filter(|part| part.value.id == self.record.id)
+        self.world.parts.get(group)?.content().filter(|part| part.value.belongs_to(&self.record.id))
     }
 
     async fn verify(&self) -> Verification {
@@ -218,6 +224,7 @@ impl<'a> Migration<'a> {
             checks.extend(results);
         }
         checks.extend(unregistered);
+        checks.extend(history::check(self).await);
         for check in &mut checks {
             // No flag overrides a result after the fact, so the risk is not passed on.
             if check.risk.take().is_some_and(|risk| self.record.accepts(risk)) {

@@ -2,6 +2,7 @@
 
 mod backlog;
 mod fence;
+mod history;
 mod preflight;
 mod preflight_access;
 mod recovery;

@@ -21,6 +21,7 @@ use crate::{
 
 /// A move that is to begin, and what was read.
 pub(super) struct Beginning<'a> {
+    pub(super) copy: super::copy::CopySettings,
     pub(super) topic: &'a TopicName,
     pub(super) settings: &'a Settings,
     pub(super) now: Now,
@@ -242,7 +243,11 @@ impl Beginning<'_> {
         let is_compact = |facts: &TopicFacts| {
             facts.settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
         };
-        found.extend(source.filter(|facts| is_compact(facts)).map(|_| Warning::Compacted));
+        found.extend(
+            source
+                .filter(|facts| is_compact(facts) && self.copy.initial().is_none())
+                .map(|_| Warning::Compacted),
+        );
         match (source, self.topic_on(to)) {
             (Some(source), Some(target)) => found.extend(differences(source, target)),
             (Some(source), None) => {
@@ -284,6 +289,7 @@ impl Beginning<'_> {
             others: last.others,
         };
         let record = self.with_fence_plan(record, fence);
+        let record = record.with_history_copy(self.copy.initial());
         let mut ops = vec![put(path::migration(self.topic), &self.world.record, record.encode())];
         // Somebody may have moved the topic, or one of its groups, since they were read.
         if !super::without(super::Fix::CheckedBeginning) {

@@ -48,6 +48,7 @@ impl Scene<'_> {
         if let Some(few) = self.too_few_partitions()? {
             return Err(wait(few));
         }
+        self.copy_is_ready(memory)?;
         if self.move_().mode == Mode::Strict {
             let open = self.open_transactions(self.from)?;
             if !open.is_empty() {
@@ -61,6 +62,7 @@ impl Scene<'_> {
         }
         // Producers that hold nothing back were accepted: as long as they send, the source never rests.
         let ends = if self.move_().legacy { self.ends_now()? } else { self.source_at_rest("fence", memory)? };
+        self.copy_remainder(&ends, memory)?;
         self.flip(self.purpose("go to the target"), self.in_phase(Phase::Drain), &ends)
     }
 
@@ -91,7 +93,7 @@ impl Scene<'_> {
         ack.is_of(self.move_(), phase)
     }
 
-    fn ends_now(&self) -> Decision<Vec<i64>> {
+    pub(super) fn ends_now(&self) -> Decision<Vec<i64>> {
         Ok(self.world.ends(self.from)?.iter().map(|ends| ends.high).collect())
     }
 
@@ -132,6 +134,7 @@ impl Scene<'_> {
             record = self.as_opened(record);
         }
         let ends = self.source_at_rest("cut", memory)?;
+        self.copy_remainder(&ends, memory)?;
         self.flip(self.purpose("go to the target"), record, &ends)
     }
 
@@ -146,14 +149,15 @@ impl Scene<'_> {
     /// The flip: the marks, the topic's node, and groups that came just now, all in one.
     pub(super) fn flip(&self, purpose: String, record: Record, ends: &[i64]) -> Decision {
         let record = Record { topic_version: self.topic_node()?.version + 1, ..record };
-        let mut others = vec![self.put_marks(&self.with_drain_to(ends)?), self.set_topic()?];
+        let mut others = self.put_cutover_offsets(self.with_drain_to(ends)?)?;
+        others.push(self.set_topic()?);
         others.extend(self.late_parts()?);
         Ok(self.commit(purpose, record, others))
     }
 
     /// The marks with the source's ends, at least as far as producers say that they were acknowledged: with `acks=1` that
     /// can be above what is visible yet.
-    fn with_drain_to(&self, ends: &[i64]) -> Decision<Marks> {
+    pub(super) fn with_drain_to(&self, ends: &[i64]) -> Decision<Marks> {
         let Some(marks) = self.marks() else {
             return Err(wait(Obstacle::Incomplete {
                 phase: self.move_().phase.to_string(),

@@ -7,6 +7,14 @@
     expect(dead_code, reason = "some are taken away in the model's world, not here")
 )]
 pub(crate) enum Fix {
+    /// The remainder of the history is copied before the cutover.
+    CopyRemainder,
+    /// Only the coordinator that wrote the copy's epoch copies and cuts over.
+    CopyEpoch,
+    /// A copier reads the record between writing and committing.
+    CheckedCopyCommit,
+    /// Groups start behind the copied history.
+    StartAfterCopy,
     /// The record is never deleted.
     KeptRecord,
     /// An acknowledgement names the round.

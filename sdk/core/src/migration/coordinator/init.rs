@@ -137,14 +137,15 @@ impl<'a> Scene<'a> {
             let offset = |commit: &Option<super::Commit>| commit.as_ref().map(|commit| commit.offset);
             commits.iter().map(offset).collect()
         });
-        GroupPart {
+        let part = GroupPart {
             id: self.move_().id.clone(),
             kind: self.kind_of(group),
             start_at,
             from_at: from_at.unwrap_or_default(),
             state: GroupState::Draining,
             others: OtherFields::default(),
-        }
+        };
+        if self.move_().is_copying() { part.into_pending() } else { part }
     }
 
     pub(super) fn kind_of(&self, group: &GroupName) -> GroupKind {

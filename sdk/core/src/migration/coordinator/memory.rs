@@ -12,6 +12,7 @@ pub(super) const FINAL_END: &str = "final end of";
 pub(super) struct Memory {
     /// The move that is being seen through.
     pub(super) id: Option<String>,
+    pub(super) copy: super::copy::CopyMemory,
     /// The fence that goes on, and since when it has been seen.
     fence: Option<(Round, Duration)>,
     pub(super) fence_inputs: super::fence_choice::FenceInputs,

@@ -4,6 +4,7 @@ mod access;
 mod batches;
 mod begin;
 mod closing;
+mod copy;
 mod drain;
 mod fence;
 mod fence_choice;
@@ -67,6 +68,7 @@ pub struct Coordinator {
     task: Task,
     permits: Permits,
     settings: Settings,
+    copy: copy::CopySettings,
     memory: Memory,
     without_offsets: Vec<GroupName>,
     write_limit: WriteLimit,
@@ -81,6 +83,7 @@ impl Coordinator {
             task,
             permits: Permits::default(),
             settings,
+            copy: copy::CopySettings::default(),
             memory: Memory::default(),
             without_offsets: Vec::new(),
             write_limit: WriteLimit::default(),
@@ -142,7 +145,8 @@ impl Coordinator {
     }
 
     /// A write has ended. However it has: the next world shows what came of it.
-    pub fn wrote(&mut self, _outcome: Written) {
+    pub fn wrote(&mut self, outcome: Written) {
+        self.memory.copy.write_ended(outcome);
         self.memory.write_ended();
     }
 
@@ -190,7 +194,15 @@ impl Coordinator {
         world: &'a World,
         rested: std::time::Duration,
     ) -> Beginning<'a> {
-        Beginning { topic: &self.topic, settings: &self.settings, now, world, wanted, rested }
+        Beginning {
+            copy: self.copy,
+            topic: &self.topic,
+            settings: &self.settings,
+            now,
+            world,
+            wanted,
+            rested,
+        }
     }
 
     fn while_idle(&mut self, now: Now, world: &World) -> Step {
@@ -287,6 +299,7 @@ impl Coordinator {
         let (topic, settings, permits) = (&self.topic, &self.settings, &self.permits);
         let (without_offsets, write_limit) = (&self.without_offsets, &self.write_limit);
         Scene {
+            copy: self.copy,
             topic,
             settings,
             permits,
@@ -323,6 +336,9 @@ impl Scene<'_> {
         if can_abort && let Some(conflict) = self.foreign_topic() {
             memory.conflict = Some(conflict);
             return self.abort();
+        }
+        if let Some(step) = self.copy_step(memory)? {
+            return Ok(step);
         }
         if self.is_forced_now() {
             return self.force(memory);

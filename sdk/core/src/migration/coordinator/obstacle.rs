@@ -400,6 +400,40 @@ pub enum Obstacle {
         /// What has to stand there.
         needed: String,
     },
+    /// The history copy has not caught up with the source.
+    #[error("copying history: {copied} of {total} offsets")]
+    Copying {
+        /// The source offsets that have been copied, over all partitions.
+        copied: u64,
+        /// The offsets that the source retains, including those of compacted records and transaction markers.
+        total: u64,
+    },
+    /// The history copy failed and is being retried.
+    #[error("the history copy restarts from its last checkpoint: {reason}")]
+    CopyInterrupted {
+        /// The failure.
+        reason: String,
+    },
+    /// The history copy needs a fix by an operator. The migration stays in `prepare`.
+    #[error("the history copy has stopped, and clients keep using the source: {reason}")]
+    CopyRefused {
+        /// The failure, with its fix where one is known.
+        reason: String,
+    },
+    /// The target can no longer become a correct copy, so the migration was aborted.
+    #[error("the history copy is invalid: {reason}; delete the topic on {cluster} and migrate again")]
+    CopyInvalid {
+        /// The target.
+        cluster: ClusterName,
+        /// The cause.
+        reason: String,
+    },
+    /// A registered client cannot take part in a migration that copies history.
+    #[error("{client} is too old for --copy-history")]
+    TooOldToCopy {
+        /// The client's role and registration name.
+        client: String,
+    },
 }
 
 /// `0.2 s`, `35 s`: nobody reads more of it.

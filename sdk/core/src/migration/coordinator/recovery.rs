@@ -168,7 +168,7 @@ impl Scene<'_> {
         self.begin_rollback(Rollback::ToPrepare)
     }
 
-    fn begin_rollback(&self, rollback: Rollback) -> Decision {
+    pub(super) fn begin_rollback(&self, rollback: Rollback) -> Decision {
         if without(Fix::RollbackMark) && matches!(self.world.writes(self.from)?, Writes::Open { .. }) {
             return Ok(self.end_round());
         }
@@ -194,6 +194,11 @@ impl Scene<'_> {
         }
         if *task != Task::Abort && self.may_release_to_target() {
             match self.ensure_open(self.to, self.move_().was_closed, memory) {
+                Ok(()) if self.move_().is_copying() => {
+                    if let Some(step) = self.finish_copy_unfenced(memory) {
+                        return Ok(step);
+                    }
+                }
                 Ok(()) => return self.release_to_target(self.move_().clone().downgraded()),
                 Err(step) => match memory.recovery.blocking(&step) {
                     more if more.is_empty() || refusals.is_empty() => return Ok(step),
@@ -345,7 +350,11 @@ fn is_failing(step: &Step) -> bool {
             super::fence::ends_the_round(obstacle)
                 || matches!(
                     obstacle,
-                    Obstacle::Failed { .. } | Obstacle::NotYet { .. } | Obstacle::UnknownWriter { .. }
+                    Obstacle::Failed { .. }
+                        | Obstacle::NotYet { .. }
+                        | Obstacle::UnknownWriter { .. }
+                        | Obstacle::Copying { .. }
+                        | Obstacle::CopyInterrupted { .. }
                 )
         }),
         _ => false,

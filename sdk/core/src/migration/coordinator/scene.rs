@@ -20,6 +20,7 @@ pub(super) type Decision<T = Step> = Result<T, Step>;
 /// A running move at one moment: what was read, and who looks at it.
 #[derive(Clone, Copy)]
 pub(super) struct Scene<'a> {
+    pub(super) copy: super::copy::CopySettings,
     pub(super) topic: &'a TopicName,
     pub(super) settings: &'a Settings,
     pub(super) permits: &'a Permits,
@@ -190,7 +191,7 @@ impl<'a> Scene<'a> {
     /// A group's part, if it is of this move.
     pub(super) fn part(&self, group: &GroupName) -> Option<&'a Versioned<GroupPart>> {
         let part = self.world.parts.get(group).and_then(Found::content);
-        part.filter(|part| part.value.id == self.move_().id)
+        part.filter(|part| part.value.belongs_to(&self.move_().id))
     }
 
     pub(super) fn topic_node(&self) -> Decision<&'a Versioned<TopicMeta>> {

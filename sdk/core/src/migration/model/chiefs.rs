@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::{
+    copy::{CopierStage, CopyScenario},
     members::commits_plainly,
     nodes::{GROUP, HISTORY, MARKS, Node, PART, RECORD},
     refusals,
@@ -33,6 +34,7 @@ enum Stage {
     /// Has read the registry, and asks brokers.
     Looks(Box<(World, Vec<Fact>)>),
     Commits(Write),
+    Copies(CopierStage),
     Acts(BrokerAction, Option<i32>),
     /// Has printed the command for after a fix, and possibly one that needs none.
     Stopped(Box<(Remedy, Option<Remedy>)>),
@@ -46,6 +48,7 @@ pub(super) enum Does {
     Reads,
     Looks,
     Commits,
+    Copies,
     Acts,
     Dies,
     /// Runs the remedy that needs no new right, if one was printed.
@@ -79,6 +82,7 @@ impl Scenario {
                 Stage::Rests => Does::Reads,
                 Stage::Looks(_) => Does::Looks,
                 Stage::Commits(_) => Does::Commits,
+                Stage::Copies(_) => Does::Copies,
                 Stage::Acts(..) => Does::Acts,
                 Stage::Stopped(_) => Does::RunsRemedy,
             });
@@ -123,6 +127,15 @@ impl Scenario {
                 let Stage::Commits(write) = std::mem::take(&mut state.chiefs[who].stage) else { return };
                 let written = self.commit_as_chief(state, &write);
                 state.chiefs[who].machine.as_mut().expect("a coordinator").wrote(written);
+            }
+            Does::Copies => {
+                let Stage::Copies(copier) = std::mem::take(&mut state.chiefs[who].stage) else { return };
+                match self.copy.advance(state, who, copier) {
+                    Ok(outcome) => {
+                        state.chiefs[who].machine.as_mut().expect("a coordinator").copy_ended(outcome);
+                    }
+                    Err(next) => state.chiefs[who].stage = Stage::Copies(next),
+                }
             }
             Does::Acts => {
                 let Stage::Acts(action, version) = std::mem::take(&mut state.chiefs[who].stage) else {
@@ -198,6 +211,9 @@ impl Scenario {
         };
         let coordinator = Coordinator::new(topic_name(), task, settings).with(permits);
         let coordinator = if self.fence.is_some() { coordinator.choosing_fence(None) } else { coordinator };
+        let is_first = state.record().is_none();
+        let coordinator =
+            coordinator.copy_history(self.copy != CopyScenario::Off && is_first).with_copier(None);
         if self.smallest_batches { coordinator.with_smallest_batches() } else { coordinator }
     }
 
@@ -226,7 +242,10 @@ impl Scenario {
             Step::Broker { action, record_version } => chief.stage = Stage::Acts(action, record_version),
             Step::Wait(_) => {
                 let has_just_begun = machine.cut_since() == Some(now.monotonic);
-                chief.stage = Stage::Rests;
+                let order = machine.take_copy_order().zip(world.current());
+                chief.stage = order.map_or(Stage::Rests, |(order, record)| {
+                    Stage::Copies(CopierStage::Ordered(order, Box::new(record.value.clone())))
+                });
                 if self.times_out && state.outage.failing != 0 && has_just_begun {
                     state.outage.clock += Duration::from_secs(10);
                 }
@@ -239,6 +258,8 @@ impl Scenario {
                 {
                     chief.stage = Stage::Stopped(Box::new((retry, stopped.alternative.clone())));
                     state.judge_stop(stopped);
+                } else if let [Obstacle::CopyRefused { .. }] = &obstacles[..] {
+                    state.judge_copy_refusal();
                 }
             }
         }

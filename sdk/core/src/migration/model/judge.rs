@@ -69,6 +69,9 @@ impl State {
             self.judge_starts();
         }
         let flips = matches!(was.phase, Phase::Fence | Phase::Cut) && is.phase == Phase::Drain;
+        if flips && was.is_copying() {
+            self.judge_copy();
+        }
         if flips && is.mode == Mode::Ordered {
             self.judge_flip();
         }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use super::{
+    copy::CopyScenario,
     nodes::{GROUP, MARKS, PART, RECORD},
     producers::Status,
     scenario::Scenario,
@@ -89,6 +90,7 @@ impl Scenario {
         for (who, member) in state.members.iter().enumerate() {
             let mut may = |does: Does| out.push((who, does));
             match member.status {
+                Status::Off if !self.copy.allows_consumer_start(state) => {}
                 Status::Off | Status::Lost => may(Does::Registers),
                 Status::Registered => self.member_may_read(member, &mut may),
                 Status::Running => {
@@ -233,6 +235,7 @@ impl Scenario {
     fn adopt_group(&self, state: &mut State, who: usize, record: Option<Arc<Versioned<Record>>>) {
         let (on, seen) = (state.group_on(), state.group_seen(state.members[who].java));
         let (marks, part) = (state.marks(), state.part());
+        let part = part.filter(|part| self.copy != CopyScenario::OldConsumers || !part.value.is_pending());
         let node = state.group_node().expect("a group");
         let member = &mut state.members[who];
         member.half_read = None;
@@ -321,6 +324,11 @@ impl Scenario {
     }
 
     fn join(&self, state: &mut State, who: usize, (at, start): (usize, Option<StartRule>)) {
+        // A consumer that has missed the start offsets opens a new client.
+        let rule = state.members[who].joined[at].as_ref().and_then(|joined| joined.start.as_ref());
+        if start.is_none() && rule.is_some_and(StartRule::is_pending) {
+            self.release(state, who, (at, false));
+        }
         // It is nobody's to commit any more for a group that is empty there.
         let joined = &mut state.members[who].joined[at];
         match joined {
@@ -339,6 +347,9 @@ impl Scenario {
     fn apply_rule(&self, state: &mut State, who: usize, (at, partition): (usize, usize)) {
         let _ = self;
         let Some(Joined { start: Some(rule), .. }) = &state.members[who].joined[at] else { return };
+        if rule.is_pending() {
+            return;
+        }
         let broker = &mut state.brokers[at];
         let committed = broker.commits[partition].clone();
         let position =
@@ -347,6 +358,7 @@ impl Scenario {
             broker.commits[partition] = Some((position, Some(rule.tag.clone())));
         }
         broker.at[partition] = broker.at[partition].max(usize::try_from(position).unwrap());
+        state.pass_gaps((at, partition));
     }
 
     fn take_free(&self, state: &mut State, who: usize, at: usize) {
@@ -364,6 +376,9 @@ impl Scenario {
         let java = member.java;
         let broker = &mut state.brokers[at];
         broker.owners[partition] = Some(who);
+        if rule.as_ref().is_some_and(StartRule::is_pending) {
+            return;
+        }
         let committed = broker.commits[partition].clone();
         let position = match (&rule, &committed) {
             (Some(rule), _) => {
@@ -478,7 +493,7 @@ impl State {
     }
 
     /// What no consumer gets to see is passed without a word.
-    fn pass_gaps(&mut self, (at, partition): (usize, usize)) {
+    pub(super) fn pass_gaps(&mut self, (at, partition): (usize, usize)) {
         let broker = &mut self.brokers[at];
         while broker.at[partition] < broker.high[partition]
             && broker.logs[partition].get(broker.at[partition]) == Some(&GAP)

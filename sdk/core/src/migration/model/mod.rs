@@ -2,6 +2,7 @@
 //! small modelled world.
 
 mod chiefs;
+mod copy;
 mod fences;
 mod graph;
 mod judge;

@@ -4,6 +4,7 @@ use stateright::{Model, Property};
 
 use super::{
     chiefs,
+    copy::{CopyScenario, Transactions},
     graph::Recorder,
     members,
     members::Member,
@@ -52,6 +53,7 @@ pub(super) struct Scenario {
     pub(super) mode: Mode,
     /// The fence that the clusters permit; `None` for an engine that offers no choice.
     pub(super) fence: Option<crate::migration::FenceKind>,
+    pub(super) copy: CopyScenario,
     /// Cluster A is dead when the story begins, and until it comes back; the operator says so.
     pub(super) down: bool,
     /// Once dead it does not come back.
@@ -106,6 +108,7 @@ impl Default for Scenario {
             begins_in: Phase::Idle,
             mode: Mode::Ordered,
             fence: None,
+            copy: CopyScenario::Off,
             down: false,
             for_good: false,
             acks_one: false,
@@ -232,6 +235,7 @@ impl Scenario {
             unknown: 0,
             before: [0; 8],
             ghosts: Vec::new(),
+            transactions: Shared::new(Transactions::default()),
             budgets: self.budgets.clone(),
             next_id: 1,
             down: false,

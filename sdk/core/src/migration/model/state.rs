@@ -69,6 +69,7 @@ pub(super) struct State {
     pub(super) before: [u8; 8],
     /// Sends that timed out and may still arrive: message and cluster.
     pub(super) ghosts: Vec<(u8, usize)>,
+    pub(super) transactions: Shared<super::copy::Transactions>,
     pub(super) budgets: Budgets,
     pub(super) next_id: u8,
     /// Cluster A cannot be reached by anybody.

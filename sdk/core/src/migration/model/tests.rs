@@ -339,3 +339,72 @@ fn listing_again_does_not_restore_the_order_of_a_lost_session() {
     let path = checker.discovery("nothing goes wrong").expect("an order that is lost");
     assert_eq!(path.last_state().wrong, ["a message was handled before one that precedes it"]);
 }
+
+mod history_copy {
+    use super::{super::copy::CopyScenario, *};
+
+    /// The source retains one handled record.
+    fn copying(scenario: Scenario) -> Scenario {
+        Scenario { copy: CopyScenario::On, old: [1, 0], ..scenario }
+    }
+
+    fn strict() -> Scenario {
+        Scenario { mode: Mode::Strict, ..copying(one()) }
+    }
+
+    /// A producer without a session can write to the source during the cutover, where a second copier finds the record.
+    fn competing() -> Scenario {
+        Scenario {
+            chiefs: 2,
+            members: 0,
+            budgets: Budgets { losses: 1, ..budgets(1) },
+            accepts_stragglers: true,
+            begins_in: Phase::Prepare,
+            old: [0, 0],
+            ..copying(one())
+        }
+    }
+
+    /// The second migration copies nothing, and the first one's copier may still be running.
+    fn aborted() -> Scenario {
+        let budgets = Budgets { aborts: 1, ..budgets(2) };
+        Scenario { chiefs: 2, members: 0, budgets, begins_in: Phase::Prepare, ..copying(no_producer()) }
+    }
+
+    stories! {
+        is_complete_and_ordered = Scenario { messages: 2, gap: true, ..copying(one()) };
+        works_in_strict_mode = strict();
+        keeps_partitions = Scenario { partitions: [2, 2], keys: 2, messages: 2, begins_in: Phase::Fence, ..copying(one()) };
+        includes_records_above_the_high_watermark = Scenario { acks_one: true, ..copying(one()) };
+        survives_a_coordinator_crash = Scenario { budgets: Budgets { crashes: 1, ..budgets(1) }, ..copying(one()) };
+        survives_a_crash_in_strict_mode = Scenario { budgets: Budgets { crashes: 1, ..budgets(1) }, ..strict() };
+        survives_hold_expiry = Scenario { budgets: Budgets { limits: 1, ..budgets(1) }, ..copying(one()) };
+        finishes_with_two_coordinators =
+            Scenario { chiefs: 2, java_members: 1, begins_in: Phase::Prepare, ..copying(no_producer()) };
+        is_skipped_by_a_java_group = Scenario { java_members: 1, ..copying(one()) };
+        is_skipped_by_a_late_consumer = Scenario { late_members: 1, members_read_in_halves: true, ..copying(no_producer()) };
+        is_skipped_after_a_lost_session =
+            Scenario { budgets: Budgets { member_losses: 1, ..budgets(1) }, ..copying(no_producer()) };
+        is_skipped_by_an_old_consumer =
+            Scenario { copy: CopyScenario::OldConsumers, late_members: 1, begins_in: Phase::Prepare, ..copying(one()) };
+        is_skipped_after_an_abort = Scenario { budgets: Budgets { aborts: 1, ..budgets(2) }, ..copying(no_producer()) };
+        commits_nothing_after_an_abort = aborted();
+        releases_producers_when_refused = Scenario { copy: CopyScenario::Refused, ..copying(one()) };
+        releases_producers_when_refused_in_strict_mode = Scenario { copy: CopyScenario::Refused, ..strict() };
+        is_abandoned_when_the_source_dies = Scenario { producers: 0, ..copying(dying(Mode::Ordered)) };
+        is_abandoned_when_the_source_dies_for_good = Scenario { for_good: true, ..copying(dying(Mode::Strict)) };
+    }
+
+    /// Checks the invariants only: without a consumer, the migration cannot end.
+    #[test]
+    fn a_stalled_coordinator_appends_nothing_after_the_cutover() {
+        tell("a stalled coordinator", competing(), false);
+    }
+
+    mutations! {
+        needs_the_remainder = CopyRemainder, "the copy differs", copying(one());
+        needs_late_start_offsets = StartAfterCopy, "an old message of the target", copying(one());
+        needs_the_epoch = CopyEpoch, "a copied record", competing();
+        needs_the_check_before_a_commit = CheckedCopyCommit, "a copied record", aborted();
+    }
+}

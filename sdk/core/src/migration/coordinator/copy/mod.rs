@@ -1,0 +1,312 @@
+//! Decisions of the history copy: the bulk is copied in `prepare`, and the remainder while producers are paused.
+
+mod memory;
+mod starts;
+
+use std::{num::NonZeroU64, time::Duration};
+
+pub(super) use self::memory::CopyMemory;
+use self::memory::{Copier, distance};
+use super::{
+    Coordinator, Fact, Fix, Obstacle, Step, World,
+    memory::Memory,
+    scene::{Decision, Scene, wait},
+    without,
+};
+use crate::migration::{
+    COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy, Mode, Phase, rollback::Rollback,
+};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+pub(super) struct CopySettings {
+    is_requested: bool,
+    rate: Option<NonZeroU64>,
+    /// Without a copier, the coordinator only reports the progress of others.
+    has_copier: bool,
+}
+
+impl CopySettings {
+    /// The state in the record of a new migration.
+    pub(super) fn initial(self) -> Option<HistoryCopy> {
+        self.is_requested.then(|| HistoryCopy { rate: self.rate, ..HistoryCopy::default() })
+    }
+}
+
+impl Coordinator {
+    /// Sets whether a migration that this coordinator starts copies the topic's history.
+    #[must_use]
+    pub fn copy_history(mut self, copy: bool) -> Self {
+        self.copy.is_requested = copy;
+        self
+    }
+
+    /// Declares that the driver executes [`CopyOrder`]s. A `rate`, in bytes per second, replaces the stored one.
+    #[must_use]
+    pub fn with_copier(mut self, rate: Option<NonZeroU64>) -> Self {
+        self.copy = CopySettings { rate, has_copier: true, ..self.copy };
+        self
+    }
+
+    /// Makes the coordinator only report the progress of a history copy. This is the default.
+    #[must_use]
+    pub fn without_copier(mut self) -> Self {
+        self.copy.has_copier = false;
+        self
+    }
+
+    /// Takes the order that accompanies the last [`Step::Wait`]. The driver executes it, calls
+    /// [`copy_ended`](Self::copy_ended), and reads the registry again. An order that it skips is repeated.
+    pub fn take_copy_order(&mut self) -> Option<CopyOrder> {
+        self.memory.copy.order.take()
+    }
+
+    /// Reports the result of a [`CopyOrder`].
+    pub fn copy_ended(&mut self, outcome: CopyOutcome) {
+        self.memory.copy.order_ended(outcome);
+    }
+}
+
+impl World {
+    /// Returns the registered clients that prevent a history copy in `mode`.
+    pub fn too_old_to_copy(&self, mode: &Mode) -> Vec<Obstacle> {
+        let mut found = Vec::new();
+        for group in self.groups.keys() {
+            let old = self.parties_of(group).filter(|(_, data)| data.proto < COPY_PROTO);
+            found.extend(old.map(|(name, _)| format!("consumer {name} of group {group}")));
+        }
+        // Strict mode stops these producers at the broker.
+        if *mode != Mode::Strict {
+            for (name, client) in &self.producers {
+                if !client.as_ref().is_some_and(crate::registration::RegistrationData::takes_part) {
+                    found.push(format!("producer {name}"));
+                }
+            }
+        }
+        found.into_iter().map(|client| Obstacle::TooOldToCopy { client }).collect()
+    }
+}
+
+impl Scene<'_> {
+    /// Returns a step of the copy that replaces the phase's own.
+    pub(super) fn copy_step(&self, memory: &mut Memory) -> Decision<Option<Step>> {
+        (memory.copy.order, memory.copy.claiming) = (None, None);
+        let Some(copy) = self.move_().history_copy() else { return Ok(None) };
+        if !self.move_().is_copying() {
+            if let Some(step) = self.complete_remaining_parts() {
+                return Ok(Some(step));
+            }
+            return self.await_forced_starts(memory).map(|()| None);
+        }
+        if self.move_().phase == Phase::Init {
+            let reason = self.unsuited_for_copy()?;
+            return reason.map(|reason| self.abort_copy(reason, memory)).transpose();
+        }
+        if self.is_forced() && self.copy.has_copier {
+            return self.abandon_copy(copy, memory).map(Some);
+        }
+        match (memory.copy.copier.clone(), &self.move_().phase) {
+            // A superseded copier takes the records of its successor for foreign ones.
+            (Copier::Failed(_), _) if !Self::owns_copy(copy, memory) => {
+                memory.copy.copier = Copier::Closed;
+                self.copy_step(memory)
+            }
+            (Copier::Failed(CopyError::Invalid(reason)), _) => self.abort_copy(reason, memory).map(Some),
+            (Copier::Failed(CopyError::Refused(reason)), _) => self.stop_copy(reason, memory).map(Some),
+            (_, Phase::Prepare) => self.copy_bulk(memory).map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    /// Succeeds once the target has every record below the cutover offsets for these source `ends`, and no others.
+    pub(super) fn copy_remainder(&self, ends: &[i64], memory: &mut Memory) -> Decision<()> {
+        if !self.move_().is_copying() {
+            return Ok(());
+        }
+        let offsets = self.own_copier(memory)?;
+        let until = self.with_drain_to(ends)?.drain_to;
+        if distance(&offsets.source, &until) > 0 && !without(Fix::CopyRemainder) {
+            self.require_no_open_transaction()?;
+            memory.copy.order_copy(until, true);
+            return Err(wait(self.copy_progress(&offsets.source)?));
+        }
+        let target = self.world.ends(self.to)?.iter().zip(&offsets.target);
+        if target.clone().all(|(ends, end)| ends.high == *end && ends.stable == *end) {
+            return Ok(());
+        }
+        // The last transaction's markers are still being written, or another client has changed the target.
+        if target.clone().any(|(ends, end)| !(end - 1..=*end).contains(&ends.high)) {
+            memory.copy.order = Some(CopyOrder::Open);
+        }
+        Err(wait(self.copy_progress(&offsets.source)?))
+    }
+
+    /// Succeeds if the copy allows the cutover attempt to continue.
+    pub(super) fn copy_is_ready(&self, memory: &mut Memory) -> Decision<()> {
+        if self.move_().is_copying() {
+            self.own_copier(memory)?;
+        }
+        Ok(())
+    }
+
+    /// Returns a step towards the cutover after a rollback could not reopen the source, unless the copy is refused too.
+    pub(super) fn finish_copy_unfenced(&self, memory: &mut Memory) -> Option<Step> {
+        if matches!(memory.copy.copier, Copier::Failed(CopyError::Refused(_) | CopyError::Invalid(_))) {
+            return None;
+        }
+        let step = self.ends_now().and_then(|ends| {
+            self.copy_remainder(&ends, memory)?;
+            let record = self.in_phase(Phase::Drain).with_rollback(None).downgraded();
+            self.flip(self.purpose("release producers onto the target"), record, &ends)
+        });
+        Some(step.unwrap_or_else(|early| early)).filter(|step| memory.recovery.blocking(step).is_empty())
+    }
+
+    fn copy_bulk(&self, memory: &mut Memory) -> Decision {
+        let mut obstacles = self.world.too_old_to_copy(&self.move_().mode);
+        let offsets = match self.own_copier(memory) {
+            Err(Step::Wait(mut found)) => {
+                if obstacles.is_empty() && !self.copy.has_copier {
+                    obstacles = self.cutover_attempt(memory)?.err().unwrap_or_default();
+                }
+                found.extend(obstacles);
+                return Ok(Step::Wait(found));
+            }
+            offsets => offsets?,
+        };
+        let until: Vec<i64> = self.world.ends(self.from)?.iter().map(|ends| ends.stable).collect();
+        let remainder = distance(&offsets.source, &until);
+        if !memory.copy.fits(remainder, Duration::from_millis(self.move_().hold_limit_ms())) {
+            obstacles.insert(0, self.copy_progress(&offsets.source)?);
+        } else if obstacles.is_empty() {
+            match self.cutover_attempt(memory)? {
+                Ok(step) => return Ok(step),
+                Err(found) => obstacles = found,
+            }
+        }
+        if remainder > 0 {
+            memory.copy.order_copy(until, false);
+        }
+        Ok(Step::Wait(obstacles))
+    }
+
+    /// Returns the next step of `prepare`, or its obstacles.
+    fn cutover_attempt(&self, memory: &mut Memory) -> Decision<Result<Step, Vec<Obstacle>>> {
+        match self.require_no_open_transaction().and_then(|()| self.prepare(memory)) {
+            Ok(Step::Wait(found)) | Err(Step::Wait(found)) => Ok(Err(found)),
+            step => step.map(Ok),
+        }
+    }
+
+    fn require_no_open_transaction(&self) -> Decision<()> {
+        let open = self.open_transactions(self.from)?;
+        if open.is_empty() { Ok(()) } else { Err(Step::Wait(open)) }
+    }
+
+    /// Returns the offsets of this coordinator's copier once it is open and no other copier can write.
+    fn own_copier(&self, memory: &mut Memory) -> Decision<CopyOffsets> {
+        let copy = self.move_().history_copy().unwrap_or_default();
+        self.world.ask([self.from, self.to].map(|cluster| Fact::Ends { cluster: cluster.clone() }).into())?;
+        let source = self.world.ends(self.from)?;
+        let (from_count, to_count) = (source.len(), self.world.ends(self.to)?.len());
+        if from_count != to_count {
+            let reason = format!(
+                "the topic has {from_count} partitions on {} and {to_count} on {}, and the counts must be equal",
+                self.from, self.to
+            );
+            return Err(self.stop_copy(reason, memory)?);
+        }
+        if !Self::owns_copy(copy, memory) {
+            return Err(self.await_copy_owner(copy, memory)?);
+        }
+        let is_within_source = |offsets: &[i64]| {
+            offsets.len() == from_count
+                && offsets.iter().zip(source).all(|(offset, ends)| *offset <= ends.high)
+        };
+        let obstacle = match &memory.copy.copier {
+            Copier::Open(offsets) if is_within_source(&offsets.source) => return Ok(offsets.clone()),
+            Copier::Failed(error) => Obstacle::CopyInterrupted { reason: error.to_string() },
+            _ => self.copy_progress(&self.copy_checkpoint()?)?,
+        };
+        memory.copy.order = Some(CopyOrder::Open);
+        Err(wait(obstacle))
+    }
+
+    fn owns_copy(copy: HistoryCopy, memory: &Memory) -> bool {
+        memory.copy.epoch == Some(copy.epoch) || without(Fix::CopyEpoch)
+    }
+
+    /// A new coordinator takes over at once. One that was superseded does so only when the copy has stalled.
+    fn await_copy_owner(&self, copy: HistoryCopy, memory: &mut Memory) -> Decision {
+        if self.copy.has_copier && memory.copy.epoch.is_none() {
+            return Ok(self.claim_copy(copy, memory));
+        }
+        let checkpoint = self.copy_checkpoint()?;
+        if self.copy.has_copier && memory.copy.has_stalled(&checkpoint, self.now.monotonic) {
+            return Ok(self.claim_copy(copy, memory));
+        }
+        Ok(wait(self.copy_progress(&checkpoint)?))
+    }
+
+    fn claim_copy(&self, copy: HistoryCopy, memory: &mut Memory) -> Step {
+        let copy = HistoryCopy { epoch: copy.epoch + 1, rate: self.copy.rate.or(copy.rate), ..copy };
+        memory.copy.claiming = Some(copy.epoch);
+        let record = self.move_().clone().with_history_copy(Some(copy));
+        self.commit(self.purpose("take over the history copy"), record, Vec::new())
+    }
+
+    /// Returns the source offsets that any copier has committed. They only indicate progress, so errors are ignored.
+    fn copy_checkpoint(&self) -> Decision<Vec<i64>> {
+        let group = HistoryCopy::group(self.topic);
+        self.world.ask(vec![Fact::Committed { cluster: self.to.clone(), group: group.clone() }])?;
+        let commits = self.world.committed(self.to, &group).unwrap_or_default();
+        Ok(commits.iter().map(|commit| commit.as_ref().map_or(0, |commit| commit.offset)).collect())
+    }
+
+    fn copy_progress(&self, offsets: &[i64]) -> Decision<Obstacle> {
+        let (starts, ends): (Vec<_>, Vec<_>) =
+            self.world.ends(self.from)?.iter().map(|ends| (ends.start, ends.high)).unzip();
+        let total = distance(&starts, &ends);
+        Ok(Obstacle::Copying { copied: distance(&starts, offsets).min(total), total })
+    }
+
+    fn unsuited_for_copy(&self) -> Decision<Option<String>> {
+        if !matches!(self.move_().mode, Mode::Ordered | Mode::Strict) {
+            return Ok(Some(format!("mode {} does not pause producers", self.move_().mode)));
+        }
+        // An abort would make the groups consume a reopened target, and with it the copied records.
+        if self.move_().was_closed {
+            return Ok(Some("the target is closed for writes".to_owned()));
+        }
+        let groups = self.groups_without_part();
+        let facts =
+            groups.iter().map(|&group| Fact::Committed { cluster: self.to.clone(), group: group.clone() });
+        self.world.ask(facts.chain([Fact::Ends { cluster: self.to.clone() }]).collect())?;
+        for group in groups {
+            for (commit, ends) in self.world.committed(self.to, group)?.iter().zip(self.world.ends(self.to)?)
+            {
+                if commit.as_ref().is_some_and(|commit| self.is_valid(commit) && commit.offset > ends.high) {
+                    return Ok(Some(format!("group {group} has an offset beyond the target's log end")));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Releases the producers and ends the run. The migration keeps its progress and can be resumed.
+    fn stop_copy(&self, reason: String, memory: &mut Memory) -> Decision {
+        memory.copy.copier = Copier::Failed(CopyError::Refused(reason.clone()));
+        match self.move_().phase {
+            Phase::Fence => Ok(self.end_round()),
+            Phase::Cut => self.begin_rollback(Rollback::ToPrepare),
+            _ => Ok(Step::Refused(vec![Obstacle::CopyRefused { reason }])),
+        }
+    }
+
+    fn abort_copy(&self, reason: String, memory: &mut Memory) -> Decision {
+        if self.move_().phase == Phase::Cut {
+            return self.begin_rollback(Rollback::ToPrepare);
+        }
+        memory.conflict = Some(Obstacle::CopyInvalid { cluster: self.to.clone(), reason });
+        self.abort()
+    }
+}

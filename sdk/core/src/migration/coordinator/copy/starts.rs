@@ -1,0 +1,82 @@
+//! Start offsets of a migration that copies history: the target's log end offsets at the cutover.
+
+use super::{
+    super::{
+        Fix, Obstacle, Step,
+        memory::Memory,
+        scene::{Decision, Scene, wait},
+        without,
+    },
+    memory::Copier,
+};
+use crate::migration::{CopyOrder, GroupPart, HistoryCopy, Marks, Mode, Record, WriteOp};
+
+/// The size of the group nodes in one write, well below the registry's limit. Later writes complete the other groups.
+const BATCH_BYTES: usize = 128 * 1024;
+
+impl Scene<'_> {
+    /// Returns the writes of `marks` and, after a history copy, of the start offsets.
+    pub(in super::super) fn put_cutover_offsets(&self, mut marks: Marks) -> Decision<Vec<WriteOp>> {
+        if self.move_().is_copying() && !without(Fix::StartAfterCopy) {
+            marks.base_start = self.world.ends(self.to)?.iter().map(|ends| ends.high).collect();
+        }
+        let mut writes = vec![self.put_marks(&marks)];
+        writes.extend(self.complete_parts(&marks.base_start));
+        Ok(writes)
+    }
+
+    /// Gives start offsets to the groups that the cutover's write left out.
+    pub(super) fn complete_remaining_parts(&self) -> Option<Step> {
+        let writes = self.complete_parts(&self.marks()?.base_start);
+        (!writes.is_empty()).then(|| self.commit(self.purpose("set start offsets"), self.move_(), writes))
+    }
+
+    /// Forced mode switches groups before they have offsets on the target. The migration must not end that way, or a consumer
+    /// that starts later would read the copied records.
+    pub(super) fn await_forced_starts(&self, memory: &mut Memory) -> Decision<()> {
+        if self.move_().mode != Mode::Forced || self.is_forced_now() {
+            return Ok(());
+        }
+        for group in self.movers().filter(|group| !self.without_offsets.contains(group.name)) {
+            if !self.has_parties(group.name) {
+                self.starts_committed(group, memory)?;
+            } else if !self.has_starts(group)? {
+                return Err(wait(Obstacle::GroupAboutToMove {
+                    group: group.name.clone(),
+                    cluster: self.to.clone(),
+                }));
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the copy because the source is dead. Groups start behind the records that were copied.
+    pub(super) fn abandon_copy(&self, copy: HistoryCopy, memory: &mut Memory) -> Decision {
+        if memory.copy.epoch != Some(copy.epoch) {
+            return Ok(self.claim_copy(copy, memory));
+        }
+        if memory.copy.copier != Copier::Fenced {
+            memory.copy.order = Some(CopyOrder::Fence);
+            return Ok(Step::Wait(Vec::new()));
+        }
+        let marks = Marks { id: self.move_().id.clone(), ..self.marks().cloned().unwrap_or_default() };
+        let record = Record { mode: Mode::Forced, ..self.move_().clone() }
+            .with_history_copy(Some(HistoryCopy { is_abandoned: true, ..copy }));
+        Ok(self.commit(self.purpose("abandon the history copy"), record, self.put_cutover_offsets(marks)?))
+    }
+
+    fn complete_parts(&self, start_at: &[i64]) -> Vec<WriteOp> {
+        let (mut writes, mut bytes) = (Vec::new(), 0);
+        for group in self.movers().filter(|group| group.part.value.is_pending()) {
+            let (id, start_at) = (self.move_().id.clone(), start_at.to_vec());
+            let part = GroupPart { id, start_at, ..group.part.value.clone() };
+            let write = self.put_part(group.name, &part);
+            bytes += write.path().len() + part.encode().len();
+            writes.push(write);
+            if bytes >= BATCH_BYTES {
+                break;
+            }
+        }
+        writes
+    }
+}

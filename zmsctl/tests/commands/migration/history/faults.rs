@@ -1,0 +1,224 @@
+//! Failures and operator actions during a copy.
+
+use std::{sync::Arc, time::Duration};
+
+use rdkafka::{
+    Offset, TopicPartitionList,
+    admin::{AdminOptions, NewPartitions},
+};
+use rustix::process::Signal;
+use zms_integration_tests::{services::require_services, wait::await_that};
+use zms_sdk::{
+    ClusterName, TopicName,
+    moves::{MoveOptions, Moves, Settings},
+    registry::{ZooKeeper, ZooKeeperOptions, port::Registry},
+};
+
+use super::{COMPACT, FAST, Fixture, Record, admin, assert_fails_with, block_on, live::Service, producer};
+
+impl Fixture {
+    /// Migrates through the SDK, which can skip the pause after the previous migration.
+    pub(super) fn migrate_at_once(&self, options: MoveOptions) {
+        block_on(async {
+            let registry = ZooKeeper::connect(ZooKeeperOptions::new(&self.operator.registry)).await.unwrap();
+            let second = Duration::from_secs(1);
+            let settings = Settings { rest: second, lag: second, linger: second, ..Settings::default() };
+            let run = Moves::with(Arc::new(registry), settings)
+                .start(&TopicName::new(&self.topic).unwrap(), options);
+            tokio::time::timeout(super::LIMIT, run.end())
+                .await
+                .unwrap_or_else(|_| panic!("{}", self.status()))
+                .unwrap();
+        });
+    }
+}
+
+pub(super) fn to(cluster: &str) -> MoveOptions {
+    MoveOptions::to(ClusterName::new(cluster).unwrap())
+}
+
+#[test]
+fn stalled_and_superseded_coordinators_append_nothing() {
+    if !require_services() {
+        return;
+    }
+    let fixture = Fixture::new(&[]);
+    let stalled = fixture.start_slow_copy(&[]);
+    stalled.signal(Signal::STOP);
+    assert_fails_with(&fixture.migrate(&[]).end(), "was started with --copy-history");
+    assert_fails_with(
+        &fixture.spawn(&["cluster", "drain", "a", "--to", "b"], &[]).end(),
+        "another migration",
+    );
+    let copied = fixture.status()["copy"]["copied"].as_u64().unwrap();
+    let superseded = fixture.resume(&[]);
+    fixture.await_copied(copied + 10);
+    assert!(
+        fixture.status()["copy"]["copied"].as_u64().is_some_and(|copied| copied < 1000),
+        "the rate limit is kept"
+    );
+    fixture.copy(&FAST).end().expect(0);
+    stalled.signal(Signal::CONT);
+    stalled.end().expect(0);
+    superseded.end().expect(0);
+    fixture.assert_copied(1000);
+}
+
+#[test]
+fn after_an_abort_the_topic_migrates_with_or_without_history() {
+    if !require_services() {
+        return;
+    }
+    for copies_again in [true, false] {
+        let fixture = Fixture::new(&[]);
+        let mut service = Service::connect(&fixture);
+        service.consume(service.zms.subscribe(&fixture.add_group(&[])));
+        service.produce(20);
+        drop(fixture.start_slow_copy(&[]));
+        fixture.operator.done(&["migrate", "abort", &fixture.topic]);
+        assert_fails_with(&fixture.copy(&[]).end(), &format!("--delete --topic '{}'", fixture.topic));
+        if copies_again {
+            fixture.target.delete_topic(&fixture.topic).unwrap();
+            fixture.migrate_at_once(to("b").copy_history());
+        } else {
+            assert!(fixture.migrate(&["--plan"]).end().expect(0).stdout.contains("aborted copy"));
+            fixture.migrate_at_once(to("b"));
+        }
+        let sent = service.finish(1000);
+        assert_eq!(fixture.read(fixture.target).len() == 1000 + sent, copies_again);
+    }
+}
+
+#[test]
+fn a_refusal_while_producers_are_paused_releases_them_and_the_copy_resumes() {
+    if !require_services() {
+        return;
+    }
+    for mode in ["ordered", "strict"] {
+        let fixture = Fixture::new(&[]);
+        let running = fixture.copy_with_paused_producer(mode, || {
+            fixture.configure_target("message.timestamp.before.max.ms", "1000");
+            fixture.send(&producer(fixture.source, &[]), [Record::new(0, "key", "too old")]);
+        });
+        let refused = running.end();
+        assert_fails_with(&refused, "message.timestamp");
+        assert_fails_with(&refused, &format!("zmsctl migrate resume {}", fixture.topic));
+        assert_eq!(fixture.status()["phase"], "prepare");
+        fixture.operator.feed(&["produce", &fixture.topic], "on the source\n").expect(0);
+        fixture.configure_target("message.timestamp.before.max.ms", &i64::MAX.to_string());
+        fixture.resume(&[]).end().expect(0);
+        fixture.assert_copied(1002);
+    }
+}
+
+impl Fixture {
+    /// Runs `in_fence` while the cutover waits for a producer.
+    fn copy_with_paused_producer(&self, mode: &str, in_fence: impl FnOnce()) -> super::Running {
+        drop(self.start_slow_copy(&["--mode", mode, "--hold-limit", "60s"]));
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let registry =
+            runtime.block_on(ZooKeeper::connect(ZooKeeperOptions::new(&self.operator.registry))).unwrap();
+        let ack = serde_json::json!({ "id": self.status()["id"], "phase": "prepare" });
+        let data = serde_json::json!({ "proto": 1, "role": "producer", "ack": ack }).to_string();
+        let path = format!("/zms/topic/{}/slow", self.topic);
+        runtime.block_on(registry.register(&path, data.into())).unwrap();
+        let running = self.resume(&FAST);
+        await_that("producers are paused", || self.status()["phase"] == "fence");
+        in_fence();
+        runtime.block_on(registry.close());
+        running
+    }
+}
+
+#[test]
+fn a_foreign_record_on_the_target_aborts_the_migration() {
+    if !require_services() {
+        return;
+    }
+    for during_cutover in [false, true] {
+        let fixture = Fixture::new(&[]);
+        let write = || {
+            fixture.send(
+                &producer(fixture.target, &[]),
+                [0, 1].map(|partition| Record::new(partition, "key", "foreign")),
+            );
+        };
+        let running = if during_cutover {
+            fixture.copy_with_paused_producer("ordered", write)
+        } else {
+            let running = fixture.start_slow_copy(&[]);
+            write();
+            running
+        };
+        assert_fails_with(&running.end(), "not part of the copy");
+        assert_eq!(fixture.status()["phase"], "idle");
+    }
+}
+
+#[test]
+fn partitions_added_during_the_copy_are_copied_once_the_target_has_them() {
+    if !require_services() {
+        return;
+    }
+    let fixture = Fixture::new(&[]);
+    let grow = |cluster| {
+        let (admin, wanted) = (admin(cluster), NewPartitions::new(&fixture.topic, 3));
+        block_on(admin.create_partitions([&wanted], &AdminOptions::new())).unwrap().remove(0).unwrap();
+        await_that("the partition has a leader", || {
+            admin.inner().fetch_watermarks(&fixture.topic, 2, Duration::from_secs(1)).is_ok()
+        });
+    };
+    let running = fixture.start_slow_copy(&[]);
+    grow(fixture.source);
+    fixture.send(&producer(fixture.source, &[]), [Record::new(2, "key", "value")]);
+    assert_fails_with(&running.end(), "3 partitions on a and 2 on b");
+    grow(fixture.target);
+    fixture.resume(&FAST).end().expect(0);
+    fixture.assert_copied(1001);
+}
+
+#[test]
+fn records_deleted_before_they_are_copied_are_reported_and_abort_a_compacted_copy() {
+    if !require_services() {
+        return;
+    }
+    for (policy, code) in [("delete", 0), ("compact,delete", 31)] {
+        let fixture = Fixture::new(&[(COMPACT.0, policy)]);
+        drop(fixture.start_slow_copy(&[]));
+        let mut offsets = TopicPartitionList::new();
+        offsets.add_partition_range(&fixture.topic, 0, 1);
+        offsets.set_all_offsets(Offset::Offset(490)).unwrap();
+        block_on(admin(fixture.source).delete_records(&offsets, &AdminOptions::new())).unwrap();
+        let ended = fixture.resume(&FAST).end().expect(code);
+        assert!(ended.stderr.contains("deleted records before they were copied"), "{ended:?}");
+    }
+}
+
+#[test]
+fn a_record_that_reaches_the_source_after_the_cutover_is_reported() {
+    if !require_services() {
+        return;
+    }
+    let fixture = Fixture::new(&[]);
+    let group = fixture.add_group(&[]);
+    fixture.fill();
+    let running = fixture.copy(&[]);
+    await_that("the migration waits for the group", || fixture.status()["phase"] == "drain");
+    fixture.send(&producer(fixture.source, &[]), [Record::new(1, "key", "late")]);
+    fixture.operator.done(&["consume", &group, "--max", "1001"]);
+    assert_fails_with(&running.end(), "partition 1, offsets 500 to 500");
+}
+
+#[test]
+fn a_dead_source_ends_the_copy_and_groups_skip_the_copied_part() {
+    if !require_services() {
+        return;
+    }
+    let fixture = Fixture::new(&[]);
+    let mut service = Service::connect(&fixture);
+    service.consume(service.zms.subscribe(&fixture.add_group(&[])));
+    drop(fixture.start_slow_copy(&[]));
+    assert_fails_with(&fixture.resume(&["--source-is-dead"]).end(), "history is incomplete");
+    service.produce(20);
+    service.finish(1000);
+}

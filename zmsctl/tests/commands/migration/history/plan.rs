@@ -1,0 +1,101 @@
+//! The check `history`.
+
+use zms_integration_tests::services::{Shared, require_services, require_services_and_jdk};
+use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions, port::Registry};
+
+use super::{COMPACT, Fixture, assert_fails_with};
+use crate::operator::Operator;
+
+#[test]
+fn every_plan_counts_the_history_and_a_compacted_topic_needs_a_decision() {
+    if !require_services() {
+        return;
+    }
+    let plan = |fixture: &Fixture, more: &[&str], code, text: &str| {
+        let ended = fixture.migrate(&[&["--plan"], more].concat()).end().expect(code);
+        assert!(ended.stdout.contains(text), "{text}: {ended:?}");
+    };
+    let (ordinary, compacted) = (Fixture::new(&[]), Fixture::new(&[COMPACT]));
+    plan(&compacted, &[], 0, "no history stays behind");
+    ordinary.fill();
+    compacted.fill();
+    plan(&ordinary, &[], 0, "up to 1000 records will stay on a");
+    plan(&compacted, &[], 5, "add --copy-history");
+    compacted.migrate(&[]).end().expect(5);
+    plan(&compacted, &["--accept-history-loss"], 0, "up to 1000 records will stay on a");
+    plan(&compacted, &["--copy-history"], 0, "up to 1000 records will be copied");
+    plan(&compacted, &["--copy-history", "--mode", "fast"], 5, "use --mode ordered");
+    ordinary.target.create_topic(&ordinary.topic, 3).unwrap();
+    plan(&ordinary, &["--copy-history"], 5, "2 partitions on a and 3 on b");
+    ordinary.copy(&["--copy-rate", "0"]).end().expect(2);
+    ordinary.migrate(&["--copy-rate", "1MiB"]).end().expect(2);
+}
+
+#[test]
+fn clients_that_are_too_old_block_the_copy_by_name() {
+    if !require_services() {
+        return;
+    }
+    let fixture = Fixture::new(&[]);
+    let group = zms_sdk::GroupName::new(fixture.add_group(&[])).unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let registry =
+        runtime.block_on(ZooKeeper::connect(ZooKeeperOptions::new(&fixture.operator.registry))).unwrap();
+    let member = format!("{}/old-sdk", zms_core::path::group(&group));
+    runtime.block_on(registry.register(&member, r#"{"proto":1,"role":"member"}"#.into())).unwrap();
+    runtime.block_on(registry.register(&format!("/zms/topic/{}/java", fixture.topic), "".into())).unwrap();
+    let refused = fixture.copy(&["--legacy"]).end();
+    assert_fails_with(&refused, &format!("consumer old-sdk of group {group} is too old"));
+    assert_fails_with(&refused, "producer java is too old");
+    fixture.migrate(&["--legacy", "--plan"]).end().expect(0);
+}
+
+#[test]
+fn broker_timestamps_are_preserved_by_a_target_with_create_time() {
+    if !require_services() {
+        return;
+    }
+    let fixture = Fixture::new(&[("message.timestamp.type", "LogAppendTime")]);
+    fixture.fill();
+    assert_fails_with(&fixture.copy(&[]).end(), "message.timestamp.type=CreateTime");
+    fixture.target.create_topic_with(&fixture.topic, 2, &[("message.timestamp.type", "CreateTime")]).unwrap();
+    fixture.copy(&[]).end().expect(0);
+    fixture.assert_copied(1000);
+}
+
+#[test]
+fn each_missing_right_on_the_target_is_named() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let (operator, user, target) = (Operator::new(), Shared::unique_user(), Shared::authorized());
+    operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
+    operator.add_cluster_as(&user, "b", target);
+    let fixture = Fixture::between(operator, Shared::get().a(), target, &[]);
+    let topic = &fixture.topic;
+    fixture.fill();
+    target.create_topic(topic, 2).unwrap();
+    target.acls().add(&format!("allow {user} DescribeConfigs topic {topic}"));
+    let rights = [
+        (format!("Write transactional_id zms-copy-{topic}"), "Write on transactional id"),
+        (format!("Read group zms-copy-{topic}"), "Read on group"),
+        (format!("Read topic {topic}"), "Read"),
+        (format!("Write topic {topic}"), "Write"),
+    ]
+    .map(|(acl, text)| (format!("allow {user} {acl}"), text));
+    for (acl, _) in &rights {
+        target.acls().add(acl);
+    }
+    for (acl, text) in &rights {
+        target.acls().remove(acl);
+        assert_fails_with(&fixture.copy(&["--plan"]).end(), text);
+        target.acls().add(acl);
+    }
+    let running = fixture.copy(&super::SLOW);
+    fixture.await_copied(1);
+    target.acls().remove(&rights[3].0);
+    assert_fails_with(&running.end(), "also Write");
+    target.acls().add(&rights[3].0);
+    fixture.resume(&super::FAST).end().expect(0);
+    fixture.assert_copied(1000);
+}
