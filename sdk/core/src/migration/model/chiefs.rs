@@ -186,8 +186,15 @@ impl Scenario {
     }
 
     fn act_or_fail(&self, state: &mut State, who: usize, action: &BrokerAction) -> Result<(), String> {
+        let at = index(action.cluster());
         if !state.outage.fails(who, refusals::action(action)) {
+            if matches!(action, BrokerAction::Close { .. } | BrokerAction::Open { .. }) {
+                state.outage.half_closed.take_if(|half| *half == at);
+            }
             return self.act(state, action);
+        }
+        if self.closes_half && matches!(action, BrokerAction::Close { .. }) {
+            (state.brokers[at].closed, state.outage.half_closed) = (true, Some(at));
         }
         if !self.times_out {
             let machine = state.chiefs[who].machine.as_mut().expect("a coordinator");
@@ -303,6 +310,7 @@ impl Scenario {
                 let ends = |high: i64| PartitionEnds { start: 0, high, stable: high };
                 Answer::Ends(broker.ends().into_iter().map(ends).collect())
             }
+            Fact::Writes { .. } if state.outage.half_closed == Some(at) => Answer::Writes(Writes::Changing),
             Fact::Writes { .. } => {
                 Answer::Writes(if broker.closed { Writes::Closed } else { Writes::Open { previous: None } })
             }

@@ -59,6 +59,8 @@ pub(super) fn action(action: &BrokerAction) -> Requests {
 pub(super) struct Outage {
     pub(super) failing: Requests,
     has_begun: bool,
+    /// The cluster on which only the first step of a fence is in place. It rejects writes.
+    pub(super) half_closed: Option<usize>,
     pub(super) clock: Duration,
     /// The operator has run a remedy that gives up order, or the backlog on the old cluster.
     gives_up_backlog: bool,

@@ -77,6 +77,8 @@ pub(super) struct Scenario {
     pub(super) failing: Vec<Requests>,
     /// Those requests time out instead.
     pub(super) times_out: bool,
+    /// A refused close has applied the first of two steps.
+    pub(super) closes_half: bool,
     pub(super) smallest_batches: bool,
     pub(super) without: Option<Fix>,
     /// Only this counts as wrong, by how it begins.
@@ -124,6 +126,7 @@ impl Default for Scenario {
             looks_apart: false,
             failing: Vec::new(),
             times_out: false,
+            closes_half: false,
             smallest_batches: false,
             without: None,
             expects: None,

@@ -6,7 +6,7 @@ use super::{
     scenario::{Action, Scenario},
     state::{A, B, Budgets, State},
 };
-use crate::migration::{Fix, Mode, Phase};
+use crate::migration::{FenceKind, Fix, Mode, Phase};
 
 /// Tells a story in every order of events. Panics with the shortest one that goes wrong, or cannot end well.
 pub(super) fn holds(name: &str, scenario: Scenario) {
@@ -162,6 +162,12 @@ stories! {
         begins_in: Phase::Fence,
         failing: vec![CLOSE | OPEN, CLOSE | OPEN | CONFIGS, ENDS],
         ..strict_refusing(0)
+    };
+    refusals_of_the_second_step_of_a_fence = Scenario {
+        fence: Some(FenceKind::Config),
+        closes_half: true,
+        budgets: Budgets { crashes: 1, ..budgets(2) },
+        ..refusing_on_return(Mode::Strict)
     };
     timeouts_in_cut = Scenario { times_out: true, failing: vec![CLOSE, ENDS, ALL], ..refusing(Mode::Strict) };
     timeouts_in_cut_on_a_return =
