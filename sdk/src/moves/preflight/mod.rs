@@ -1,5 +1,6 @@
 //! The checks that precede a migration. A plan, a run and a cluster drain all use the list in [`run_checks`].
 
+mod backlog;
 mod client_access;
 mod consumers;
 mod context;
@@ -33,6 +34,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
         Box::pin(rights::checks(context)),
         Box::pin(client_access::checks(context)),
         Box::pin(consumers::checks(context)),
+        Box::pin(backlog::checks(context)),
         Box::pin(producers::checks(context)),
         Box::pin(transactions::checks(context)),
         Box::pin(replicas::checks(context)),

@@ -1,6 +1,10 @@
 //! Which records a group must consume on the source before it follows.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::{
+    io::{BufRead, BufReader},
+    thread,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 use rdkafka::{
     Offset, TopicPartitionList,
@@ -8,12 +12,33 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer},
 };
 use zms_integration_tests::{
-    services::{Shared, require_services},
+    services::{KafkaCluster, Shared, require_services},
     wait::await_that,
 };
 
-use super::route::{Route, TIMEOUT, client};
-use crate::operator::{end, interrupt};
+use super::route::{Route, TIMEOUT, check, client};
+
+fn commit(route: &Route, cluster: &KafkaCluster, group: &str, partition: i32, offset: i64) {
+    let consumer: BaseConsumer =
+        client(cluster).set("group.id", format!("{}-{group}", route.topic)).create().unwrap();
+    let mut offsets = TopicPartitionList::new();
+    offsets.add_partition_offset(&route.topic, partition, Offset::Offset(offset)).unwrap();
+    await_that("the offset is committed", || consumer.commit(&offsets, CommitMode::Sync).is_ok());
+}
+
+/// Writes one record to partition 0, and leaves its transaction open.
+fn open_transaction(route: &Route, cluster: &KafkaCluster) -> BaseProducer {
+    let producer: BaseProducer = client(cluster)
+        .set("transactional.id", &route.topic)
+        .set("transaction.timeout.ms", "300000")
+        .create()
+        .unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
+    producer.begin_transaction().unwrap();
+    producer.send(BaseRecord::<str, _>::to(&route.topic).partition(0).payload("committed")).unwrap();
+    producer.flush(TIMEOUT).unwrap();
+    producer
+}
 
 #[test]
 fn stopped_groups_without_usable_offsets_keep_their_backlog() {
@@ -40,13 +65,8 @@ fn stopped_groups_without_usable_offsets_keep_their_backlog() {
     ] {
         route.done(&format!("group add $T-{group} --topic $T --consume-from {from}"));
     }
-    for (group, partition, offset) in [("partial", 1, 0), ("beyond", 0, 99)] {
-        let consumer: BaseConsumer =
-            client(source).set("group.id", format!("{}-{group}", route.topic)).create().unwrap();
-        let mut offsets = TopicPartitionList::new();
-        offsets.add_partition_offset(&route.topic, partition, Offset::Offset(offset)).unwrap();
-        await_that("the offset is committed", || consumer.commit(&offsets, CommitMode::Sync).is_ok());
-    }
+    commit(&route, source, "partial", 1, 0);
+    commit(&route, source, "beyond", 0, 99);
 
     let migration = route.start("");
     route.await_status(|status| {
@@ -59,7 +79,7 @@ fn stopped_groups_without_usable_offsets_keep_their_backlog() {
         let consumed = route.done(&format!("consume $T-{group} --max {count}"));
         assert!(consumed.contains("new") && consumed.contains("old") == (count == 2), "{group}: {consumed}");
     }
-    end(migration).expect(0);
+    migration.wait().expect(0);
 }
 
 #[test]
@@ -73,24 +93,52 @@ fn a_transaction_marker_is_passed_with_rights_on_the_registered_groups_only() {
     source.acls().add(&format!("allow {user} All topic {}", route.topic));
     source.acls().add(&format!("allow {user} Read group {}-*", route.topic));
     route.create(source, "--cluster a --register");
-    let producer: BaseProducer = client(source).set("transactional.id", &route.topic).create().unwrap();
-    producer.init_transactions(TIMEOUT).unwrap();
-    producer.begin_transaction().unwrap();
-    producer.send(BaseRecord::<str, _>::to(&route.topic).partition(0).payload("committed")).unwrap();
-    producer.commit_transaction(TIMEOUT).unwrap();
+    open_transaction(&route, source).commit_transaction(TIMEOUT).unwrap();
 
     // The coordinator checks the gap of a stopped group, and a running consumer checks its own.
     route.done("group add $T-stopped --topic $T");
     route.done("group add $T-running --topic $T");
-    let stopped: BaseConsumer =
-        client(source).set("group.id", format!("{}-stopped", route.topic)).create().unwrap();
-    let mut offsets = TopicPartitionList::new();
-    offsets.add_partition_offset(&route.topic, 0, Offset::Offset(1)).unwrap();
-    await_that("the offset is committed", || stopped.commit(&offsets, CommitMode::Sync).is_ok());
-    let running = route.spawn("consume $T-running");
-    await_that("the consumer is registered", || route.done("clients --group $T-running").contains("zmsctl"));
-    let migrated = route.migrate("--accept-stranded-producers");
-    interrupt(&running);
-    migrated.expect(0);
-    assert!(end(running).stdout.contains("committed"));
+    commit(&route, source, "stopped", 0, 1);
+    let running = route.consume("$T-running");
+    route.migrate("--accept-stranded-producers").expect(0);
+    assert!(running.stop().stdout.contains("committed"));
+}
+
+#[test]
+fn a_gap_that_cannot_be_checked_is_shown_with_its_cause() {
+    if !require_services() {
+        return;
+    }
+    let route = Route::new(Shared::get().a(), Shared::get().b(), "");
+    route.done("group add $T-stopped --topic $T");
+    route.done("group add $T-running --topic $T");
+    let mut running = route.consume("$T-running");
+    let log = BufReader::new(running.child().stderr.take().unwrap());
+    let warning = thread::spawn(|| {
+        log.lines().map(Result::unwrap).find(|line| line.contains("cannot check for unread"))
+    });
+    let producer = open_transaction(&route, Shared::get().a());
+    let _migration = route.start("--accept-stranded-producers");
+    route.await_status(|status| status["waitsFor"].to_string().contains("hides what follows"));
+    await_that("the consumer logs the cause", || warning.is_finished());
+    assert!(warning.join().unwrap().unwrap().contains("an open transaction"));
+    producer.abort_transaction(TIMEOUT).unwrap();
+}
+
+#[test]
+fn the_plan_names_backlogs_that_the_migration_would_not_wait_for() {
+    if !require_services() {
+        return;
+    }
+    let route = Route::new(Shared::get().a(), Shared::get().b(), "");
+    route.done("group add $T-latest --topic $T --consume-from latest");
+    route.done("group add $T-cache --topic $T --broadcast");
+    route.done("produce $T --partition 0 unread");
+    commit(&route, Shared::get().a(), "cache.pod-1", 0, 0);
+    let plan = route.migrate("--plan -o json").expect(5).json(&[]);
+    check(&plan, "block", "cache.pod-1 is stopped");
+    route.paste(check(&plan, "warn", "starts at latest")["remedy"].as_str().unwrap()).expect(0);
+    commit(&route, Shared::get().a(), "cache.pod-1", 0, 1);
+    let plan = route.migrate("--plan -o json").expect(0).json(&[]);
+    assert!(plan["checks"].as_array().unwrap().iter().all(|check| check["name"] != "backlog"), "{plan}");
 }

@@ -13,7 +13,7 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-use crate::operator::{Ended, Operator, end};
+use crate::operator::{Ended, Operator, end, interrupt};
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const QUICK: &str = "--replica-lag 1s --linger 1s";
@@ -58,22 +58,31 @@ impl Route {
         self.run(line).expect(0).stdout
     }
 
-    /// Runs the first `zmsctl` command in `text`, up to the end of its line.
+    /// Runs the first `zmsctl` command that follows a colon in `text`, up to the end of its line.
     pub(super) fn paste(&self, text: &str) -> Ended {
-        self.run(text.split_once("zmsctl ").unwrap().1.lines().next().unwrap())
+        self.run(text.split_once(": zmsctl ").unwrap().1.lines().next().unwrap())
     }
 
-    pub(super) fn start(&self, options: &str) -> Child {
-        self.spawn(&format!("topic migrate $T --to b {QUICK} {options}"))
+    pub(super) fn start(&self, options: &str) -> Background {
+        Background(Some(self.spawn(&format!("topic migrate $T --to b {QUICK} {options}"))))
     }
 
     pub(super) fn migrate(&self, options: &str) -> Ended {
-        end(self.start(options))
+        self.start(options).wait()
     }
 
     #[track_caller]
     pub(super) fn produce(&self, lines: &str) {
         self.operator.feed(&["produce", &self.topic], lines).expect(0);
+    }
+
+    /// Starts an SDK consumer and waits for its registration.
+    pub(super) fn consume(&self, group: &str) -> Background {
+        let consumer = Background(Some(self.spawn(&format!("consume {group}"))));
+        await_that("the consumer is registered", || {
+            self.done(&format!("clients --group {group}")).contains("zmsctl")
+        });
+        consumer
     }
 
     /// Waits until the migration's status satisfies `holds`.
@@ -111,6 +120,34 @@ impl Route {
             (admin(cluster), AlterConfig::new(ResourceSpecifier::Topic(&self.topic)).set(name, value));
         block_on(admin.alter_configs([&change], &AdminOptions::new())).unwrap().remove(0).unwrap();
         await_that("the setting applies", || self.overrides(cluster) == [format!("{name}={value}")]);
+    }
+}
+
+/// A process that is killed when dropped.
+pub(super) struct Background(pub(super) Option<Child>);
+
+impl Background {
+    pub(super) fn child(&mut self) -> &mut Child {
+        self.0.as_mut().unwrap()
+    }
+
+    /// Shuts it down cleanly.
+    pub(super) fn stop(mut self) -> Ended {
+        interrupt(self.child());
+        self.wait()
+    }
+
+    pub(super) fn wait(mut self) -> Ended {
+        end(self.0.take().unwrap())
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        if let Some(child) = &mut self.0 {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! A migration succeeds only if the target accepts writes and the consumers have followed.
 
-use std::{process::Child, time::Duration};
+use std::time::Duration;
 
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use zms_integration_tests::{
@@ -8,10 +8,10 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-use super::route::{QUICK, Route, check, client};
+use super::route::{Background, QUICK, Route, check, client};
 use crate::{
     doctor::{assert_found, write},
-    operator::{Ended, end, interrupt},
+    operator::Ended,
 };
 
 const BRIEFLY: &str = "--verify-timeout 1s";
@@ -38,26 +38,10 @@ fn join(route: &Route, cluster: &KafkaCluster, group: &str, client_id: &str) -> 
     consumer
 }
 
-fn consume(route: &Route, group: &str) -> Child {
-    let consumer = route.spawn(&format!("consume {group}"));
-    await_that("the consumer is registered", || {
-        route.done(&format!("clients --group {group}")).contains("zmsctl")
-    });
-    consumer
-}
-
-fn stop(consumer: Child) {
-    interrupt(&consumer);
-    end(consumer);
-}
-
 /// Starts a migration and kills its coordinator in `phase`.
-fn kill_in(route: &Route, phase: &str, options: &str) {
-    let mut coordinator =
-        route.spawn(&format!("topic migrate $T --to b --replica-lag 1s --linger 10m {options}"));
+fn kill_in(route: &Route, phase: &str) {
+    let _coordinator = Background(Some(route.spawn("topic migrate $T --to b --replica-lag 1s --linger 10m")));
     route.await_status(|status| status["phase"] == phase);
-    coordinator.kill().unwrap();
-    coordinator.wait().unwrap();
 }
 
 fn resume(route: &Route) -> Ended {
@@ -113,21 +97,17 @@ fn a_group_that_never_joins_the_target_is_remembered_after_a_coordinator_kill() 
         return;
     }
     let route = route();
-    let consumer = consume(&route, "$T");
+    let mut consumer = route.consume("$T");
     // The suspended process stays registered, and keeps the migration in `prepare`.
-    let pid = rustix::process::Pid::from_child(&consumer);
+    let pid = rustix::process::Pid::from_child(consumer.child());
     rustix::process::kill_process(pid, rustix::process::Signal::STOP).unwrap();
-    kill_in(&route, "prepare", "");
-    let mut consumer = consumer;
-    consumer.kill().unwrap();
-    consumer.wait().unwrap();
+    kill_in(&route, "prepare");
+    drop(consumer);
     let error = assert_unverified(resume(&route), "had members, but none has joined b");
     assert!(error.contains("restart zmsctl"), "{error}");
 
-    let consumer = consume(&route, "$T");
-    let verified = route.paste(&error);
-    stop(consumer);
-    verified.expect(0);
+    let _restarted = route.consume("$T");
+    route.paste(&error).expect(0);
 }
 
 #[test]
@@ -136,21 +116,19 @@ fn stopped_suspended_broadcast_and_skipped_groups_are_no_failure() {
         return;
     }
     let route = route();
-    route.done("group add $T-suspended --topic $T --suspend true --consume-from latest");
+    route.done("group add $T-suspended --topic $T");
     route.done("group add $T-broadcast --topic $T --broadcast");
     route.done("group add $T-skipped --topic $T");
     route.produce("unread\n");
-    let [stopped, suspended, broadcast] =
-        ["$T", "$T-suspended", "$T-broadcast"].map(|group| consume(&route, group));
-    kill_in(&route, "drain", "");
-    route.await_status(|status| status["groups"][0]["cluster"] == "b");
-    stop(stopped);
-    let migrated = route.run(&format!("migrate skip-group $T $T-skipped {QUICK}"));
-    let (verified, doctor) = (route.run("migrate verify $T -o json"), route.run("doctor"));
-    [suspended, broadcast].into_iter().for_each(stop);
-    migrated.expect(0);
-    doctor.expect(0);
-    let verified = verified.expect(0).json(&[]);
+    let [stopped, _suspended, _broadcast] =
+        ["$T", "$T-suspended", "$T-broadcast"].map(|group| route.consume(group));
+    kill_in(&route, "drain");
+    route.await_status(|status| [0, 3].iter().all(|group| status["groups"][group]["cluster"] == "b"));
+    stopped.stop();
+    route.done("group set $T-suspended --suspend true");
+    route.done(&format!("migrate skip-group $T $T-skipped {QUICK}"));
+    route.done("doctor");
+    let verified = route.run("migrate verify $T -o json").expect(0).json(&[]);
     for words in [
         "have stopped since",
         "suspended has members on b",
@@ -167,7 +145,7 @@ fn plain_consumers_that_start_during_the_migration_fail_it() {
         return;
     }
     let route = route();
-    kill_in(&route, "closing", "");
+    kill_in(&route, "closing");
     let groups = [route.topic.clone(), format!("{}-unregistered", route.topic)];
     let consumers = groups.each_ref().map(|group| join(&route, Shared::get().a(), group, "plain"));
     let error = assert_unverified(resume(&route), "restart plain");
@@ -196,13 +174,13 @@ fn a_target_that_rejects_writes_fails_the_migration() {
         return;
     }
     let fenced = Route::new(Shared::get().a(), Shared::get().b(), "");
-    kill_in(&fenced, "closing", "");
+    kill_in(&fenced, "closing");
     fenced.configure(Shared::get().b(), "max.message.bytes", "0");
     fenced.paste(&assert_unverified(resume(&fenced), "is fenced on b")).expect(0);
     resume(&fenced).expect(0);
 
     let short = Route::new(Shared::get().a(), Shared::oldest(), "");
-    kill_in(&short, "closing", "");
+    kill_in(&short, "closing");
     short.configure(Shared::oldest(), "min.insync.replicas", "2");
     assert_unverified(resume(&short), "min.insync.replicas=2");
 
@@ -212,7 +190,7 @@ fn a_target_that_rejects_writes_fails_the_migration() {
     denied.create(Shared::get().a(), "--cluster a --register");
     target.acls().add(&format!("allow {user} All topic {}", denied.topic));
     target.acls().add(&format!("allow {user} Describe cluster kafka-cluster"));
-    kill_in(&denied, "closing", "");
+    kill_in(&denied, "closing");
     target.acls().add(&format!("deny * Write topic {}", denied.topic));
     assert_unverified(resume(&denied), "denies Write");
 }
