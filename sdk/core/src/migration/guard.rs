@@ -65,3 +65,34 @@ pub(super) fn parse(data: &[u8]) -> Option<GroupPart> {
         others: OtherFields::default(),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::migration::{FenceKind, codec};
+
+    fn record(fields: &str) -> Record {
+        Record::parse("/", format!(r#"{{"schema":1,"id":"m2",{fields}}}"#).as_bytes()).unwrap().unwrap()
+    }
+
+    #[test]
+    fn only_the_guard_parser_reads_the_guard() {
+        // Version 0.1.0 opens every group's node with this function.
+        assert!(codec::open("/", DATA).is_err());
+        assert!(GroupPart::parse("/", DATA).unwrap().is_some());
+    }
+
+    #[test]
+    fn the_guard_lasts_as_long_as_a_fence_or_its_migration() {
+        assert!(record(r#""phase":"init","fencePlan":{"id":"m2"}"#).needs_guard());
+        assert!(!record(r#""phase":"idle","fencePlan":{"id":"m2"}"#).needs_guard());
+        assert!(!record(r#""phase":"init","fencePlan":{"id":"m1"}"#).needs_guard());
+
+        let mut fenced = record(r#""phase":"idle","fences":{"a":{"config":null,"acl":{"deny":true}}}"#);
+        let cluster = "a".parse().unwrap();
+        assert_eq!(fenced.write_fence(&cluster).unwrap().kind(), FenceKind::Acl);
+        assert!(fenced.needs_guard());
+        fenced.forget_fence(&cluster);
+        assert!(!fenced.needs_guard());
+    }
+}

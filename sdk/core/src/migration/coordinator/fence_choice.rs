@@ -168,14 +168,20 @@ impl Scene<'_> {
         memory: &mut Memory,
     ) -> Decision<Option<WriteFence>> {
         let plan = self.move_().fence_plan().unwrap_or_default();
-        if let Some((_, fence)) = plan.chosen.as_ref().filter(|(chosen_for, _)| chosen_for == cluster) {
+        // Only strict mode asks in `prepare`.
+        let suffices =
+            |fence: &WriteFence| fence.kind() != FenceKind::Unfenced || self.move_().phase != Phase::Prepare;
+        if let Some((chosen_for, fence)) = &plan.chosen
+            && chosen_for == cluster
+            && suffices(fence)
+        {
             return Ok(Some(fence.clone()));
         }
         let requested = if cluster == self.from { plan.requested } else { plan.target_kind };
         let query = FenceQuery::of(cluster, requested);
         let Some(FenceResponse { support, .. }) = memory.fence_inputs.ask(query)? else { return Ok(None) };
         let fence = support.choose(requested).or_else(|_| support.choose(None)).unwrap_or_default();
-        if fence.kind() == FenceKind::Unfenced && self.move_().phase == Phase::Prepare {
+        if !suffices(&fence) {
             return Err(Step::Refused(vec![Obstacle::NoFence {
                 cluster: cluster.clone(),
                 reason: strict_refusal(&support),
@@ -189,13 +195,7 @@ impl Scene<'_> {
 
     /// Strict mode pauses no producer unless the source can be fenced.
     pub(super) fn require_fence(&self, memory: &mut Memory) -> Decision<()> {
-        match self.chosen_fence(self.from, memory)?.map(|fence| fence.kind()) {
-            Some(FenceKind::Unfenced) => Err(Step::Refused(vec![Obstacle::NoFence {
-                cluster: self.from.clone(),
-                reason: NEEDS_FENCE.to_owned(),
-            }])),
-            _ => Ok(()),
-        }
+        self.chosen_fence(self.from, memory).map(drop)
     }
 }
 
