@@ -203,14 +203,12 @@ impl Topic {
         self.warm_up(&lease).await.map_err(|error| error.reason)?;
         let (client, name, limit) =
             (lease.client().clone(), self.name.clone(), self.core.config.options.warm_limit);
-        // One that panicked has met nobody, which is no reason not to be ready.
-        let is_denied = self.core.runtime.spawn_blocking(move || {
+        let access = self.core.runtime.spawn_blocking(move || {
             client.meet(&name, limit);
-            !is_fenced && client.is_write_denied(&name, limit)
+            if is_fenced { Ok(()) } else { client.check_write_access(&name, limit) }
         });
-        if is_denied.await.unwrap_or(false) {
-            return Err("this producer's principal lacks Write on the topic there".to_owned());
-        }
+        // A panic in these optional steps must not hold up the migration.
+        access.await.unwrap_or(Ok(())).map_err(|error| error.reason)?;
         Ok(lease)
     }
 

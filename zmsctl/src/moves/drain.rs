@@ -103,6 +103,9 @@ impl DrainArgs {
                 "  do: accept this with --accept-unregistered-topics, or register each topic: zmsctl topic add {topic} --cluster {from}"
             ));
         }
+        for (topic, groups) in &inventory.stranded_groups {
+            lines.push(format!("groups that still consume {topic} on {from}: {}", groups.join(", ")));
+        }
         lines.extend(Checklist(inventory.unknown.clone()).lines());
         lines.iter().map(|line| visible(line)).collect()
     }

@@ -68,11 +68,11 @@ fn who_may_use_a_topic_here_and_not_there_is_named_before_it_moves() {
     );
     let free = Shared::unique("free");
     operator.done(&["topic", "create", &free, "--cluster", "open", "--partitions", "1", "--register"]);
-    assert!(plan(&free, "new").contains("no ACL allows it to any principal"));
+    assert!(plan(&free, "new").contains("but new enforces ACLs"));
 
     // Who may not ask is told so, and nothing speaks against the move.
     operator.add_cluster_as("ops", "shy", new);
-    let shy = operator.run(&["topic", "migrate", &topic, "--to", "shy", "--plan", "-o", "json"]).expect(0);
+    let shy = operator.run(&["topic", "migrate", &topic, "--to", "shy", "--plan"]).expect(0);
     assert!(shy.stdout.contains("who may use the topic on cluster shy is not known: "), "{shy:?}");
 
     let moving = ["topic", "migrate", &topic, "--to", "new", "--replica-lag", "1s", "--linger", "1s"];

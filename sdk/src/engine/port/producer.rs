@@ -191,9 +191,12 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// wait for that. Nothing where the engine cannot.
     fn meet(&self, _topic: &TopicName, _limit: Duration) {}
 
-    /// Blocking: returns `true` if the brokers report that this client may not write to the topic.
-    fn is_write_denied(&self, _topic: &TopicName, _timeout: Duration) -> bool {
-        false
+    /// Blocking: checks that this client may write to the topic, as far as the brokers report that.
+    ///
+    /// # Errors
+    /// [`EngineError`] when it may not, or when the request fails.
+    fn check_write_access(&self, _topic: &TopicName, _timeout: Duration) -> Result<(), EngineError> {
+        Ok(())
     }
 
     /// Blocking: whether the topic was deleted and created again since the first call for it. The SDK then sends to the

@@ -3,10 +3,11 @@
 use std::{
     collections::BTreeMap,
     ops::Range,
+    thread,
     time::{Duration, Instant},
 };
 
-use rdkafka::{Offset, TopicPartitionList, error::RDKafkaErrorCode as Code};
+use rdkafka::{Offset, TopicPartitionList, client::Client, error::RDKafkaErrorCode as Code};
 use zms_core::{migration::Acl, name::TopicName};
 
 use super::{
@@ -36,6 +37,34 @@ const INTERNAL_TOPICS: [&str; 5] = [
     "__cluster_metadata",
 ];
 
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+impl KafkaMoves {
+    /// Retries while a group's coordinator moves or loads, as it does after the first group request to a new cluster.
+    fn coordinator_request<T>(
+        &self,
+        timeout: Duration,
+        send: impl Fn(&Client, Duration) -> Result<T, ErrorCode>,
+    ) -> Result<T, EngineError> {
+        let is_transient = |code: ErrorCode| {
+            matches!(
+                code.known(),
+                Some(Code::NotCoordinator | Code::CoordinatorNotAvailable | Code::CoordinatorLoadInProgress)
+            )
+        };
+        self.admin.group_request(timeout, |client, left| {
+            let deadline = deadline(left);
+            loop {
+                let left = deadline.saturating_duration_since(Instant::now());
+                match send(client, left) {
+                    Err(code) if is_transient(code) && left > RETRY_BACKOFF => thread::sleep(RETRY_BACKOFF),
+                    response => return response.map_err(coded),
+                }
+            }
+        })
+    }
+}
+
 impl Inspector for KafkaMoves {
     fn topics(&self, timeout: Duration) -> Result<Listing, EngineError> {
         self.admin.request(timeout, |client, left| {
@@ -55,8 +84,7 @@ impl Inspector for KafkaMoves {
     }
 
     fn group(&self, group: &str, timeout: Duration) -> Result<BrokerGroup, EngineError> {
-        self.admin
-            .group_request(timeout, |client, left| native::inspect_group(client, group, left).map_err(coded))
+        self.coordinator_request(timeout, |client, left| native::inspect_group(client, group, left))
     }
 
     fn replicas(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<Replicas>, EngineError> {
@@ -143,7 +171,7 @@ impl Inspector for KafkaMoves {
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(topic.as_str(), i32::MAX, Offset::Offset(0))
             .map_err(|error| translated(&error))?;
-        self.admin.group_request(timeout, |client, left| {
+        self.coordinator_request(timeout, |client, left| {
             let code = match native::set_group_positions(client, group, &list, left) {
                 Ok(entries) => entries.first().map_or(ErrorCode::FAIL, |entry| entry.error),
                 Err(code) => code,
@@ -152,7 +180,7 @@ impl Inspector for KafkaMoves {
                 Some(Code::UnknownTopicOrPartition) => Ok(ReadAccess::Allowed),
                 Some(Code::GroupAuthorizationFailed) => Ok(ReadAccess::GroupDenied),
                 Some(Code::TopicAuthorizationFailed) => Ok(ReadAccess::TopicDenied),
-                _ => Err(coded(code)),
+                _ => Err(code),
             }
         })
     }

@@ -245,9 +245,14 @@ impl ProducerClient for KafkaProducer {
         drop(known_log_ranges(native.client(), topic.as_str(), &all, limit));
     }
 
-    fn is_write_denied(&self, topic: &TopicName, timeout: Duration) -> bool {
-        let Some(native) = self.native.load_full() else { return false };
-        native::may_write(native.client(), topic.as_str(), timeout) == Ok(Some(false))
+    fn check_write_access(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
+        let native = self.native.load_full().ok_or_else(|| self.fatal().unwrap_or_else(closed))?;
+        if native::may_write(native.client(), topic.as_str(), timeout).map_err(coded)? == Some(false) {
+            let reason = format!("this producer lacks Write on topic {topic} on cluster {}", self.cluster);
+            return Err(failure(FailureKind::Denied, reason));
+        }
+        // An idempotent producer fails fatally when the brokers refuse it a producer id.
+        self.fatal().map_or(Ok(()), Err)
     }
 
     fn was_recreated(&self, topic: &TopicName, limit: Duration) -> Result<bool, EngineError> {

@@ -6,7 +6,7 @@
 
 use futures_util::future::{join, join_all};
 use zms_core::{
-    migration::{Access, Acl, Answer, Check, Fact, Operation, Right, Risk},
+    migration::{Access, Acl, Answer, Check, CheckStatus, Fact, Operation, Right, Risk},
     name::{ClusterName, GroupName},
 };
 
@@ -14,6 +14,8 @@ use super::Context;
 use crate::{engine::inspect::ReadAccess, moves::inventory::first_few};
 
 pub(super) const NAME: &str = "client-access";
+/// A group that only a wildcard ACL matches.
+const PROBE_GROUP: &str = "0-zms-access-probe";
 
 /// The evidence about one operation on the target.
 enum Verdict {
@@ -44,7 +46,10 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let target = Target { context, principal: principal.ok().flatten(), acls };
     let groups = join_all(context.world.groups.keys().map(|group| target.consumers(group)));
     let (producers, consumers) = join(target.producers(), groups).await;
-    std::iter::once(producers).chain(consumers.into_iter().flatten()).collect()
+    // The coordinator reports a refused listing once, which explains every unknown result here.
+    let is_reported = matches!(access, Answer::Unreadable(_)) && !context.is_forced();
+    let checks = std::iter::once(producers).chain(consumers.into_iter().flatten());
+    checks.filter(|check| !is_reported || check.status != CheckStatus::Unknown).collect()
 }
 
 impl Target<'_> {
@@ -61,7 +66,7 @@ impl Target<'_> {
         self.result("producers", &format!("Write on topic {}", context.topic), verdict)
     }
 
-    /// Returns `true` if the target has an ACL fence, which the migration will remove.
+    /// Returns `true` if the target has an ACL fence, which the migration will remove and `acls` already omits.
     fn is_fenced(&self) -> bool {
         let record = self.context.world.current();
         record
@@ -95,8 +100,16 @@ impl Target<'_> {
             return Some(true);
         }
         // A super user needs no ACL, and neither does anyone under `allow.everyone.if.no.acl.found`. Both pass this probe.
-        let probe = context.may_consume(context.target, "0-zms-access-probe").await.ok()?;
-        (probe != ReadAccess::Allowed || is_granted(Operation::Read)).then_some(false)
+        if context.may_consume(context.target, PROBE_GROUP).await.ok()? != ReadAccess::Allowed {
+            return Some(false);
+        }
+        if !is_granted(Operation::Read) {
+            return Some(true);
+        }
+        // If ACLs explain the access to the group as well, nothing suggests a super user.
+        let group =
+            context.inspect(context.target, |brokers, _, timeout| brokers.group_acls(PROBE_GROUP, timeout));
+        (!group.await.ok()?.is_empty()).then_some(false)
     }
 
     async fn consumers(&self, group: &GroupName) -> Vec<Check> {
@@ -211,4 +224,27 @@ fn granted(acls: &[Acl], operation: Operation) -> std::collections::BTreeSet<&st
 
 fn is_denied(acls: &[Acl], right: &Right) -> bool {
     acls.iter().any(|acl| !acl.allows && right.is_part_of(&acl.right))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn acl(user: &str, operation: Operation, allows: bool) -> Acl {
+        Acl { right: Right { principal: format!("User:{user}"), host: "*".to_owned(), operation }, allows }
+    }
+
+    #[test]
+    fn unknown_principals_are_denied_only_if_they_run_and_no_acl_allows_anyone() {
+        let write = |acls: &[Acl], has_clients| by_acls(Some(acls), Operation::Write, has_clients);
+        let (reader, writer) = ([acl("billing", Operation::Read, true)], acl("web", Operation::Write, true));
+        assert!(matches!(write(&reader, true), Verdict::Denied(_)));
+        assert!(matches!(write(&reader, false), Verdict::Unknown(_)));
+        assert!(matches!(write(&[], true), Verdict::Unknown(_)));
+        assert!(matches!(
+            write(&[writer.clone(), acl("*", Operation::Write, false)], true),
+            Verdict::Denied(_)
+        ));
+        assert!(matches!(write(&[writer], true), Verdict::Allowed(_)));
+    }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use zms_core::{
-    migration::{Answer, Client, Fact, Mode, PartitionEnds, TopicFacts, World},
+    migration::{Answer, Check, Client, Fact, Mode, PartitionEnds, TopicFacts, World},
     name::{ClusterName, GroupName, TopicName},
 };
 
@@ -59,6 +59,15 @@ impl Context<'_> {
     /// Reads the current registrations under `parent`, or returns `None` if the registry does not respond.
     pub(super) async fn registrations(&self, parent: &str) -> Option<BTreeMap<String, Client>> {
         Reader::new(&self.shared.registry, &self.shared.groups, None).clients(parent).await.ok()
+    }
+
+    /// Returns `false` if the engine has no [`Inspector`].
+    pub(super) async fn is_inspectable(&self) -> bool {
+        self.clusters.query(self.target, |client, _| Ok(client.inspector().is_some())).await.unwrap_or(true)
+    }
+
+    pub(super) async fn if_inspectable(&self, checks: impl Future<Output = Vec<Check>>) -> Vec<Check> {
+        if self.is_inspectable().await { checks.await } else { Vec::new() }
     }
 
     /// Runs a blocking query about the topic.

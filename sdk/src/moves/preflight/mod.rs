@@ -31,14 +31,14 @@ use super::{MoveError, MoveOptions, Shared, inventory::GroupScan};
 async fn run_checks(context: &Context<'_>) -> Vec<Check> {
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
         Box::pin(fence::checks(context)),
-        Box::pin(rights::checks(context)),
-        Box::pin(client_access::checks(context)),
-        Box::pin(consumers::checks(context)),
+        Box::pin(context.if_inspectable(rights::checks(context))),
+        Box::pin(context.if_inspectable(client_access::checks(context))),
+        Box::pin(context.if_inspectable(consumers::checks(context))),
         Box::pin(backlog::checks(context)),
-        Box::pin(producers::checks(context)),
-        Box::pin(transactions::checks(context)),
-        Box::pin(replicas::checks(context)),
-        Box::pin(target_contents::checks(context)),
+        Box::pin(context.if_inspectable(producers::checks(context))),
+        Box::pin(context.if_inspectable(transactions::checks(context))),
+        Box::pin(context.if_inspectable(replicas::checks(context))),
+        Box::pin(context.if_inspectable(target_contents::checks(context))),
         Box::pin(target::checks(context)),
         Box::pin(history::checks(context)),
     ];
@@ -132,6 +132,16 @@ pub(super) async fn run(
     for check in checks {
         preflight.push(check, options);
     }
+    if !context.is_inspectable().await {
+        // Not a warning of the survey, where it would appear for every migration of a sandbox.
+        let detail = "this engine does not report groups, writers, rights or replicas";
+        preflight.checks.push(Check::unknown(
+            survey::OTHERS,
+            detail,
+            "check them with the cluster's own tools",
+        ));
+    }
+    preflight.checks.sort_by_key(|check| (check.name == "history", check.name.starts_with("target-")));
     preflight
 }
 

@@ -7,6 +7,7 @@ use zms_core::{
 
 use super::{client_access, rights};
 
+pub(super) const OTHERS: &str = "other-checks";
 const REGISTRY: &str = "registry";
 const CLUSTERS: &str = "clusters";
 const CLIENTS: &str = "registered-clients";
@@ -45,14 +46,12 @@ pub(super) fn name_missing_right(topic: &TopicName, refusal: &mut Obstacle) {
 
 pub(super) fn results(topic: &TopicName, survey: &Survey) -> Vec<Check> {
     let refusals = survey.refusals.iter().map(|refusal| from_refusal(topic, refusal));
-    // The checks `client-access` and `history` cover these in more detail.
-    let warnings = survey.warnings.iter().filter(|it| {
-        !matches!(it, Warning::Compacted | Warning::AccessChecked { .. } | Warning::UnknownAccess { .. })
-    });
+    // The `history` check covers compaction in more detail.
+    let warnings = survey.warnings.iter().filter(|it| !matches!(it, Warning::Compacted));
     let mut checks: Vec<Check> = refusals.chain(warnings.map(from_warning)).collect();
     if survey.refusals.iter().any(prevents_checks) {
         let remedy = "resolve the blocks above, then run the command again";
-        checks.push(Check::unknown("other-checks", "the remaining checks did not run", remedy));
+        checks.push(Check::unknown(OTHERS, "the remaining checks did not run", remedy));
         return checks;
     }
     for (name, detail) in [
@@ -104,6 +103,15 @@ fn from_warning(warning: &Warning) -> Check {
             detail,
             "create that ACL on the target, unless the principal is unused",
         ),
+        Warning::AccessChecked { cluster } => Check::warn(
+            client_access::NAME,
+            detail,
+            format!("confirm that every client has credentials and ACLs for {cluster}"),
+        ),
+        Warning::UnknownAccess { cluster, .. } => {
+            let remedy = format!("grant Describe and DescribeConfigs on the cluster resource of {cluster}");
+            Check::unknown(client_access::NAME, detail, remedy)
+        }
         Warning::UnknownIdentity { cluster } => {
             Check::unknown(CLUSTERS, detail, format!("zmsctl doctor --cluster {cluster}"))
         }

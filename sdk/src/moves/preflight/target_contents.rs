@@ -2,11 +2,11 @@
 
 use futures_util::future::join_all;
 use zms_core::{
-    migration::{Answer, Check, Fact, PartitionEnds},
+    migration::{Check, PartitionEnds},
     name::{GroupName, shell_quoted},
 };
 
-use super::{Context, transactions::open_partitions};
+use super::{Context, members, transactions::open_partitions};
 use crate::moves::inventory::{first_few, unreadable};
 
 const NAME: &str = "target-contents";
@@ -54,31 +54,23 @@ async fn check(context: &Context<'_>) -> Result<Vec<Check>, String> {
 
 async fn check_group(context: &Context<'_>, group: &GroupName, ends: &[PartitionEnds]) -> Option<Check> {
     let target = context.target;
-    let unknown = |reason: String| Some(unreadable(NAME, &format!("group {group}"), target, &reason));
-    match context.ask(Fact::Members { cluster: target.clone(), group: group.clone() }).await {
-        Answer::Members(members) if members.count > 0 => {
-            let effect = if context.is_forced() {
-                "they would share its partitions"
-            } else {
-                "the migration waits until they leave"
-            };
-            let detail = format!(
-                "group {group} already has members on {target} ({}); {effect}",
-                first_few(&members.names)
-            );
-            return Some(Check::warn(NAME, detail, "stop those consumers"));
-        }
-        Answer::Unreadable(reason) => return unknown(reason),
-        _ if ends.is_empty() => return None,
-        _ => {}
-    }
-    let commits = match context.ask(Fact::Committed { cluster: target.clone(), group: group.clone() }).await {
-        Answer::Committed(commits) => commits,
-        Answer::Unreadable(reason) => return unknown(reason),
-        _ => return None,
+    let found = match context.clusters.group(target, group.as_str()).await {
+        Ok(found) => found,
+        Err(error) => return Some(unreadable(NAME, &format!("group {group}"), target, &error)),
     };
-    let unread = commits.iter().zip(ends).filter_map(|(commit, ends)| {
-        let offset = commit.as_ref()?.offset;
+    if !found.members.is_empty() {
+        let effect = if context.is_forced() {
+            "they would share its partitions"
+        } else {
+            "the migration waits until they leave"
+        };
+        let members = first_few(found.members.iter().map(members::label));
+        let detail = format!("group {group} already has members on {target} ({members}); {effect}");
+        return Some(Check::warn(NAME, detail, "stop those consumers"));
+    }
+    let commits = found.offsets.get(context.topic.as_str())?;
+    let unread = (0..).zip(ends).filter_map(|(partition, ends)| {
+        let offset = commits.get(&partition)?.offset;
         Some(ends.high - if (ends.start..=ends.high).contains(&offset) { offset } else { ends.start })
     });
     let unread: i64 = unread.sum();
