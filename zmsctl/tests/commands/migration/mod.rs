@@ -1,6 +1,7 @@
 //! Migrations on clusters with old brokers, ACLs, replicas and third-party clients.
 
 mod backlog;
+mod documented_acls;
 mod fence;
 mod history;
 mod preflight;

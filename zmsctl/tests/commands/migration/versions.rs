@@ -1,24 +1,37 @@
 //! The README's commands, from older Kafka releases to the newest.
 
-use zms_integration_tests::services::{KafkaCluster, KafkaVersion, Shared, require_services_and_jdk};
+use zms_integration_tests::services::{KafkaCluster, KafkaVersion, require_services};
 
-use crate::operator::Operator;
+use crate::{operator::Operator, readme::Shell};
 
-#[test]
-fn acls_are_enforced_by_every_release() {
-    if !require_services_and_jdk() {
+fn migrate_to_the_newest(version: KafkaVersion, is_fenced: bool) {
+    if !require_services() {
         return;
     }
-    for version in
-        [KafkaVersion::V2_2, KafkaVersion::V2_5, KafkaVersion::V2_8, KafkaVersion::V3_9, KafkaVersion::V4_1]
-    {
-        let cluster = KafkaCluster::builder().version(version).authorizer().start().unwrap();
-        let (operator, user) = (Operator::new(), Shared::unique_user());
-        operator.add_cluster_as(&user, "a", &cluster);
-        let create = ["topic", "create", "t", "--cluster", "a", "--partitions", "1", "--replication", "1"];
-        assert_ne!(operator.run(&create).code, 0);
-        cluster.acls().add(&format!("allow {user} All topic t"));
-        assert_eq!(cluster.acls().of_topic("t"), [format!("allow User:{user} all")]);
-        operator.done(&create);
-    }
+    // The README's topic names are fixed, so the clusters cannot be shared.
+    let source = KafkaCluster::builder().version(version).start().unwrap();
+    let target = KafkaCluster::start(1).unwrap();
+    let operator = Operator::new();
+    Shell { operator: &operator, clusters: [&source, &target], prelude: "" }.follow_readme();
+
+    let outdated = Operator::new();
+    outdated.done(&["cluster", "add", "a", "--bootstrap", &source.bootstrap()]);
+    outdated.done(&["topic", "add", "smoke", "--cluster", "a", "--producer", "deliveryTimeout=10s"]);
+    let sent = outdated.feed(&["produce", "smoke"], "late\n");
+    assert_eq!(sent.code != 0, is_fenced, "{sent:?}");
+}
+
+#[test]
+fn the_readme_works_from_kafka_2_2() {
+    migrate_to_the_newest(KafkaVersion::V2_2, false);
+}
+
+#[test]
+fn the_readme_works_from_kafka_2_8() {
+    migrate_to_the_newest(KafkaVersion::V2_8, true);
+}
+
+#[test]
+fn the_readme_works_from_kafka_3_9() {
+    migrate_to_the_newest(KafkaVersion::V3_9, true);
 }
