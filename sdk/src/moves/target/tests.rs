@@ -88,7 +88,8 @@ fn a_difference_blocks_only_if_it_loses_records_or_rejects_sends() {
 
 #[test]
 fn fence_settings_are_replaced_by_the_saved_ones_or_count_as_unknown() {
-    let record = Record::parse("/r", br#"{"phase":"idle","closed":{"prev":{"b":"7000"}}}"#).unwrap();
+    let record =
+        Record::parse("/r", br#"{"schema":1,"phase":"idle","closed":{"prev":{"b":"7000"}}}"#).unwrap();
     let mut closed = config(1, "max.message.bytes=0 compression.type=lz4", "");
     remove_fence(&mut closed, record.as_ref(), &cluster(), &Settings::new());
     assert_eq!(closed, config(1, "max.message.bytes=7000 compression.type=lz4", ""));
