@@ -38,4 +38,7 @@ pub trait HistoryCopier: Send {
     /// # Errors
     /// [`CopyError`] if the commit failed or its outcome is unknown.
     fn commit(&mut self) -> Result<CopyOffsets, CopyError>;
+
+    /// Describes how the records copied since [`open`](Self::open) differ from the source's, with one fixed text per cause.
+    fn deviations(&self) -> Vec<&'static str>;
 }

@@ -13,7 +13,7 @@ use tokio::{
 };
 use zms_core::{
     migration::{
-        Coordinator, CopyError, CopyOrder, CopyOutcome, Ending, Obstacle, Phase, Record, Step, World,
+        Coordinator, CopyError, CopyOrder, CopyOutcome, Ending, Obstacle, Phase, Record, Step, Warning, World,
     },
     name::TopicName,
     path,
@@ -73,11 +73,19 @@ pub(super) struct CopyDriver {
     slot: Option<OwnedSemaphorePermit>,
     /// The last time that the migration waited for this copier.
     needed_at: Instant,
+    pub(super) warnings: Vec<Warning>,
 }
 
 impl CopyDriver {
     pub(super) fn new(shared: Arc<Shared>, topic: &TopicName) -> Self {
-        Self { shared, topic: topic.clone(), copier: None, slot: None, needed_at: Instant::now() }
+        Self {
+            shared,
+            topic: topic.clone(),
+            copier: None,
+            slot: None,
+            needed_at: Instant::now(),
+            warnings: Vec::new(),
+        }
     }
 
     /// Does the copier's part of `step`. Returns `true` if that replaces the step's wait.
@@ -200,6 +208,12 @@ impl CopyDriver {
             _ => return Err(CopyError::Refused("the migration record names no clusters".to_owned())),
         };
         let (result, copier) = on_thread(move || (call(&mut *copier), copier)).await?;
+        for warning in copier.deviations().into_iter().map(|reason| Warning::CopyDeviates { reason }) {
+            if !self.warnings.contains(&warning) {
+                tracing::warn!(topic = %self.topic, "{warning}");
+                self.warnings.push(warning);
+            }
+        }
         self.copier = Some(copier);
         result
     }

@@ -125,7 +125,7 @@ impl Driver {
             }
             // Refusals are in the error that follows.
             if !matches!(step, Step::Refused(_)) {
-                self.tell(&world, &step);
+                self.tell(&world, &step, &copier.warnings);
             }
             if matches!(step, Step::Wait(_)) && !self.holds.is_paused() {
                 // Our turn has come, and something else is in the way by now.
@@ -282,13 +282,15 @@ impl Driver {
         self.wake.wait(limit).await;
     }
 
-    fn tell(&mut self, world: &World, step: &Step) {
+    fn tell(&mut self, world: &World, step: &Step, of_copy: &[Warning]) {
         // Only some steps ask brokers for them, and nobody may look on just then.
         if let Some(warnings) = warnings(world, world.current().map(|record| &record.value)) {
             self.warnings = warnings;
         }
-        let progress =
-            Progress { warnings: self.warnings.clone(), ..Progress::new(&self.topic, world, step) };
+        let progress = Progress {
+            warnings: [&self.warnings, of_copy].concat(),
+            ..Progress::new(&self.topic, world, step)
+        };
         self.progress.send_if_modified(|known| {
             let is_news = *known != progress;
             *known = progress;

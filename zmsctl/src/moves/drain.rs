@@ -207,6 +207,7 @@ async fn watch(
     // None until the topics are listed.
     let mut progress = None;
     let mut is_stopping = false;
+    let mut warned = std::collections::HashSet::new();
     let mut has_ended = false;
     while !has_ended {
         tokio::select! {
@@ -231,6 +232,11 @@ async fn watch(
         }
         if let Some(progress) = &progress {
             screen.show(progress);
+            for warning in super::tally::copy_warnings(progress, output) {
+                if warned.insert(warning.clone()) {
+                    screen.say(&warning);
+                }
+            }
         }
     }
     Ok(drain.end().await?)

@@ -10,7 +10,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 use zms_sdk::{
     TopicName,
-    moves::{CopyProgress, DrainProgress, Ending, MoveError, Phase, TopicState},
+    moves::{CopyProgress, DrainProgress, Ending, MoveError, Phase, TopicState, Warning},
 };
 
 use crate::{print::note, view::Output};
@@ -114,6 +114,22 @@ impl Drop for Screen {
             bar.finish_and_clear();
         }
     }
+}
+
+/// Returns one line for each way in which a topic's copy differs from its source.
+pub(super) fn copy_warnings(progress: &DrainProgress, output: Output) -> Vec<String> {
+    let mut lines = Vec::new();
+    for topic in &progress.topics {
+        let TopicState::Moving(progress) = &topic.state else { continue };
+        for warning in &progress.warnings {
+            let Warning::CopyDeviates { reason } = warning else { continue };
+            lines.push(match output {
+                Output::Table => format!("{}: {reason}", topic.topic),
+                Output::Json => json!({ "topic": topic.topic.as_str(), "warning": reason }).to_string(),
+            });
+        }
+    }
+    lines
 }
 
 fn copy_of(state: &TopicState) -> Option<CopyProgress> {

@@ -87,8 +87,12 @@ async fn aborted_copy(context: &Context<'_>) -> Option<Check> {
 
 async fn existing_target(context: &Context<'_>) -> Vec<Check> {
     let (topic, source, target) = (context.topic, context.source, context.target);
+    let remedy = format!("zmsctl topic reopen {topic} --cluster {target}");
+    let closed = Check::block(NAME, format!("the topic is closed for writes on {target}"), remedy);
     let Some((original, existing)) = context.topic_on(source).zip(context.topic_on(target)) else {
-        return Vec::new();
+        // An ACL fence outlives its topic.
+        let fence = context.world.current().and_then(|record| record.value.write_fence(target));
+        return fence.filter(|fence| fence.acl.is_some()).map(|_| closed).into_iter().collect();
     };
     let mut checks = Vec::new();
     if original.partitions != existing.partitions {
@@ -109,8 +113,7 @@ async fn existing_target(context: &Context<'_>) -> Vec<Check> {
     if checks.is_empty()
         && context.ask(Fact::Writes { cluster: target.clone() }).await == Answer::Writes(Writes::Closed)
     {
-        let remedy = format!("zmsctl topic reopen {topic} --cluster {target}");
-        checks.push(Check::block(NAME, format!("the topic is closed for writes on {target}"), remedy));
+        checks.push(closed);
     }
     checks
 }

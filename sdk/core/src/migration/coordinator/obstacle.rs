@@ -553,12 +553,18 @@ pub enum Warning {
     },
     /// A preflight check warns, or could not read a fact.
     Check(Box<Check>),
+    /// The copied history differs from the source's.
+    CopyDeviates {
+        /// The difference and its cause.
+        reason: &'static str,
+    },
 }
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Check(check) => f.write_str(&check.detail),
+            Self::CopyDeviates { reason } => f.write_str(reason),
             Self::Compacted => f.write_str(
                 "the topic is compacted: the newest message of a key that is not sent again stays on the source",
             ),

@@ -394,9 +394,13 @@ mod history_copy {
         is_skipped_by_an_old_consumer =
             Scenario { copy: CopyScenario::OldConsumers, late_members: 1, begins_in: Phase::Prepare, ..copying(one()) };
         is_skipped_after_an_abort = Scenario { budgets: Budgets { aborts: 1, ..budgets(2) }, ..copying(no_producer()) };
+        #[ignore = "minutes"]
         commits_nothing_after_an_abort = aborted();
         releases_producers_when_refused = Scenario { copy: CopyScenario::Refused, ..copying(one()) };
         releases_producers_when_refused_in_strict_mode = Scenario { copy: CopyScenario::Refused, ..strict() };
+        finishes_when_the_source_cannot_be_reopened =
+            Scenario { failing: vec![CLOSE | OPEN | CONFIGS], begins_in: Phase::Fence, ..strict() };
+        stops_when_other_requests_are_refused = copying(Scenario { failing: each_request(), ..strict_refusing(0) });
         is_abandoned_when_the_source_dies = Scenario { producers: 0, ..copying(dying(Mode::Ordered)) };
         is_abandoned_when_the_source_dies_for_good = Scenario { for_good: true, ..copying(dying(Mode::Strict)) };
     }

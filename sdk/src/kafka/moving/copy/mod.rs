@@ -105,6 +105,10 @@ impl HistoryCopier for KafkaCopier {
     fn commit(&mut self) -> Result<CopyOffsets, CopyError> {
         self.in_session(CopySession::commit)
     }
+
+    fn deviations(&self) -> Vec<&'static str> {
+        self.session.as_ref().map(CopySession::deviations).unwrap_or_default()
+    }
 }
 
 /// The topic on one of the two clusters.

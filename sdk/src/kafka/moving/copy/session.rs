@@ -22,6 +22,7 @@ pub(super) struct CopySession {
     partitions: Vec<PartitionProgress>,
     /// The source's `delete.retention.ms`, if it is compacted.
     tombstone_retention_ms: Option<u64>,
+    was_overtaken: bool,
 }
 
 impl CopySession {
@@ -44,15 +45,31 @@ impl CopySession {
         let writer = LogWriter::open(target, codec, number(&target_settings, "max.message.bytes"))?;
         let mut partitions = load_checkpoint(target, &target_reader, migration)?;
         crate::kafka::admin::drop_in_background(target_reader);
-        for (partition, (progress, log)) in partitions.iter_mut().zip(source.ends()?).enumerate() {
-            let offsets = progress.resume(log, is_compacted)?;
-            if offsets > 0 {
-                tracing::warn!(topic = %source.topic, partition, offsets, "the source deleted records before they were copied");
-            }
+        let mut was_overtaken = false;
+        for (progress, log) in partitions.iter_mut().zip(source.ends()?) {
+            was_overtaken |= progress.resume(log, is_compacted)? > 0;
         }
         reader.assign(&(0..).zip(partitions.iter().map(|progress| progress.source)).collect())?;
         let tombstone_retention_ms = number(&source_settings, "delete.retention.ms").filter(|_| is_compacted);
-        Ok(Self { writer, reader, migration: migration.to_owned(), partitions, tombstone_retention_ms })
+        Ok(Self {
+            writer,
+            reader,
+            migration: migration.to_owned(),
+            partitions,
+            tombstone_retention_ms,
+            was_overtaken,
+        })
+    }
+
+    pub(super) fn deviations(&self) -> Vec<&'static str> {
+        let deleted = "the source deleted records before they were copied, so the target's history has a gap";
+        let timestamp =
+            "records with timestamp 0 were copied with timestamp 1, because librdkafka cannot write 0";
+        self.was_overtaken
+            .then_some(deleted)
+            .into_iter()
+            .chain(self.writer.has_changed_timestamp.then_some(timestamp))
+            .collect()
     }
 
     pub(super) fn offsets(&self) -> CopyOffsets {

@@ -51,7 +51,7 @@ pub(super) struct LogWriter {
     /// The highest acknowledged offset of each partition in the open transaction.
     acknowledged: BTreeMap<i32, i64>,
     in_transaction: bool,
-    has_warned_of_timestamp: bool,
+    pub(super) has_changed_timestamp: bool,
     /// The target refused a record because of its size.
     pub(super) was_too_large: bool,
 }
@@ -90,7 +90,7 @@ impl LogWriter {
             buffered: 0,
             acknowledged: BTreeMap::new(),
             in_transaction: false,
-            has_warned_of_timestamp: false,
+            has_changed_timestamp: false,
             was_too_large: false,
         })
     }
@@ -108,9 +108,7 @@ impl LogWriter {
         let mut timestamp = record.timestamp_ms().unwrap_or(-1);
         if timestamp == 0 {
             timestamp = 1;
-            if !std::mem::replace(&mut self.has_warned_of_timestamp, true) {
-                tracing::warn!(topic = %self.endpoint.topic, "librdkafka cannot write timestamp 0; copying it as 1 ms");
-            }
+            self.has_changed_timestamp = true;
         }
         match self.producer.forward(record, timestamp) {
             Ok(size) => {

@@ -165,7 +165,7 @@ fn partitions_added_during_the_copy_are_copied_once_the_target_has_them() {
         let (admin, wanted) = (admin(cluster), NewPartitions::new(&fixture.topic, 3));
         block_on(admin.create_partitions([&wanted], &AdminOptions::new())).unwrap().remove(0).unwrap();
         await_that("the partition has a leader", || {
-            admin.inner().fetch_watermarks(&fixture.topic, 2, Duration::from_secs(1)).is_ok()
+            super::admin(cluster).inner().fetch_watermarks(&fixture.topic, 2, Duration::from_secs(1)).is_ok()
         });
     };
     let running = fixture.start_slow_copy(&[]);
