@@ -30,7 +30,7 @@ pub struct HistoryCopy {
     pub epoch: u64,
     /// The rate limit in bytes per second.
     pub rate: Option<NonZeroU64>,
-    /// The source was declared dead before the cutover, so the target has only part of the history.
+    /// The source was declared dead, or could be neither reopened nor copied. The target may lack part of the history.
     pub is_abandoned: bool,
 }
 

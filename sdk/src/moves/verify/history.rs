@@ -16,7 +16,7 @@ pub(super) async fn check(migration: &Migration<'_>) -> Option<Check> {
         Some(Check::warn(NAME, format!("the copied history is incomplete: {reason}"), remedy))
     };
     if copy.is_abandoned {
-        return incomplete(format!("{source} was declared dead during the copy"));
+        return incomplete(format!("the copy was abandoned before it had reached the end of {source}"));
     }
     let marks = &migration.world.marks.content()?.value;
     let mut late = Vec::new();

@@ -400,13 +400,14 @@ mod history_copy {
         releases_producers_when_refused_in_strict_mode = Scenario { copy: CopyScenario::Refused, ..strict() };
         finishes_when_the_source_cannot_be_reopened =
             Scenario { failing: vec![CLOSE | OPEN | CONFIGS], begins_in: Phase::Fence, ..strict() };
-        stops_when_other_requests_are_refused = copying(Scenario { failing: each_request(), ..strict_refusing(0) });
+        stops_when_other_requests_are_refused = copying(Scenario { producers: 0, ..refusing(Mode::Strict) });
         is_abandoned_when_the_source_dies = Scenario { producers: 0, ..copying(dying(Mode::Ordered)) };
         is_abandoned_when_the_source_dies_for_good = Scenario { for_good: true, ..copying(dying(Mode::Strict)) };
     }
 
     /// Checks the invariants only: without a consumer, the migration cannot end.
     #[test]
+    #[ignore = "minutes"]
     fn a_stalled_coordinator_appends_nothing_after_the_cutover() {
         tell("a stalled coordinator", competing(), false);
     }

@@ -148,17 +148,28 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// Returns a step towards the cutover after a rollback could not reopen the source, unless the copy is refused too.
+    /// Returns a step towards the cutover after a rollback could not reopen the source. Producers can only continue on the
+    /// target then, so a copy that is refused too is abandoned. Returns `None` if the target refuses even that.
     pub(super) fn finish_copy_unfenced(&self, memory: &mut Memory) -> Option<Step> {
-        if matches!(memory.copy.copier, Copier::Failed(CopyError::Refused(_) | CopyError::Invalid(_))) {
-            return None;
+        let unless_refused = |step: Decision, memory: &Memory| {
+            Some(step.unwrap_or_else(|early| early)).filter(|step| memory.recovery.blocking(step).is_empty())
+        };
+        let copy = self.move_().history_copy()?;
+        let has_failed = matches!(
+            memory.copy.copier,
+            Copier::Fenced | Copier::Failed(CopyError::Refused(_) | CopyError::Invalid(_))
+        );
+        if !has_failed || !Self::owns_copy(copy, memory) {
+            let step = self.ends_now().and_then(|ends| {
+                self.copy_remainder(&ends, memory)?;
+                let record = self.in_phase(Phase::Drain).with_rollback(None).downgraded();
+                self.flip(self.purpose("release producers onto the target"), record, &ends)
+            });
+            if let Some(step) = unless_refused(step, memory) {
+                return Some(step);
+            }
         }
-        let step = self.ends_now().and_then(|ends| {
-            self.copy_remainder(&ends, memory)?;
-            let record = self.in_phase(Phase::Drain).with_rollback(None).downgraded();
-            self.flip(self.purpose("release producers onto the target"), record, &ends)
-        });
-        Some(step.unwrap_or_else(|early| early)).filter(|step| memory.recovery.blocking(step).is_empty())
+        unless_refused(self.abandon_copy(copy, memory), memory)
     }
 
     fn copy_bulk(&self, memory: &mut Memory) -> Decision {
@@ -208,15 +219,15 @@ impl Scene<'_> {
         self.world.ask([self.from, self.to].map(|cluster| Fact::Ends { cluster: cluster.clone() }).into())?;
         let source = self.world.ends(self.from)?;
         let (from_count, to_count) = (source.len(), self.world.ends(self.to)?.len());
+        if !Self::owns_copy(copy, memory) {
+            return Err(self.await_copy_owner(copy, memory)?);
+        }
         if from_count != to_count {
             let reason = format!(
                 "the topic has {from_count} partitions on {} and {to_count} on {}, and the counts must be equal",
                 self.from, self.to
             );
             return Err(self.stop_copy(reason, memory)?);
-        }
-        if !Self::owns_copy(copy, memory) {
-            return Err(self.await_copy_owner(copy, memory)?);
         }
         let is_within_source = |offsets: &[i64]| {
             offsets.len() == from_count

@@ -50,7 +50,7 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// Ends the copy because the source is dead. Groups start behind the records that were copied.
+    /// Ends a copy that cannot finish. Groups start behind the records that were copied.
     pub(super) fn abandon_copy(&self, copy: HistoryCopy, memory: &mut Memory) -> Decision {
         if memory.copy.epoch != Some(copy.epoch) {
             return Ok(self.claim_copy(copy, memory));
@@ -60,7 +60,8 @@ impl Scene<'_> {
             return Ok(Step::Wait(Vec::new()));
         }
         let marks = Marks { id: self.move_().id.clone(), ..self.marks().cloned().unwrap_or_default() };
-        let record = Record { mode: Mode::Forced, ..self.move_().clone() }
+        let mode = if self.is_forced() { Mode::Forced } else { self.move_().mode.clone() };
+        let record = Record { mode, ..self.move_().clone() }
             .with_history_copy(Some(HistoryCopy { is_abandoned: true, ..copy }));
         Ok(self.commit(self.purpose("abandon the history copy"), record, self.put_cutover_offsets(marks)?))
     }
