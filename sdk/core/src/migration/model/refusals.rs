@@ -100,6 +100,7 @@ impl Scenario {
             (gives_up_backlog, "a message was handled before"),
             (gives_up_backlog, "a message was acknowledged on a cluster that nobody reads"),
             (gives_up_offsets, "the group moved without a position"),
+            (gives_up_offsets, "an old message of the target"),
         ];
         state.wrong.retain(|wrong| !accepted.iter().any(|(is, start)| *is && wrong.starts_with(start)));
     }

@@ -83,6 +83,8 @@ impl LogWriter {
         producer.set_topic(endpoint.topic.as_str()).map_err(|code| failed(code.into()))?;
         // Without a connection, `init_transactions` sleeps for 500 ms before its next attempt.
         native::broker_ids(producer.client(), TIMEOUT).map_err(|code| failed(code.into()))?;
+        // The first response replaces the bootstrap connection. A missing topic matters only when records are written.
+        let _ = native::topic_partitions(producer.client(), endpoint.topic.as_str(), TIMEOUT);
         producer.init_transactions(TIMEOUT).map_err(failed)?;
         Ok(Self {
             producer,
