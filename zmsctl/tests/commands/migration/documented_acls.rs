@@ -100,7 +100,10 @@ fn migrate_with_documented_acls(source_version: KafkaVersion) {
     let migrate =
         "zmsctl topic migrate prices --to b --fence acl --copy-history --replica-lag 1s --linger 1s";
     let plan = shell.paste(&format!("{migrate} --plan -o json")).expect(0).json(&[]);
-    assert!(plan["checks"].as_array().unwrap().iter().all(|check| check["status"] != "unknown"), "{plan:#}");
+    // Brokers do not report the right to write to a topic that does not exist yet.
+    let checks = plan["checks"].as_array().unwrap().iter().filter(|check| check["name"] != "history");
+    let unknown: Vec<_> = checks.filter(|check| check["status"] == "unknown").collect();
+    assert!(unknown.is_empty(), "{unknown:?}");
     shell.paste(migrate).expect(0);
     let is_fenced = || clusters.source.acls().of_topic("prices").contains(&"deny User:* write".to_owned());
     assert!(is_fenced());
