@@ -275,15 +275,15 @@ fn many_groups_migrate_under_a_small_zookeeper_request_limit() {
         return;
     }
     let zookeeper = ZooKeeperServer::builder().max_request_bytes(4096).start().unwrap();
-    for mode in ["ordered", "forced"] {
-        let fixture = Fixture::plain(Operator { registry: format!("{}/{mode}", zookeeper.connect_string()) });
+    for flag in ["--mode=ordered", "--mode=forced", "--copy-history"] {
+        let fixture = Fixture::plain(Operator { registry: format!("{}/{flag}", zookeeper.connect_string()) });
         let Fixture { operator, name, .. } = &fixture;
         Shared::get().b().create_topic(name, 2).unwrap();
         // The coordinator does not have to join a broadcast group, which takes seconds.
         for number in 1..=30 {
             operator.done(&["group", "add", &format!("{name}-{number}"), "--topic", name, "--broadcast"]);
         }
-        end(fixture.migrate(&["--mode", mode])).expect(0);
+        end(fixture.migrate(&[flag])).expect(0);
         let groups = operator.json(&["group", "list", "-o", "json"]);
         assert_eq!(groups.as_array().unwrap().iter().filter(|group| group["cluster"] == "b").count(), 31);
         fixture.assert_idle_and_writable_on("b");

@@ -11,9 +11,6 @@ use super::{
 };
 use crate::migration::{CopyOrder, GroupPart, HistoryCopy, Marks, Mode, Record, WriteOp};
 
-/// The size of the group nodes in one write, well below the registry's limit. Later writes complete the other groups.
-const BATCH_BYTES: usize = 128 * 1024;
-
 impl Scene<'_> {
     /// Returns the writes of `marks` and, after a history copy, of the start offsets.
     pub(in super::super) fn put_cutover_offsets(&self, mut marks: Marks) -> Decision<Vec<WriteOp>> {
@@ -74,7 +71,8 @@ impl Scene<'_> {
             let write = self.put_part(group.name, &part);
             bytes += write.path().len() + part.encode().len();
             writes.push(write);
-            if bytes >= BATCH_BYTES {
+            // The record and the offsets share the write. Later writes complete the other groups.
+            if bytes >= self.write_limit.batch / 4 {
                 break;
             }
         }
