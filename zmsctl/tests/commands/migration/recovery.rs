@@ -261,7 +261,7 @@ fn a_migration_that_version_0_1_0_left_in_cut_gets_out() {
             let stopped = operator.run(&["migrate", "finish", name, "--accept-stragglers"]).expect(5);
             assert_says(&stopped, &["producers write to a"]);
             assert!(!stopped.stderr.contains("--accept-stragglers"), "{stopped:?}");
-            let stopped = fixture.run_remedy(&stopped, AFTER_FIX).expect(5);
+            assert_says(&fixture.run_remedy(&stopped, AFTER_FIX).expect(5), &["zmsctl migrate abort"]);
             assert_eq!(fixture.record().unwrap().round, 1, "producers were paused again");
             fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
         }

@@ -59,12 +59,6 @@ impl Recovery {
     /// Returns the refusals that a step waits for.
     pub(super) fn blocking(&self, step: &Step) -> Vec<Refusal> {
         let Step::Wait(obstacles) = step else { return Vec::new() };
-        if let [Obstacle::NoFence { cluster, reason }] = &obstacles[..] {
-            return vec![Refusal::of_action(
-                BrokerAction::Close { cluster: cluster.clone() },
-                reason.clone(),
-            )];
-        }
         let blocks = |refusal: &&Refusal| obstacles.iter().any(|obstacle| refusal.causes(obstacle));
         self.refusals.iter().filter(blocks).cloned().collect()
     }
