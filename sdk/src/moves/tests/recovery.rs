@@ -134,10 +134,12 @@ async fn no_transaction_has_to_hold_all_groups() {
     for source_is_dead in [false, true] {
         let (estate, orders) = (Estate::new().await, topic("orders"));
         estate.brokers.add(&cluster("a"), &orders, &[0, 0]);
+        // Written as ZMS's console does, which also adds groups during a migration.
         let add_groups = async |prefix: &str| {
+            let entry = crate::admin::GroupMeta::new("/", Format::Json, orders.clone(), cluster("a"));
             for number in 0..40 {
-                let name = group(&format!("{prefix}-{number}"));
-                estate.admin().add_group(&name, Format::Json, &orders, |_| ()).await.unwrap();
+                let path = path::group(&group(&format!("{prefix}-{number}")));
+                estate.registry.shared().create(&path, entry.encode()).await.unwrap();
             }
         };
         let moves = || {
