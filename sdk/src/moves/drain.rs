@@ -183,21 +183,21 @@ async fn drain(
         })
         .collect();
     while all.next().await.is_some() {}
-    if turns.is_closed() { Ok(()) } else { add_unverified(moves, from, &each.to, progress).await }
+    if turns.is_closed() { Ok(()) } else { add_unverified(moves, from, each, progress).await }
 }
 
 /// Adds the topics that migrated before this drain and fail verification, so that repeating a drain does not hide them.
 async fn add_unverified(
     moves: &Moves,
     from: &ClusterName,
-    to: &ClusterName,
+    options: &MoveOptions,
     progress: &watch::Sender<DrainProgress>,
 ) -> Result<(), MoveError> {
     let names = moves.shared.registry.children(path::MIGRATIONS).await?.unwrap_or_default();
     let mut earlier: Vec<_> = names.iter().filter_map(|name| TopicName::new(name).ok()).collect();
     earlier.retain(|topic| progress.borrow().topics.iter().all(|listed| listed.topic != *topic));
     let verify = |topic: TopicName| async move {
-        if let Err(error) = moves.verify_earlier(&topic, from, to).await {
+        if let Err(error) = moves.verify_earlier(&topic, from, options).await {
             progress.send_modify(|progress| {
                 progress.topics.push(TopicDrain { topic, state: TopicState::Failed(error) });
             });

@@ -2,10 +2,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::{sync::Mutex, time::Instant};
 use zms_core::{
     migration::{Check, HistoryCopy, PastOutcome},
     name::{ClusterName, TopicName},
@@ -19,6 +21,8 @@ use crate::engine::{
 };
 
 const CONCURRENT_REQUESTS: usize = 16;
+/// A scan with a failed request is only shared with the callers that waited for it.
+const FAILED_SCAN_AGE: Duration = Duration::from_millis(100);
 
 /// The differences between a cluster's brokers and the registry.
 #[derive(Debug, Clone, Default)]
@@ -36,12 +40,46 @@ pub struct Inventory {
     pub unknown: Vec<Check>,
 }
 
+impl Inventory {
+    /// Returns `true` if the brokers have listed every topic, so that `unregistered_topics` is complete.
+    pub fn has_all_topics(&self) -> bool {
+        self.unknown.iter().all(|check| check.name != "topics")
+    }
+}
+
 /// Every group of a cluster.
 #[derive(Debug, Default)]
 pub(super) struct GroupScan {
     pub(super) groups: BTreeMap<String, BrokerGroup>,
     /// The reasons why groups may be missing.
     pub(super) unknown: Vec<Check>,
+    /// A request failed that may succeed when repeated.
+    has_failed: bool,
+}
+
+/// The last scan of a cluster's groups, which the topics of a cluster drain share.
+#[derive(Debug, Default)]
+pub(super) struct ScanCache(Mutex<Option<(ClusterName, Instant, Arc<GroupScan>)>>);
+
+impl ScanCache {
+    pub(super) async fn get(
+        &self,
+        clusters: &Clusters,
+        cluster: &ClusterName,
+        max_age: Duration,
+    ) -> Arc<GroupScan> {
+        // Held during the scan, so that concurrent callers wait for its result.
+        let mut cached = self.0.lock().await;
+        if let Some((scanned, at, scan)) = &*cached
+            && scanned == cluster
+            && at.elapsed() < if scan.has_failed { FAILED_SCAN_AGE } else { max_age }
+        {
+            return Arc::clone(scan);
+        }
+        let scan = Arc::new(GroupScan::read(clusters, cluster).await);
+        *cached = Some((cluster.clone(), Instant::now(), Arc::clone(&scan)));
+        scan
+    }
 }
 
 impl Clusters {
@@ -68,7 +106,7 @@ impl Clusters {
 }
 
 impl GroupScan {
-    pub(super) async fn read(clusters: &Clusters, cluster: &ClusterName) -> Self {
+    async fn read(clusters: &Clusters, cluster: &ClusterName) -> Self {
         let mut scan = Self::default();
         let names = scan.list(clusters, cluster).await;
         scan.describe(clusters, cluster, names).await;
@@ -89,6 +127,7 @@ impl GroupScan {
                     .collect()
             }
             Err(error) => {
+                self.has_failed = error.kind != FailureKind::Denied;
                 self.unknown.push(unreadable("consumers", "the list of groups", cluster, &error));
                 BTreeSet::new()
             }
@@ -114,6 +153,7 @@ impl GroupScan {
                 }
             }
         }
+        self.has_failed |= timeouts > 0;
         if let Some(error) = last_error {
             let mut check =
                 unreadable("consumers", &format!("the groups {}", first_few(&names)), cluster, &error);

@@ -31,7 +31,7 @@ use crate::{
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
-  zmsctl cluster drain a --to b --plan            # for each topic, what speaks against it; changes nothing
+  zmsctl cluster drain a --to b --plan            # for each topic, the checks that did not pass; changes nothing
   zmsctl cluster drain a --to b --concurrency 10
   zmsctl migrate status                           # meanwhile, elsewhere: what moves and what it waits for
 
@@ -51,7 +51,7 @@ pub(crate) struct DrainArgs {
     /// How many topics are on their way at a time.
     #[arg(long, default_value = "50", value_name = "NUMBER")]
     concurrency: NonZeroU16,
-    /// Only says what speaks against it, for each topic.
+    /// Only runs the preflight checks for each topic.
     #[arg(long)]
     plan: bool,
     /// Exits with 0 although topics that are not in the registry stay on the cluster.
@@ -171,8 +171,8 @@ impl DrainArgs {
         let failure = match inventory.filter(|_| !self.accept_unregistered_topics) {
             _ if moved < tally.all => Some(what),
             _ if unverified.is_some() => None,
-            Some(inventory) if !inventory.responded => Some(format!(
-                "{what}, but {from} did not list its topics; run this again, or add --accept-unregistered-topics"
+            Some(inventory) if !inventory.has_all_topics() => Some(format!(
+                "{what}, but {from} did not list all its topics; fix the cause and run this again, or add --accept-unregistered-topics"
             )),
             Some(Inventory { unregistered_topics: topics, .. }) if !topics.is_empty() => {
                 let names: Vec<_> = topics.iter().map(String::as_str).collect();
@@ -192,6 +192,7 @@ fn unregistered(inventory: &Inventory) -> Value {
     json!({
         "topics": inventory.unregistered_topics,
         "groups": inventory.unregistered_groups,
+        "strandedGroups": inventory.stranded_groups.iter().map(|(topic, groups)| (topic.as_str(), groups.clone())).collect::<Value>(),
         "unknown": Checklist(inventory.unknown.clone()).value(),
     })
 }

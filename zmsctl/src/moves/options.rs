@@ -80,6 +80,9 @@ struct RiskArgs {
     /// Migrates although the topic has fewer replicas on the target.
     #[arg(long)]
     accept_fewer_replicas: bool,
+    /// Migrates although the target is below its min.insync.replicas, so that sends with acks=all may fail.
+    #[arg(long)]
+    accept_under_min_isr: bool,
     /// Migrates although the topic retains records or tombstones for less time, or fewer bytes, on the target.
     #[arg(long)]
     accept_shorter_retention: bool,
@@ -99,6 +102,7 @@ impl RiskArgs {
             self.accept_denied_clients.then_some(Risk::DeniedClients),
             self.accept_history_loss.then_some(Risk::HistoryLoss),
             self.accept_fewer_replicas.then_some(Risk::FewerReplicas),
+            self.accept_under_min_isr.then_some(Risk::UnderMinIsr),
             self.accept_shorter_retention.then_some(Risk::ShorterRetention),
             self.accept_cleanup_policy.then_some(Risk::CleanupPolicy),
             self.accept_smaller_message_limit.then_some(Risk::SmallerMessageLimit),
@@ -116,6 +120,7 @@ pub(super) fn override_flag(risk: Risk) -> Option<&'static str> {
         Risk::DeniedClients => Some("--accept-denied-clients"),
         Risk::HistoryLoss => Some("--accept-history-loss"),
         Risk::FewerReplicas => Some("--accept-fewer-replicas"),
+        Risk::UnderMinIsr => Some("--accept-under-min-isr"),
         Risk::ShorterRetention => Some("--accept-shorter-retention"),
         Risk::CleanupPolicy => Some("--accept-cleanup-policy"),
         Risk::SmallerMessageLimit => Some("--accept-smaller-message-limit"),

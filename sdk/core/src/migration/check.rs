@@ -45,6 +45,8 @@ pub enum Risk {
     HistoryLoss,
     /// The topic has fewer replicas on the target.
     FewerReplicas,
+    /// The target has fewer replicas in sync than its `min.insync.replicas`, so sends with `acks=all` may fail.
+    UnderMinIsr,
     /// The topic retains records or tombstones for less time, or fewer bytes, on the target.
     ShorterRetention,
     /// The topic has a cleanup policy on the target that removes records which the source keeps.

@@ -11,9 +11,13 @@ use crate::{
 
 /// The field of a group's part for its [`ObservedConsumers`].
 const CONSUMERS: &str = "consumers";
-/// The risks that affect verification. Each has a field in the record, for the id of the migration that accepts it.
-const RISKS: [(Risk, &str); 2] =
-    [(Risk::StrandedConsumers, "acceptsStranded"), (Risk::DeniedClients, "acceptsDenied")];
+/// The risks that matter after preflight. Each has a field in the record, for the id of the migration that accepts it.
+const RISKS: [(Risk, &str); 4] = [
+    (Risk::StrandedConsumers, "acceptsStranded"),
+    (Risk::DeniedClients, "acceptsDenied"),
+    (Risk::StrandedProducers, "acceptsWriters"),
+    (Risk::UnderMinIsr, "acceptsUnderMinIsr"),
+];
 /// The names are for people, and every consumer of the group reads the node.
 const MAX_NAMES: usize = 5;
 
@@ -51,7 +55,7 @@ impl GroupPart {
 }
 
 impl Record {
-    /// Whether this migration was started with `risk` accepted. Only the risks that affect verification are stored.
+    /// Whether this migration was started with `risk` accepted. Only the risks that matter after preflight are stored.
     pub fn accepts(&self, risk: Risk) -> bool {
         let field =
             RISKS.iter().find(|(known, _)| *known == risk).and_then(|(_, field)| self.others.get(field));

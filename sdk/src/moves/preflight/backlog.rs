@@ -10,7 +10,7 @@ use zms_core::{
 use super::Context;
 use crate::{
     engine::inspect::Committer,
-    moves::inventory::{GroupScan, owners, unreadable},
+    moves::inventory::{owners, unreadable},
 };
 
 const NAME: &str = "backlog";
@@ -25,7 +25,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         Err(error) => return vec![unreadable(NAME, "the end offsets", context.source, &error)],
     };
     let topic = context.topic.as_str();
-    let scan = context.batch.groups.get_or_init(|| GroupScan::read(context.clusters, context.source)).await;
+    let scan = context.source_groups().await;
     let readers = scan.groups.iter().filter(|(name, group)| {
         let is_sdk = owner(context, name).is_some() || group.has_commit_by(topic, Committer::Sdk);
         let is_registered = context.world.groups.keys().any(|registered| registered.as_str() == *name);

@@ -9,7 +9,7 @@ use zms_core::migration::{Check, Risk};
 use super::{Context, context::RECENT, members};
 use crate::{
     engine::inspect::{BrokerGroup, CommittedOffset, Committer},
-    moves::inventory::{GroupScan, first_few, owners, unreadable},
+    moves::inventory::{first_few, owners, unreadable},
 };
 
 pub(super) const NAME: &str = "consumers";
@@ -36,8 +36,8 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 }
 
 async fn unregistered(context: &Context<'_>) -> Vec<Check> {
-    let (topic, source) = (context.topic.as_str(), context.source);
-    let scan = context.batch.groups.get_or_init(|| GroupScan::read(context.clusters, source)).await;
+    let topic = context.topic.as_str();
+    let scan = context.source_groups().await;
     let registered = context.shared.groups.read().await.unwrap_or_default();
     let candidates = scan.groups.iter().filter(|(name, group)| {
         let uses_topic = group.offsets.contains_key(topic) || !group.members_on(topic).is_empty();
@@ -58,7 +58,7 @@ fn is_forming(group: &BrokerGroup) -> bool {
 
 async fn check_group(context: &Context<'_>, name: &str) -> Option<Check> {
     let (topic, source) = (context.topic.as_str(), context.source);
-    // During a cluster drain, the scan can be hours old.
+    // During a cluster drain, the scan can be a minute old.
     let group = match context.clusters.group(source, name).await {
         Ok(group) => group,
         Err(error) => return Some(unreadable(NAME, &format!("group {name}"), source, &error)),

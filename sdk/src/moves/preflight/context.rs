@@ -1,13 +1,16 @@
 //! The input of every check.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use zms_core::{
     migration::{Answer, Check, Client, Fact, Mode, PartitionEnds, TopicFacts, World},
     name::{ClusterName, GroupName, TopicName},
 };
 
-use super::Batch;
+use super::{
+    super::{FenceKind, inventory::GroupScan},
+    Batch,
+};
 use crate::{
     engine::{
         inspect::{Inspector, ReadAccess},
@@ -30,12 +33,26 @@ pub(super) struct Context<'a> {
     pub(super) world: &'a World,
     pub(super) clusters: &'a Clusters,
     /// Set by the check `write-fence`.
-    pub(super) fence: std::sync::OnceLock<crate::moves::FenceKind>,
+    pub(super) fence: std::sync::OnceLock<FenceKind>,
     pub(super) shared: &'a Shared,
     pub(super) batch: &'a Batch,
 }
 
 impl Context<'_> {
+    pub(super) async fn source_groups(&self) -> Arc<GroupScan> {
+        self.batch.groups.get(self.clusters, self.source, Duration::from_secs(60)).await
+    }
+
+    /// Describes the outcome for a producer that does not follow the migration.
+    pub(super) fn effect_on_producers(&self) -> &'static str {
+        match self.fence.get() {
+            Some(FenceKind::Config) => "the fence rejects its sends (\"Message size too large\")",
+            Some(FenceKind::Acl) => "the fence rejects its sends (\"Topic authorization failed\")",
+            Some(FenceKind::Unfenced) => "its sends after the migration are acknowledged but never consumed",
+            _ => "its sends fail or are never consumed",
+        }
+    }
+
     pub(super) fn is_forced(&self) -> bool {
         self.options.mode == Mode::Forced
     }

@@ -111,7 +111,10 @@ async fn existing_target(context: &Context<'_>) -> Vec<Check> {
         Err(reason) => checks.push(Check::block(NAME, reason, doctor(target))),
     }
     if checks.is_empty()
-        && context.ask(Fact::Writes { cluster: target.clone() }).await == Answer::Writes(Writes::Closed)
+        && matches!(
+            context.ask(Fact::Writes { cluster: target.clone() }).await,
+            Answer::Writes(Writes::Closed | Writes::Changing)
+        )
     {
         checks.push(closed);
     }

@@ -50,6 +50,14 @@ async fn check_group(context: &Context<'_>, name: &GroupName) -> Option<Check> {
             return None;
         }
         let labels = first_few(unexplained.iter().copied().map(label));
+        // ZMS's Java consumer has the client id `<group>--<address>--<number>`.
+        if unexplained.iter().all(|member| member.client_id.starts_with(&format!("{name}--"))) {
+            let detail = format!(
+                "group {name} has ZMS Java members that have lost their registration ({labels}); they follow once the \
+                 group has consumed the source"
+            );
+            return Some(Check::warn(NAME, detail, "restart them if the final verification names them"));
+        }
         let kinds: Vec<_> = unexplained.iter().map(|member| kind(&group, topic, member)).collect();
         if kinds.iter().all(|kind| *kind == Committer::Sdk) {
             let detail = format!(

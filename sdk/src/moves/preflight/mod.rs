@@ -18,19 +18,20 @@ mod transactions;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::watch;
 use zms_core::{
     migration::{Check, CheckStatus, Coordinator, Obstacle, Survey, Warning, World},
     name::TopicName,
 };
 
 use self::context::Context;
-use super::{MoveError, MoveOptions, Shared, inventory::GroupScan};
+use super::{MoveError, MoveOptions, Shared, inventory::ScanCache};
 
 /// Runs every check that queries the brokers, concurrently. The results keep this order.
 async fn run_checks(context: &Context<'_>) -> Vec<Check> {
+    // The effect on unregistered producers depends on the fence, so it is chosen first.
+    let fence = fence::checks(context).await;
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
-        Box::pin(fence::checks(context)),
         Box::pin(context.if_inspectable(rights::checks(context))),
         Box::pin(context.if_inspectable(client_access::checks(context))),
         Box::pin(context.if_inspectable(consumers::checks(context))),
@@ -42,13 +43,13 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
         Box::pin(target::checks(context)),
         Box::pin(history::checks(context)),
     ];
-    join_all(checks).await.into_iter().flatten().collect()
+    fence.into_iter().chain(join_all(checks).await.into_iter().flatten()).collect()
 }
 
-/// Cluster-wide listings, read once for all migrations of a cluster drain.
+/// Cluster-wide listings, shared by the migrations of a cluster drain.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
-    groups: OnceCell<GroupScan>,
+    groups: ScanCache,
 }
 
 /// The results of all checks of one migration.

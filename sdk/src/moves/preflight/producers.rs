@@ -16,8 +16,6 @@ const NAME: &str = "producers";
 /// A producer that has been silent for this long may have exited, so it only causes a warning.
 const SILENCE: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const CONSEQUENCE: &str = "an unregistered producer stays on the source, where the fence rejects its sends \
-                           (\"Message size too large\", or \"Topic authorization failed\" with an ACL fence)";
 
 enum Activity {
     None,
@@ -34,6 +32,8 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     }
     let (source, minutes) = (context.source, RECENT.as_secs() / 60);
     let remedy = format!("stop any such producer and point it to {} after the migration", context.target);
+    let consequence =
+        format!("an unregistered producer stays on the source, where {}", context.effect_on_producers());
     vec![match observe(context).await {
         Err(error) => unreadable(NAME, "the recent writes", source, &error),
         Ok(Activity::None) => {
@@ -41,7 +41,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         }
         Ok(Activity::Registered) => {
             let detail = format!(
-                "registered producers are running, and their writes cannot be told from others; {CONSEQUENCE}"
+                "registered producers are running, and their writes cannot be told from others; {consequence}"
             );
             let remedy =
                 format!("confirm that every producer is listed: zmsctl clients --topic {}", context.topic);
@@ -50,13 +50,13 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         Ok(Activity::Recent) => {
             let detail = format!(
                 "records were written in the last {minutes} minutes and no producer is registered, which is harmless if \
-                 the writer has exited; {CONSEQUENCE}"
+                 the writer has exited; {consequence}"
             );
             Check::warn(NAME, detail, remedy)
         }
         Ok(Activity::Ongoing) => {
             let detail =
-                format!("records are arriving on {source} and no producer is registered; {CONSEQUENCE}");
+                format!("records are arriving on {source} and no producer is registered; {consequence}");
             if may_have_java_producers(context) {
                 Check::warn(
                     NAME,
@@ -70,10 +70,10 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     }]
 }
 
-/// ZMS's Java producer removes its registration when it follows a change of the topic's entry.
+/// ZMS's Java producer does not register again after a session expiry, and only at its next send after a route change.
 fn may_have_java_producers(context: &Context<'_>) -> bool {
-    let expects_java = context.options.accepts_legacy || context.options.mode == Mode::Strict;
-    expects_java && context.world.topic.as_ref().is_some_and(|entry| entry.version > 0)
+    let has_changed = context.world.topic.as_ref().is_some_and(|entry| entry.version > 0);
+    context.options.accepts_legacy || (context.options.mode == Mode::Strict && has_changed)
 }
 
 /// Watches the log end offsets until they advance or the last record is older than [`SILENCE`].

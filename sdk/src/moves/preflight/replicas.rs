@@ -1,6 +1,9 @@
 //! Checks leaders and in-sync replicas on both clusters.
 
-use zms_core::{migration::Check, name::ClusterName};
+use zms_core::{
+    migration::{Check, Risk},
+    name::ClusterName,
+};
 
 use super::Context;
 use crate::{
@@ -41,6 +44,7 @@ fn verdict(cluster: &ClusterName, partitions: &[Replicas], min_in_sync: i32) -> 
             format!("partitions below min.insync.replicas on {cluster}, which reject sends: {list}"),
             remedy,
         )
+        .unless_accepted(Risk::UnderMinIsr)
     } else if let Some(list) = find(&|it| it.in_sync < it.assigned) {
         Check::warn(NAME, format!("under-replicated partitions on {cluster}: {list}"), remedy)
     } else {

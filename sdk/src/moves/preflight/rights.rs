@@ -2,7 +2,7 @@
 
 use futures_util::future::{join, join_all};
 use zms_core::{
-    migration::{Answer, Check, Fact},
+    migration::{Answer, Check, Commit, Fact},
     name::{ClusterName, GroupName},
 };
 
@@ -120,6 +120,12 @@ fn coordinator_commits(context: &Context<'_>, group: &GroupName) -> bool {
 
 async fn has_start_offsets(context: &Context<'_>, group: &GroupName) -> bool {
     let query = Fact::Committed { cluster: context.target.clone(), group: group.clone() };
-    context.topic_on(context.target).is_some()
-        && matches!(context.ask(query).await, Answer::Committed(commits) if commits.iter().all(Option::is_some))
+    let record = context.world.current().map(|record| &record.value);
+    let is_valid = |commit: &Commit| {
+        !commit.tag.as_ref().zip(record).is_some_and(|(tag, record)| record.was_aborted(tag.as_str()))
+    };
+    // A copy moves the start offsets beyond any existing commit.
+    !context.options.copies_history
+        && context.topic_on(context.target).is_some()
+        && matches!(context.ask(query).await, Answer::Committed(commits) if commits.iter().all(|it| it.as_ref().is_some_and(is_valid)))
 }

@@ -39,9 +39,10 @@ async fn check(context: &Context<'_>) -> Result<Check, String> {
     let open = open_partitions(context, source, &ends).await?;
     if !open.is_empty() {
         let detail = format!(
-            "a transaction is open on {source} (partitions: {}): the migration would wait for it, and the producer's \
-             later transactions would fail",
-            first_few(open)
+            "a transaction is open on {source} (partitions: {}): the migration would wait for it, and the producer \
+             stays on the source, where {}",
+            first_few(open),
+            context.effect_on_producers()
         );
         return Ok(Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedProducers));
     }
@@ -63,7 +64,8 @@ async fn check(context: &Context<'_>) -> Result<Check, String> {
         Ok(true) => {
             let detail = format!(
                 "the newest records on {source} have offset gaps, which a transactional producer (or compaction) \
-                 leaves; its transactions fail once the source is fenced"
+                 leaves; such a producer stays on the source, where {}",
+                context.effect_on_producers()
             );
             Ok(Check::warn(NAME, detail, remedy))
         }

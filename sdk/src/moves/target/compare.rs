@@ -94,9 +94,11 @@ impl Comparison<'_> {
                 "the replication factor of {factor} on {cluster} is below {MIN_IN_SYNC}={minimum}: {effect}"
             );
             let is_as_durable = factor >= before.min(min_in_sync(&self.source.settings));
-            let check =
-                if rule == MinInSyncRule::Capped && is_as_durable { Check::warn } else { Check::block };
-            checks.push(check(REPLICATION, detail, lower_minimum));
+            checks.push(if rule == MinInSyncRule::Capped && is_as_durable {
+                Check::warn(REPLICATION, detail, lower_minimum)
+            } else {
+                Check::block(REPLICATION, detail, lower_minimum).unless_accepted(Risk::UnderMinIsr)
+            });
         }
         if checks.is_empty() {
             checks.push(Check::pass(

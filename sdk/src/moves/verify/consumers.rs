@@ -146,16 +146,24 @@ impl<'a> Group<'a> {
         let Some(observed) = &self.observed else {
             return Check::pass(NAME, format!("group {group} had no members"));
         };
-        if observed.reached_target || self.commits().await.is_some_and(|commits| self.has_advanced(&commits))
-        {
-            return Check::pass(
-                NAME,
-                format!("group {group} joined {target}, and its consumers have stopped since"),
-            );
-        }
-        let names = observed.names.join(", ");
-        let (detail, remedy) =
-            (format!("group {group} had members, but none has joined {target}"), format!("restart {names}"));
+        let commits = self.commits().await;
+        let has_joined =
+            observed.reached_target || commits.as_ref().is_some_and(|commits| self.has_advanced(commits));
+        let detail = match commits {
+            _ if !has_joined => format!("group {group} had members, but none has joined {target}"),
+            Some(commits) if !self.may_have_unread(&commits).await => {
+                return Check::pass(
+                    NAME,
+                    format!(
+                        "group {group} has consumed all of {target}, and its consumers have stopped since"
+                    ),
+                );
+            }
+            _ => {
+                format!("the consumers of group {group} have stopped before the end of the topic on {target}")
+            }
+        };
+        let remedy = format!("restart {}", observed.names.join(", "));
         if self.migration.part(group).is_some_and(|part| part.value.state == GroupState::Skipped) {
             return Check::warn(NAME, detail, remedy);
         }
@@ -186,13 +194,19 @@ impl<'a> Group<'a> {
         let Some(commits) = self.commits().await.filter(|commits| !self.has_advanced(commits)) else {
             return false;
         };
+        self.may_have_unread(&commits).await
+    }
+
+    /// Returns `false` only if the target confirms that no record follows the committed offsets.
+    async fn may_have_unread(&self, commits: &[Option<Commit>]) -> bool {
+        let migration = self.migration;
         let Answer::Ends(ends) = migration.ask(Fact::Ends { cluster: migration.target.clone() }).await else {
-            return false;
+            return true;
         };
         for (partition, (commit, ends)) in commits.iter().zip(ends).enumerate() {
             let (from, to) = (commit.as_ref().map_or(ends.start, |commit| commit.offset), ends.stable);
             let unread = Fact::Remainder { cluster: migration.target.clone(), partition, from, to };
-            if from < to && migration.ask(unread).await == Answer::Remainder(true) {
+            if from < to && migration.ask(unread).await != Answer::Remainder(false) {
                 return true;
             }
         }

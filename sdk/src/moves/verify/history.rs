@@ -6,12 +6,12 @@ use super::Migration;
 
 pub(super) const NAME: &str = "history";
 
-/// Only warns, because no remedy changes the result. The run that ends the migration fails on the warning.
+/// Only warns, because no remedy changes the result. The run that ends the migration, and every cluster drain, fail on the warning.
 pub(super) async fn check(migration: &Migration<'_>) -> Option<Check> {
     let (copy, source) = (migration.record.history_copy()?, migration.source);
     let incomplete = |reason: String| {
         let remedy = format!(
-            "keep the topic on {source} until the missing keys have been sent again or are not needed"
+            "keep the topic on {source} until the missing keys have been sent again or are not needed; `zmsctl cluster drain` then takes --accept-history-loss"
         );
         Some(Check::warn(NAME, format!("the copied history is incomplete: {reason}"), remedy))
     };
@@ -19,8 +19,16 @@ pub(super) async fn check(migration: &Migration<'_>) -> Option<Check> {
         return incomplete(format!("the copy was abandoned before it had reached the end of {source}"));
     }
     let marks = &migration.world.marks.content()?.value;
+    // An unfenced source can grow after the migration, and `finish` can end it before the final offsets are stored.
+    let ends = match migration.ask(Fact::Ends { cluster: source.clone() }).await {
+        Answer::Ends(ends) => ends.iter().map(|ends| ends.high).collect(),
+        _ if marks.final_to.is_empty() => {
+            return incomplete(format!("{source} could not be checked for records after the cutover"));
+        }
+        _ => marks.final_to.clone(),
+    };
     let mut late = Vec::new();
-    for (partition, &to) in marks.final_to.iter().enumerate() {
+    for (partition, &to) in ends.iter().enumerate() {
         let from = marks.drain_to.get(partition).copied().unwrap_or(0);
         let range = Fact::Remainder { cluster: source.clone(), partition, from, to };
         if from < to

@@ -15,13 +15,14 @@ use tokio::{
 };
 use zms_core::{
     migration::{
-        self, Check, CheckStatus, GroupPart, Mode, Obstacle, PastOutcome, Record, Versioned, Warning, World,
+        self, Check, CheckStatus, GroupPart, Mode, Obstacle, PastOutcome, Record, Risk, Versioned, Warning,
+        World,
     },
     name::{ClusterName, GroupName, TopicName},
 };
 
-pub(super) use self::{observer::ConsumerObserver, unregistered::ScanCache};
-use super::{Ending, MoveError, Moves, Progress, Report, Shared, reader::Reader};
+pub(super) use self::observer::ConsumerObserver;
+use super::{Ending, MoveError, MoveOptions, Moves, Progress, Report, Shared, reader::Reader};
 use crate::registry::port::RegistryError;
 
 /// Longer than Kafka's default session timeout, after which the brokers drop a crashed consumer.
@@ -72,12 +73,11 @@ impl Moves {
             let remedy = "check the order of their messages around the cutover";
             verification.checks.push(Check::block("strict-order", Warning::Downgraded.to_string(), remedy));
         }
-        for check in verification.checks.iter_mut().filter(|check| check.name == history::NAME) {
-            if check.status == CheckStatus::Warn && report.ending != Ending::NothingToDo {
-                check.status = CheckStatus::Block;
-            }
+        if report.ending != Ending::NothingToDo {
+            verification.require_complete_history();
         }
-        let warnings = verification.with(CheckStatus::Warn).map(|check| Warning::Check(Box::new(check)));
+        let warnings = verification.with(CheckStatus::Warn).chain(verification.with(CheckStatus::Unknown));
+        let warnings = warnings.map(|check| Warning::Check(Box::new(check)));
         progress.send_modify(|progress| {
             progress.waits_for.clear();
             progress.warnings.extend(warnings);
@@ -87,13 +87,14 @@ impl Moves {
         verification.into_result(report)
     }
 
-    /// Verifies a topic again if its last migration went from `source` to `target` and has ended.
+    /// Verifies a topic again if its last migration went from `source` to the target of `options` and has ended.
     pub(super) async fn verify_earlier(
         &self,
         topic: &TopicName,
         source: &ClusterName,
-        target: &ClusterName,
+        options: &MoveOptions,
     ) -> Result<(), MoveError> {
+        let target = &options.to;
         let record = match self.record(topic).await {
             Err(MoveError::Unreadable(_)) => None,
             record => record?.map(|record| record.value),
@@ -103,7 +104,10 @@ impl Moves {
         {
             let report =
                 Report::new(topic, migration::Ending::NothingToDo, &self.reader().read(topic).await?);
-            if let Some(verification) = poll(&self.shared, topic, self.verify_timeout, |_| ()).await? {
+            if let Some(mut verification) = poll(&self.shared, topic, self.verify_timeout, |_| ()).await? {
+                if !options.accepts(Risk::HistoryLoss) {
+                    verification.require_complete_history();
+                }
                 verification.into_result(report)?;
             }
         }
@@ -152,6 +156,14 @@ struct Verification {
 impl Verification {
     fn with(&self, status: CheckStatus) -> impl Iterator<Item = Check> {
         self.checks.iter().filter(move |check| check.status == status).cloned()
+    }
+
+    fn require_complete_history(&mut self) {
+        for check in &mut self.checks {
+            if check.name == history::NAME && check.status == CheckStatus::Warn {
+                check.status = CheckStatus::Block;
+            }
+        }
     }
 
     fn into_result(self, report: Report) -> Result<Report, MoveError> {

@@ -1,7 +1,6 @@
 //! Stores which groups have consumers before the cutover, and which of them reach the target.
 
-use std::collections::BTreeSet;
-
+use dashmap::DashSet;
 use futures_util::future::join_all;
 use zms_core::{
     migration::{Found, GroupPart, ObservedConsumers, Phase, Versioned, World},
@@ -18,8 +17,8 @@ use crate::moves::Shared;
 /// Keeps its observations in the groups' parts, where they survive the coordinator.
 #[derive(Default)]
 pub(in crate::moves) struct ConsumerObserver {
-    /// The groups whose members were requested from the source.
-    queried: BTreeSet<GroupName>,
+    /// The groups for which the source has reported no members.
+    empty: DashSet<GroupName>,
     source_is_dead: bool,
 }
 
@@ -44,7 +43,6 @@ impl ConsumerObserver {
         let parts = join_all(groups.iter().map(|group| self.updated_part(&migration, group))).await;
         for (group, part) in groups.into_iter().zip(parts) {
             let Some(Versioned { value, version }) = part else {
-                self.queried.insert(group);
                 continue;
             };
             match shared.registry.set(&path::migration_group(topic, &group), value.encode(), version).await {
@@ -67,7 +65,9 @@ impl ConsumerObserver {
             Some(consumers) => consumers,
             None => ObservedConsumers::new(self.on_source(migration, group).await?),
         };
-        if !consumers.reached_target && may_be_on_target(migration, group) {
+        // SDK consumers join the target earlier, but stay paused there until the group's entry changes.
+        let has_switched = migration.world.groups.get(group)?.value.cluster == *migration.target;
+        if !consumers.reached_target && has_switched {
             let members = migration.members(migration.target, group).await;
             consumers.reached_target = matches!(members, Ok(Some(members)) if !members.is_empty());
         }
@@ -85,20 +85,15 @@ impl ConsumerObserver {
         }
         let mut names: Vec<_> =
             migration.registrations(group).map(|(node, _)| describe_registration(node)).collect();
-        if names.is_empty() && !(self.source_is_dead || migration.is_forced() || self.queried.contains(group))
-        {
+        if names.is_empty() && !(self.source_is_dead || migration.is_forced() || self.empty.contains(group)) {
             let members = migration.members(migration.source, group).await.ok()??;
             names.extend(members.iter().filter(|member| !member.partitions.is_empty()).map(describe_member));
+            if names.is_empty() {
+                self.empty.insert(group.clone());
+            }
         }
         let has_admin =
             migration.shared.clusters.query(migration.target, |client, _| Ok(client.admin().is_some()));
         (!names.is_empty() && has_admin.await.ok()?).then_some(names)
     }
-}
-
-/// SDK consumers acknowledge the migration once they have joined the target. Others join when the group's entry changes.
-fn may_be_on_target(migration: &Migration<'_>, group: &GroupName) -> bool {
-    let mut acks = migration.registrations(group).filter_map(|(_, client)| client.as_ref()?.ack.as_ref());
-    acks.any(|ack| ack.round.id == migration.record.id)
-        || migration.world.groups.get(group).is_some_and(|entry| entry.value.cluster == *migration.target)
 }

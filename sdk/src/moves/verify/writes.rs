@@ -67,6 +67,7 @@ async fn replicas(migration: &Migration<'_>) -> Result<Check, EngineError> {
             "partitions on {target} have fewer replicas in sync than the min.insync.replicas={minimum} that acks=all needs: {short}"
         );
         Check::block(WRITES, detail, "restore the replicas, or lower min.insync.replicas")
+            .unless_accepted(Risk::UnderMinIsr)
     })
 }
 

@@ -248,13 +248,43 @@ fn a_producer_that_sends_every_three_seconds_blocks() {
         Plan::of(operator, topic, &[]).expect("producers", "pass", "");
         let (producer, name) = (config(source, &[]).create().unwrap(), topic.to_owned());
         let _producer = Repeating::every(Duration::from_secs(3), move || send(&producer, &name));
+        let effect =
+            if source.id() == Shared::oldest().id() { "never consumed" } else { "Message size too large" };
         // On a busy machine a send can be late, and the plan then only warns.
         await_that("the producer blocks the plan", || {
             let plan = Plan::of(operator, topic, &[]);
             assert_eq!(plan.find("producers", "pass", ""), None);
-            plan.find("producers", "block", "Message size too large").is_some()
+            plan.find("producers", "block", effect).is_some()
         });
         Plan::of(operator, topic, &["--accept-stranded-producers"]).expect_no_block();
+    });
+}
+
+#[test]
+fn an_accepted_producer_does_not_prevent_the_cutover() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::with_clusters();
+    let topic = operator.topic_and_group("1");
+    operator.done(&["group", "remove", &topic]);
+    let (producer, name): (ThreadedProducer<DefaultProducerContext>, _) =
+        (config(Shared::get().a(), &[]).create().unwrap(), topic.clone());
+    let _producer = Repeating::every(Duration::from_millis(10), move || {
+        producer.send(BaseRecord::<(), _>::to(&name).payload("value")).unwrap();
+    });
+    let migrate = ["topic", "migrate", &topic, "--to", "b", "--accept-stranded-producers", "-o", "json"];
+    assert_eq!(operator.json(&[&migrate[..], &QUICK].concat())["ending"]["moved"], "b");
+}
+
+#[test]
+fn a_java_consumer_that_lost_its_registration_only_warns() {
+    on_each_source(|operator, source, topic| {
+        let client_id = format!("{topic}--127.0.0.1--7");
+        let _consumer = plain_member(source, topic, &[("group.id", topic), ("client.id", &client_id)]);
+        let plan = Plan::of(operator, topic, &["--legacy"]);
+        plan.expect("consumers", "warn", &client_id);
+        plan.expect_no_block();
     });
 }
 

@@ -134,6 +134,7 @@ fn a_factor_below_the_minimum_in_sync_is_rated_by_version() {
     {
         let route = Route::new(Shared::replicated(), target, &format!("--replication 2 {minimum}"));
         let planned = plan(&route, "--accept-fewer-replicas", 5);
+        check(&plan(&route, "--accept-fewer-replicas --accept-under-min-isr", 0), "warn", effect);
         route.paste(check(&planned, "block", effect)["remedy"].as_str().unwrap()).expect(0);
         check(&plan(&route, "", 5), "block", "2 on the source and 1 on b");
         route.migrate("--accept-fewer-replicas").expect(0);

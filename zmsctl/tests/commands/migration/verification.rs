@@ -8,7 +8,7 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-use super::route::{Background, QUICK, Route, check, client};
+use super::route::{Background, QUICK, Route, TIMEOUT, check, client};
 use crate::{
     doctor::{assert_found, write},
     operator::Ended,
@@ -124,6 +124,15 @@ fn stopped_suspended_broadcast_and_skipped_groups_are_no_failure() {
         ["$T", "$T-suspended", "$T-broadcast"].map(|group| route.consume(group));
     kill_in(&route, "drain");
     route.await_status(|status| [0, 3].iter().all(|group| status["groups"][group]["cluster"] == "b"));
+    route.produce("on the target\n");
+    await_that("the group has committed the record", || {
+        let consumer: BaseConsumer =
+            client(Shared::get().b()).set("group.id", &route.topic).create().unwrap();
+        let mut partitions = rdkafka::TopicPartitionList::new();
+        partitions.add_partition_range(&route.topic, 0, 1);
+        let commits = consumer.committed_offsets(partitions, TIMEOUT).unwrap();
+        commits.elements().iter().any(|commit| commit.offset().to_raw() == Some(1))
+    });
     stopped.stop();
     route.done("group set $T-suspended --suspend true");
     route.done(&format!("migrate skip-group $T $T-skipped {QUICK}"));
@@ -137,6 +146,9 @@ fn stopped_suspended_broadcast_and_skipped_groups_are_no_failure() {
     ] {
         check(&verified, "pass", words);
     }
+
+    route.produce("waits for the stopped group\n");
+    assert_unverified(resume(&route), "have stopped before the end");
 }
 
 #[test]

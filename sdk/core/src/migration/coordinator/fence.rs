@@ -8,7 +8,7 @@ use super::{
     scene::{Decision, Scene, wait},
 };
 use crate::{
-    migration::{AckPhase, Marks, Mode, Phase, Record},
+    migration::{AckPhase, Marks, Mode, Phase, Record, Risk},
     registration::RegistrationData,
 };
 
@@ -61,7 +61,8 @@ impl Scene<'_> {
             ));
         }
         // Producers that hold nothing back were accepted: as long as they send, the source never rests.
-        let ends = if self.move_().legacy { self.ends_now()? } else { self.source_at_rest("fence", memory)? };
+        let accepts_writers = self.move_().legacy || self.move_().accepts(Risk::StrandedProducers);
+        let ends = if accepts_writers { self.ends_now()? } else { self.source_at_rest("fence", memory)? };
         self.copy_remainder(&ends, memory)?;
         self.flip(self.purpose("go to the target"), self.in_phase(Phase::Drain), &ends)
     }

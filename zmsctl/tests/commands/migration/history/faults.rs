@@ -207,6 +207,10 @@ fn a_record_that_reaches_the_source_after_the_cutover_is_reported() {
     fixture.send(&producer(fixture.source, &[]), [Record::new(1, "key", "late")]);
     fixture.operator.done(&["consume", &group, "--max", "1001"]);
     assert_fails_with(&running.end(), "partition 1, offsets 500 to 500");
+
+    let drain = ["cluster", "drain", "a", "--to", "b", "--accept-unregistered-topics"];
+    assert!(fixture.operator.run(&drain).expect(33).stdout.contains("history is incomplete"));
+    fixture.operator.done(&[&drain[..], &["--accept-history-loss"]].concat());
 }
 
 #[test]
