@@ -160,8 +160,8 @@ impl Beginning<'_> {
 impl Scene<'_> {
     /// Returns the fence chosen for `cluster`, or `None` if the engine offers no choice.
     ///
-    /// A forced migration, one started by version 0.1.0 and an aborted way back choose only now. They can no longer be
-    /// refused, so they use the default if the requested fence is unavailable.
+    /// A forced migration, one started by version 0.1.0 and an aborted way back choose only now. After `prepare` they can no
+    /// longer be refused, so they use the default if the requested fence is unavailable.
     pub(super) fn chosen_fence(
         &self,
         cluster: &ClusterName,
@@ -180,7 +180,12 @@ impl Scene<'_> {
         let requested = if cluster == self.from { plan.requested } else { plan.target_kind };
         let query = FenceQuery::of(cluster, requested);
         let Some(FenceResponse { support, .. }) = memory.fence_inputs.ask(query)? else { return Ok(None) };
-        let fence = support.choose(requested).or_else(|_| support.choose(None)).unwrap_or_default();
+        let fence = match support.choose(requested) {
+            Err(reason) if self.move_().phase == Phase::Prepare => {
+                return Err(Step::Refused(vec![Obstacle::NoFence { cluster: cluster.clone(), reason }]));
+            }
+            chosen => chosen.or_else(|_| support.choose(None)).unwrap_or_default(),
+        };
         if !suffices(&fence) {
             return Err(Step::Refused(vec![Obstacle::NoFence {
                 cluster: cluster.clone(),
