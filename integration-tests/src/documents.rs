@@ -14,15 +14,20 @@ pub struct Line {
     pub is_mention: bool,
 }
 
-const DOCUMENTS: [&str; 8] = [
+const DOCUMENTS: [&str; 13] = [
     "README.md",
     "CHANGELOG.md",
     "benchmarks/RESULTS.md",
     "docs/compatibility.md",
+    "docs/copy-history.md",
     "docs/design.md",
+    "docs/kafka-acls.md",
     "docs/operations.md",
+    "docs/preflight.md",
+    "docs/target-topic.md",
     "docs/testing.md",
     "docs/tuning.md",
+    "docs/write-fence.md",
 ];
 
 /// What stands between the commands of one line, or between one and its file.

@@ -33,8 +33,6 @@ const INTERRUPTED: u8 = 30;
 pub(super) enum Wish {
     Moves,
     Stays,
-    /// Either outcome: an abort that closes the target again can be finished too.
-    Ends,
 }
 
 /// Sees a move through that is about to run, to its end or to the operator's Ctrl-C.

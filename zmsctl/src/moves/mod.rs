@@ -172,13 +172,12 @@ impl RunArgs {
     ) -> Result<View, Failure> {
         let OverrideArgs { source_is_dead, skip_group: skip, without_offsets } = overrides;
         let permits = Permits { source_is_dead, accept_stragglers, skip };
-        let wish = if accept_stragglers { Wish::Ends } else { Wish::Moves };
         let run = async {
             let moves = self.moves(context).await?;
             self.check(&moves, &[&permits.skip[..], &without_offsets].concat()).await?;
             Ok(moves.resume_without_offsets(&self.topic, permits, without_offsets))
         };
-        let report = follow(&self.topic, run, wish, context.output()).await?;
+        let report = follow(&self.topic, run, Wish::Moves, context.output()).await?;
         Ok(fence::add_to_report(context, &self.topic, report).await)
     }
 
