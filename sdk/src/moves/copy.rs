@@ -92,9 +92,7 @@ impl CopyDriver {
     pub(super) async fn serve(&mut self, coordinator: &mut Coordinator, world: &World, step: &Step) -> bool {
         let order = coordinator.take_copy_order();
         let Some(record) = world.current().map(|record| &record.value) else { return false };
-        if matches!(step, Step::Done(Ending::Aborted { .. }))
-            && record.history_copy().is_some_and(|copy| copy.epoch > 0)
-        {
+        if ends_with_abort(step) && record.history_copy().is_some_and(|copy| copy.epoch > 0) {
             self.fence(record).await;
         }
         if !record.is_copying() {
@@ -230,6 +228,13 @@ impl CopyDriver {
 impl Drop for CopyDriver {
     fn drop(&mut self) {
         self.close();
+    }
+}
+
+fn ends_with_abort(step: &Step) -> bool {
+    match step {
+        Step::Refused(obstacles) => matches!(obstacles.last(), Some(Obstacle::SourceUnconfirmed { .. })),
+        step => matches!(step, Step::Done(Ending::Aborted { .. })),
     }
 }
 

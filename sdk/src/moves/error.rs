@@ -13,7 +13,7 @@ use crate::registry::port::RegistryError;
 #[non_exhaustive]
 pub enum MoveError {
     /// The migration cannot start or continue, with all reasons found. Nothing was written, unless the reason is
-    /// [`Obstacle::Stopped`].
+    /// [`Obstacle::Stopped`] or [`Obstacle::SourceUnconfirmed`].
     #[error("{}", words(.0))]
     Refused(Vec<Obstacle>),
     /// The registry does not answer, or refuses. A move that was begun stays as it is: resume it.

@@ -186,6 +186,17 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
         Obstacle::CopyRefused { .. } => {
             format!("after the fix zmsctl migrate resume {topic}, or zmsctl migrate abort {topic}")
         }
+        Obstacle::CopyInterrupted { .. } => {
+            format!(
+                "if this repeats, check both clusters with zmsctl doctor, or zmsctl migrate abort {topic}"
+            )
+        }
+        Obstacle::SourceUnconfirmed { cluster } => format!("zmsctl topic reopen {topic} --cluster {cluster}"),
+        Obstacle::BacklogUnchecked { group, .. } => format!(
+            "wait for the group; if it stops advancing, fix the cause (the check needs Read on topic {topic}), or leave its \
+             backlog unread with zmsctl migrate skip-group {topic} {}",
+            shell_quoted(group)
+        ),
         Obstacle::TooOldToCopy { .. } => "update or stop that client".to_owned(),
         Obstacle::OpenTransaction { .. } => "end the transaction, or wait for its timeout".to_owned(),
         Obstacle::GroupBehind { group, suspended: true, .. } => {

@@ -1,7 +1,10 @@
 //! The record's fields for a strict cutover that could not be completed.
 
 use super::{Mode, Phase, Record};
-use crate::json::{Value, object};
+use crate::{
+    json::{Value, object},
+    name::ClusterName,
+};
 
 const ROLLBACK: &str = "rollback";
 const UNFENCED_CUTOVER: &str = "unfencedCutover";
@@ -21,6 +24,16 @@ impl Record {
         if !matches!(self.phase, Phase::Cut | Phase::Prepare) {
             return None;
         }
+        self.rollback_mark()
+    }
+
+    /// Returns the source if the migration was aborted without confirmation that the source is open.
+    pub(super) fn unconfirmed_source(&self) -> Option<&ClusterName> {
+        self.rollback_mark().filter(|_| self.was_aborted(&self.id))?;
+        self.from.as_ref().filter(|source| self.closed.previous.contains_key(*source))
+    }
+
+    fn rollback_mark(&self) -> Option<Rollback> {
         let field = self.others.get(ROLLBACK)?;
         let is_current = field.get("id")?.as_str()? == self.id && field.get("round")?.as_u64()? == self.round;
         let aborts = field.get("abort").and_then(Value::as_bool).unwrap_or_default();

@@ -5,6 +5,7 @@ mod access;
 mod brokers;
 mod clients;
 mod cluster;
+mod failing;
 mod groups;
 mod mortal;
 mod notice;

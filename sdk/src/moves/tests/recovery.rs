@@ -2,65 +2,21 @@
 
 use std::time::Duration;
 
-use zms_core::migration::{Answer, BrokerAction, Fact};
+use zms_core::migration::{BrokerAction, Fact};
 
-use super::*;
-use crate::engine::{
-    moving::MoveClient,
-    port::{EngineError, FailureKind, OpenError},
-};
+use super::{failing::Request, *};
+use crate::engine::port::FailureKind;
 
 /// Decides from a request and the state of the source whether it fails. A query has no action.
 type Fault = fn(&ClusterName, Option<&BrokerAction>, bool) -> bool;
 
-#[derive(Debug, Clone)]
-struct FailingEngine {
-    brokers: Brokers,
-    kind: FailureKind,
-    fault: Fault,
-}
-
-#[derive(Debug)]
-struct FailingClient(FailingEngine, Arc<dyn MoveClient>);
-
-impl FailingEngine {
-    fn check(&self, asked: &ClusterName, action: Option<&BrokerAction>) -> Result<(), EngineError> {
-        let is_closed = self.brokers.topic(&cluster("a"), &topic("orders")).unwrap().is_closed;
-        if (self.fault)(asked, action, is_closed) {
-            return Err(EngineError { kind: self.kind, reason: "injected".to_owned() });
-        }
-        Ok(())
-    }
-}
-
-impl MoveEngine for FailingEngine {
-    fn open_for_moves(&self, spec: &zms_core::route::ClusterSpec) -> Result<Arc<dyn MoveClient>, OpenError> {
-        Ok(Arc::new(FailingClient(self.clone(), self.brokers.open_for_moves(spec)?)))
-    }
-}
-
-impl MoveClient for FailingClient {
-    fn answer(&self, topic: &TopicName, fact: &Fact, timeout: Duration) -> Result<Answer, EngineError> {
-        self.0.check(fact.cluster(), None)?;
-        self.1.answer(topic, fact, timeout)
-    }
-
-    fn carry_out(
-        &self,
-        topic: &TopicName,
-        action: &BrokerAction,
-        timeout: Duration,
-    ) -> Result<(), EngineError> {
-        self.0.check(action.cluster(), Some(action))?;
-        self.1.carry_out(topic, action, timeout)
-    }
-}
-
 async fn strict(kind: FailureKind, fault: Fault) -> (Estate, Run) {
     let estate = Estate::new().await;
     estate.billing_handles_all();
-    let engine = FailingEngine { brokers: estate.brokers.clone(), kind, fault };
-    let moves = Moves::on(estate.registry.connect().shared(), Arc::new(engine), Settings::default());
+    let moves = estate.failing(kind, move |request, source| match request {
+        Request::Query(fact) => fault(fact.cluster(), None, source.is_closed),
+        Request::Action(action) => fault(action.cluster(), Some(action), source.is_closed),
+    });
     let run = moves.start(&topic("orders"), to_b().mode(Mode::Strict));
     (estate, run)
 }
@@ -159,4 +115,132 @@ async fn no_transaction_has_to_hold_all_groups() {
             assert_eq!(node.version, 2, "{path} is switched once and rewritten once");
         }
     }
+}
+
+async fn await_progress(run: &mut Run, holds: impl Fn(&Progress) -> bool) {
+    let reached = async { while !holds(&run.changed().await.expect("the run continues")) {} };
+    tokio::time::timeout(Duration::from_secs(30), reached).await.expect("the migration advances");
+}
+
+fn without_read(estate: &Estate) -> Moves {
+    estate
+        .failing(FailureKind::Denied, |request, _| matches!(request, Request::Query(Fact::Remainder { .. })))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lagging_group_with_members_is_awaited_without_read_on_the_source() {
+    for is_registered in [true, false] {
+        let estate = Estate::new().await;
+        let mut run = without_read(&estate).start(&topic("orders"), to_b().accept_legacy());
+        await_progress(&mut run, |progress| progress.phase != Phase::Idle).await;
+        if is_registered {
+            let path = "/zms/consumergroup/billing/10.0.0.1||java||1||t||2";
+            estate.registry.shared().register(path, bytes::Bytes::new()).await.unwrap();
+        } else {
+            estate.brokers.change(&cluster("a"), &topic("orders"), |source| {
+                source.members.insert((group("billing"), "java".to_owned()));
+            });
+        }
+        await_progress(&mut run, |progress| {
+            matches!(&progress.waits_for[..], [cause, Obstacle::GroupBehind { .. }] if cause.to_string().contains("injected"))
+        })
+        .await;
+        estate.billing_handles_all();
+        while run.changed().await.is_some() {}
+        estate.assert_on("b", "a").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_stopped_group_is_skipped_without_read_on_the_source() {
+    let (estate, orders) = (Estate::new().await, topic("orders"));
+    let error = without_read(&estate).start(&orders, to_b()).end().await.unwrap_err().to_string();
+    assert!(error.contains("needs Read on topic orders"), "{error}");
+    assert!(error.ends_with("zmsctl migrate resume orders --skip-group=billing"), "{error}");
+    let permits = Permits { skip: vec![group("billing")], ..Permits::default() };
+    without_read(&estate).resume(&orders, permits).end().await.unwrap();
+    estate.assert_on("b", "a").await;
+}
+
+/// A request to close the source has timed out, and takes effect after the rollback has released the producers.
+async fn closed_during_rollback() -> Estate {
+    let closes: Fault = |_, action, _| matches!(action, Some(BrokerAction::Close { .. }));
+    let (estate, mut run) = strict(FailureKind::Unreachable, closes).await;
+    await_progress(&mut run, |progress| progress.phase == Phase::Prepare && progress.round == 1).await;
+    drop(run);
+    estate.brokers.change(&cluster("a"), &topic("orders"), |source| source.is_closed = true);
+    estate
+}
+
+async fn has_saved_fence(estate: &Estate) -> bool {
+    let record = estate.admin().migration(&topic("orders")).await.unwrap().unwrap();
+    record.closed.previous.contains_key(&cluster("a"))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_reopens_a_source_whose_settings_cannot_be_read() {
+    for kind in [FailureKind::Denied, FailureKind::Unreachable] {
+        let (estate, orders) = (closed_during_rollback().await, topic("orders"));
+        let moves = estate.failing(kind, |request, _| matches!(request, Request::Query(_)));
+        let mut run = moves.abort(&orders);
+        await_progress(&mut run, |progress| matches!(progress.waits_for[..], [Obstacle::RollingBack { .. }]))
+            .await;
+        estate.brokers.change(&cluster("a"), &orders, |source| source.is_closed = true);
+        assert_eq!(run.end().await.unwrap().ending, Ending::Aborted(None));
+        assert!(!estate.brokers.topic(&cluster("a"), &orders).unwrap().is_closed);
+        assert!(!has_saved_fence(&estate).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_abort_keeps_the_saved_fence_of_a_source_that_may_be_closed() {
+    for kind in [FailureKind::Unreachable, FailureKind::Denied] {
+        let (estate, orders) = (closed_during_rollback().await, topic("orders"));
+        let moves = estate.failing(kind, |_, _| true);
+        if kind == FailureKind::Denied {
+            let error = moves.resume(&orders, Permits::default()).end().await.unwrap_err().to_string();
+            assert!(
+                error.contains("may still be closed") && error.ends_with("migrate abort orders"),
+                "{error}"
+            );
+        }
+        let error = moves.abort(&orders).end().await.unwrap_err().to_string();
+        assert!(error.contains("may still be closed"), "{error}");
+        assert_eq!(estate.moves().running().await.unwrap(), []);
+        assert!(has_saved_fence(&estate).await);
+        assert_eq!(estate.moves().reopen(&orders, &cluster("a")).await.unwrap(), ReopenOutcome::Reopened);
+        assert!(!has_saved_fence(&estate).await);
+    }
+}
+
+/// Runs in real time, because a paused clock does not wait for the copier's thread.
+async fn assert_copy_is_abandoned(kind: FailureKind, end_offsets_fail: bool) {
+    let (estate, orders) = (Estate::new().await, topic("orders"));
+    estate.brokers.add(&cluster("a"), &orders, &[0, 0]);
+    let moves = estate.failing(kind, move |request, source| {
+        // One record arrives just before the source is closed.
+        source.ends[0] = source.is_closed.into();
+        match request {
+            Request::Query(Fact::Ends { cluster }) => {
+                end_offsets_fail && source.is_closed && cluster.as_str() == "a"
+            }
+            request => matches!(request, Request::Action(BrokerAction::Open { .. })),
+        }
+    });
+    let options = to_b().mode(Mode::Strict).copy_history().hold_limit(Duration::from_secs(1));
+    let mut run = moves.start(&orders, options);
+    await_progress(&mut run, |progress| matches!(progress.phase, Phase::Settle | Phase::Drain)).await;
+    assert_eq!(estate.admin().topic(&orders).await.unwrap().cluster, cluster("b"));
+    let record = estate.admin().migration(&orders).await.unwrap().unwrap();
+    assert!(record.history_copy().unwrap().is_abandoned);
+}
+
+#[tokio::test]
+async fn an_interrupted_copy_is_abandoned_when_the_source_refuses_to_reopen() {
+    assert_copy_is_abandoned(FailureKind::Denied, false).await;
+}
+
+#[tokio::test]
+async fn a_copy_is_abandoned_when_the_closed_source_times_out() {
+    assert_copy_is_abandoned(FailureKind::Unreachable, true).await;
 }

@@ -16,7 +16,7 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-use super::route::{Route, TIMEOUT, check, client};
+use super::route::{QUICK, Route, TIMEOUT, check, client};
 
 fn commit(route: &Route, cluster: &KafkaCluster, group: &str, partition: i32, offset: i64) {
     let consumer: BaseConsumer =
@@ -102,6 +102,53 @@ fn a_transaction_marker_is_passed_with_rights_on_the_registered_groups_only() {
     let running = route.consume("$T-running");
     route.migrate("--accept-stranded-producers").expect(0);
     assert!(running.stop().stdout.contains("committed"));
+}
+
+/// A group is one record behind on a source that the operator may not read.
+fn lagging_without_read() -> Route {
+    let (route, user, source) = (Route::empty(), Shared::unique_user(), Shared::authorized());
+    route.operator.add_cluster_as(&user, "a", source);
+    route.done(&format!("cluster add b --bootstrap {}", Shared::get().b().bootstrap()));
+    source.acls().add(&format!("allow {user} All topic {}", route.topic));
+    source.acls().add(&format!("deny {user} Read topic {}", route.topic));
+    source.acls().add(&format!("allow {user} Read group {}-*", route.topic));
+    route.create(source, "--cluster a --register");
+    route.done("produce $T --partition 0 unread");
+    route.done("group add $T-lagging --topic $T");
+    commit(&route, source, "lagging", 0, 0);
+    route
+}
+
+#[test]
+fn a_running_group_is_awaited_without_read_on_the_source() {
+    if !require_services() {
+        return;
+    }
+    let route = lagging_without_read();
+    let group = format!("{}-lagging", route.topic);
+    let registration = format!("/zms/consumergroup/{group}/10.0.0.1||java||1||t||2");
+    crate::doctor::write(&route.operator, &[(&registration, "")]);
+    let mut migration = route.start("--legacy --accept-stranded-producers");
+    let mut progress = BufReader::new(migration.child().stderr.take().unwrap()).lines().map(Result::unwrap);
+    let cause =
+        progress.find(|line| line.contains("cannot check the backlog") || line.contains("--source-is-dead"));
+    assert!(cause.as_ref().is_some_and(|line| line.contains("skip-group")), "{cause:?}");
+    commit(&route, Shared::authorized(), "lagging", 0, 1);
+    await_that("the group has switched", || {
+        route.run("group show $T-lagging -o json").json(&[])["cluster"] == "b"
+    });
+}
+
+#[test]
+fn a_stopped_group_can_be_skipped_without_read_on_the_source() {
+    if !require_services() {
+        return;
+    }
+    let route = lagging_without_read();
+    let stopped = route.migrate("--accept-stranded-producers").expect(5);
+    let remedy = stopped.stderr.lines().rfind(|line| line.contains("--skip-group"));
+    assert!(stopped.stderr.contains("needs Read on topic") && remedy.is_some(), "{stopped:?}");
+    route.paste(&format!("{} {QUICK}", remedy.unwrap())).expect(0);
 }
 
 #[test]

@@ -69,6 +69,8 @@ pub(crate) enum Fix {
     ReleaseToTarget,
     /// `cut` ends after the hold limit when brokers do not answer.
     CutTimeout,
+    /// A history copy is abandoned after the hold limit when the source cannot be reopened.
+    FinalCopyTimeout,
 }
 
 /// Whether this part is taken away: never, outside of tests.

@@ -19,6 +19,7 @@ impl Scene<'_> {
     pub(super) fn handled(&self, group: &GroupName, cluster: &ClusterName, marks: &[i64]) -> Decision<()> {
         let mut behind = Vec::new();
         let mut looks = Vec::new();
+        let mut read_error = None;
         for (partition, mark) in marks.iter().enumerate() {
             let position = self.resume_offset(group, cluster, partition, *mark)?;
             if position.is_some_and(|position| position >= *mark) || *mark <= 0 {
@@ -28,6 +29,13 @@ impl Scene<'_> {
                 Ok(true) => {}
                 Ok(false) => behind.push(self.behind(group, cluster, (partition, position, *mark))),
                 Err(Step::Look(facts)) => looks.extend(facts),
+                Err(Step::Wait(found)) => {
+                    let [Obstacle::NoAnswer { fact: Fact::Remainder { .. }, reason }] = &found[..] else {
+                        return Err(Step::Wait(found));
+                    };
+                    read_error.get_or_insert_with(|| reason.clone());
+                    behind.push(self.behind(group, cluster, (partition, position, *mark)));
+                }
                 Err(step) => return Err(step),
             }
         }
@@ -35,7 +43,25 @@ impl Scene<'_> {
             looks.dedup();
             return Err(Step::Look(looks));
         }
+        if let Some(reason) = read_error {
+            let has_members = self.may_have_members(group, cluster)?;
+            let (group, cluster) = (group.clone(), cluster.clone());
+            behind.insert(0, Obstacle::BacklogUnchecked { group, cluster, reason, has_members });
+        }
         if behind.is_empty() { Ok(()) } else { Err(Step::Wait(behind)) }
+    }
+
+    /// Registered Java consumers use only the group's current cluster. Unregistered ones are known only to the brokers.
+    fn may_have_members(&self, group: &GroupName, cluster: &ClusterName) -> Decision<bool> {
+        let is_current = self.world.groups.get(group).is_some_and(|node| node.value.cluster == *cluster);
+        if is_current && self.world.members_of(group).next().is_some() {
+            return Ok(true);
+        }
+        match self.world.live_members(cluster, group) {
+            Ok(members) => Ok(members.count > 0),
+            Err(look @ Step::Look(_)) => Err(look),
+            Err(_) => Ok(true),
+        }
     }
 
     /// Whether nothing is left between a position and a mark.

@@ -178,7 +178,7 @@ impl Coordinator {
     /// The start of the current timeout in `cut`.
     #[cfg(all(test, not(loom)))]
     pub(crate) fn cut_since(&self) -> Option<std::time::Duration> {
-        self.memory.recovery.attempt_since()
+        self.memory.recovery.timeout_since()
     }
 
     /// Since when it has seen a final end stand still.
@@ -207,7 +207,13 @@ impl Coordinator {
 
     fn while_idle(&mut self, now: Now, world: &World) -> Step {
         if let Some(ending) = self.ending(world) {
-            return Step::Done(ending);
+            let source = world.current().and_then(|record| record.value.unconfirmed_source());
+            return match (ending, source.cloned()) {
+                (Ending::Aborted { conflict, .. }, Some(cluster)) => Step::Refused(
+                    conflict.into_iter().chain([Obstacle::SourceUnconfirmed { cluster }]).collect(),
+                ),
+                (ending, _) => Step::Done(ending),
+            };
         }
         let Task::Move(wanted) = &self.task else { return Step::Done(Ending::NothingToDo) };
         let rested = self.memory.rested(now.monotonic);

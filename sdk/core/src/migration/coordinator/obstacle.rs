@@ -160,6 +160,15 @@ pub enum Obstacle {
     #[error("{0}")]
     Stopped(Box<super::Stopped>),
 
+    /// The migration was aborted, but the source neither reported its state nor acknowledged a request to reopen it.
+    #[error(
+        "the migration was aborted, but the topic may still be closed for writes on {cluster}, which did not confirm that it is open; the settings to restore remain saved"
+    )]
+    SourceUnconfirmed {
+        /// The source.
+        cluster: ClusterName,
+    },
+
     // Waits.
     /// A strict cutover is being rolled back.
     #[error("rolling the cutover back: waiting {} for broker requests in flight", short(*left))]
@@ -341,6 +350,19 @@ pub enum Obstacle {
         mark: i64,
         /// The group is suspended.
         suspended: bool,
+    },
+    /// The offsets that a group has not committed cannot be read, so they count as unread records.
+    #[error("cannot check the backlog of group {group} on {cluster}: {reason}")]
+    #[non_exhaustive]
+    BacklogUnchecked {
+        /// The group.
+        group: GroupName,
+        /// The cluster.
+        cluster: ClusterName,
+        /// The failure.
+        reason: String,
+        /// The group may have consumers on the cluster, so it can still catch up.
+        has_members: bool,
     },
     /// A group has handled the source, and its members have yet to move it.
     #[error("group {group} has handled the source and is about to go to {cluster}")]

@@ -8,6 +8,7 @@
 //! 4. The mark is removed once every earlier request has expired and the source is still open.
 //!
 //! If step 2 fails, producers are released onto the target through `settle`, where the cutover offsets are read later.
+//! If step 4 cannot confirm that the source is open, the mark and the saved fence stay in the record, even after an abort.
 
 use std::time::Duration;
 
@@ -33,6 +34,8 @@ pub(super) struct Recovery {
     /// The round that this coordinator gave up, and the refusals that caused it.
     cause: Option<(u64, Vec<Refusal>)>,
     attempt: Option<Attempt>,
+    /// The round in which the source could not be reopened, and the time since which producers wait for the history copy.
+    final_copy: Option<(u64, Duration)>,
 }
 
 /// Progress in `cut` or in a rollback. It is valid for one version of the record.
@@ -42,6 +45,8 @@ struct Attempt {
     since: Duration,
     /// Clusters that have acknowledged a request to open the topic, with the time of the next step after that.
     opened: Vec<(ClusterName, Option<Duration>)>,
+    /// Every request to close the source had expired before those in `opened` were sent.
+    closes_expired: bool,
 }
 
 impl Recovery {
@@ -59,8 +64,12 @@ impl Recovery {
     /// Returns the refusals that a step waits for.
     pub(super) fn blocking(&self, step: &Step) -> Vec<Refusal> {
         let Step::Wait(obstacles) = step else { return Vec::new() };
-        let blocks = |refusal: &&Refusal| obstacles.iter().any(|obstacle| refusal.causes(obstacle));
-        self.refusals.iter().filter(blocks).cloned().collect()
+        let mut found = Vec::new();
+        for refusal in &self.refusals {
+            found.extend(obstacles.iter().filter_map(|obstacle| refusal.blocking(obstacle)));
+        }
+        found.dedup();
+        found
     }
 
     pub(super) fn action_succeeded(&mut self, action: &BrokerAction) {
@@ -71,14 +80,39 @@ impl Recovery {
         }
     }
 
-    pub(super) fn attempt_since(&self) -> Option<Duration> {
+    fn attempt_since(&self) -> Option<Duration> {
         self.attempt.as_ref().map(|attempt| attempt.since)
+    }
+
+    /// The start of the timeout that began last.
+    #[cfg(all(test, not(loom)))]
+    pub(super) fn timeout_since(&self) -> Option<Duration> {
+        self.attempt_since().max(self.final_copy.map(|(_, since)| since))
+    }
+
+    fn final_copy_for(&mut self, round: u64, now: Duration) -> Duration {
+        self.final_copy.take_if(|(known, _)| *known != round);
+        now.saturating_sub(self.final_copy.get_or_insert((round, now)).1)
+    }
+
+    /// Discards the acknowledgements that a delayed request to close the source may have overtaken.
+    fn expire_closes(&mut self) {
+        if let Some(attempt) = self.attempt.as_mut().filter(|attempt| !attempt.closes_expired) {
+            attempt.opened.clear();
+            attempt.closes_expired = true;
+        }
     }
 
     fn observe(&mut self, record: &Versioned<Record>, now: Duration) {
         self.attempt.take_if(|attempt| attempt.version != record.version);
+        self.final_copy.take_if(|_| record.value.phase != Phase::Cut);
         if record.value.phase == Phase::Cut || record.value.rollback().is_some() {
-            self.attempt.get_or_insert(Attempt { version: record.version, since: now, opened: Vec::new() });
+            self.attempt.get_or_insert(Attempt {
+                version: record.version,
+                since: now,
+                opened: Vec::new(),
+                closes_expired: false,
+            });
         }
     }
 
@@ -182,14 +216,17 @@ impl Scene<'_> {
         let mut refusals = memory.recovery.blocking(&failed);
         let is_overdue = matches!(failed, Step::Wait(_))
             && is_failing(&failed)
-            && self.elapsed(memory) >= self.hold_limit() / 2;
+            && (self.elapsed(memory) >= self.hold_limit() / 2
+                || self.move_().history_copy().is_some_and(|copy| copy.is_abandoned));
         if refusals.is_empty() && !is_overdue {
             return Ok(failed);
         }
         if *task != Task::Abort && self.may_release_to_target() {
             match self.ensure_open(self.to, self.move_().was_closed, memory) {
                 Ok(()) if self.move_().is_copying() => {
-                    if let Some(step) = self.finish_copy_unfenced(memory) {
+                    let waited = memory.recovery.final_copy_for(self.move_().round, self.now.monotonic);
+                    let is_overdue = waited >= self.hold_limit() && !without(Fix::FinalCopyTimeout);
+                    if let Some(step) = self.finish_copy_unfenced(is_overdue, memory) {
                         return Ok(step);
                     }
                 }
@@ -205,25 +242,38 @@ impl Scene<'_> {
 
     /// Producers use the source again. A delayed request of another coordinator could still close it.
     fn finish_rollback(&self, task: &Task, memory: &mut Memory) -> Decision {
-        match self.world.writes(self.from) {
+        let unreadable = match self.world.writes(self.from) {
             Err(look @ Step::Look(_)) => return Err(look),
             Ok(Writes::Closed | Writes::Changing) if self.may_have_closed_source() => {
                 let step = self.open(self.from, memory);
                 let refusals = memory.recovery.blocking(&step);
                 return Ok(if refusals.is_empty() { step } else { self.stop(task, refusals) });
             }
-            _ => {}
-        }
+            writes => writes.err().filter(|_| self.may_have_closed_source()),
+        };
         self.await_requests(BrokerAction::LIMIT.min(self.settings.rest), memory)?;
-        let mut record = self.move_().clone().with_rollback(None);
-        record.forget_fence(self.from);
+        memory.recovery.expire_closes();
+        // Strict mode cannot continue with a target that it opened before the source was closed.
+        let aborts = self.move_().rollback() == Some(Rollback::Abort) || self.may_have_opened()?;
+        let mut record = self.move_().clone();
+        if let Some(unreadable) = unreadable
+            && memory.recovery.opened_for(self.from, self.now.monotonic).is_none()
+        {
+            match self.open(self.from, memory) {
+                Step::Wait(_) if aborts => {}
+                failed @ Step::Wait(_) => return Ok(self.await_source(task, [unreadable, failed], memory)),
+                request => return Ok(request),
+            }
+        } else {
+            record = record.with_rollback(None);
+            record.forget_fence(self.from);
+        }
         if let Some(mut plan) = record.fence_plan() {
             // The next attempt validates the fence again before it pauses producers.
             (plan.chosen, plan.is_saved) = (None, false);
             record.set_fence_plan(&plan);
         }
-        // Strict mode cannot continue with a target that it opened before the source was closed.
-        if self.move_().rollback() == Some(Rollback::Abort) || self.may_have_opened()? {
+        if aborts {
             let cause = memory.recovery.cause.clone();
             memory.conflict = cause.map(|(_, refusals)| {
                 Obstacle::Stopped(Box::new(Stopped::before_start(self.topic, refusals)))
@@ -232,6 +282,25 @@ impl Scene<'_> {
             return Scene { record: &record, ..*self }.abort();
         }
         Ok(self.commit(self.purpose("end the rollback"), record, Vec::new()))
+    }
+
+    /// The source could be neither read nor reopened. Retries unless both were refused, or a refusal caused the rollback.
+    fn await_source(&self, task: &Task, [read, open]: [Step; 2], memory: &Memory) -> Step {
+        let recovery = &memory.recovery;
+        let (of_read, of_open) = (recovery.blocking(&read), recovery.blocking(&open));
+        let mut refusals = match &recovery.cause {
+            Some((_, refusals)) => refusals.clone(),
+            None if of_read.is_empty() => return read,
+            None if of_open.is_empty() => return open,
+            None => Vec::new(),
+        };
+        for refusal in of_read.into_iter().chain(of_open) {
+            if !refusals.contains(&refusal) {
+                refusals.push(refusal);
+            }
+        }
+        let stopped = self.stopped(task, refusals).with_unconfirmed_source(self.from);
+        Step::Refused(vec![Obstacle::Stopped(Box::new(stopped))])
     }
 
     fn await_requests(&self, duration: Duration, memory: &Memory) -> Decision<()> {
@@ -295,6 +364,10 @@ impl Scene<'_> {
     }
 
     fn stop(&self, task: &Task, refusals: Vec<Refusal>) -> Step {
+        Step::Refused(vec![Obstacle::Stopped(Box::new(self.stopped(task, refusals)))])
+    }
+
+    fn stopped(&self, task: &Task, refusals: Vec<Refusal>) -> Stopped {
         let current = match task {
             Task::Abort => Remedy::Abort,
             Task::Move(_) | Task::Resume => Remedy::Resume(Overrides {
@@ -307,12 +380,7 @@ impl Scene<'_> {
                 without_offsets: self.without_offsets.to_vec(),
             }),
         };
-        Step::Refused(vec![Obstacle::Stopped(Box::new(Stopped::new(
-            self.topic,
-            refusals,
-            self.move_(),
-            current,
-        )))])
+        Stopped::new(self.topic, refusals, self.move_(), current)
     }
 
     fn too_late(&self) -> Step {

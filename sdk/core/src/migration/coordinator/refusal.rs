@@ -22,6 +22,11 @@ pub struct Refusal {
 enum Request {
     Query(Fact),
     Action(BrokerAction),
+    /// A [`Fact::Remainder`] query that a group without members depends on.
+    Backlog {
+        cluster: ClusterName,
+        group: GroupName,
+    },
     RegistryWrite,
 }
 
@@ -47,15 +52,34 @@ impl Refusal {
     }
 
     pub(super) fn is_same_request(&self, other: &Self) -> bool {
-        self.request == other.request
+        match (&self.request, &other.request) {
+            // The range changes with every commit of a lagging group.
+            (Request::Query(Fact::Remainder { .. }), Request::Query(Fact::Remainder { .. })) => {
+                self.cluster() == other.cluster() && self.reason == other.reason
+            }
+            (own, other) => own == other,
+        }
     }
 
     pub(super) fn reason_for(&self, action: &BrokerAction) -> Option<&String> {
         matches!(&self.request, Request::Action(refused) if refused == action).then_some(&self.reason)
     }
 
-    /// Whether this refusal is the cause of the obstacle.
-    pub(super) fn causes(&self, obstacle: &Obstacle) -> bool {
+    /// Returns the refusal to report if the obstacle cannot clear while this request is refused.
+    pub(super) fn blocking(&self, obstacle: &Obstacle) -> Option<Self> {
+        let Obstacle::BacklogUnchecked { group, cluster, reason, has_members: false } = obstacle else {
+            return self.causes(obstacle).then(|| self.clone());
+        };
+        let is_cause = matches!(self.request, Request::Query(Fact::Remainder { .. }))
+            && self.cluster() == Some(cluster)
+            && self.reason == *reason;
+        is_cause.then(|| Self {
+            request: Request::Backlog { cluster: cluster.clone(), group: group.clone() },
+            ..self.clone()
+        })
+    }
+
+    fn causes(&self, obstacle: &Obstacle) -> bool {
         match (&self.request, obstacle) {
             (Request::Query(refused), Obstacle::NoAnswer { fact, reason }) => {
                 refused == fact && self.reason == *reason
@@ -71,6 +95,7 @@ impl Refusal {
         match &self.request {
             Request::Query(fact) => Some(fact.cluster()),
             Request::Action(action) => Some(action.cluster()),
+            Request::Backlog { cluster, .. } => Some(cluster),
             Request::RegistryWrite => None,
         }
     }
@@ -95,7 +120,7 @@ impl Refusal {
                 on_topic("Describe and DescribeConfigs")
             }
             Request::Query(Fact::Ends { .. }) => on_topic("Describe"),
-            Request::Query(Fact::Remainder { .. }) => on_topic("Read"),
+            Request::Query(Fact::Remainder { .. }) | Request::Backlog { .. } => on_topic("Read"),
             Request::Query(Fact::Members { group, .. }) => format!("Describe on group {group}"),
             Request::Query(Fact::Committed { group, .. }) => {
                 format!("Describe on group {group} and on topic {topic}")
@@ -117,6 +142,11 @@ impl Refusal {
                 format!("cluster {} refused a query about {}", fact.cluster(), asked(fact))
             }
             Request::Action(action) => format!("cluster {} refused {}", action.cluster(), said(action)),
+            Request::Backlog { cluster, group } => {
+                format!(
+                    "group {group} has no consumer on cluster {cluster}, which refused a query about its backlog"
+                )
+            }
             Request::RegistryWrite => "the registry refused a write that cannot be split".to_owned(),
         };
         match self.rights(topic).filter(|_| self.is_denied) {
@@ -147,12 +177,13 @@ impl Overrides {
             return Some(());
         }
         match (&record.phase, &refusal.request) {
+            (_, Request::Backlog { group, .. })
+            | (Phase::Drain, Request::Query(Fact::Committed { group, .. })) => {
+                add(&mut self.permits.skip, group);
+            }
             (Phase::Closing, _)
             | (Phase::Drain, Request::Action(_) | Request::Query(Fact::Writes { .. })) => {
                 self.permits.accept_stragglers = true;
-            }
-            (Phase::Drain, Request::Query(Fact::Committed { group, .. })) => {
-                add(&mut self.permits.skip, group);
             }
             _ => self.permits.source_is_dead = true,
         }
@@ -274,6 +305,14 @@ impl Stopped {
             retry: Some(current),
             refusals,
         }
+    }
+
+    /// Describes a rollback that has released the producers, but cannot confirm that `source` stayed open.
+    pub(super) fn with_unconfirmed_source(self, source: &ClusterName) -> Self {
+        let state = format!(
+            "the migration stopped in phase prepare; producers write to {source}, where the topic may still be closed for writes"
+        );
+        Self { state, alternative: Some(Remedy::Abort), ..self }
     }
 
     /// Returns the message, one statement per line. A line that offers a command ends with it.

@@ -16,7 +16,9 @@ use crate::{
     migration::{
         Access, Answer, BrokerAction, Client, Commit, Coordinator, Fact, Fix, Found, Members, Move, Now,
         Obstacle, PartitionEnds, Permits, Phase, Refusal, Settings, Step, Task, TopicFacts, Versioned, World,
-        Write, Writes, Written, coordinator::Remedy, without,
+        Write, Writes, Written,
+        coordinator::{Overrides, Remedy},
+        without,
     },
     progress::StartTag,
 };
@@ -247,6 +249,19 @@ impl Scenario {
             Step::Look(facts) => chief.stage = Stage::Looks(Box::new((world, facts))),
             Step::Commit(write) => chief.stage = Stage::Commits(write),
             Step::Broker { action, record_version } => chief.stage = Stage::Acts(action, record_version),
+            // A running group never passes a gap that cannot be checked. The operator grants the right or skips the group.
+            Step::Wait(obstacles)
+                if matches!(obstacles[..], [Obstacle::BacklogUnchecked { .. }, ..])
+                    && !self.times_out
+                    && !state.down =>
+            {
+                let retry = Overrides { permits: machine.permits().clone(), ..Overrides::default() };
+                let mut skip = retry.clone();
+                skip.permits.skip = vec![group_name()];
+                let remedies = (Remedy::Resume(retry), Some(Remedy::Resume(skip)));
+                **chief = Chief::default();
+                chief.stage = Stage::Stopped(Box::new(remedies));
+            }
             Step::Wait(_) => {
                 let has_just_begun = machine.cut_since() == Some(now.monotonic);
                 let order = machine.take_copy_order().zip(world.current());

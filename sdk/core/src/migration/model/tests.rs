@@ -358,6 +358,16 @@ mod history_copy {
         Scenario { mode: Mode::Strict, ..copying(one()) }
     }
 
+    fn silent_source() -> Scenario {
+        Scenario { times_out: true, failing: vec![OPEN | ENDS, ALL], begins_in: Phase::Fence, ..strict() }
+    }
+
+    #[test]
+    fn timeouts_are_a_dead_end_unless_the_final_copy_has_a_limit() {
+        let scenario = Scenario { without: Some(Fix::FinalCopyTimeout), ..silent_source() };
+        assert!(tell("a silent source during a copy", scenario, false).is_some());
+    }
+
     /// A producer without a session can write to the source during the cutover, where a second copier finds the record.
     fn competing() -> Scenario {
         Scenario {
@@ -401,6 +411,7 @@ mod history_copy {
         finishes_when_the_source_cannot_be_reopened =
             Scenario { failing: vec![CLOSE | OPEN | CONFIGS], begins_in: Phase::Fence, ..strict() };
         stops_when_other_requests_are_refused = copying(Scenario { producers: 0, ..refusing(Mode::Strict) });
+        is_abandoned_after_timeouts_of_a_closed_source = silent_source();
         is_abandoned_when_the_source_dies = Scenario { producers: 0, ..copying(dying(Mode::Ordered)) };
         is_abandoned_when_the_source_dies_for_good = Scenario { for_good: true, ..copying(dying(Mode::Strict)) };
     }

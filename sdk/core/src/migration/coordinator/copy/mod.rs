@@ -149,8 +149,8 @@ impl Scene<'_> {
     }
 
     /// Returns a step towards the cutover after a rollback could not reopen the source. Producers can only continue on the
-    /// target then, so a copy that is refused too is abandoned. Returns `None` if the target refuses even that.
-    pub(super) fn finish_copy_unfenced(&self, memory: &mut Memory) -> Option<Step> {
+    /// target then, so a copy that is refused or overdue is abandoned. Returns `None` if the target refuses even that.
+    pub(super) fn finish_copy_unfenced(&self, is_overdue: bool, memory: &mut Memory) -> Option<Step> {
         let unless_refused = |step: Decision, memory: &Memory| {
             Some(step.unwrap_or_else(|early| early)).filter(|step| memory.recovery.blocking(step).is_empty())
         };
@@ -165,8 +165,16 @@ impl Scene<'_> {
                 let record = self.in_phase(Phase::Drain).with_rollback(None).downgraded();
                 self.flip(self.purpose("release producers onto the target"), record, &ends)
             });
-            if let Some(step) = unless_refused(step, memory) {
-                return Some(step);
+            match unless_refused(step, memory) {
+                Some(Step::Wait(_)) if is_overdue => {
+                    // The owner abandons the copy. Two coordinators would otherwise keep taking it from each other.
+                    if !Self::owns_copy(copy, memory) {
+                        let step = self.await_copy_owner(copy, memory);
+                        return unless_refused(step, memory);
+                    }
+                }
+                Some(step) => return Some(step),
+                None => {}
             }
         }
         unless_refused(self.abandon_copy(copy, memory), memory)
