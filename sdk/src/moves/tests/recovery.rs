@@ -213,6 +213,17 @@ async fn an_abort_keeps_the_saved_fence_of_a_source_that_may_be_closed() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn producers_leave_a_source_that_reports_its_fence_but_does_not_reopen() {
+    let estate = Estate::new().await;
+    let moves = estate.failing(FailureKind::Unreachable, |request, source| {
+        source.is_closed && matches!(request, Request::Query(Fact::Ends { .. }) | Request::Action(_))
+    });
+    let mut run = moves.start(&topic("orders"), to_b().mode(Mode::Strict));
+    await_progress(&mut run, |progress| progress.phase == Phase::Settle).await;
+    assert_eq!(estate.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("b"));
+}
+
 /// Runs in real time, because a paused clock does not wait for the copier's thread.
 async fn assert_copy_is_abandoned(kind: FailureKind, end_offsets_fail: bool) {
     let (estate, orders) = (Estate::new().await, topic("orders"));

@@ -47,6 +47,8 @@ struct Attempt {
     opened: Vec<(ClusterName, Option<Duration>)>,
     /// Every request to close the source had expired before those in `opened` were sent.
     closes_expired: bool,
+    /// Reopening the source is overdue. It is not requested again while the release onto the target advances.
+    is_releasing: bool,
 }
 
 impl Recovery {
@@ -103,6 +105,12 @@ impl Recovery {
         }
     }
 
+    fn set_releasing(&mut self, is_releasing: bool) {
+        if let Some(attempt) = &mut self.attempt {
+            attempt.is_releasing = is_releasing;
+        }
+    }
+
     fn observe(&mut self, record: &Versioned<Record>, now: Duration) {
         self.attempt.take_if(|attempt| attempt.version != record.version);
         self.final_copy.take_if(|_| record.value.phase != Phase::Cut);
@@ -112,6 +120,7 @@ impl Recovery {
                 since: now,
                 opened: Vec::new(),
                 closes_expired: false,
+                is_releasing: false,
             });
         }
     }
@@ -214,7 +223,8 @@ impl Scene<'_> {
             Err(step) => step,
         };
         let mut refusals = memory.recovery.blocking(&failed);
-        let is_overdue = matches!(failed, Step::Wait(_))
+        let is_releasing = memory.recovery.attempt.as_ref().is_some_and(|attempt| attempt.is_releasing);
+        let is_overdue = (is_releasing || matches!(failed, Step::Wait(_)))
             && is_failing(&failed)
             && (self.elapsed(memory) >= self.hold_limit() / 2
                 || self.move_().history_copy().is_some_and(|copy| copy.is_abandoned));
@@ -222,11 +232,16 @@ impl Scene<'_> {
             return Ok(failed);
         }
         if *task != Task::Abort && self.may_release_to_target() {
-            match self.ensure_open(self.to, self.move_().was_closed, memory) {
+            let target = self.ensure_open(self.to, self.move_().was_closed, memory);
+            memory.recovery.set_releasing(is_overdue && matches!(target, Ok(()) | Err(Step::Look(_))));
+            match target {
                 Ok(()) if self.move_().is_copying() => {
                     let waited = memory.recovery.final_copy_for(self.move_().round, self.now.monotonic);
                     let is_overdue = waited >= self.hold_limit() && !without(Fix::FinalCopyTimeout);
                     if let Some(step) = self.finish_copy_unfenced(is_overdue, memory) {
+                        if is_overdue && is_failing(&step) {
+                            memory.recovery.set_releasing(false);
+                        }
                         return Ok(step);
                     }
                 }

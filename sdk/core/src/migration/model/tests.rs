@@ -169,7 +169,7 @@ stories! {
         budgets: Budgets { crashes: 1, ..budgets(2) },
         ..refusing_on_return(Mode::Strict)
     };
-    timeouts_in_cut = Scenario { times_out: true, failing: vec![CLOSE, ENDS, ALL], ..refusing(Mode::Strict) };
+    timeouts_in_cut = Scenario { times_out: true, failing: vec![CLOSE, ENDS, OPEN | ENDS, ALL], ..refusing(Mode::Strict) };
     timeouts_in_cut_on_a_return =
         Scenario { times_out: true, failing: each_request(), ..refusing_on_return(Mode::Strict) };
     strict_mode_is_aborted_in_any_phase =

@@ -166,12 +166,11 @@ impl Scene<'_> {
                 self.flip(self.purpose("release producers onto the target"), record, &ends)
             });
             match unless_refused(step, memory) {
+                Some(Step::Wait(_)) if is_overdue && Self::owns_copy(copy, memory) => {}
+                // The owner abandons the copy. Two coordinators would otherwise keep taking it from each other.
                 Some(Step::Wait(_)) if is_overdue => {
-                    // The owner abandons the copy. Two coordinators would otherwise keep taking it from each other.
-                    if !Self::owns_copy(copy, memory) {
-                        let step = self.await_copy_owner(copy, memory);
-                        return unless_refused(step, memory);
-                    }
+                    let step = self.await_copy_owner(copy, memory);
+                    return unless_refused(step, memory);
                 }
                 Some(step) => return Some(step),
                 None => {}
