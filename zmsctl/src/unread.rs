@@ -281,12 +281,16 @@ async fn migrated_ends(
     let node = context.registry().await?.read(&path).await.map_err(AdminError::from)?;
     let history =
         node.map_or(Ok(None), |node| History::parse(&path, &node.data)).map_err(AdminError::Unreadable)?;
+    // The records of an aborted history copy are duplicates.
+    let aborted_copy =
+        record.history_copy().and(record.to.clone()).filter(|_| record.was_aborted(&record.id));
     let closed = record.closed.previous.into_keys().map(|cluster| (cluster, MigratedEnds::WholeLog));
     let mut ends: BTreeMap<_, _> = closed.collect();
     for past in history.into_iter().flat_map(|history| history.moves) {
         let offsets = [past.final_to, past.drain_to].into_iter().find(|offsets| !offsets.is_empty());
         ends.extend(offsets.map(|offsets| (past.from, MigratedEnds::Offsets(offsets))));
     }
+    ends.extend(aborted_copy.map(|target| (target, MigratedEnds::WholeLog)));
     Ok(Some(ends))
 }
 

@@ -110,6 +110,8 @@ impl Driver {
         if let Some(gate) = self.gate.take() {
             gate.check(&self.shared, &self.topic, &self.coordinator, world).await?;
             world = self.read().await?;
+        } else if world.current().is_some_and(|record| record.value.history_copy().is_some()) {
+            self.recheck_target(&world).await?;
         }
         let mut copier = copy::CopyDriver::new(Arc::clone(&self.shared), &self.topic);
         loop {
@@ -185,7 +187,11 @@ impl Driver {
     }
 
     async fn write(&mut self, world: &World, write: Write) -> Result<(), MoveError> {
-        if self.has_senders_hold(world, &write) {
+        let after = self.record_after(&write);
+        if after.as_ref().is_some_and(|after| matches!(after.phase, Phase::Fence | Phase::Settle)) {
+            self.recheck_target(world).await?;
+        }
+        if after.is_some_and(|after| begins_fence(world.current().map(|record| &record.value), &after)) {
             if self.fence.is_none() && !self.may_hold_now().await {
                 return Ok(());
             }
@@ -224,14 +230,19 @@ impl Driver {
         is_now
     }
 
-    fn has_senders_hold(&self, world: &World, write: &Write) -> bool {
+    fn record_after(&self, write: &Write) -> Option<Record> {
         let record = path::migration(&self.topic);
-        let after = write.ops.iter().find_map(|op| match op {
+        write.ops.iter().find_map(|op| match op {
             WriteOp::Set { path, data, .. } if *path == record => Record::parse(path, data).ok().flatten(),
             _ => None,
-        });
-        let before = world.current().map(|record| &record.value);
-        after.is_some_and(|after| begins_fence(before, &after))
+        })
+    }
+
+    async fn recheck_target(&self, world: &World) -> Result<(), MoveError> {
+        if self.is_abort() || self.coordinator.permits().source_is_dead {
+            return Ok(());
+        }
+        target::recheck(&self.shared.clusters, &self.topic, world).await
     }
 
     /// Senders go on with the next phase: another topic's may hold.

@@ -22,7 +22,7 @@ use crate::{
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
-  zmsctl topic migrate orders --to b --plan         # what would happen, and what speaks against it; changes nothing
+  zmsctl topic migrate orders --to b --plan         # the steps and the preflight checks; changes nothing
   zmsctl topic migrate orders --to b                # moves it, and shows how far it is
   zmsctl topic migrate orders --to b --copy-history # with its retained records
   zmsctl topic migrate orders --to b --mode strict  # order by key although Java services send, too
@@ -38,7 +38,7 @@ pub(crate) struct MigrateArgs {
     name: TopicName,
     #[command(flatten)]
     how: MoveArgs,
-    /// Only says what would happen, what speaks against it, and what to do about that.
+    /// Only prints the steps and the preflight checks, with their remedies.
     #[arg(long)]
     plan: bool,
     #[command(flatten)]

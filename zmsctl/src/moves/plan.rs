@@ -1,4 +1,4 @@
-//! What a move would do, and what speaks against it.
+//! The output of `--plan`: the steps of a migration and its preflight checks.
 
 use std::fmt::Display;
 

@@ -154,7 +154,9 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
             None => return None,
         },
         Obstacle::NoSuchTopic { cluster } => {
-            format!("zmsctl topic create {topic} --cluster {cluster} --partitions <number>")
+            format!(
+                "create it with its usual --replication and --config: zmsctl topic create {topic} --cluster {cluster} --partitions <number>"
+            )
         }
         Obstacle::FewerPartitions { to, from_count, .. } => {
             format!("add partitions to the topic on {to} with Kafka's own tools: {from_count} in all")

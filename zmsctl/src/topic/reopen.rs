@@ -49,7 +49,9 @@ impl ReopenArgs {
         let text = match outcome {
             ReopenOutcome::AlreadyOpen => format!("{topic} has no write fence on {cluster}\n"),
             ReopenOutcome::TopicMissing => {
-                format!("{topic} does not exist on {cluster}; nothing of a write fence remains there\n")
+                format!(
+                    "{topic} does not exist on {cluster}; any ACLs of its write fence have been removed\n"
+                )
             }
             _ => format!("removed the write fence of {topic} on {cluster}\n"),
         };

@@ -2,22 +2,11 @@
 //!
 //! No step of the protocol depends on it.
 
-use super::{GroupPart, Record, Risk, Write, WriteOp};
-use crate::{
-    json::{Value, object},
-    name::TopicName,
-    path,
-};
+use super::GroupPart;
+use crate::json::{Value, object};
 
 /// The field of a group's part for its [`ObservedConsumers`].
 const CONSUMERS: &str = "consumers";
-/// The risks that matter after preflight. Each has a field in the record, for the id of the migration that accepts it.
-const RISKS: [(Risk, &str); 4] = [
-    (Risk::StrandedConsumers, "acceptsStranded"),
-    (Risk::DeniedClients, "acceptsDenied"),
-    (Risk::StrandedProducers, "acceptsWriters"),
-    (Risk::UnderMinIsr, "acceptsUnderMinIsr"),
-];
 /// The names are for people, and every consumer of the group reads the node.
 const MAX_NAMES: usize = 5;
 
@@ -51,32 +40,5 @@ impl GroupPart {
     pub fn set_consumers(&mut self, consumers: ObservedConsumers) {
         self.others
             .set(CONSUMERS, Some(object!({ "names": consumers.names, "reached": consumers.reached_target })));
-    }
-}
-
-impl Record {
-    /// Whether this migration was started with `risk` accepted. Only the risks that matter after preflight are stored.
-    pub fn accepts(&self, risk: Risk) -> bool {
-        let field =
-            RISKS.iter().find(|(known, _)| *known == risk).and_then(|(_, field)| self.others.get(field));
-        field.is_some_and(|id| id.as_str() == Some(&self.id))
-    }
-}
-
-impl Write {
-    /// Adds the accepted risks to the record that this write stores, for [`Record::accepts`].
-    #[must_use]
-    pub fn accepting(mut self, topic: &TopicName, accepts: impl Fn(Risk) -> bool) -> Self {
-        let path = path::migration(topic);
-        let op = self.ops.iter_mut().find(|op| op.path() == path);
-        if let Some(WriteOp::Create { data, .. } | WriteOp::Set { data, .. }) = op
-            && let Ok(Some(mut record)) = Record::parse(&path, data)
-        {
-            for (risk, field) in RISKS {
-                record.others.set(field, accepts(risk).then(|| record.id.as_str().into()));
-            }
-            *data = record.encode();
-        }
-        self
     }
 }

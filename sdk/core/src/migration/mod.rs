@@ -34,6 +34,7 @@
 //! A client that does not understand a record must not guess: an unknown schema or phase is a value,
 //! [`Phase::Unknown`], on which traffic is held.
 
+mod accepted_risks;
 mod ack;
 mod check;
 mod codec;

@@ -32,7 +32,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 async fn check(context: &Context<'_>) -> Result<Check, String> {
     let (topic, source) = (context.topic, context.source);
     let remedy = format!(
-        "stop that producer once its transaction has ended, and point it to {} after the migration",
+        "stop any such producer once its transaction has ended, and point it to {} after the migration",
         context.target
     );
     let ends = context.ends(source).await?;
@@ -63,7 +63,7 @@ async fn check(context: &Context<'_>) -> Result<Check, String> {
         Ok(false) => Ok(pass),
         Ok(true) => {
             let detail = format!(
-                "the newest records on {source} have offset gaps, which a transactional producer (or compaction) \
+                "the newest records on {source} have offset gaps, which a transactional producer (or compaction, or a history copy) \
                  leaves; such a producer stays on the source, where {}",
                 context.effect_on_producers()
             );

@@ -3,6 +3,7 @@
 mod compare;
 mod defaults;
 mod definition;
+mod recheck;
 #[cfg(test)]
 mod tests;
 
@@ -17,8 +18,11 @@ use zms_core::{
     name::{ClusterName, TopicName, shell_quoted},
 };
 
-pub(super) use self::compare::{MinInSyncRule, min_in_sync};
 use self::{compare::Comparison, defaults::TopicDefaults, definition::Definition};
+pub(super) use self::{
+    compare::{MinInSyncRule, min_in_sync},
+    recheck::recheck,
+};
 use super::{MoveError, MoveOptions, clusters::Clusters};
 use crate::engine::{
     moving::TopicConfig,
@@ -34,7 +38,7 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Topic settings by name.
 type Settings = BTreeMap<String, String>;
 
-/// The target of a migration that has not started.
+/// The target of a migration that has not cut over.
 pub(super) struct TargetTopic<'a> {
     pub(super) clusters: &'a Clusters,
     pub(super) topic: &'a TopicName,

@@ -6,7 +6,7 @@ use super::Migration;
 
 pub(super) const NAME: &str = "history";
 
-/// Only warns, because no remedy changes the result. The run that ends the migration, and every cluster drain, fail on the warning.
+/// Only warns, because waiting cannot change the result. The caller decides whether the warning is a failure.
 pub(super) async fn check(migration: &Migration<'_>) -> Option<Check> {
     let (copy, source) = (migration.record.history_copy()?, migration.source);
     let incomplete = |reason: String| {

@@ -45,7 +45,11 @@ impl Moves {
     /// [`MoveError::Registry`].
     pub async fn verify(&self, topic: &TopicName) -> Result<Option<Vec<Check>>, MoveError> {
         let verification = poll(&self.shared, topic, self.verify_timeout, |_| ()).await?;
-        Ok(verification.map(|verification| verification.checks))
+        Ok(verification.map(|mut verification| {
+            verification.require_complete_history();
+            verification.require_strict_order();
+            verification.checks
+        }))
     }
 
     /// Verifies the result of a run.
@@ -68,12 +72,9 @@ impl Moves {
         else {
             return Ok(report);
         };
-        // Reported only by the run that ends the migration, because no later action can change it.
-        if verification.is_downgraded && report.ending != Ending::NothingToDo {
-            let remedy = "check the order of their messages around the cutover";
-            verification.checks.push(Check::block("strict-order", Warning::Downgraded.to_string(), remedy));
-        }
+        // No later action can change these results, so resuming a finished migration does not fail on them.
         if report.ending != Ending::NothingToDo {
+            verification.require_strict_order();
             verification.require_complete_history();
         }
         let warnings = verification.with(CheckStatus::Warn).chain(verification.with(CheckStatus::Unknown));
@@ -163,6 +164,13 @@ impl Verification {
             if check.name == history::NAME && check.status == CheckStatus::Warn {
                 check.status = CheckStatus::Block;
             }
+        }
+    }
+
+    fn require_strict_order(&mut self) {
+        if self.is_downgraded {
+            let remedy = "check the order of their messages around the cutover";
+            self.checks.push(Check::block("strict-order", Warning::Downgraded.to_string(), remedy));
         }
     }
 

@@ -7,6 +7,7 @@ mod history;
 mod preflight;
 mod preflight_access;
 mod recovery;
+mod replicas;
 mod route;
 mod target;
 mod verification;

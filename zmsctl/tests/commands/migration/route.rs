@@ -155,7 +155,7 @@ pub(super) fn client(cluster: &KafkaCluster) -> ClientConfig {
     ClientConfig::new().set("bootstrap.servers", cluster.direct_bootstrap()).clone()
 }
 
-fn admin(cluster: &KafkaCluster) -> AdminClient<DefaultClientContext> {
+pub(super) fn admin(cluster: &KafkaCluster) -> AdminClient<DefaultClientContext> {
     client(cluster).create().unwrap()
 }
 

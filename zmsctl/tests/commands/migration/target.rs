@@ -248,3 +248,23 @@ fn old_brokers_need_an_explicit_factor_only_if_their_default_is_unreadable() {
     route.create(&cluster, "--cluster a");
     assert_eq!(route.replicas(&cluster), [1, 1]);
 }
+
+#[test]
+fn retention_that_shrinks_after_preflight_blocks_the_cutover() {
+    if !require_services() {
+        return;
+    }
+    let route = Route::new(Shared::get().a(), Shared::get().b(), "");
+    route.done("group add $T --topic $T");
+    let mut consumer = route.consume("$T");
+    // The suspended consumer keeps the migration in `prepare`.
+    let pid = rustix::process::Pid::from_child(consumer.child());
+    rustix::process::kill_process(pid, rustix::process::Signal::STOP).unwrap();
+    let running = route.start("");
+    route.await_status(|status| status["phase"] == "prepare");
+    route.configure(Shared::get().b(), "retention.ms", "60000");
+    rustix::process::kill_process(pid, rustix::process::Signal::CONT).unwrap();
+    let refused = running.wait().expect(5).stderr;
+    route.paste(refused.split_once("has changed since").unwrap().1).expect(0);
+    assert_eq!(route.run("topic show $T -o json").json(&[])["cluster"], "a");
+}

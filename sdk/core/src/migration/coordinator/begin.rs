@@ -236,7 +236,11 @@ impl Beginning<'_> {
 
     fn warnings_of_brokers(&self, from: &ClusterName) -> Vec<Warning> {
         let to = &self.wanted.to;
-        let unknown = [from, to].into_iter().filter(|cluster| self.identity(cluster).is_none());
+        // Forced mode does not query the source.
+        let unknown = [from, to]
+            .into_iter()
+            .skip(usize::from(self.is_forced()))
+            .filter(|cluster| self.identity(cluster).is_none());
         let mut found: Vec<_> =
             unknown.map(|cluster| Warning::UnknownIdentity { cluster: cluster.clone() }).collect();
         let source = self.topic_on(from);

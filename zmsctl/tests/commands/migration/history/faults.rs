@@ -76,6 +76,8 @@ fn after_an_abort_the_topic_migrates_with_or_without_history() {
         service.produce(20);
         drop(fixture.start_slow_copy(&[]));
         fixture.operator.done(&["migrate", "abort", &fixture.topic]);
+        let doctor = fixture.operator.done(&["doctor", "--topic", &fixture.topic]);
+        assert!(!doctor.contains("unread record"), "{doctor}");
         assert_fails_with(&fixture.copy(&[]).end(), &format!("--delete --topic '{}'", fixture.topic));
         if copies_again {
             fixture.target.delete_topic(&fixture.topic).unwrap();
@@ -156,6 +158,21 @@ fn a_foreign_record_on_the_target_aborts_the_migration() {
 }
 
 #[test]
+fn a_target_that_changes_during_the_copy_blocks_the_cutover() {
+    if !require_services() {
+        return;
+    }
+    let fixture = Fixture::new(&[]);
+    drop(fixture.start_slow_copy(&[]));
+    fixture.configure_target("max.message.bytes", "100000");
+    assert_fails_with(&fixture.resume(&FAST).end(), "max.message.bytes is 1048588 on the source and 100000");
+    assert_eq!(fixture.status()["phase"], "prepare");
+    fixture.configure_target("max.message.bytes", "1048588");
+    fixture.resume(&FAST).end().expect(0);
+    fixture.assert_copied(1000);
+}
+
+#[test]
 fn partitions_added_during_the_copy_are_copied_once_the_target_has_them() {
     if !require_services() {
         return;
@@ -208,6 +225,7 @@ fn a_record_that_reaches_the_source_after_the_cutover_is_reported() {
     fixture.operator.done(&["consume", &group, "--max", "1001"]);
     assert_fails_with(&running.end(), "partition 1, offsets 500 to 500");
 
+    fixture.operator.run(&["migrate", "verify", &fixture.topic]).expect(33);
     let drain = ["cluster", "drain", "a", "--to", "b", "--accept-unregistered-topics"];
     assert!(fixture.operator.run(&drain).expect(33).stdout.contains("history is incomplete"));
     fixture.operator.done(&[&drain[..], &["--accept-history-loss"]].concat());

@@ -1,0 +1,51 @@
+//! Migrations between clusters of several brokers.
+
+use zms_integration_tests::{
+    services::{KafkaCluster, KafkaVersion, Shared, require_services},
+    wait::await_that,
+};
+
+use super::route::{Route, TIMEOUT, admin, check};
+
+fn await_in_sync(route: &Route, cluster: &KafkaCluster, replicas: usize) {
+    let admin = admin(cluster);
+    await_that("the expected replicas are in sync", || {
+        admin.inner().fetch_metadata(Some(&route.topic), TIMEOUT).is_ok_and(|metadata| {
+            metadata.topics()[0].partitions().iter().filter(|it| it.isr().len() == replicas).count() == 2
+        })
+    });
+}
+
+fn a_follower_recovers_after_the_migration(version: KafkaVersion, fence: &str) {
+    if !require_services() {
+        return;
+    }
+    let source = KafkaCluster::builder().version(version).brokers(2).start().unwrap();
+    let route = Route::new(&source, Shared::replicated(), "--replication 2");
+    route.produce(&format!("{}\n", "record ".repeat(50)).repeat(20));
+    let unmigrated = Route::new(&source, Shared::replicated(), "--replication 2");
+    assert_eq!(route.migrate("--copy-history -o json").expect(0).json(&[])["fence"], fence);
+    assert_eq!(route.replicas(Shared::replicated()), [2, 2]);
+    route.done("group add $T --topic $T");
+    assert_eq!(route.done("consume $T --max 20").lines().count(), 20);
+
+    let follower = source.broker(1);
+    follower.stop().unwrap();
+    await_in_sync(&route, &source, 1);
+    await_in_sync(&unmigrated, &source, 1);
+    check(&unmigrated.migrate("--plan -o json").expect(0).json(&[]), "warn", "under-replicated");
+
+    std::fs::remove_dir_all(follower.log_directory()).unwrap();
+    follower.restart().unwrap();
+    await_in_sync(&route, &source, 2);
+}
+
+#[test]
+fn an_unfenced_source_on_kafka_2_5_keeps_replicating() {
+    a_follower_recovers_after_the_migration(KafkaVersion::V2_5, "unfenced");
+}
+
+#[test]
+fn a_fenced_source_on_kafka_2_8_keeps_replicating() {
+    a_follower_recovers_after_the_migration(KafkaVersion::V2_8, "config");
+}
