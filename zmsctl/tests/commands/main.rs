@@ -10,7 +10,7 @@ mod escaping;
 mod group_names;
 mod live;
 mod messages;
-mod migration;
+mod migration_safety;
 mod moves;
 mod operator;
 mod readme;

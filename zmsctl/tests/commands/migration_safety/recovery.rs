@@ -189,6 +189,8 @@ fn a_half_applied_fence_is_removed() {
     acls.remove(&fixture.denial("AlterConfigs topic"));
     assert_eq!(acls.of_topic(&fixture.name), [format!("allow User:{} all", fixture.user)]);
     end(load).expect(0);
+    // The group had members, so verification expects one on the target.
+    let _consumer = super::route::Background(Some(fixture.operator.spawn(&["consume", &fixture.name])));
     fixture.run_remedy(&stopped, AFTER_FIX).expect(0);
     fixture.assert_idle_and_writable_on("b");
 }
