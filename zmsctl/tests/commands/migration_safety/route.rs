@@ -159,7 +159,7 @@ pub(super) fn admin(cluster: &KafkaCluster) -> AdminClient<DefaultClientContext>
     client(cluster).create().unwrap()
 }
 
-fn block_on<T>(future: impl Future<Output = T>) -> T {
+pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
 }
 

@@ -1,7 +1,12 @@
 //! The README's commands, from older Kafka releases to the newest.
 
+use rdkafka::{
+    error::RDKafkaErrorCode,
+    producer::{FutureProducer, FutureRecord},
+};
 use zms_integration_tests::services::{KafkaCluster, KafkaVersion, require_services};
 
+use super::route::{block_on, client};
 use crate::{operator::Operator, readme::Shell};
 
 fn migrate_to_the_newest(version: KafkaVersion, is_fenced: bool) {
@@ -14,11 +19,10 @@ fn migrate_to_the_newest(version: KafkaVersion, is_fenced: bool) {
     let operator = Operator::new();
     Shell { operator: &operator, clusters: [&source, &target], prelude: "" }.follow_readme();
 
-    let outdated = Operator::new();
-    outdated.done(&["cluster", "add", "a", "--bootstrap", &source.bootstrap()]);
-    outdated.done(&["topic", "add", "smoke", "--cluster", "a", "--producer", "deliveryTimeout=10s"]);
-    let sent = outdated.feed(&["produce", "smoke"], "late\n");
-    assert_eq!(sent.code != 0, is_fenced, "{sent:?}");
+    let producer: FutureProducer = client(&source).create().unwrap();
+    let sent = block_on(producer.send_result(FutureRecord::<(), _>::to("smoke").payload("late")).unwrap());
+    let error = sent.unwrap().err().and_then(|(error, _)| error.rdkafka_error_code());
+    assert_eq!(error, is_fenced.then_some(RDKafkaErrorCode::MessageSizeTooLarge));
 }
 
 #[test]
