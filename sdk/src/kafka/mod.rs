@@ -141,6 +141,9 @@ impl MoveEngine for KafkaEngine {
 
 /// Returns the configuration that every librdkafka client starts from.
 fn base_config() -> rdkafka::ClientConfig {
+    // Otherwise OpenSSL frees its state at exit, while librdkafka threads may still use it, even without TLS.
+    #[cfg(feature = "ssl")]
+    openssl_sys::init();
     let mut config = rdkafka::ClientConfig::new();
     // By default the first client calls `srand` for the whole process. On Unix librdkafka itself uses `rand_r`.
     if cfg!(unix) {

@@ -88,15 +88,37 @@ mod process {
         safe fn rand() -> c_int;
     }
 
+    /// Runs `test` in a process of its own, and returns `true` there. The other tests share a process and change its state.
+    fn is_isolated(test: &str) -> bool {
+        const CHILD: &str = "HOST_TEST_CHILD";
+        if env::var_os(CHILD).is_some() {
+            return true;
+        }
+        let output = Command::new(env::current_exe().unwrap()).arg(test).env(CHILD, "1").output().unwrap();
+        let report = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && report.contains("1 passed"), "{}: {report}", output.status);
+        false
+    }
+
+    #[cfg(feature = "ssl")]
+    #[test]
+    fn openssl_is_not_freed_at_exit() {
+        #[expect(unsafe_code, reason = "OpenSSL only stores the handler")]
+        unsafe extern "C" {
+            safe fn OPENSSL_atexit(handler: extern "C" fn()) -> c_int;
+        }
+        extern "C" fn abort() {
+            std::process::abort();
+        }
+        if is_isolated("openssl_is_not_freed_at_exit") {
+            tokio::runtime::Runtime::new().unwrap().block_on(send_and_handle());
+            assert_eq!(OPENSSL_atexit(abort), 1);
+        }
+    }
+
     #[test]
     fn process_wide_state_is_left_alone() {
-        const CHILD: &str = "HOST_TEST_CHILD";
-        if env::var_os(CHILD).is_none() {
-            // The other tests of this binary share a process and change its state.
-            let mut child = Command::new(env::current_exe().unwrap());
-            let output = child.arg("process_wide_state_is_left_alone").env(CHILD, "1").output().unwrap();
-            let report = String::from_utf8_lossy(&output.stdout);
-            assert!(output.status.success() && report.contains("1 passed"), "{report}");
+        if !is_isolated("process_wide_state_is_left_alone") {
             return;
         }
         let runtime = tokio::runtime::Runtime::new().unwrap();
