@@ -18,7 +18,7 @@ use zms_core::{
 };
 
 use super::{
-    MoveError, Moves, Progress, Report, Shared, copy,
+    MoveError, MoveOptions, Moves, Progress, Report, Shared, copy,
     facts::look_up,
     following::Following,
     holds::HoldTimer,
@@ -137,12 +137,7 @@ impl Driver {
             match step {
                 Step::Wait(_) if has_copied => {}
                 Step::Look(_) => {}
-                Step::Commit(mut write) => {
-                    if let Some(options) = &options {
-                        write = write.accepting(&self.topic, |risk| options.accepts(risk));
-                    }
-                    self.write(&world, write).await?;
-                }
+                Step::Commit(write) => self.write(&world, write, options.as_ref()).await?,
                 Step::Broker { action, record_version } => self.act(action, record_version).await?,
                 Step::Wait(obstacles) => self.wait(&world, &obstacles).await,
                 Step::Done(ending) => {
@@ -186,7 +181,12 @@ impl Driver {
         Ok(())
     }
 
-    async fn write(&mut self, world: &World, write: Write) -> Result<(), MoveError> {
+    async fn write(
+        &mut self,
+        world: &World,
+        write: Write,
+        options: Option<&MoveOptions>,
+    ) -> Result<(), MoveError> {
         let after = self.record_after(&write);
         if after.as_ref().is_some_and(|after| matches!(after.phase, Phase::Fence | Phase::Settle)) {
             self.recheck_target(world).await?;
@@ -201,7 +201,12 @@ impl Driver {
             self.make_parent().await?;
         }
         tracing::info!(topic = %self.topic, write = %write.purpose, "taking a move on");
-        let result = commit(&*self.shared.registry, write.clone().guarded(&self.topic, world)).await;
+        // `write` stays unchanged: after a rejection, the coordinator compares its size with that of its next write.
+        let mut complete = write.clone().guarded(&self.topic, world);
+        if let Some(options) = options {
+            complete = complete.accepting(&self.topic, |risk| options.accepts(risk));
+        }
+        let result = commit(&*self.shared.registry, complete).await;
         self.coordinator.wrote(written(&result));
         match result {
             Ok(()) => self.refusals = 0,
