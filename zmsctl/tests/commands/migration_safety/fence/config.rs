@@ -150,3 +150,30 @@ fn an_old_message_format_neither_hides_the_version_nor_leaks_records() {
         assert_eq!(fixture.write_directly(), Ok(()));
     }
 }
+
+#[test]
+fn the_runbook_frees_a_transactional_id_that_limit_0_has_blocked() {
+    if !require_services() {
+        return;
+    }
+    let source = KafkaCluster::start(1).unwrap();
+    let fixture = Fixture::new(&source, &[("max.message.bytes", "0")]);
+    let producer = transactional(&fixture);
+    producer.begin_transaction().unwrap();
+    assert_eq!(send(&producer, &fixture.topic, Some("late")), TOO_LARGE);
+    // The abort can time out. Either way, the topic rejects its marker.
+    let briefly = std::time::Duration::from_secs(5);
+    drop(producer.abort_transaction(briefly));
+    drop(producer);
+    let blocked: FutureProducer = fixture.client().set("transactional.id", &fixture.topic).create().unwrap();
+    assert!(blocked.init_transactions(briefly).is_err());
+    drop(blocked);
+
+    fixture.run("topic reopen TOPIC --cluster a").expect(0);
+    source.stop().unwrap();
+    source.restart().unwrap();
+    let freed = transactional(&fixture);
+    freed.begin_transaction().unwrap();
+    assert_eq!(send(&freed, &fixture.topic, Some("next")), Ok(()));
+    freed.commit_transaction(LIMIT).unwrap();
+}
