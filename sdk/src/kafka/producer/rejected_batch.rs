@@ -74,7 +74,8 @@ fn retry_reasons(code: Code, batch: &[RecordSummary], now_ms: i64) -> Vec<Option
             let largest = batch.iter().map(|record| record.size).max().unwrap_or(0);
             mark("its batch contained a much larger record", &|record| record.size < largest / 2)
         }
-        Code::UnknownPartition => {
+        // librdkafka reports `BrokerDestroy` for records that are still queued when it frees a removed partition.
+        Code::UnknownPartition | Code::BrokerDestroy => {
             mark("the partition that it was assigned to no longer exists", &|record| !record.has_partition)
         }
         _ => Vec::new(),
@@ -101,6 +102,7 @@ mod tests {
             (Code::MessageSizeTooLarge, [RecordSummary { size: 900, ..valid }, valid], Some(1)),
             (Code::MessageSizeTooLarge, [valid, valid], None),
             (Code::UnknownPartition, [RecordSummary { has_partition: true, ..valid }, valid], Some(1)),
+            (Code::BrokerDestroy, [RecordSummary { has_partition: true, ..valid }, valid], Some(1)),
             (Code::TopicAuthorizationFailed, [valid, keyless], None),
         ] {
             let reasons = retry_reasons(code, &batch, NOW).into_iter().enumerate();
