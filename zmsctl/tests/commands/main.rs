@@ -15,6 +15,7 @@ mod moves;
 mod operator;
 mod readme;
 mod secured;
+mod stock_zms;
 mod topics;
 mod unread;
 mod verify;

@@ -1,0 +1,1 @@
+//! Settings that must survive a rewrite by the ZMS console.

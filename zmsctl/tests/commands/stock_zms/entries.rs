@@ -1,0 +1,1 @@
+//! Entries that Java clients must be able to use.

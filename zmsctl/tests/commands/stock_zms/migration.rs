@@ -1,0 +1,1 @@
+//! Java clients during a migration.

@@ -1,0 +1,1 @@
+//! Groups that SDK consumers share with other clients.

@@ -1,0 +1,8 @@
+//! The SDK and `zmsctl` beside the servers, the Java clients and the console of ZMS.
+
+mod console;
+mod entries;
+mod migration;
+mod mixed_groups;
+mod monitoring;
+mod zookeeper;

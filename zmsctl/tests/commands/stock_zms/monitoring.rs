@@ -1,0 +1,1 @@
+//! Rates of clients that report none.

@@ -1,0 +1,1 @@
+//! Commands on old `ZooKeeper` releases and on an ensemble.
