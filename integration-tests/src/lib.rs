@@ -9,6 +9,7 @@ pub mod documents;
 pub mod estate;
 pub mod fleet;
 pub mod guarantees;
+pub mod java;
 pub mod moving;
 pub mod proxy;
 pub mod resources;

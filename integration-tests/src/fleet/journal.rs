@@ -206,19 +206,19 @@ impl Journal {
 
 /// A journal that is read while it grows.
 #[derive(Debug)]
-pub(super) struct Tail {
+pub(crate) struct Tail {
     file: BufReader<File>,
     /// A line that is still written.
     line: String,
 }
 
 impl Tail {
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
         Ok(Self { file: BufReader::new(File::open(path)?), line: String::new() })
     }
 
     /// The next line that is complete, if there is one now.
-    pub(super) fn read(&mut self) -> Option<Entry> {
+    pub(crate) fn read(&mut self) -> Option<Entry> {
         loop {
             self.file.read_line(&mut self.line).expect("a journal can be read");
             let line = self.line.strip_suffix('\n')?;

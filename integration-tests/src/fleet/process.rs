@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
 use super::part::READY;
-use crate::wait::{LIMIT, eventually};
+use crate::wait::{LIMIT, await_that, eventually};
 
 /// A program that does its part until its standard input ends, or it is killed. It ends with this process, however that
 /// ends, and with this handle.
@@ -22,7 +22,7 @@ impl Process {
     ///
     /// # Panics
     /// When it does not get there.
-    pub(super) fn start(name: &str, program: &mut Command) -> Self {
+    pub(crate) fn start(name: &str, program: &mut Command) -> Self {
         let mut child =
             program.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the program is there");
         let leash = child.stdin.take();
@@ -61,6 +61,12 @@ impl Process {
     pub async fn finish(mut self) {
         drop(self.leash.take());
         eventually(&format!("{} ends", self.name), || self.has_ended()).await;
+    }
+
+    /// The blocking form of [`finish`](Self::finish).
+    pub(crate) fn stop(&mut self) {
+        drop(self.leash.take());
+        await_that(&format!("{} exits", self.name), || self.has_ended());
     }
 
     /// Whether it has ended by itself.

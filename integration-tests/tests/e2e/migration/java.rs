@@ -1,14 +1,13 @@
 //! ZMS's Java clients know nothing of moves, and lose nothing by them.
 
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use zms_integration_tests::estate::Estate;
 use zms_integration_tests::fleet::{Errand, Fleet, Part, Process};
 use zms_integration_tests::guarantees::Kept;
+use zms_integration_tests::java::ZmsService;
 use zms_integration_tests::moving::{finish, see_through};
-use zms_integration_tests::services::{Shared, java_class_path, require_services_and_jdk};
+use zms_integration_tests::services::{Shared, require_services_and_jdk};
 use zms_sdk::admin::Format;
 use zms_sdk::moves::Mode;
 
@@ -53,21 +52,9 @@ async fn a_topic_with_java_clients_moves_there_and_back_without_loss() {
 
 /// A member of a group, or else a sender.
 async fn java(fleet: &Fleet, estate: &Estate, name: &str, group: Option<String>) -> Process {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/ZmsService.java");
-    let class_path = java_class_path().unwrap();
-    let (verb, node) = match &group {
-        Some(group) => ("handle", group.clone()),
-        None => ("send", fleet.topic().to_string()),
+    let service = match &group {
+        Some(group) => ZmsService::consumer(estate.connect_string(), group),
+        None => ZmsService::producer(estate.connect_string(), fleet.topic().as_str()).name(name),
     };
-    fleet
-        .launch(name, group, |journal| {
-            let mut java = Command::new("java");
-            java.args(["-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp"])
-                .arg(class_path)
-                .arg(source)
-                .args([verb, estate.connect_string(), &node, name])
-                .arg(journal);
-            java
-        })
-        .await
+    fleet.launch(name, group, |journal| service.command(&journal)).await
 }
