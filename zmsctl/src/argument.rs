@@ -5,33 +5,47 @@ use std::collections::BTreeMap;
 use clap::Args;
 use zms_sdk::{
     ClusterName,
-    admin::{Format, Gate, Safety},
+    admin::{Admin, AdminError, Format, Gate, Safety},
 };
 
 use crate::print::note;
 
 /// How a new node is written.
-#[derive(Debug, Clone, Copy, Default, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub(crate) enum FormatArg {
     /// For estates without Java services of ZMS.
-    #[default]
     Json,
     /// What Java services of ZMS read too.
     Properties,
 }
 
+impl From<FormatArg> for Format {
+    fn from(format: FormatArg) -> Self {
+        match format {
+            FormatArg::Json => Self::Json,
+            FormatArg::Properties => Self::Properties,
+        }
+    }
+}
+
 #[derive(Debug, Args)]
 pub(crate) struct NewArgs {
-    /// How the node is written; later changes keep it.
-    #[arg(long, value_enum, default_value_t, env = "ZMS_FORMAT")]
-    format: FormatArg,
+    /// The format of the entry. A topic or group defaults to the format of its cluster. A cluster defaults to properties
+    /// if another cluster has that format, and to json otherwise.
+    #[arg(long, value_enum, env = "ZMS_FORMAT")]
+    format: Option<FormatArg>,
 }
 
 impl NewArgs {
-    pub(crate) fn format(&self) -> Format {
+    /// Returns the format for an entry on `cluster`, or for a new cluster.
+    pub(crate) async fn format(
+        &self,
+        admin: &Admin,
+        cluster: Option<&ClusterName>,
+    ) -> Result<Format, AdminError> {
         match self.format {
-            FormatArg::Json => Format::Json,
-            FormatArg::Properties => Format::Properties,
+            Some(format) => Ok(format.into()),
+            None => admin.default_format(cluster).await,
         }
     }
 }

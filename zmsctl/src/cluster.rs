@@ -127,7 +127,7 @@ impl AddArgs {
             cluster.bootstrap.clone_from(&self.bootstrap);
             self.settings.apply(cluster, &[]);
         };
-        let mut cluster = admin.add_cluster(&self.name, self.new.format(), fill).await?;
+        let mut cluster = admin.add_cluster(&self.name, self.new.format(admin, None).await?, fill).await?;
         if self.settings.kafka_id.is_none() && !self.no_kafka_id {
             match self.kafka_id(&cluster, wait.min(ID_LIMIT)).await {
                 Ok(id) => {

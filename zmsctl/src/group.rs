@@ -164,7 +164,8 @@ impl AddArgs {
             self.gate.apply(&mut group.gate);
             self.settings.apply(group, &[]);
         };
-        let group = admin.add_group(&self.name, self.new.format(), &self.topic, fill).await?;
+        let format = self.new.format(admin, Some(&admin.topic(&self.topic).await?.cluster)).await?;
+        let group = admin.add_group(&self.name, format, &self.topic, fill).await?;
         Ok(View::One(json(self.name.as_str(), &group)))
     }
 }

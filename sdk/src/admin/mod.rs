@@ -7,15 +7,16 @@
 //! # tokio::runtime::Builder::new_current_thread().build()?.block_on(async {
 //! use zms_sdk::{
 //!     ClusterName, GroupName, TopicName,
-//!     admin::{Admin, Format, Safety},
+//!     admin::{Admin, Safety},
 //!     registry::MemoryRegistry,
 //! };
 //!
 //! let admin = Admin::new(MemoryRegistry::new().shared());
 //! let (a, orders, billing) = (ClusterName::new("a")?, TopicName::new("orders")?, GroupName::new("billing")?);
-//! admin.add_cluster(&a, Format::Json, |cluster| cluster.bootstrap = "kafka-a:9092".to_owned()).await?;
-//! admin.add_topic(&orders, Format::Json, &a, |_| ()).await?;
-//! admin.add_group(&billing, Format::Json, &orders, |group| group.suspend = true).await?;
+//! let format = admin.default_format(None).await?;
+//! admin.add_cluster(&a, format, |cluster| cluster.bootstrap = "kafka-a:9092".to_owned()).await?;
+//! admin.add_topic(&orders, format, &a, |_| ()).await?;
+//! admin.add_group(&billing, format, &orders, |group| group.suspend = true).await?;
 //! assert_eq!(admin.group(&billing).await?.cluster, a);
 //!
 //! admin.set_group(&billing, Safety::Checked, |group| group.suspend = false).await?;
@@ -28,6 +29,7 @@ mod client;
 mod cluster;
 mod edits;
 mod error;
+mod format;
 mod group;
 pub(crate) mod membership;
 mod store;
@@ -42,7 +44,9 @@ pub use cluster::shown_properties;
 pub use error::AdminError;
 pub use membership::absent_consumers;
 pub use zms_core::{
-    meta::{BrokerKind, ClusterMeta, Format, Gate, GroupMeta, MetaError, StatisticsLogger, TopicMeta},
+    meta::{
+        BrokerKind, ClusterMeta, Format, Gate, GroupMeta, JavaFault, MetaError, StatisticsLogger, TopicMeta,
+    },
     route::ConsumeFrom,
 };
 
@@ -55,12 +59,13 @@ use crate::registry::port::SharedRegistry;
 #[derive(Debug, Clone)]
 pub struct Admin {
     store: Arc<Store>,
+    registry: SharedRegistry,
 }
 
 impl Admin {
     /// Edits this registry.
     pub fn new(registry: SharedRegistry) -> Self {
-        Self { store: Arc::new(Store::new(registry)) }
+        Self { store: Arc::new(Store::new(Arc::clone(&registry))), registry }
     }
 }
 

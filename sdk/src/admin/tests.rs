@@ -55,7 +55,7 @@ impl Estate {
 #[tokio::test]
 async fn entries_are_written_in_the_format_asked_for_and_kept_in_it() {
     let estate = estate(Format::Properties).await;
-    assert_eq!(estate.text("/zms/topic/orders").await, "clusterName=a\ntype=topic");
+    assert_eq!(estate.text("/zms/topic/orders").await, "clusterName=a\ntype=topic\ngatedIps=\ngatedCluster=");
     estate
         .admin
         .set_topic(&topic("orders"), Safety::Checked, |meta| {
@@ -63,7 +63,10 @@ async fn entries_are_written_in_the_format_asked_for_and_kept_in_it() {
         })
         .await
         .unwrap();
-    assert_eq!(estate.text("/zms/topic/orders").await, "clusterName=a\ntype=topic\nproducer.linger=5ms");
+    assert_eq!(
+        estate.text("/zms/topic/orders").await,
+        "clusterName=a\ntype=topic\ngatedIps=\ngatedCluster=\nproducer.linger=5ms"
+    );
     let billing = estate.admin.group(&group("billing")).await.unwrap();
     assert_eq!((billing.format(), billing.cluster), (Format::Properties, cluster("a")));
 }

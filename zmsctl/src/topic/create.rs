@@ -104,7 +104,10 @@ impl CreateArgs {
 
     async fn register(&self, admin: &Admin, cluster: &ClusterName) -> Result<(), Failure> {
         let name = &self.name;
-        match admin.add_topic(name, self.new.format(), cluster, |_| ()).await {
+        let add = async {
+            admin.add_topic(name, self.new.format(admin, Some(cluster)).await?, cluster, |_| ()).await
+        };
+        match add.await {
             Ok(_) | Err(AdminError::Exists { .. }) => Ok(()),
             Err(error) => Err(Failure::Other(format!(
                 "topic {name} was created on cluster {cluster}, but not registered: {error}; when that is mended, \

@@ -159,7 +159,8 @@ impl AddArgs {
             self.gate.apply(&mut topic.gate);
             self.settings.apply(topic, &[]);
         };
-        let topic = admin.add_topic(&self.name, self.new.format(), &self.cluster, fill).await?;
+        let format = self.new.format(admin, Some(&self.cluster)).await?;
+        let topic = admin.add_topic(&self.name, format, &self.cluster, fill).await?;
         Ok(View::One(json(self.name.as_str(), &topic)))
     }
 }

@@ -4,12 +4,17 @@ use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 
-use super::{Document, Format, Key, MetaError, MetaWarning};
+use super::{Document, Format, JavaFault, Key, MetaError, MetaWarning, java};
 
 const BOOTSTRAP: Key = Key { properties: "bootAddr", json: &["bootstrap"] };
 const BROKER: Key = Key { properties: "brokerType", json: &["broker"] };
 const KAFKA_ID: Key = Key { properties: "clusterId", json: &["clusterId"] };
 const PROPERTIES: Key = Key { properties: "properties.", json: &["properties"] };
+const SERVER_IPS: Key = Key { properties: "serverIps", json: &["serverIps"] };
+
+pub(super) const KEYS: &[Key] = &[BOOTSTRAP, BROKER, KAFKA_ID, PROPERTIES];
+/// The keys that ZMS's console writes, with their defaults.
+const ZMS_KEYS: &[(Key, &str)] = &[(BOOTSTRAP, ""), (BROKER, "kafka"), (SERVER_IPS, "")];
 
 /// What kind of broker a cluster runs.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -68,6 +73,7 @@ impl ClusterMeta {
     /// A Kafka cluster for a node to be created.
     pub fn new(path: &str, format: Format, bootstrap: impl Into<String>) -> Self {
         let mut document = Document::new(path, format);
+        document.complete_for_java(ZMS_KEYS);
         document.set_text(&BROKER, Some(BrokerKind::Kafka.as_str()));
         Self {
             bootstrap: bootstrap.into(),
@@ -99,20 +105,74 @@ impl ClusterMeta {
 
     /// The data to write: in the format of the node, with every field that is not known here.
     pub fn encode(&self) -> Bytes {
-        let mut document = self.document.clone();
-        document.set_text(&BOOTSTRAP, Some(self.bootstrap.trim()).filter(|text| !text.is_empty()));
+        self.written_to(self.document.clone()).encode()
+    }
+
+    /// Returns the entry in `format`, including unknown fields. `.properties` text gets every key that ZMS writes.
+    ///
+    /// # Errors
+    /// [`MetaError::Invalid`] if an unknown field has a name that `format` interprets.
+    pub fn converted(&self, format: Format) -> Result<Self, MetaError> {
+        let mut document = self.written_to(self.document.converted(format, KEYS)?);
+        document.set_text(&BOOTSTRAP, Some(&*self.written_bootstrap(format)).filter(|text| !text.is_empty()));
+        document.complete_for_java(ZMS_KEYS);
+        Self::read(document)
+    }
+
+    /// Returns the reason why ZMS's Java client cannot use this entry, if there is one.
+    pub fn java_fault(&self) -> Option<JavaFault> {
+        let document = self.written_to(self.document.clone());
+        if let Some(fault) = document.java_fault(&[BROKER]) {
+            return Some(fault);
+        }
+        if document.java_value(&BROKER).is_none_or(|kind| kind.is_empty()) {
+            return Some(JavaFault::Key(BROKER.properties));
+        }
+        let servers = document.java_value(&BOOTSTRAP).unwrap_or_default();
+        (servers.trim() != self.written_bootstrap(Format::Properties))
+            .then_some(JavaFault::Key(BOOTSTRAP.properties))
+    }
+
+    fn written_to(&self, mut document: Document) -> Document {
+        if document.text(&BOOTSTRAP).ok().flatten().unwrap_or_default() != self.bootstrap.trim() {
+            let servers = self.written_bootstrap(document.format());
+            document.set_text(&BOOTSTRAP, Some(&*servers).filter(|text| !text.is_empty()));
+        }
         let found = document.text(&BROKER).ok().flatten();
         if BrokerKind::from_text(found.as_deref()) != self.broker {
             document.set_text(&BROKER, Some(self.broker.as_str()));
         }
         document.set_text(&KAFKA_ID, self.kafka_id.as_deref());
         document.set_table(&PROPERTIES, &self.properties);
-        document.encode()
+        document
+    }
+
+    fn written_bootstrap(&self, format: Format) -> String {
+        match (format, &self.broker) {
+            (Format::Properties, BrokerKind::Kafka) => java::bootstrap(self.bootstrap.trim()),
+            _ => self.bootstrap.trim().to_owned(),
+        }
+    }
+
+    /// Returns `serverIps`: the address of the Kafka cluster's own `ZooKeeper`, where ZMS's console reads topic settings.
+    pub fn server_ips(&self) -> Option<String> {
+        self.document.text(&SERVER_IPS).ok().flatten()
+    }
+
+    /// Sets [`server_ips`](Self::server_ips). An empty address removes it.
+    pub fn set_server_ips(&mut self, address: &str) {
+        self.document.set_text(&SERVER_IPS, Some(address.trim()).filter(|text| !text.is_empty()));
+    }
+
+    /// Returns `true` if Java clients must be assumed even when none is registered: they can use the entry, and it has
+    /// every key that ZMS writes. An entry from version 0.1.0 lacks `serverIps`.
+    pub fn expects_java_clients(&self) -> bool {
+        self.document.java_value(&SERVER_IPS).is_some() && self.java_fault().is_none()
     }
 
     /// Returns likely mistakes in the node as it was read.
     pub fn warnings(&self) -> Vec<MetaWarning> {
-        self.document.warnings(&[BOOTSTRAP, BROKER, KAFKA_ID, PROPERTIES])
+        self.document.warnings(KEYS)
     }
 
     /// The node's format.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::{
     error::{MetaError, shown},
-    json,
+    java, json,
     properties::Properties,
 };
 use crate::json::{Map, Value, parse_object};
@@ -68,7 +68,7 @@ impl Key {
 /// A node's data.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Document {
-    path: String,
+    pub(super) path: String,
     /// The data as read; `None` once something was changed.
     pub(super) original: Option<Bytes>,
     pub(super) body: Body,
@@ -154,7 +154,9 @@ impl Document {
     /// A text without white space around it; `None` if missing or empty.
     pub(crate) fn text(&self, key: &Key) -> Result<Option<String>, MetaError> {
         let text = match &self.body {
-            Body::Properties(properties) => properties.value(key.properties),
+            Body::Properties(properties) => {
+                properties.value(key.properties).filter(|text| !java::is_null(key, text))
+            }
             Body::Json(object) => match json::at(object, key.json) {
                 None => None,
                 Some(Value::String(text)) => Some(text.as_str()),
@@ -273,7 +275,7 @@ impl Document {
     }
 
     /// The field's name as this document spells it.
-    fn field(&self, key: &Key) -> String {
+    pub(super) fn field(&self, key: &Key) -> String {
         match self.format() {
             Format::Json => key.json.join("."),
             Format::Properties => key.properties.trim_end_matches('.').to_owned(),
@@ -284,7 +286,7 @@ impl Document {
         self.invalid_field(&self.field(key), found, accepted)
     }
 
-    fn invalid_field(&self, field: &str, found: &str, accepted: &str) -> MetaError {
+    pub(super) fn invalid_field(&self, field: &str, found: &str, accepted: &str) -> MetaError {
         MetaError::Invalid {
             path: self.path.clone(),
             field: field.to_owned(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     document::{Body, Document, Key},
-    json,
+    java, json,
 };
 use crate::json::Value;
 
@@ -41,17 +41,20 @@ impl Document {
         }
     }
 
-    fn write(&mut self, key: &Key, text: Option<&str>, json_value: impl FnOnce(&str) -> Value) {
+    pub(super) fn write(&mut self, key: &Key, text: Option<&str>, json_value: impl FnOnce(&str) -> Value) {
         self.original = None;
         match (&mut self.body, text) {
             (Body::Json(object), Some(text)) => json::set(object, key.json, json_value(text)),
             (Body::Json(object), None) => json::remove(object, key.json),
             (Body::Properties(properties), Some(text)) => properties.set(key.properties, text),
+            (Body::Properties(properties), None) if java::is_written_empty(key) => {
+                properties.set(key.properties, "");
+            }
             (Body::Properties(properties), None) => properties.remove(key.properties),
         }
     }
 
-    fn write_entry(&mut self, key: &Key, name: &str, value: Option<&str>) {
+    pub(super) fn write_entry(&mut self, key: &Key, name: &str, value: Option<&str>) {
         self.original = None;
         let path: Vec<&str> = key.json.iter().copied().chain([name]).collect();
         let flat = format!("{}{name}", key.properties);

@@ -39,6 +39,13 @@ impl Gate {
     }
 }
 
+/// Copies both keys, even if only one of them has a value.
+pub(super) fn copy(from: &Document, to: &mut Document) -> Result<(), MetaError> {
+    to.set_list(&ADDRESSES, &from.list(&ADDRESSES)?);
+    to.set_text(&CLUSTER, from.text(&CLUSTER)?.as_deref());
+    Ok(())
+}
+
 /// Reads a cluster's name.
 pub(super) fn cluster_name(document: &Document, key: &Key) -> Result<Option<ClusterName>, MetaError> {
     document.parsed(key, "a cluster's name: no '/', no white space", |text| ClusterName::new(text).ok())

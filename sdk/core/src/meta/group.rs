@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{
-    Document, Format, Gate, Key, MetaError, MetaWarning,
+    Document, Format, Gate, JavaFault, Key, MetaError, MetaWarning,
     gate::{self, cluster_name},
 };
 use crate::{
@@ -20,6 +20,20 @@ const BROADCAST: Key = Key { properties: "broadcast", json: &["broadcast"] };
 const CONSUME_FROM: Key = Key { properties: "consumeFrom", json: &["consumeFrom"] };
 const SUSPEND: Key = Key { properties: "suspend", json: &["suspend"] };
 const CONSUMER: Key = Key { properties: "consumer.", json: &["consumer"] };
+
+pub(super) const KEYS: &[Key] =
+    &[CLUSTER, TOPIC, BROADCAST, CONSUME_FROM, SUSPEND, CONSUMER, gate::ADDRESSES, gate::CLUSTER];
+/// The keys that ZMS's console writes, with their defaults.
+const ZMS_KEYS: &[(Key, &str)] = &[
+    (CLUSTER, ""),
+    (TYPE, "consumergroup"),
+    (TOPIC, ""),
+    (BROADCAST, "false"),
+    (CONSUME_FROM, "earliest"),
+    (SUSPEND, "false"),
+    (gate::ADDRESSES, ""),
+    (gate::CLUSTER, ""),
+];
 
 /// The node of a consumer group. Change its fields and [`encode`](Self::encode) it: all else in the node stays.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -47,11 +61,9 @@ impl GroupMeta {
     /// A group for a node to be created.
     pub fn new(path: &str, format: Format, topic: TopicName, cluster: ClusterName) -> Self {
         let mut document = Document::new(path, format);
+        document.complete_for_java(ZMS_KEYS);
         document.set_text(&TOPIC, Some(topic.as_str()));
         document.set_text(&CLUSTER, Some(cluster.as_str()));
-        if format == Format::Properties {
-            document.set_text(&TYPE, Some("consumergroup"));
-        }
         document.set_text(&CONSUME_FROM, Some("earliest"));
         Self {
             cluster,
@@ -101,7 +113,27 @@ impl GroupMeta {
 
     /// The data to write: in the format of the node, with every field that is not known here.
     pub fn encode(&self) -> Bytes {
-        let mut document = self.document.clone();
+        self.written_to(self.document.clone()).encode()
+    }
+
+    /// Returns the entry in `format`, including unknown fields. `.properties` text gets every key that ZMS writes.
+    ///
+    /// # Errors
+    /// [`MetaError::Invalid`] if an unknown field has a name that `format` interprets.
+    pub fn converted(&self, format: Format) -> Result<Self, MetaError> {
+        let mut document = self.document.converted(format, KEYS)?;
+        gate::copy(&self.document, &mut document)?;
+        let mut document = self.written_to(document);
+        document.complete_for_java(ZMS_KEYS);
+        Self::read(document)
+    }
+
+    /// Returns the reason why ZMS's Java client cannot use this entry, if there is one.
+    pub fn java_fault(&self) -> Option<JavaFault> {
+        self.written_to(self.document.clone()).java_fault(&[CLUSTER, TOPIC, gate::CLUSTER])
+    }
+
+    fn written_to(&self, mut document: Document) -> Document {
         document.set_text(&CLUSTER, Some(self.cluster.as_str()));
         document.set_text(&TOPIC, Some(self.topic.as_str()));
         Gate::write(self.gate.as_ref(), &mut document);
@@ -113,21 +145,19 @@ impl GroupMeta {
             document.set_text(&CONSUME_FROM, Some(&self.consume_from.to_string()));
         }
         document.set_table(&CONSUMER, &self.consumer);
-        document.encode()
+        document
+    }
+
+    /// Returns `true` if the entry has the value `null`, or lacks a key for which ZMS's console would write it.
+    /// Clients of version 0.1.0 reject that value.
+    pub fn has_null_values(&self) -> bool {
+        let is_null = |key| self.document.java_value(key).is_none_or(|value| value == "null");
+        self.format() == Format::Properties && [BROADCAST, CONSUME_FROM, SUSPEND].iter().any(is_null)
     }
 
     /// Returns likely mistakes in the node as it was read.
     pub fn warnings(&self) -> Vec<MetaWarning> {
-        self.document.warnings(&[
-            CLUSTER,
-            TOPIC,
-            BROADCAST,
-            CONSUME_FROM,
-            SUSPEND,
-            CONSUMER,
-            gate::ADDRESSES,
-            gate::CLUSTER,
-        ])
+        self.document.warnings(KEYS)
     }
 
     /// The node's format.

@@ -6,13 +6,16 @@
 //! is written byte for byte as it was read. A UTF-8 byte order mark is skipped, and removed by the first change.
 
 mod cluster;
+mod convert;
 mod document;
 mod edit;
 mod error;
 mod gate;
 mod group;
+mod java;
 mod json;
 mod properties;
+mod repair;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -23,6 +26,9 @@ pub use document::{Format, MAX_SIZE};
 pub use error::MetaError;
 pub use gate::Gate;
 pub use group::GroupMeta;
+pub use java::JavaFault;
+#[doc(hidden)]
+pub use repair::{PLACEHOLDER_NAMES, Repairable};
 pub use topic::{StatisticsLogger, TopicMeta};
 pub use warning::MetaWarning;
 

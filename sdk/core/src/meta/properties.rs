@@ -4,6 +4,8 @@
 //! ends in a backslash, refuses surrogate pairs (`\ud83d\ude00`) and comments such as `# C:\users`, and trims Unicode
 //! white space that Java keeps. It also does not keep the lines, which a faithful rewrite needs.
 
+use std::fmt::Write;
+
 /// A text as its logical lines.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub(super) struct Properties {
@@ -27,7 +29,7 @@ pub(super) struct MalformedEscape {
 }
 
 impl Properties {
-    /// Reads a text. Bytes that are not UTF-8 read as U+FFFD, as in Java, and are kept as they are by a rewrite.
+    /// Reads a text. Bytes that are not UTF-8 read as U+FFFD and are kept as they are by a rewrite.
     pub(super) fn parse(text: &[u8]) -> Result<Self, MalformedEscape> {
         let mut lines = Vec::new();
         let mut rest = text;
@@ -54,6 +56,12 @@ impl Properties {
             .iter()
             .filter_map(|line| line.pair.as_ref())
             .map(|(key, value)| (key.as_str(), value.as_str()))
+    }
+
+    /// Returns the comment lines.
+    pub(super) fn comments(&self) -> Vec<String> {
+        let lines = self.lines.iter().filter(|line| line.pair.is_none()).map(|line| line.raw.trim_ascii());
+        lines.filter(|line| !line.is_empty()).map(|line| String::from_utf8_lossy(line).into_owned()).collect()
     }
 
     /// Sets a key: in its line where there is one, else in a new last line.
@@ -264,7 +272,13 @@ fn escape_char(char: char, escaped: &mut String) {
         '\r' => escaped.push_str("\\r"),
         '\t' => escaped.push_str("\\t"),
         '\x0c' => escaped.push_str("\\f"),
-        other => escaped.push(other),
+        other if other.is_ascii() => escaped.push(other),
+        // ZMS decodes nodes as ISO 8859-1, so only an escape reads the same there.
+        other => {
+            for unit in other.encode_utf16(&mut [0; 2]) {
+                let _infallible = write!(escaped, "\\u{unit:04x}");
+            }
+        }
     }
 }
 
@@ -373,6 +387,7 @@ mod tests {
             let mut written = Properties::default();
             written.set(&key, &value);
             written.set("after", "x");
+            prop_assert!(written.encode().is_ascii());
             let read = Properties::parse(&written.encode()).unwrap();
             let expected = if key == "after" { "x" } else { &value };
             prop_assert_eq!(read.value(&key), Some(expected));

@@ -247,14 +247,13 @@ fn an_unchanged_node_is_written_byte_for_byte() {
 #[test]
 fn new_nodes_are_written_as_zms_writes_them() {
     let topic = TopicMeta::new(TOPIC, Format::Properties, name("a"));
-    assert_eq!(text(&topic.encode()), "clusterName=a\ntype=topic");
+    assert_eq!(text(&topic.encode()), "clusterName=a\ntype=topic\ngatedIps=\ngatedCluster=");
     let mut group = GroupMeta::new(GROUP, Format::Properties, TopicName::new("orders").unwrap(), name("a"));
     group.broadcast = true;
-    let expected =
-        "bindingTopic=orders\nclusterName=a\ntype=consumergroup\nconsumeFrom=earliest\nbroadcast=true";
+    let expected = "clusterName=a\ntype=consumergroup\nbindingTopic=orders\nbroadcast=true\nconsumeFrom=earliest\nsuspend=false\ngatedIps=\ngatedCluster=";
     assert_eq!(text(&group.encode()), expected);
     let cluster = ClusterMeta::new(CLUSTER, Format::Properties, "h1:9092,h2:9092");
-    assert_eq!(text(&cluster.encode()), "brokerType=kafka\nbootAddr=h1:9092,h2:9092");
+    assert_eq!(text(&cluster.encode()), "bootAddr=h1:9092,h2:9092\nbrokerType=kafka\nserverIps=");
 }
 
 fn consume_from() -> impl Strategy<Value = ConsumeFrom> {

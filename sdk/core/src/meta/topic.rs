@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{
-    Document, Format, Gate, Key, MetaError, MetaWarning,
+    Document, Format, Gate, JavaFault, Key, MetaError, MetaWarning,
     gate::{self, cluster_name},
 };
 use crate::name::ClusterName;
@@ -14,6 +14,11 @@ const CLUSTER: Key = Key { properties: "clusterName", json: &["cluster"] };
 const TYPE: Key = Key { properties: "type", json: &["type"] };
 const STATISTICS: Key = Key { properties: "statisticsLogger", json: &["statisticsLogger"] };
 const PRODUCER: Key = Key { properties: "producer.", json: &["producer"] };
+
+pub(super) const KEYS: &[Key] = &[CLUSTER, STATISTICS, PRODUCER, gate::ADDRESSES, gate::CLUSTER];
+/// The keys that ZMS's console writes, with their defaults.
+const ZMS_KEYS: &[(Key, &str)] =
+    &[(CLUSTER, ""), (TYPE, "topic"), (gate::ADDRESSES, ""), (gate::CLUSTER, "")];
 
 /// Where a topic's clients send their statistics.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Hash)]
@@ -66,10 +71,8 @@ impl TopicMeta {
     /// A topic for a node to be created.
     pub fn new(path: &str, format: Format, cluster: ClusterName) -> Self {
         let mut document = Document::new(path, format);
+        document.complete_for_java(ZMS_KEYS);
         document.set_text(&CLUSTER, Some(cluster.as_str()));
-        if format == Format::Properties {
-            document.set_text(&TYPE, Some("topic"));
-        }
         let (statistics, producer) = (StatisticsLogger::default(), BTreeMap::new());
         Self { cluster, gate: None, statistics, producer, document }
     }
@@ -96,7 +99,27 @@ impl TopicMeta {
 
     /// The data to write: in the format of the node, with every field that is not known here.
     pub fn encode(&self) -> Bytes {
-        let mut document = self.document.clone();
+        self.written_to(self.document.clone()).encode()
+    }
+
+    /// Returns the entry in `format`, including unknown fields. `.properties` text gets every key that ZMS writes.
+    ///
+    /// # Errors
+    /// [`MetaError::Invalid`] if an unknown field has a name that `format` interprets.
+    pub fn converted(&self, format: Format) -> Result<Self, MetaError> {
+        let mut document = self.document.converted(format, KEYS)?;
+        gate::copy(&self.document, &mut document)?;
+        let mut document = self.written_to(document);
+        document.complete_for_java(ZMS_KEYS);
+        Self::read(document)
+    }
+
+    /// Returns the reason why ZMS's Java client cannot use this entry, if there is one.
+    pub fn java_fault(&self) -> Option<JavaFault> {
+        self.written_to(self.document.clone()).java_fault(&[CLUSTER, gate::CLUSTER])
+    }
+
+    fn written_to(&self, mut document: Document) -> Document {
         document.set_text(&CLUSTER, Some(self.cluster.as_str()));
         Gate::write(self.gate.as_ref(), &mut document);
         let found = document.text(&STATISTICS).ok().flatten();
@@ -104,12 +127,12 @@ impl TopicMeta {
             document.set_text(&STATISTICS, Some(self.statistics.as_str()));
         }
         document.set_table(&PRODUCER, &self.producer);
-        document.encode()
+        document
     }
 
     /// Returns likely mistakes in the node as it was read.
     pub fn warnings(&self) -> Vec<MetaWarning> {
-        self.document.warnings(&[CLUSTER, STATISTICS, PRODUCER, gate::ADDRESSES, gate::CLUSTER])
+        self.document.warnings(KEYS)
     }
 
     /// The node's format.

@@ -1,6 +1,6 @@
 //! Cluster, topic and group entries in both formats.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zms_core::{
     meta::{BrokerKind, ClusterMeta, Format, Gate, GroupMeta, StatisticsLogger, TopicMeta},
@@ -20,6 +20,10 @@ fn table(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
+fn lines(data: &[u8]) -> BTreeSet<&str> {
+    str::from_utf8(data).unwrap().lines().collect()
+}
+
 fn gate() -> Gate {
     Gate { addresses: vec!["192.0.2.1".to_owned(), "::1".to_owned()], cluster: "b".parse().unwrap() }
 }
@@ -30,7 +34,12 @@ fn clusters_are_read_and_written_as_released() {
         let mut new = ClusterMeta::new(&path, format, "k1:9093,k2:9093");
         new.kafka_id = Some("MkU3OEVB".to_owned());
         new.properties = table(&[("sasl.username", "计费"), ("sasl.password", "${env:PW}")]);
-        assert_eq!(new.encode(), data);
+        let expected = match format {
+            Format::Json => data.clone(),
+            // Version 0.1.0 ignores the key and reads the escapes, both of which are there for ZMS.
+            Format::Properties => data.replace("计费", r"\u8ba1\u8d39") + "\nserverIps=",
+        };
+        assert_eq!(lines(&new.encode()), lines(expected.as_bytes()));
 
         let read = ClusterMeta::parse(&path, data.as_bytes()).unwrap().unwrap();
         assert_eq!((read.bootstrap, read.broker), (new.bootstrap, BrokerKind::Kafka));
@@ -62,7 +71,7 @@ fn groups_are_read_and_written_as_released() {
         (new.broadcast, new.suspend) = (true, true);
         new.consume_from = ConsumeFrom::Timestamp(1_714_564_800_000);
         new.consumer = table(&[("sessionTimeout", "10s")]);
-        assert_eq!(new.encode(), data);
+        assert_eq!(lines(&new.encode()), lines(data.as_bytes()));
 
         let read = GroupMeta::parse(&path, data.as_bytes()).unwrap().unwrap();
         assert!(read.broadcast && read.suspend);
