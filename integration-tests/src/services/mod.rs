@@ -19,4 +19,4 @@ pub use install::{
 pub use kafka::{Acls, Broker, KafkaBuilder, KafkaCluster, KafkaVersion};
 pub use process::process_exists;
 pub use shared::Shared;
-pub use zookeeper::{ZooKeeperBuilder, ZooKeeperServer};
+pub use zookeeper::{ZooKeeperBuilder, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion};

@@ -15,6 +15,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, test_kil
 use super::error::{Attempting, ServiceError};
 use super::kafka::KafkaVersion;
 use super::port::loopback;
+use super::zookeeper::ZooKeeperVersion;
 
 /// How long a start may take on a machine with much else to do.
 const START_LIMIT: Duration = Duration::from_secs(120);
@@ -35,9 +36,25 @@ pub(crate) struct Launch {
     pub(crate) directory: PathBuf,
     pub(crate) jvm_options: Vec<String>,
     /// The release whose jars form the class path.
-    pub(crate) release: KafkaVersion,
+    pub(crate) release: Release,
     pub(crate) main_class: &'static str,
     pub(crate) arguments: Vec<String>,
+}
+
+/// A server product and its version.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Release {
+    Kafka(KafkaVersion),
+    ZooKeeper(ZooKeeperVersion),
+}
+
+impl Release {
+    fn class_path(self) -> Result<String, ServiceError> {
+        match self {
+            Self::Kafka(version) => version.class_path(),
+            Self::ZooKeeper(version) => version.class_path(),
+        }
+    }
 }
 
 /// A JVM process that can be started again and again with the same directory.
@@ -70,7 +87,7 @@ impl Jvm {
     }
 
     /// Starts the process without waiting.
-    fn spawn(&self) -> Result<(), ServiceError> {
+    pub(crate) fn spawn(&self) -> Result<(), ServiceError> {
         let mut running = self.lock();
         if running.as_mut().is_some_and(Running::is_alive) {
             return Ok(());

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use super::super::error::{Attempting, ServiceError};
 use super::super::install;
 use super::super::port::{PortLease, loopback};
-use super::super::process::{Jvm, Launch, accepts};
+use super::super::process::{Jvm, Launch, Release, accepts};
 use super::{KafkaVersion, admin};
 use crate::proxy::Proxy;
 
@@ -154,7 +154,7 @@ fn jvm(id: i32, port: u16, directory: &Path, release: KafkaVersion) -> Jvm {
         name: format!("Kafka broker {id} on port {port}"),
         directory: directory.to_owned(),
         jvm_options: vec!["-Xmx400m".into()],
-        release,
+        release: Release::Kafka(release),
         main_class: "kafka.Kafka",
         arguments: vec![directory.join(CONFIG).display().to_string()],
     })

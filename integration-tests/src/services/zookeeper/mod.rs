@@ -1,4 +1,7 @@
-//! A real, standalone `ZooKeeper` server.
+//! Real `ZooKeeper` servers.
+
+mod ensemble;
+mod version;
 
 use std::fmt::Write as _;
 use std::fs;
@@ -8,11 +11,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use self::{ensemble::ZooKeeperEnsemble, version::ZooKeeperVersion};
 use super::error::{Attempting, ServiceError};
 use super::install;
-use super::kafka::KafkaVersion;
 use super::port::{PortLease, loopback};
-use super::process::{Jvm, Launch};
+use super::process::{Jvm, Launch, Release};
 
 const CONFIG: &str = "zoo.cfg";
 /// Java's name for its configuration of SASL.
@@ -34,9 +37,12 @@ struct Inner {
     secure_port: Option<PortLease>,
 }
 
-/// Builds a [`ZooKeeperServer`] that asks who its clients are.
+/// Builds a [`ZooKeeperServer`].
 #[derive(Clone, Debug, Default)]
 pub struct ZooKeeperBuilder {
+    version: ZooKeeperVersion,
+    /// The id within an ensemble.
+    id: Option<u8>,
     properties: Vec<(&'static str, String)>,
     has_secure_port: bool,
     logins: Option<String>,
@@ -44,6 +50,13 @@ pub struct ZooKeeperBuilder {
 }
 
 impl ZooKeeperBuilder {
+    /// Selects the release; the newest by default.
+    #[must_use]
+    pub fn version(mut self, version: ZooKeeperVersion) -> Self {
+        self.version = version;
+        self
+    }
+
     /// Opens a second port, for TLS alone, to clients whose certificate the trust store trusts. Both stores are PKCS12.
     #[must_use]
     pub fn tls(mut self, keys: &Path, trusted: &Path, password: &str) -> Self {
@@ -95,7 +108,7 @@ impl ZooKeeperServer {
         Self::builder().start()
     }
 
-    /// A server with TLS or SASL.
+    /// A server of another release, or with TLS or SASL.
     pub fn builder() -> ZooKeeperBuilder {
         ZooKeeperBuilder::default()
     }
@@ -105,6 +118,17 @@ impl ZooKeeperServer {
     }
 
     fn launch_with(
+        directory: PathBuf,
+        port: PortLease,
+        builder: &ZooKeeperBuilder,
+    ) -> Result<Self, ServiceError> {
+        let server = Self::configure(directory, port, builder)?;
+        server.restart()?;
+        Ok(server)
+    }
+
+    /// Writes the server's files without starting it.
+    fn configure(
         directory: PathBuf,
         port: PortLease,
         builder: &ZooKeeperBuilder,
@@ -123,16 +147,18 @@ impl ZooKeeperServer {
         if let Some(logins) = &builder.logins {
             fs::write(directory.join(LOGINS), logins).attempting("write the logins of SASL")?;
         }
-        let jvm = jvm(directory, port.port(), builder.max_request_bytes);
-        let server = Self { inner: Arc::new(Inner { jvm, port, secure_port }) };
-        server.restart()?;
-        Ok(server)
+        if let Some(id) = builder.id {
+            fs::create_dir_all(directory.join("data")).attempting("create the data directory")?;
+            fs::write(directory.join("data/myid"), id.to_string()).attempting("write myid")?;
+        }
+        let jvm = jvm(directory, port.port(), builder);
+        Ok(Self { inner: Arc::new(Inner { jvm, port, secure_port }) })
     }
 
     /// Starts a server that ran in `directory` before and has ended, with its data, to outlive this process. Its process
     /// id.
     pub(crate) fn revive(directory: &Path, port: u16) -> Result<u32, ServiceError> {
-        jvm(directory.to_owned(), port, None).revive(port, || serves(port))
+        jvm(directory.to_owned(), port, &Self::builder()).revive(port, || serves(port))
     }
 
     /// `127.0.0.1:<port>`, for a client.
@@ -211,10 +237,10 @@ impl ZooKeeperServer {
     }
 }
 
-fn jvm(directory: PathBuf, port: u16, max_request_bytes: Option<usize>) -> Jvm {
+fn jvm(directory: PathBuf, port: u16, builder: &ZooKeeperBuilder) -> Jvm {
     let config = directory.join(CONFIG);
     let mut jvm_options = vec!["-Xmx256m".into(), "-Dzookeeper.jmx.log4j.disable=true".into()];
-    jvm_options.extend(max_request_bytes.map(|bytes| format!("-Djute.maxbuffer={bytes}")));
+    jvm_options.extend(builder.max_request_bytes.map(|bytes| format!("-Djute.maxbuffer={bytes}")));
     let logins = directory.join(LOGINS);
     if logins.exists() {
         jvm_options.push(format!("-Djava.security.auth.login.config={}", logins.display()));
@@ -223,7 +249,7 @@ fn jvm(directory: PathBuf, port: u16, max_request_bytes: Option<usize>) -> Jvm {
         name: format!("ZooKeeper on port {port}"),
         directory,
         jvm_options,
-        release: KafkaVersion::default(),
+        release: Release::ZooKeeper(builder.version),
         main_class: "org.apache.zookeeper.server.quorum.QuorumPeerMain",
         arguments: vec![config.display().to_string()],
     })
