@@ -5,7 +5,8 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use zms_integration_tests::services::{ZooKeeperServer, require_services};
+use futures_util::{FutureExt, future::join_all};
+use zms_integration_tests::services::{ZooKeeperServer, ZooKeeperVersion, require_services};
 use zms_sdk::registry::{
     MemoryRegistry, ZooKeeper, ZooKeeperOptions,
     port::{Op, RegistryError, SessionState, SharedRegistry},
@@ -17,24 +18,31 @@ use crate::registry_support::Recorder;
 struct Clients {
     one: SharedRegistry,
     two: SharedRegistry,
+    /// Whether a transaction creates its nodes empty first.
+    uses_placeholders: bool,
 }
 
 fn in_memory() -> Clients {
     let one = MemoryRegistry::new();
     let two = one.connect();
-    Clients { one: one.shared(), two: two.shared() }
+    Clients { one: one.shared(), two: two.shared(), uses_placeholders: false }
 }
 
 /// On one server for all scenarios, each under a chroot of its own.
-async fn on_zookeeper() -> Clients {
-    static SERVER: OnceLock<ZooKeeperServer> = OnceLock::new();
+async fn on_zookeeper(server: &'static OnceLock<ZooKeeperServer>, version: ZooKeeperVersion) -> Clients {
     static CHROOT: AtomicUsize = AtomicUsize::new(0);
-    let start = || SERVER.get_or_init(|| ZooKeeperServer::start().unwrap()).connect_string();
+    let start = move || {
+        server.get_or_init(|| ZooKeeperServer::builder().version(version).start().unwrap()).connect_string()
+    };
     let server = tokio::task::spawn_blocking(start).await.unwrap();
     let chroot = CHROOT.fetch_add(1, Ordering::Relaxed);
     let connect = format!("{server}/tests/scenario-{chroot}");
     let client = async || ZooKeeper::connect(ZooKeeperOptions::new(&connect)).await.unwrap();
-    Clients { one: std::sync::Arc::new(client().await), two: std::sync::Arc::new(client().await) }
+    Clients {
+        one: std::sync::Arc::new(client().await),
+        two: std::sync::Arc::new(client().await),
+        uses_placeholders: version == ZooKeeperVersion::V3_4,
+    }
 }
 
 /// One test for each scenario and adapter.
@@ -43,10 +51,19 @@ macro_rules! on_both {
         mod memory {
             $(#[tokio::test] async fn $scenario() { super::$scenario(super::in_memory()).await; })*
         }
-        mod zookeeper {
+        on_both!(@zookeeper_3_4, V3_4, $($scenario),*);
+        on_both!(@zookeeper_3_5, V3_5, $($scenario),*);
+        on_both!(@zookeeper_3_6, V3_6, $($scenario),*);
+        on_both!(@zookeeper_3_7, V3_7, $($scenario),*);
+        on_both!(@zookeeper_3_8, V3_8, $($scenario),*);
+        on_both!(@zookeeper_3_9, V3_9, $($scenario),*);
+    };
+    (@$module:ident, $version:ident, $($scenario:ident),*) => {
+        mod $module {
+            static SERVER: super::OnceLock<super::ZooKeeperServer> = super::OnceLock::new();
             $(#[tokio::test] async fn $scenario() {
                 if super::require_services() {
-                    super::$scenario(super::on_zookeeper().await).await;
+                    super::$scenario(super::on_zookeeper(&SERVER, super::ZooKeeperVersion::$version).await).await;
                 }
             })*
         }
@@ -60,6 +77,12 @@ on_both!(
     children_are_direct_and_sorted,
     a_multi_takes_effect_whole_or_not_at_all,
     a_multi_says_which_write_failed,
+    a_multi_reports_its_first_failure_and_creates_nothing,
+    a_multi_can_change_a_node_that_it_creates,
+    exactly_one_competing_multi_creates_the_nodes,
+    only_placeholders_can_be_created_again,
+    cancelled_and_racing_watches_keep_the_connection,
+    closing_with_armed_watches_ends_the_session,
     a_watch_fires_once_for_each_way_a_node_can_change,
     watches_on_one_path_fire_once_together,
     a_node_made_deleted_and_made_again_is_seen_each_time,
@@ -106,7 +129,7 @@ async fn a_stale_version_changes_nothing(clients: Clients) {
 }
 
 async fn creating_makes_parents_and_shows_data_at_once(clients: Clients) {
-    let Clients { one: registry, two: other } = clients;
+    let Clients { one: registry, two: other, .. } = clients;
     let recorder = Recorder::listening_to(&*other);
     other.watch("/a/b/c").await.unwrap();
     registry.create("/a/b/c", "data".into()).await.unwrap();
@@ -157,14 +180,14 @@ async fn a_multi_takes_effect_whole_or_not_at_all(clients: Clients) {
     assert_eq!(registry.children("/").await.unwrap().unwrap(), ["a", "c", "d"]);
     let set = registry.read("/a").await.unwrap().unwrap();
     let created = registry.read("/d/e").await.unwrap().unwrap();
-    assert_eq!((set.version, created.version), (1, 0));
+    assert_eq!((set.version, created.version), (1, clients.uses_placeholders.into()));
     assert_eq!(set.changed, created.changed, "one transaction is one change");
     registry.commit(Vec::new()).await.unwrap();
 }
 
 async fn a_multi_says_which_write_failed(clients: Clients) {
     let registry = clients.one;
-    registry.create("/a/child", "".into()).await.unwrap();
+    registry.create("/a/child", "data".into()).await.unwrap();
     let check = || Op::Check { path: "/a".into(), version: 0 };
     let failing = async |op| registry.commit(vec![check(), op, check()]).await;
     assert_missing(failing(Op::Check { path: "/x".into(), version: 0 }).await, "/x");
@@ -176,8 +199,107 @@ async fn a_multi_says_which_write_failed(clients: Clients) {
     assert!(matches!(is_not_empty, Err(RegistryError::NotEmpty { path }) if path == "/a"));
 }
 
+async fn a_multi_reports_its_first_failure_and_creates_nothing(clients: Clients) {
+    let registry = clients.one;
+    registry.create("/a", "0".into()).await.unwrap();
+    let stale = || Op::Check { path: "/a".into(), version: 7 };
+    let failing = async |first, second| registry.commit(vec![create("/new", "1"), first, second]).await;
+    assert_conflict(failing(stale(), create("/a", "1")).await, "/a");
+    assert_exists(failing(create("/a", "1"), stale()).await, "/a");
+    assert_missing(failing(create("/x/y", "1"), stale()).await, "/x");
+    assert_invalid(failing(create("/b", "1"), create("c", "1")).await);
+    assert_eq!(registry.children("/").await.unwrap().unwrap(), ["a"]);
+}
+
+async fn a_multi_can_change_a_node_that_it_creates(clients: Clients) {
+    let registry = clients.one;
+    registry.create("/a", "0".into()).await.unwrap();
+    let set = Op::Set { path: "/b".into(), data: "2".into(), version: 0 };
+    let delete = |path: &str| Op::Delete { path: path.into(), version: 0 };
+    registry.commit(vec![create("/b", "1"), set, create("/c", "1"), delete("/c")]).await.unwrap();
+    assert_eq!(registry.read("/b").await.unwrap().unwrap().data, "2");
+
+    let replaced = registry.commit(vec![delete("/a"), create("/a", "1")]).await;
+    if clients.uses_placeholders {
+        assert_invalid(replaced);
+    } else {
+        replaced.unwrap();
+    }
+    assert_eq!(registry.children("/").await.unwrap().unwrap(), ["a", "b"]);
+}
+
+async fn exactly_one_competing_multi_creates_the_nodes(clients: Clients) {
+    let Clients { one, two, .. } = clients;
+    one.create("/top", "".into()).await.unwrap();
+    for round in 0..20 {
+        let (a, b) = (format!("/top/a{round}"), format!("/top/b{round}"));
+        let results = tokio::join!(
+            one.commit(vec![create(&a, "one"), create(&b, "one")]),
+            two.commit(vec![create(&b, "two"), create(&a, "two")]),
+        );
+        let winner = match results {
+            (Ok(()), Err(RegistryError::Exists { .. })) => "one",
+            (Err(RegistryError::Exists { .. }), Ok(())) => "two",
+            results => panic!("{results:?}"),
+        };
+        for path in [a, b] {
+            assert_eq!(one.read(&path).await.unwrap().unwrap().data, winner);
+        }
+    }
+}
+
+async fn only_placeholders_can_be_created_again(clients: Clients) {
+    let registry = clients.one;
+    registry.create("/emptied", "0".into()).await.unwrap();
+    registry.set("/emptied", "".into(), 0).await.unwrap();
+    registry.register("/ephemeral", "".into()).await.unwrap();
+    registry.commit(vec![create("/single", "0")]).await.unwrap();
+    assert_eq!(registry.read("/single").await.unwrap().unwrap().version, 0, "it was never empty");
+    for path in ["/emptied", "/ephemeral", "/single"] {
+        assert_exists(registry.commit(vec![create(path, "1")]).await, path);
+    }
+
+    registry.create("/empty", "".into()).await.unwrap();
+    let result = registry.commit(vec![create("/empty", "1")]).await;
+    if clients.uses_placeholders {
+        result.unwrap();
+        assert_eq!(registry.read("/empty").await.unwrap().unwrap().data, "1");
+    } else {
+        assert_exists(result, "/empty");
+    }
+}
+
+async fn cancelled_and_racing_watches_keep_the_connection(clients: Clients) {
+    let registry = clients.one;
+    let before = *registry.session().borrow();
+    for round in 0..20 {
+        let (cancelled, raced) = (format!("/cancelled{round}"), format!("/raced{round}"));
+        registry.create(&cancelled, "0".into()).await.unwrap();
+        drop(registry.watch(&cancelled).now_or_never());
+        let write = async {
+            tokio::task::yield_now().await;
+            registry.create(&raced, "0".into()).await.unwrap();
+            registry.set(&raced, "1".into(), 0).await.unwrap();
+        };
+        let (watched, ()) = tokio::join!(join_all([registry.watch(&raced), registry.watch(&raced)]), write);
+        assert!(watched.iter().all(Result::is_ok), "{watched:?}");
+        registry.set(&cancelled, "1".into(), 0).await.unwrap();
+    }
+    assert_eq!(*registry.session().borrow(), before);
+}
+
+async fn closing_with_armed_watches_ends_the_session(clients: Clients) {
+    let Clients { one: registry, two: other, .. } = clients;
+    registry.create("/topic", "".into()).await.unwrap();
+    registry.register("/topic/me", "".into()).await.unwrap();
+    registry.watch("/topic").await.unwrap();
+    drop(registry.watch("/missing").now_or_never());
+    registry.close().await;
+    assert_eq!(other.read("/topic/me").await.unwrap(), None);
+}
+
 async fn a_watch_fires_once_for_each_way_a_node_can_change(clients: Clients) {
-    let Clients { one: registry, two: operator } = clients;
+    let Clients { one: registry, two: operator, .. } = clients;
     let recorder = Recorder::listening_to(&*registry);
 
     assert_eq!(registry.watch("/n").await.unwrap(), None);
@@ -202,7 +324,7 @@ async fn a_watch_fires_once_for_each_way_a_node_can_change(clients: Clients) {
 }
 
 async fn watches_on_one_path_fire_once_together(clients: Clients) {
-    let Clients { one: registry, two: operator } = clients;
+    let Clients { one: registry, two: operator, .. } = clients;
     let recorder = Recorder::listening_to(&*registry);
     operator.create("/n", "a".into()).await.unwrap();
     let (first, second) = tokio::join!(registry.watch("/n"), registry.watch("/n"));
@@ -220,7 +342,7 @@ async fn watches_on_one_path_fire_once_together(clients: Clients) {
 }
 
 async fn a_node_made_deleted_and_made_again_is_seen_each_time(clients: Clients) {
-    let Clients { one: registry, two: operator } = clients;
+    let Clients { one: registry, two: operator, .. } = clients;
     let recorder = Recorder::listening_to(&*registry);
     let mut last = None;
     for cluster in ["a", "b", "c"] {
@@ -238,7 +360,7 @@ async fn a_node_made_deleted_and_made_again_is_seen_each_time(clients: Clients) 
 }
 
 async fn children_do_not_fire_the_watch_of_their_parent(clients: Clients) {
-    let Clients { one: registry, two: operator } = clients;
+    let Clients { one: registry, two: operator, .. } = clients;
     let recorder = Recorder::listening_to(&*registry);
     operator.create("/topic", "a".into()).await.unwrap();
     registry.watch("/topic").await.unwrap();
@@ -250,7 +372,7 @@ async fn children_do_not_fire_the_watch_of_their_parent(clients: Clients) {
 }
 
 async fn registering_creates_once_and_then_only_changes_data(clients: Clients) {
-    let Clients { one: registry, two: other } = clients;
+    let Clients { one: registry, two: other, .. } = clients;
     registry.create("/topic", "".into()).await.unwrap();
     let epoch = registry.session().borrow().epoch;
     assert_eq!(registry.register("/topic/me", "a".into()).await.unwrap(), epoch);
@@ -265,7 +387,7 @@ async fn registering_creates_once_and_then_only_changes_data(clients: Clients) {
 }
 
 async fn registering_replaces_the_node_of_another_session(clients: Clients) {
-    let Clients { one: earlier, two: later } = clients;
+    let Clients { one: earlier, two: later, .. } = clients;
     earlier.create("/topic", "".into()).await.unwrap();
     earlier.register("/topic/me", "a".into()).await.unwrap();
     later.register("/topic/me", "a".into()).await.unwrap();
@@ -301,7 +423,7 @@ async fn ephemeral_nodes_have_no_children(clients: Clients) {
 }
 
 async fn closing_removes_what_was_registered_and_refuses_what_follows(clients: Clients) {
-    let Clients { one: registry, two: other } = clients;
+    let Clients { one: registry, two: other, .. } = clients;
     let recorder = Recorder::listening_to(&*other);
     registry.create("/topic", "".into()).await.unwrap();
     registry.register("/topic/me", "".into()).await.unwrap();
@@ -316,7 +438,7 @@ async fn closing_removes_what_was_registered_and_refuses_what_follows(clients: C
 }
 
 async fn dropping_the_client_removes_what_was_registered(clients: Clients) {
-    let Clients { one: registry, two: other } = clients;
+    let Clients { one: registry, two: other, .. } = clients;
     let recorder = Recorder::listening_to(&*other);
     registry.create("/topic", "".into()).await.unwrap();
     registry.register("/topic/me", "".into()).await.unwrap();
@@ -342,6 +464,10 @@ async fn malformed_requests_are_refused(clients: Clients) {
     assert_invalid(registry.commit(vec![Op::Check { path: "/n".into(), version: -1 }]).await);
     registry.create("/large", vec![7; 1 << 19].into()).await.unwrap();
     assert_eq!(registry.read("/large").await.unwrap().unwrap().data.len(), 1 << 19);
+}
+
+fn create(path: &str, data: &'static str) -> Op {
+    Op::Create { path: path.into(), data: data.into() }
 }
 
 #[track_caller]

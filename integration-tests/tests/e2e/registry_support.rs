@@ -62,7 +62,12 @@ pub(crate) async fn session(registry: &SharedRegistry, wanted: impl FnMut(&Sessi
 /// Makes a node that only this user may touch.
 pub(crate) async fn create_protected(server: &str, path: &str, (user, password): (&str, &str)) {
     let identity = format!("{user}:{password}");
-    let mut client = pin!(Client::connector().with_auth("digest", identity.as_bytes()).connect(server));
+    let mut client = pin!(
+        Client::connector()
+            .with_server_version(3, 4, 0)
+            .with_auth("digest", identity.as_bytes())
+            .connect(server)
+    );
     let client = poll_fn(|context| {
         let _scope = spawns_core::enter(&OnTokio);
         client.as_mut().poll(context)

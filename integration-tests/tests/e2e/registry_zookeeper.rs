@@ -8,11 +8,11 @@ use std::{
 use futures_util::future::join_all;
 use zms_integration_tests::{
     proxy::Proxy,
-    services::{ZooKeeperServer, require_services},
+    services::{ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion, require_services},
 };
 use zms_sdk::registry::{
-    ZooKeeper, ZooKeeperOptions,
-    port::{ChangeListener, Registry, RegistryError, Session, SessionState, SharedRegistry},
+    NodeAcl, ZooKeeper, ZooKeeperOptions,
+    port::{ChangeListener, Op, Registry, RegistryError, Session, SessionState, SharedRegistry},
 };
 
 use crate::registry_support::{LIMIT, Recorder, create_protected, session};
@@ -27,11 +27,15 @@ struct Setup {
 
 /// Take all of it apart: what is left out of a pattern ends at once. None when there is no server to be had.
 async fn setup(session_timeout: Duration) -> Option<Setup> {
+    setup_on(ZooKeeperVersion::default(), session_timeout).await
+}
+
+async fn setup_on(version: ZooKeeperVersion, session_timeout: Duration) -> Option<Setup> {
     if !blocking(require_services).await {
         return None;
     }
-    let (server, proxy) = blocking(|| {
-        let server = ZooKeeperServer::start().unwrap();
+    let (server, proxy) = blocking(move || {
+        let server = ZooKeeperServer::builder().version(version).start().unwrap();
         let proxy = Proxy::start(server.port()).unwrap();
         (server, proxy)
     })
@@ -50,9 +54,31 @@ const LONG: Duration = Duration::from_secs(20);
 /// Sessions that are to expire, and those after them that are to last.
 const SHORT: Duration = Duration::from_secs(4);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_missed_during_a_reconnect_is_seen_by_reading_again() {
-    let Some(Setup { proxy, client, operator, server: _server }) = setup(LONG).await else { return };
+macro_rules! on_oldest_and_newest {
+    ($($scenario:ident),* $(,)?) => {$(
+        mod $scenario {
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn on_3_4() { super::$scenario(super::ZooKeeperVersion::V3_4).await; }
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn on_3_9() { super::$scenario(super::ZooKeeperVersion::V3_9).await; }
+        }
+    )*};
+}
+
+on_oldest_and_newest!(
+    a_change_missed_during_a_reconnect_is_seen_by_reading_again,
+    a_registration_survives_a_reconnect_without_a_flap,
+    an_expired_session_loses_its_nodes_and_a_new_one_registers_for_good,
+    a_restarted_server_is_found_again_with_the_session,
+    protected_nodes_open_to_the_right_password_alone,
+    a_denied_multi_creates_nothing,
+    the_server_holds_one_watch_for_a_path_until_the_client_closes,
+);
+
+async fn a_change_missed_during_a_reconnect_is_seen_by_reading_again(version: ZooKeeperVersion) {
+    let Some(Setup { proxy, client, operator, server: _server }) = setup_on(version, LONG).await else {
+        return;
+    };
     let recorder = Recorder::listening_to(&*client);
     operator.create("/topic", "a".into()).await.unwrap();
     client.watch("/topic").await.unwrap();
@@ -85,9 +111,10 @@ async fn every_reconnect_counts_even_when_nobody_sees_it_happen() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_registration_survives_a_reconnect_without_a_flap() {
-    let Some(Setup { proxy, client, operator, server: _server }) = setup(LONG).await else { return };
+async fn a_registration_survives_a_reconnect_without_a_flap(version: ZooKeeperVersion) {
+    let Some(Setup { proxy, client, operator, server: _server }) = setup_on(version, LONG).await else {
+        return;
+    };
     let recorder = Recorder::listening_to(&*operator);
     operator.create("/topic", "".into()).await.unwrap();
     client.register("/topic/me", "a".into()).await.unwrap();
@@ -104,9 +131,10 @@ async fn a_registration_survives_a_reconnect_without_a_flap() {
     assert_eq!(recorder.take(1).await, ["/sentinel"], "nothing happened to the node");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_expired_session_loses_its_nodes_and_a_new_one_registers_for_good() {
-    let Some(Setup { proxy, client, operator, server: _server }) = setup(SHORT).await else { return };
+async fn an_expired_session_loses_its_nodes_and_a_new_one_registers_for_good(version: ZooKeeperVersion) {
+    let Some(Setup { proxy, client, operator, server: _server }) = setup_on(version, SHORT).await else {
+        return;
+    };
     let recorder = Recorder::listening_to(&*operator);
     operator.create("/topic", "".into()).await.unwrap();
     client.register("/topic/me", "a".into()).await.unwrap();
@@ -163,9 +191,10 @@ async fn a_lost_answer_leaves_the_outcome_to_be_read() {
     assert_eq!(client.read("/n").await.unwrap().unwrap().version, 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restarted_server_is_found_again_with_the_session() {
-    let Some(Setup { server, client, operator, proxy: _proxy }) = setup(LONG).await else { return };
+async fn a_restarted_server_is_found_again_with_the_session(version: ZooKeeperVersion) {
+    let Some(Setup { server, client, operator, proxy: _proxy }) = setup_on(version, LONG).await else {
+        return;
+    };
     operator.create("/topic", "".into()).await.unwrap();
     client.register("/topic/me", "a".into()).await.unwrap();
     on(&server, ZooKeeperServer::kill).await;
@@ -312,9 +341,10 @@ async fn a_chroot_stands_before_every_path() {
     assert_eq!(recorder.take(1).await, ["/n"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn protected_nodes_open_to_the_right_password_alone() {
-    let Some(Setup { server, operator, proxy, client: _client }) = setup(LONG).await else { return };
+async fn protected_nodes_open_to_the_right_password_alone(version: ZooKeeperVersion) {
+    let Some(Setup { server, operator, proxy, client: _client }) = setup_on(version, LONG).await else {
+        return;
+    };
     operator.create("/open", "".into()).await.unwrap();
     create_protected(&server.connect_string(), "/secret", ("billing", "s3cr3t")).await;
     assert!(
@@ -330,6 +360,61 @@ async fn protected_nodes_open_to_the_right_password_alone() {
     session(&right, |session| session.connection == 2).await;
     assert!(right.read("/secret").await.unwrap().is_some(), "every connection is authenticated");
     assert!(!format!("{right:?}").contains("s3cr3t"));
+}
+
+async fn a_denied_multi_creates_nothing(version: ZooKeeperVersion) {
+    let Some(setup) = setup_on(version, LONG).await else { return };
+    let options = ZooKeeperOptions::new(setup.server.connect_string());
+    let owner = connect(options.digest("ops", "s3cr3t").acl(NodeAcl::guarded())).await;
+    owner.create("/record", "a".into()).await.unwrap();
+    let ops = vec![
+        Op::Create { path: "/record/child".into(), data: "b".into() },
+        Op::Set { path: "/record".into(), data: "b".into(), version: 0 },
+    ];
+    let denied = setup.client.commit(ops.clone()).await;
+    assert!(matches!(&denied, Err(RegistryError::Denied { path }) if path == "/record"), "{denied:?}");
+    assert_eq!(owner.read("/record/child").await.unwrap(), None);
+
+    owner.commit(ops).await.unwrap();
+    let child = owner.read("/record/child").await.unwrap().unwrap();
+    let denied = setup.client.set("/record/child", "c".into(), child.version).await;
+    assert!(matches!(denied, Err(RegistryError::Denied { .. })), "{denied:?}");
+}
+
+async fn the_server_holds_one_watch_for_a_path_until_the_client_closes(version: ZooKeeperVersion) {
+    let Some(setup) = setup_on(version, LONG).await else { return };
+    for found in join_all((0..300).map(|_| setup.client.watch("/n"))).await {
+        assert_eq!(found.unwrap(), None);
+    }
+    assert_eq!(setup.server.watches().unwrap(), 1);
+    setup.client.close().await;
+    eventually(async || (setup.server.watches().unwrap() == 0).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_server_of_a_mixed_ensemble_accepts_transactions_under_either_leader() {
+    use ZooKeeperVersion::{V3_4, V3_5};
+    if !blocking(require_services).await {
+        return;
+    }
+    for (versions, created_version) in [([V3_5, V3_4, V3_4], 1), ([V3_4, V3_5, V3_5], 0)] {
+        let ensemble = blocking(move || ZooKeeperEnsemble::start(versions).unwrap()).await;
+        let options = ensemble.servers().iter().map(|server| ZooKeeperOptions::new(server.connect_string()));
+        let clients = join_all(options.map(connect)).await;
+        for (index, writer) in clients.iter().enumerate() {
+            let paths = [format!("/n{index}"), format!("/n{index}/child")];
+            let ops = paths.iter().map(|path| Op::Create { path: path.clone(), data: "a".into() });
+            writer.commit(ops.collect()).await.unwrap();
+            writer.register("/me", "".into()).await.unwrap();
+            for reader in &clients {
+                let read = async || reader.read(&paths[1]).await.unwrap().filter(|node| node.data == "a");
+                let node = eventually(read).await;
+                // A 3.4 follower may use placeholders under either leader.
+                assert!(node.version == created_version || versions[index] == V3_4, "{versions:?}: {node:?}");
+            }
+            assert_eq!(writer.session().borrow().connection, 1);
+        }
+    }
 }
 
 async fn connect(options: ZooKeeperOptions) -> SharedRegistry {

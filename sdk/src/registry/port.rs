@@ -31,6 +31,9 @@ pub enum Op {
         version: i32,
     },
     /// Creates a persistent node. Its parent must exist.
+    ///
+    /// On `ZooKeeper` 3.4 the node may appear without data before the transaction, stay so if the transaction fails, and
+    /// have version 1 if it succeeds. There, an empty node at version 0 counts as absent.
     Create {
         /// Its path.
         path: String,

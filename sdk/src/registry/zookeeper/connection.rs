@@ -73,7 +73,7 @@ impl Connection {
     /// Ends the session at the server, within `limit`; a session that cannot be ended expires there.
     pub(super) async fn end_session(self, limit: Duration) {
         let Self { link, mut tasks, .. } = self;
-        tasks.stop_pump().await;
+        // The pump keeps its watchers until the link is gone: on 3.4, removing one would close the connection and leave the session.
         // The library ends the session when its client's last handle goes; calls under way hold others for a while.
         drop(link);
         let library = std::mem::take(&mut tasks.library);
@@ -84,7 +84,9 @@ impl Connection {
                 let _ = task.await;
             }
         };
-        if timeout(limit, ended).await.is_err() {
+        let has_ended = timeout(limit, ended).await.is_ok();
+        tasks.stop_pump().await;
+        if !has_ended {
             stops.iter().for_each(tokio::task::AbortHandle::abort);
         }
     }

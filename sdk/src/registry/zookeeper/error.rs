@@ -3,7 +3,7 @@
 use tracing::debug;
 use zookeeper_client::Error;
 
-use crate::registry::port::RegistryError;
+use crate::registry::{path::parent, port::RegistryError};
 
 /// Translates what a call about `path` answered.
 pub(super) fn translate(path: &str, error: Error) -> RegistryError {
@@ -17,6 +17,11 @@ pub(super) fn translate(path: &str, error: Error) -> RegistryError {
         Error::BadArguments(_) | Error::NoChildrenForEphemerals | Error::QuotaExceeded => {
             RegistryError::Invalid { reason: format!("{path}: {error}") }
         }
+        Error::Unimplemented | Error::MarshallingError => RegistryError::Invalid {
+            reason: format!(
+                "{path}: the server does not support this request ({error}); use ZooKeeper 3.4 to 3.9"
+            ),
+        },
         Error::ConnectionLoss | Error::SessionExpired | Error::SessionMoved | Error::ClientClosed => {
             unavailable(error.to_string())
         }
@@ -30,6 +35,28 @@ pub(super) fn translate(path: &str, error: Error) -> RegistryError {
     }
 }
 
+/// When a node to create is "missing", its parent is meant.
+pub(super) fn translate_creation(path: &str, error: Error) -> RegistryError {
+    let path = if error == Error::NoNode { parent(path).unwrap_or("/") } else { path };
+    translate(path, error)
+}
+
 pub(super) fn unavailable(reason: impl Into<String>) -> RegistryError {
     RegistryError::Unavailable { reason: reason.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unsupported_request_is_not_an_outage() {
+        for error in [Error::Unimplemented, Error::MarshallingError] {
+            let error = translate("/n", error);
+            assert!(
+                matches!(&error, RegistryError::Invalid { reason } if reason.contains("3.4 to 3.9")),
+                "{error}"
+            );
+        }
+    }
 }

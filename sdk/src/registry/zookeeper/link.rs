@@ -1,14 +1,17 @@
 //! One connection of a session, and the port's requests on it.
 
 use bytes::Bytes;
+use tokio::sync::OnceCell;
 use zms_core::route::ChangeId;
-use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriteError, MultiWriter, Stat};
+use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, Stat};
 
 use super::{
     acl::NodeAcl,
-    error::{translate, unavailable},
+    error::{translate, translate_creation},
+    multi::{self, MultiSender},
+    placeholders,
     request_size::RequestLimit,
-    watches::Watches,
+    watches::{WatchedNode, Watches},
 };
 use crate::registry::{
     path::{check_data, check_path, check_version, parent},
@@ -21,20 +24,19 @@ const EPHEMERAL: CreateOptions<'static> = CreateMode::Ephemeral.with_acls(Acls::
 /// How often a step that others interfered with is decided anew before the caller is asked to.
 const ATTEMPTS: u32 = 8;
 
-/// The bytes of a request's id and type.
-const REQUEST_HEADER: usize = 8;
-
 /// A connection that was established; requests on it fail once it is lost. No request has a time limit here.
 pub(super) struct Link {
+    /// Dropped before `watches`, so that the library sends no request for the dropped watchers.
     client: Client,
     epoch: u64,
     watches: Watches,
     acl: NodeAcl,
+    needs_placeholders: OnceCell<bool>,
 }
 
 impl Link {
     pub(super) fn new(client: Client, epoch: u64, watches: Watches, acl: NodeAcl) -> Self {
-        Self { client, epoch, watches, acl }
+        Self { client, epoch, watches, acl, needs_placeholders: OnceCell::new() }
     }
 
     pub(super) async fn read(&self, path: &str) -> Result<Option<Node>, RegistryError> {
@@ -48,28 +50,11 @@ impl Link {
 
     pub(super) async fn watch(&self, path: &str) -> Result<Option<Node>, RegistryError> {
         check_path(path)?;
-        for _ in 0..ATTEMPTS {
-            if self.watches.is_armed(path) {
-                return self.read(path).await;
-            }
-            let permit = self.watches.permit().await?;
-            match self.client.get_and_watch_data(path).await {
-                Ok((data, stat, watcher)) => {
-                    permit.hand_over(path, watcher);
-                    return Ok(Some(node(data, &stat)));
-                }
-                Err(Error::NoNode) => {}
-                Err(error) => return Err(translate(path, error)),
-            }
-            let found = self.client.check_and_watch_stat(path).await;
-            let (stat, watcher) = found.map_err(|error| translate(path, error))?;
-            if stat.is_none() {
-                permit.hand_over(path, watcher);
-                return Ok(None);
-            }
-            // Created between the two reads.
+        match self.watches.arm(&self.client, path).await.map_err(|error| translate(path, error))? {
+            WatchedNode::Found(data, stat) => Ok(Some(node(data, &stat))),
+            WatchedNode::Missing => Ok(None),
+            WatchedNode::Unread => self.read(path).await,
         }
-        Err(unavailable(format!("{path} comes and goes too fast to be read")))
     }
 
     pub(super) async fn children(&self, path: &str) -> Result<Option<Vec<String>>, RegistryError> {
@@ -110,60 +95,21 @@ impl Link {
     }
 
     pub(super) async fn commit(&self, ops: &[Op], limit: &RequestLimit) -> Result<(), RegistryError> {
-        let mut writer = self.client.new_multi_writer();
-        for op in ops {
-            add(&mut writer, op, &self.acl)?;
+        ops.iter().try_for_each(multi::validate)?;
+        let sender = MultiSender { client: &self.client, acl: &self.acl, limit };
+        let creates = ops.iter().any(|op| matches!(op, Op::Create { .. }));
+        if creates && self.needs_placeholders().await.map_err(|error| translate("a multi", error))? {
+            return placeholders::commit(&sender, ops).await;
         }
-        let size = self.request_size(ops);
-        if let Some(probe) = limit.probe_for(size) {
-            if let Err(error) = self.probe(probe).await {
-                limit.probe_lost(size)?;
-                return Err(translate("a multi", error));
-            }
-            limit.probe_answered();
-        }
-        match writer.commit().await {
-            Ok(_) => Ok(()),
-            Err(MultiWriteError::RequestFailed { source }) => {
-                limit.transaction_lost(size);
-                Err(translate("a multi", source))
-            }
-            Err(MultiWriteError::OperationFailed { index, source }) => Err(match ops.get(index) {
-                Some(Op::Create { path, .. }) => translate_creation(path, source),
-                Some(Op::Check { path, .. } | Op::Set { path, .. } | Op::Delete { path, .. }) => {
-                    translate(path, source)
-                }
-                None => unavailable(source.to_string()),
-            }),
-        }
+        sender.commit(ops).await
     }
 
-    /// The length of a multi request on the wire.
-    fn request_size(&self, ops: &[Op]) -> usize {
-        const OP_HEADER: usize = 9;
-        let size = |op: &Op| match op {
-            Op::Check { path, .. } | Op::Delete { path, .. } => path.len(),
-            Op::Set { path, data, .. } => path.len() + 4 + data.len(),
-            Op::Create { path, data } => path.len() + 4 + data.len() + self.acl.encoded_len(),
-        };
-        // Each operation also has the length of its path, and a version or flags.
-        let common = OP_HEADER + self.chroot_len() + 8;
-        REQUEST_HEADER + ops.iter().map(|op| common + size(op)).sum::<usize>() + OP_HEADER
+    async fn needs_placeholders(&self) -> Result<bool, Error> {
+        self.needs_placeholders.get_or_try_init(|| placeholders::are_needed(&self.client)).await.copied()
     }
 
-    /// Sends an `exists` request of `size` bytes.
-    async fn probe(&self, size: usize) -> Result<(), Error> {
-        // The length of the path, its slash, and the watch flag.
-        let name = "x".repeat(size.saturating_sub(REQUEST_HEADER + self.chroot_len() + 6));
-        self.client.check_stat(&format!("/{name}")).await.map(drop)
-    }
-
-    fn chroot_len(&self) -> usize {
-        self.client.path().trim_end_matches('/').len()
-    }
-
-    /// See [`crate::registry::port::Registry::register`]. A node that an earlier session left is replaced in one
-    /// transaction: taking it for ours would lose it when the server ends that session.
+    /// See [`crate::registry::port::Registry::register`]. A node that an earlier session left is replaced:
+    /// taking it for ours would lose it when the server ends that session.
     pub(super) async fn register(&self, path: &str, data: &[u8]) -> Result<u64, RegistryError> {
         check_path(path)?;
         check_data(path, data)?;
@@ -233,6 +179,11 @@ impl Link {
     }
 
     async fn replace_ephemeral(&self, path: &str, data: &[u8], version: i32) -> Result<(), Error> {
+        if self.needs_placeholders().await? {
+            // Other clients see what they would see had the earlier session expired just now.
+            self.client.delete(path, Some(version)).await?;
+            return self.client.create(path, data, &EPHEMERAL).await.map(drop);
+        }
         let mut writer = self.client.new_multi_writer();
         writer.add_delete(path, Some(version))?;
         writer.add_create(path, data, &EPHEMERAL)?;
@@ -243,35 +194,6 @@ impl Link {
     fn session_id(&self) -> i64 {
         self.client.session_id().0
     }
-}
-
-fn add(writer: &mut MultiWriter<'_>, op: &Op, acl: &NodeAcl) -> Result<(), RegistryError> {
-    let (path, added) = match op {
-        Op::Check { path, version } => {
-            check_version(path, *version)?;
-            (path, writer.add_check_version(path, *version))
-        }
-        Op::Create { path, data } => {
-            check_data(path, data)?;
-            (path, writer.add_create(path, data, &acl.persistent()))
-        }
-        Op::Set { path, data, version } => {
-            check_data(path, data)?;
-            check_version(path, *version)?;
-            (path, writer.add_set_data(path, data, Some(*version)))
-        }
-        Op::Delete { path, version } => {
-            check_version(path, *version)?;
-            (path, writer.add_delete(path, Some(*version)))
-        }
-    };
-    added.map_err(|error| translate(path, error))
-}
-
-/// When a node to create is "missing", its parent is meant.
-fn translate_creation(path: &str, error: Error) -> RegistryError {
-    let path = if error == Error::NoNode { parent(path).unwrap_or("/") } else { path };
-    translate(path, error)
 }
 
 fn node(data: Vec<u8>, stat: &Stat) -> Node {

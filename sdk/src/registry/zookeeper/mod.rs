@@ -15,8 +15,10 @@ mod error;
 #[cfg(feature = "zookeeper-tls")]
 mod handshake;
 mod link;
+mod multi;
 mod options;
 mod pace;
+mod placeholders;
 mod request_size;
 mod supervisor;
 mod tls;
@@ -48,6 +50,8 @@ use super::port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, 
 /// Lost connections are restored and expired sessions replaced in the background, for as long as the handle lives.
 /// Meanwhile calls answer [`RegistryError::Unavailable`] at once. The nodes it creates are open to everybody, as those
 /// of ZMS are, unless [`ZooKeeperOptions::acl`] says otherwise. Sessions are never read-only: a server without its quorum counts as down.
+///
+/// Servers 3.4 to 3.9 work without a setting. See [`Op::Create`] for the difference on 3.4.
 ///
 /// Dropping the handle ends the session in the background; [`Registry::close`] also waits for that.
 pub struct ZooKeeper {

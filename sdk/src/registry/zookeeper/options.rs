@@ -162,7 +162,8 @@ impl ZooKeeperOptions {
         session: Option<&SessionInfo>,
     ) -> Result<Client, ConnectError> {
         let connector = Client::connector().with_session_timeout(self.session_timeout).with_fail_eagerly();
-        let mut connector = credentials.equip(connector);
+        // Selects `create`, which every release accepts, instead of `create2`.
+        let mut connector = credentials.equip(connector.with_server_version(3, 4, 0));
         if let Some(session) = session {
             connector = connector.with_session(session.clone());
         }

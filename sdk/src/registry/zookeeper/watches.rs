@@ -1,61 +1,76 @@
-//! Armed watches of one connection: one for a path, all served by one task.
+//! The watches of one connection, all armed and served by one task.
+//!
+//! The library sends `removeWatches` for a watcher that is dropped before it fires, and `ZooKeeper` 3.4 answers that request
+//! by closing the connection. The task therefore owns every watcher, and every request that returns one, so that cancelling
+//! a call drops neither.
 
 use std::{
     collections::HashSet,
-    pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use tokio::sync::mpsc;
-use zookeeper_client::{EventType, OneshotWatcher, WatchedEvent};
+use tokio::sync::{mpsc, oneshot};
+use zookeeper_client::{Client, Error, EventType, OneshotWatcher, Stat};
 
-use crate::registry::{listeners::Listeners, port::RegistryError};
+use crate::registry::listeners::Listeners;
 
-use super::error::unavailable;
-
-/// Watchers on their way to the task that serves them; more wait in [`Watches::permit`].
-const HANDOVER: usize = 64;
+/// The limit on requests in flight, and on queued ones. Further callers wait.
+const MAX_REQUESTS: usize = 64;
 
 /// The side of the callers. Bookkeeping ends with the connection: callers read again after it.
 pub(super) struct Watches {
     armed: Armed,
-    handover: mpsc::Sender<(String, OneshotWatcher)>,
+    requests: mpsc::Sender<WatchRequest>,
+}
+
+/// The state of a node when its watch was armed.
+pub(super) enum WatchedNode {
+    Found(Vec<u8>, Stat),
+    Missing,
+    /// The watch is armed, but the caller still has to read the node.
+    Unread,
+}
+
+struct WatchRequest {
+    /// The task has no client of its own, which would keep the session open.
+    client: Client,
+    path: String,
+    reply: oneshot::Sender<Result<WatchedNode, Error>>,
 }
 
 impl Watches {
     /// The callers' side, and the task's future. The future ends when its connection's events do.
     pub(super) fn new(listeners: Arc<Listeners>) -> (Self, impl Future<Output = ()> + Send + 'static) {
-        let (handover, accept) = mpsc::channel(HANDOVER);
+        let (requests, queue) = mpsc::channel(MAX_REQUESTS);
         let armed = Armed::default();
-        let pump = pump(accept, armed.clone(), listeners);
-        (Self { armed, handover }, pump)
+        let pump = pump(queue, armed.clone(), listeners);
+        (Self { armed, requests }, pump)
     }
 
-    /// Whether an event for `path` is still to come. One that is on its way counts: it will reach the listeners after
-    /// this answer, so that what is read now is read again.
-    pub(super) fn is_armed(&self, path: &str) -> bool {
-        self.armed.lock().contains(path)
-    }
-
-    /// Room for one watcher, taken before the read that arms it: between the answer and [`Permit::hand_over`] nothing
-    /// may wait, or a caller that goes away would leave a watch that nobody serves.
-    pub(super) async fn permit(&self) -> Result<Permit<'_>, RegistryError> {
-        let slot = self.handover.reserve().await.map_err(|_| unavailable("the connection ended"))?;
-        Ok(Permit { armed: &self.armed, slot })
+    /// Arms a watch unless an event for `path` is still to come. An event that is on its way counts: it reaches the
+    /// listeners after this check, so they read the node again.
+    pub(super) async fn arm(&self, client: &Client, path: &str) -> Result<WatchedNode, Error> {
+        if self.armed.lock().contains(path) {
+            return Ok(WatchedNode::Unread);
+        }
+        let (reply, response) = oneshot::channel();
+        let request = WatchRequest { client: client.clone(), path: path.to_owned(), reply };
+        self.requests.send(request).await.map_err(|_| Error::ConnectionLoss)?;
+        response.await.unwrap_or(Err(Error::ConnectionLoss))
     }
 }
 
-pub(super) struct Permit<'a> {
-    armed: &'a Armed,
-    slot: mpsc::Permit<'a, (String, OneshotWatcher)>,
-}
-
-impl Permit<'_> {
-    /// Serves the watcher, unless another is armed on the path; then this one is given up.
-    pub(super) fn hand_over(self, path: &str, watcher: OneshotWatcher) {
-        if self.armed.lock().insert(path.to_owned()) {
-            self.slot.send((path.to_owned(), watcher));
+impl WatchRequest {
+    async fn send(&self) -> Result<(WatchedNode, OneshotWatcher), Error> {
+        match self.client.get_and_watch_data(&self.path).await {
+            Ok((data, stat, watcher)) => Ok((WatchedNode::Found(data, stat), watcher)),
+            Err(Error::NoNode) => {
+                // The node may be created between the two requests.
+                let (stat, watcher) = self.client.check_and_watch_stat(&self.path).await?;
+                Ok((stat.map_or(WatchedNode::Missing, |_| WatchedNode::Unread), watcher))
+            }
+            Err(error) => Err(error),
         }
     }
 }
@@ -70,26 +85,39 @@ impl Armed {
     }
 }
 
-type Firing = Pin<Box<dyn Future<Output = (String, WatchedEvent)> + Send>>;
-
-/// Tells the listeners of each event, disarmed first: a listener's reader that comes at once arms anew.
-async fn pump(mut accept: mpsc::Receiver<(String, OneshotWatcher)>, armed: Armed, listeners: Arc<Listeners>) {
-    let mut watchers = FuturesUnordered::<Firing>::new();
-    loop {
+/// Arms watches and passes their events to the listeners. It disarms a path first, so that a listener can arm it again at once.
+async fn pump(mut queue: mpsc::Receiver<WatchRequest>, armed: Armed, listeners: Arc<Listeners>) {
+    let mut watchers = FuturesUnordered::new();
+    let mut in_flight = FuturesUnordered::new();
+    let mut is_open = true;
+    // Requests hold clients. After the last client is gone, dropping a watcher sends nothing.
+    while is_open || !in_flight.is_empty() {
         tokio::select! {
-            Some((path, event)) = watchers.next(), if !watchers.is_empty() => {
+            request = queue.recv(), if is_open && in_flight.len() < MAX_REQUESTS => match request {
+                Some(request) => in_flight.push(async move { (request.send().await, request) }),
+                None => is_open = false,
+            },
+            Some((response, WatchRequest { path, reply, .. })) = in_flight.next() => {
+                let node = response.map(|(node, watcher)| {
+                    armed.lock().insert(path.clone());
+                    watchers.push(async move { (path, watcher.changed().await) });
+                    node
+                });
+                // The caller may have been cancelled.
+                let _ = reply.send(node);
+            }
+            Some((path, event)) = watchers.next() => {
                 if event.event_type == EventType::Session {
                     return;
                 }
-                armed.lock().remove(&path);
-                for listener in listeners.live() {
-                    listener.changed(&path);
+                // Concurrent callers leave several watchers on one path, which fire together.
+                let was_armed = armed.lock().remove(&path);
+                if was_armed {
+                    for listener in listeners.live() {
+                        listener.changed(&path);
+                    }
                 }
             }
-            armed = accept.recv() => match armed {
-                Some((path, watcher)) => watchers.push(Box::pin(async move { (path, watcher.changed().await) })),
-                None => return,
-            },
         }
     }
 }

@@ -1,0 +1,152 @@
+//! Transactions that create nodes on `ZooKeeper` 3.4.
+//!
+//! Inside a `multi` the library always sends `create2`, which 3.4 lacks. Each node is therefore first created as a
+//! placeholder: a persistent node without data, at version 0. Readers treat it as absent. The `multi` then sets its data
+//! by version, so all data appears at once and exactly one of several competing transactions succeeds.
+//!
+//! A dry run comes first, so that a transaction that is bound to fail creates nothing. A placeholder that remains after a
+//! crash or a lost race is reused, not deleted: another writer may have read its version, and would overwrite a node that
+//! was created with data in its place.
+
+use std::collections::HashSet;
+
+use futures_util::future::join_all;
+use zookeeper_client::{Acls, Client, CreateMode, Error, MultiWriteError, Stat};
+
+use super::{
+    error::translate_creation,
+    multi::{FailedOp, MultiSender, path_of},
+};
+use crate::registry::{
+    path::parent,
+    port::{Op, RegistryError},
+};
+
+/// A check of this version fails; -1 would match every version.
+const NO_VERSION: i32 = -2;
+
+/// Detects whether the ensemble rejects a create inside a `multi`. The answer holds for one connection: the leader decodes
+/// the request, and an election closes all connections.
+pub(super) async fn are_needed(client: &Client) -> Result<bool, Error> {
+    let root = client.clone().chroot("/").unwrap_or_else(|client| client);
+    // Servers have this node from 3.5. Asking for it first spares a 3.4 server the error that it logs for the probe.
+    if root.check_stat("/zookeeper/config").await == Ok(None) {
+        return Ok(true);
+    }
+    // The leader may still be older, during a rolling upgrade or after a downgrade.
+    let mut probe = root.new_multi_writer();
+    probe.add_check_version("/zookeeper", NO_VERSION)?;
+    probe.add_create("/zookeeper", &[], &CreateMode::Persistent.with_acls(Acls::anyone_all()))?;
+    match probe.commit().await {
+        Ok(_) | Err(MultiWriteError::OperationFailed { .. }) => Ok(false),
+        Err(MultiWriteError::RequestFailed { source: Error::MarshallingError }) => Ok(true),
+        Err(MultiWriteError::RequestFailed { source }) => Err(source),
+    }
+}
+
+/// Commits `ops` without a create inside the `multi`.
+pub(super) async fn commit(sender: &MultiSender<'_>, ops: &[Op]) -> Result<(), RegistryError> {
+    if let [Op::Create { path, data }] = ops {
+        match sender.client.create(path, data, &sender.acl.persistent()).await {
+            // Possibly a placeholder.
+            Err(Error::NodeExists) => {}
+            result => return result.map(drop).map_err(|error| translate_creation(path, error)),
+        }
+    }
+    let rewritten = rewrite(ops)?;
+    if let Some(failed) = dry_run(sender, ops).await? {
+        return Err(failed.translate(ops));
+    }
+    for (_, path) in creates(ops) {
+        create_placeholder(sender, path).await.map_err(|error| translate_creation(path, error))?;
+    }
+    sender.send(&rewritten).await?.map_err(|failed| match (ops.get(failed.index), &failed.error) {
+        (Some(Op::Create { path, .. }), Error::BadVersion) => RegistryError::Exists { path: path.clone() },
+        (Some(Op::Create { path, .. }), Error::NoNode) => RegistryError::Conflict { path: path.clone() },
+        _ => failed.translate(ops),
+    })
+}
+
+/// Replaces each create with a set. Later operations on that node expect a version that is higher by one.
+fn rewrite(ops: &[Op]) -> Result<Vec<Op>, RegistryError> {
+    let (mut created, mut deleted) = (HashSet::new(), HashSet::new());
+    let mut rewritten = ops.to_vec();
+    for (original, op) in ops.iter().zip(&mut rewritten) {
+        let path = path_of(original);
+        match op {
+            Op::Create { .. } if deleted.contains(path) => {
+                let reason =
+                    format!("{path}: deleting and creating a node in one transaction needs ZooKeeper 3.5");
+                return Err(RegistryError::Invalid { reason });
+            }
+            Op::Create { data, .. } => {
+                created.insert(path);
+                *op = Op::Set { path: path.to_owned(), data: data.clone(), version: 0 };
+            }
+            Op::Check { version, .. } | Op::Set { version, .. } | Op::Delete { version, .. } => {
+                *version = version.saturating_add(created.contains(path).into());
+            }
+        }
+        if let Op::Delete { .. } = original {
+            deleted.insert(path);
+        }
+    }
+    Ok(rewritten)
+}
+
+/// Returns the first operation that would fail now, without changing anything.
+async fn dry_run(sender: &MultiSender<'_>, ops: &[Op]) -> Result<Option<FailedOp>, RegistryError> {
+    let mut created = HashSet::new();
+    let (mut indexes, mut trial) = (Vec::new(), Vec::new());
+    for (index, op) in ops.iter().enumerate() {
+        if let Op::Create { path, .. } = op {
+            created.insert(path.as_str());
+        } else if !created.contains(path_of(op)) {
+            indexes.push(index);
+            trial.push(op.clone());
+        }
+    }
+    // The leader checks versions and ACLs up to this operation, then rolls back.
+    trial.push(Op::Check { path: "/".to_owned(), version: NO_VERSION });
+    let rejected = sender.send(&trial).await?.err();
+    let rejected =
+        rejected.and_then(|failed| Some(FailedOp { index: *indexes.get(failed.index)?, ..failed }));
+
+    // That request has also brought a lagging follower up to date for these reads.
+    let mut checks = Vec::new();
+    for (index, path) in creates(ops) {
+        let parent = Some(parent(path).unwrap_or("/")).filter(|parent| !created.contains(parent));
+        checks.push(async move {
+            check_creatable(sender.client, path, parent).await.err().map(|error| FailedOp { index, error })
+        });
+    }
+    Ok(join_all(checks).await.into_iter().flatten().chain(rejected).min_by_key(|failed| failed.index))
+}
+
+/// `parent` is `None` if the transaction creates the parent too.
+async fn check_creatable(client: &Client, path: &str, parent: Option<&str>) -> Result<(), Error> {
+    match (client.check_stat(path).await?, parent) {
+        (Some(stat), _) if !is_placeholder(&stat) => Err(Error::NodeExists),
+        (None, Some(parent)) => client.check_stat(parent).await?.map(drop).ok_or(Error::NoNode),
+        _ => Ok(()),
+    }
+}
+
+async fn create_placeholder(sender: &MultiSender<'_>, path: &str) -> Result<(), Error> {
+    match sender.client.create(path, &[], &sender.acl.persistent()).await {
+        Err(Error::NodeExists) => {
+            sender.client.check_stat(path).await?.filter(is_placeholder).map(drop).ok_or(Error::NodeExists)
+        }
+        result => result.map(drop),
+    }
+}
+
+fn is_placeholder(stat: &Stat) -> bool {
+    stat.version == 0 && stat.data_length == 0 && stat.ephemeral_owner == 0
+}
+
+/// Returns the index and path of each create.
+fn creates(ops: &[Op]) -> Vec<(usize, &str)> {
+    let creates = ops.iter().enumerate().filter(|(_, op)| matches!(op, Op::Create { .. }));
+    creates.map(|(index, op)| (index, path_of(op))).collect()
+}
