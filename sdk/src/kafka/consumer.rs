@@ -41,7 +41,6 @@ use crate::engine::{
 pub(super) struct KafkaConsumer {
     // Before the client that they belong to: none of its queues may outlive it.
     events: WatchedQueue<Doorbell>,
-    commit: Option<native::Commit>,
     topic_id: TopicIdMonitor,
     native: Native,
     topic: String,
@@ -89,7 +88,6 @@ impl KafkaConsumer {
         }
         Ok(Self {
             events,
-            commit: None,
             topic_id: TopicIdMonitor::default(),
             native: Native(Some(native)),
             topic,
@@ -229,20 +227,16 @@ impl ConsumerClient for KafkaConsumer {
     }
 
     fn begin_commit(&mut self, positions: &[Position]) -> Result<(), EngineError> {
-        self.commit = None;
-        self.commit = Some(self.control().begin_commit(positions)?);
-        Ok(())
+        self.control().begin_commit(positions)
     }
 
     fn poll_commit(&mut self) -> Option<Result<(), EngineError>> {
-        let answer = self.commit.as_ref()?.answer(Duration::ZERO)?;
-        self.commit = None;
-        Some(self.control().ended(answer))
+        self.control().poll_commit()
     }
 
     fn close(self: Box<Self>) {
-        let Self { events, commit, topic_id, mut native, .. } = *self;
-        drop((events, commit, topic_id));
+        let Self { events, topic_id, mut native, .. } = *self;
+        drop((events, topic_id));
         if let Some(native) = native.0.take() {
             take_leave(&native);
         }
@@ -375,6 +369,7 @@ impl Membership {
         let control = Control::new(consumer, &self.topic);
         let lost = consumer.assignment_lost();
         if !partitions.is_empty() {
+            control.drain_commits(!lost && !self.closing.load(Ordering::Relaxed));
             self.asked(|| self.listener.revoked(&control, partitions, lost));
         }
         control.release(partitions);

@@ -9,7 +9,7 @@ use super::{
     error::{coded, failure, translated},
     intake::Unparked,
     log_range::known_log_ranges,
-    native::{self, Consumer, ErrorCode, ListEntry, RebalanceHandler},
+    native::{Consumer, ErrorCode, ListEntry, RebalanceHandler},
 };
 use crate::engine::port::{
     ConsumerControl, EngineError, FailureKind, LogRange, Position, Start, TopicMetadata,
@@ -18,6 +18,8 @@ use crate::engine::port::{
 /// How long a commit waits for the broker's answer. It may still succeed after that. Short, as the client is not polled
 /// meanwhile: a coordinator that is down must not keep messages of other brokers, nor news of a move, waiting.
 const COMMIT_LIMIT: Duration = Duration::from_secs(3);
+/// How long a revocation waits for a commit in flight. librdkafka does not rejoin the group before the response either.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A consumer as its listener and its owner see it.
 pub(super) struct Control<'a> {
@@ -86,13 +88,19 @@ impl<'a> Control<'a> {
         list
     }
 
-    pub(super) fn begin_commit(&self, positions: &[Position]) -> Result<native::Commit, EngineError> {
-        native::commit(self.consumer.client(), &positions_list(self.topic, positions)?).map_err(coded)
+    pub(super) fn begin_commit(&self, positions: &[Position]) -> Result<(), EngineError> {
+        self.consumer.commits().begin(self.consumer.client(), positions_list(self.topic, positions)?);
+        Ok(())
     }
 
-    /// How a commit ended, by its answer.
-    pub(super) fn ended(&self, answer: Result<Vec<ListEntry>, ErrorCode>) -> Result<(), EngineError> {
-        ended(self.topic, answer)
+    pub(super) fn poll_commit(&self) -> Option<Result<(), EngineError>> {
+        self.consumer.commits().poll(self.consumer.client()).map(|response| ended(self.topic, response))
+    }
+
+    /// Prepares a revocation. A queued commit must not be sent after it, where it would overwrite the next owner's
+    /// offsets, and the final commit cannot be sent while another is in flight.
+    pub(super) fn drain_commits(&self, may_wait: bool) {
+        self.consumer.commits().drain(if may_wait { DRAIN_TIMEOUT } else { Duration::ZERO });
     }
 }
 
@@ -117,8 +125,8 @@ impl ConsumerControl for Control<'_> {
         if positions.is_empty() {
             return Ok(());
         }
-        let answer = self.begin_commit(positions)?.answer(COMMIT_LIMIT);
-        self.ended(answer.unwrap_or(Err(ErrorCode::OPERATION_TIMED_OUT)))
+        let offsets = positions_list(self.topic, positions)?;
+        ended(self.topic, self.consumer.commits().commit(self.consumer.client(), &offsets, COMMIT_LIMIT))
     }
 
     fn committed(&self, partitions: &[i32], limit: Duration) -> Result<Vec<Position>, EngineError> {

@@ -123,7 +123,7 @@ pub trait ConsumerClient: ConsumerControl + Send {
     fn poll(&mut self, limit: Duration, max: usize, into: &mut Vec<Records>) -> Result<(), EngineError>;
 
     /// As [`commit`](ConsumerControl::commit), but does not wait for the answer, which [`poll_commit`] gives. One that
-    /// is still on its way is given up: it may take effect, and nobody learns of it.
+    /// is still on its way is given up: it may still take effect, but never after a later commit.
     ///
     /// [`poll_commit`]: Self::poll_commit
     ///

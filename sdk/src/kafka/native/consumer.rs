@@ -1,6 +1,10 @@
 //! A librdkafka consumer.
 
-use std::{iter, ptr, sync::Arc, time::Duration};
+use std::{
+    iter, ptr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
@@ -13,6 +17,7 @@ use rdkafka::{
 use super::{
     ClientError, ErrorCode, ListEntry, MessageRef,
     client::create,
+    commit::CommitQueue,
     entries,
     event::Event,
     groups::{error, text},
@@ -24,8 +29,9 @@ use super::{
 
 /// A consumer with a `group.id`. Dropping it closes it, which blocks until it has left its group.
 pub(in crate::kafka) struct Consumer<C: RebalanceHandler> {
-    /// Dropped before the client.
+    // Both are dropped before the client.
     events: Queue,
+    commits: Mutex<CommitQueue>,
     client: Client<C>,
 }
 
@@ -60,7 +66,7 @@ impl<C: RebalanceHandler> FromClientConfigAndContext<C> for Consumer<C> {
         if queue.is_null() {
             return Err(KafkaError::ClientCreation("a consumer needs a group.id".to_owned()));
         }
-        Ok(Self { events: Queue(queue), client })
+        Ok(Self { events: Queue(queue), commits: Mutex::default(), client })
     }
 }
 
@@ -71,6 +77,10 @@ impl<C: RebalanceHandler> Consumer<C> {
 
     pub(in crate::kafka) fn context(&self) -> &Arc<C> {
         self.client.context()
+    }
+
+    pub(in crate::kafka) fn commits(&self) -> MutexGuard<'_, CommitQueue> {
+        self.commits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Serves at most one event, and passes a message to `read`. `None` unless the event was a message or an error.

@@ -1,6 +1,6 @@
 //! Partition lists, and requests about them that answer within a limit.
 
-use std::{ffi::CString, ptr, slice, time::Duration};
+use std::{ffi::CString, slice, time::Duration};
 
 use rdkafka::{
     Offset, TopicPartitionList,
@@ -10,7 +10,7 @@ use rdkafka::{
 use super::{
     ErrorCode,
     record::bytes_at,
-    request::{ANSWER_GRACE, Options, Queue, succeeded},
+    request::{ANSWER_GRACE, Options, Queue},
     still::while_still,
     sys,
 };
@@ -66,34 +66,6 @@ pub(super) unsafe fn entry(element: *const sys::rd_kafka_topic_partition_t) -> L
             metadata: std::str::from_utf8(metadata).map(str::to_owned).unwrap_or_default(),
             error: ErrorCode::read(&raw const (*element).err),
         }
-    }
-}
-
-/// A commit on its way. Must be dropped before the client that it was begun with.
-pub(in crate::kafka) struct Commit(Queue);
-
-/// Begins to commit a list. The crate's synchronous commit has no limit, and reports success when only some of the
-/// partitions failed; of its asynchronous one nobody learns how it ended.
-pub(in crate::kafka) fn commit<C: ClientContext>(
-    client: &Client<C>,
-    list: &TopicPartitionList,
-) -> Result<Commit, ErrorCode> {
-    let queue = Queue::new(client);
-    // SAFETY: client, list and queue are alive; the list is copied by the call. Without a callback the answer is an
-    // event on `queue`, and an operation under way holds its own reference to the queue.
-    let started = unsafe {
-        sys::rd_kafka_commit_queue(client.native_ptr(), list.ptr(), queue.0, None, ptr::null_mut())
-    };
-    succeeded(started)?;
-    Ok(Commit(queue))
-}
-
-impl Commit {
-    /// Waits for the answer, which is for each partition apart; `None` when there is none within `limit`.
-    pub(in crate::kafka) fn answer(&self, limit: Duration) -> Option<Result<Vec<ListEntry>, ErrorCode>> {
-        let event = self.0.event(limit)?.checked();
-        // SAFETY: the list is null or belongs to the event, which is alive.
-        Some(event.map(|event| unsafe { raw_entries(sys::rd_kafka_event_topic_partition_list(event.0)) }))
     }
 }
 

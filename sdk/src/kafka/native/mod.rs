@@ -7,6 +7,7 @@
 mod acls;
 mod client;
 mod code;
+mod commit;
 mod consumer;
 mod create;
 mod event;
@@ -46,10 +47,7 @@ pub(super) use self::{
     fence_acls::FenceAcl,
     groups::{describe_group, is_member},
     inventory::{group_names, inspect_group},
-    list::{
-        Commit, End, ListEntry, LogEnds, ask_log_ends, commit, entries, known_log_end, known_log_start,
-        position,
-    },
+    list::{End, ListEntry, LogEnds, ask_log_ends, entries, known_log_end, known_log_start, position},
     metadata::{PartitionMetadata, TopicOverview, broker_ids, topic_names, topic_overview, topic_partitions},
     positions::{group_positions, set_group_positions},
     produce::{Freight, FreightProducer, Outline, Rejected, Report},

@@ -166,3 +166,24 @@ fn a_commit_on_its_way_holds_up_neither_the_next_nor_the_end() {
     member.client.begin_commit(&[at(0, 51)]).unwrap();
     member.client.close();
 }
+
+#[test]
+fn a_retried_commit_does_not_overwrite_a_newer_one() {
+    for is_synchronous in [true, false] {
+        let cluster = cluster_with("orders", 2);
+        let mut member = Member::join(&cluster, "orders", Listener::passive());
+        member.hold(2);
+        cluster.fail_requests(Api::OffsetCommit, &[BrokerError::CoordinatorLoading]);
+        // Partition 1 shows when the retry has arrived.
+        member.client.begin_commit(&[at(0, 38), at(1, 1)]).unwrap();
+        if is_synchronous {
+            member.client.commit(&[at(0, 39)]).unwrap();
+        } else {
+            member.client.begin_commit(&[at(0, 39)]).unwrap();
+        }
+        answered(&mut member).unwrap();
+        member.poll_until("the retry arrives", |_| committed(&cluster, "orders").len() == 2);
+        assert_eq!(committed(&cluster, "orders"), [at(0, 39), at(1, 1)]);
+        member.client.close();
+    }
+}
