@@ -4,6 +4,7 @@
 //! are arguments, outcomes are values. `clippy.toml` beside this crate's manifest keeps it so. The drivers in
 //! `zms-sdk` feed these machines and carry out what they answer.
 
+pub mod assignor;
 pub mod backoff;
 mod consume_from;
 pub mod flow;

@@ -1,6 +1,7 @@
 //! Drives one client: keeps it on the cluster that the route names. It goes to another one by itself when the route was
 //! changed by hand.
 
+mod assignor;
 mod detour;
 mod failing;
 mod last;
@@ -19,7 +20,10 @@ use tokio::sync::watch;
 use tracing::warn;
 use zms_core::{migration::Guest, name::ClusterName, route::GroupRoute};
 
-use self::replacement::Replacement;
+use self::{
+    assignor::{AssignorCheck, AssignorHints},
+    replacement::Replacement,
+};
 use super::{
     closing::Closers,
     context::{Context, Phase},
@@ -36,7 +40,10 @@ use super::{
     route_feed::RouteFeed,
     switch::Departure,
 };
-use crate::engine::port::{Engine, FailureKind};
+use crate::{
+    engine::port::{Engine, EngineError, FailureKind},
+    routing::PeerReader,
+};
 
 /// How often the order to stop and the route are looked at while no client is open.
 const LOOK: Duration = Duration::from_millis(50);
@@ -61,6 +68,7 @@ pub(super) struct Driver {
     /// Clients in a row that failed for good.
     fatalities: u32,
     replacement: Option<Replacement>,
+    assignor_hints: Arc<AssignorHints>,
 }
 
 pub(super) enum Station {
@@ -99,6 +107,15 @@ pub(super) struct Joined {
     observer: Option<Observer>,
     detour: Option<detour::DetourProbe>,
     next_reading: Instant,
+    assignor: AssignorCheck,
+    /// The start offsets that the client was opened with, for a successor with another assignor.
+    heritage: Option<Vec<i64>>,
+}
+
+impl Joined {
+    fn failure(&self) -> Option<(&EngineError, Instant)> {
+        self.assignor.failure().or_else(|| self.member.failure())
+    }
 }
 
 impl Driver {
@@ -107,6 +124,7 @@ impl Driver {
         engine: Arc<dyn Engine>,
         (options, plan): (Options, Plan),
         mut route: watch::Receiver<Arc<GroupRoute>>,
+        peers: Option<PeerReader>,
     ) -> Self {
         let latest = Arc::clone(&route.borrow_and_update());
         let (itinerary, closers) = (Itinerary::default(), Closers::default());
@@ -122,13 +140,15 @@ impl Driver {
             pools: Vec::new(),
             fatalities: 0,
             replacement: None,
+            assignor_hints: Arc::new(AssignorHints::new(peers)),
         }
     }
 
     /// The same for a second client.
     pub(super) fn beside(&self, context: Arc<Context>, route: watch::Receiver<Arc<GroupRoute>>) -> Self {
         let (options, plan) = (self.options.clone(), self.plan.clone());
-        Self::new(context, Arc::clone(&self.engine), (options, plan), route)
+        let assignor_hints = Arc::clone(&self.assignor_hints);
+        Self { assignor_hints, ..Self::new(context, Arc::clone(&self.engine), (options, plan), route, None) }
     }
 
     /// Nothing is open yet.
@@ -169,6 +189,9 @@ impl Driver {
             self.context.stop.wait(LOOK);
             return Station::Away(away);
         }
+        if !self.choose_assignor(&mut away) {
+            return Station::Away(away);
+        }
         let pool = match away.pool.take() {
             Some(pool) => Ok(*pool),
             None => self.context.crew.start(&self.plan).map_err(|e| format!("no thread for a worker: {e}")),
@@ -194,6 +217,8 @@ impl Driver {
                     observer: None,
                     detour: None,
                     next_reading: now,
+                    assignor: AssignorCheck::new(away.negotiation),
+                    heritage: away.heritage,
                 }))
             }
             Err(reason) => self.refused(away, reason),
@@ -220,7 +245,10 @@ impl Driver {
         if joined.member.holdings.new_topic_id.get().is_some() {
             return self.reopen_on_new_topic(joined.member);
         }
-        if joined.member.holdings.is_joined() {
+        if self.check_assignor(&mut joined) {
+            return self.rejoin(*joined);
+        }
+        if joined.member.holdings.is_joined() && !joined.member.is_rejected() {
             // First, so that whoever waited for it finds it healthy.
             self.context.view().has_run = true;
             self.context.enter(Phase::Running);
@@ -279,7 +307,7 @@ impl Driver {
         let now = Instant::now();
         if let Station::Joined(joined) = station {
             let Member { route, holdings, .. } = &joined.member;
-            let error = joined.member.failure();
+            let error = joined.failure();
             // A failure of the client before lasts until this one has its place.
             if error.is_some() || holdings.is_joined() {
                 self.context.supervision.watch(&route.cluster.name, error, now);
@@ -298,7 +326,7 @@ impl Driver {
         if let Station::Joined(joined) = station {
             let rejected = self.replacement.as_ref().and_then(Replacement::failure);
             view.unused_settings = rejected.or_else(|| joined.refused_settings.clone());
-            view.failure = joined.member.failure().map(|(error, _)| error.to_string());
+            view.failure = joined.failure().map(|(error, _)| error.to_string());
         }
         if holdings.is_some_and(|holdings| holdings.is_joined()) {
             (view.has_run, view.without) = (true, None);

@@ -15,7 +15,7 @@ use super::{
     mode::ModeOptions,
     stop::Deadline,
 };
-use crate::{engine::port::Engine, registry::port::BoxFuture};
+use crate::{engine::port::Engine, registry::port::BoxFuture, routing::PeerReader};
 
 /// What a subscription begins with.
 pub(crate) struct Enrolment {
@@ -31,6 +31,8 @@ pub(crate) struct Enrolment {
     pub(crate) dead_letters: Option<Arc<dyn DeadLetters>>,
     /// Since when the registry is away; `None` where there is none to ask.
     pub(crate) registry: Option<RegistryAway>,
+    /// Reads the group's registrations; `None` without a registry or a group.
+    pub(crate) peers: Option<PeerReader>,
     /// Kept until the group is left.
     pub(crate) membership: Box<dyn Membership>,
 }

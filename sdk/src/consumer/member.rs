@@ -80,6 +80,8 @@ pub(super) struct Member {
     commits: Rounds,
     questions: Timer,
     polls: Streak,
+    /// The revision of the assignment at which the coordinator last rejected the client's assignors.
+    rejected_at: Option<u64>,
     recovery: Timer,
     poll_limit: Duration,
     /// Whether the last poll brought records.
@@ -112,6 +114,7 @@ impl Member {
             commits: Rounds::new(now + limits.commit_interval),
             questions: Timer::new(now),
             polls: Streak::default(),
+            rejected_at: None,
             recovery: Timer::new(now),
             poll_limit: IDLE_POLL,
             fetched: false,
@@ -130,6 +133,11 @@ impl Member {
     /// What the client reports now, if it reports errors, and since when.
     pub(super) fn failure(&self) -> Option<(&EngineError, Instant)> {
         self.polls.present()
+    }
+
+    /// Whether the coordinator has rejected the client's assignors since its last assignment.
+    pub(super) fn is_rejected(&self) -> bool {
+        self.rejected_at == Some(self.holdings.revision())
     }
 
     /// One turn: fetch, hand over, set what flows, commit what is due. An error means that the client is useless.
@@ -243,6 +251,10 @@ impl Member {
     fn note(&mut self, polled: Result<(), EngineError>) -> Result<(), EngineError> {
         let (group, cluster) = (&self.route.group, &self.route.cluster.name);
         if let Err(error) = &polled {
+            if error.is_assignor_mismatch() {
+                self.rejected_at = Some(self.holdings.revision());
+                return Ok(());
+            }
             self.holdings.books.stats.poll_errors.one();
             if matches!(error.kind, FailureKind::Fatal | FailureKind::Fenced) {
                 return polled;

@@ -37,6 +37,7 @@ mod driver;
 mod enrolment;
 mod error;
 mod error_chain;
+mod group_lookup;
 mod health;
 mod holdings;
 mod inspect;

@@ -51,8 +51,10 @@ impl Subscriber {
     }
 
     /// How the group shares its partitions, `partition.assignment.strategy`; the same for all its members. Wins over the
-    /// registry. Default [`AssignmentStrategy::CooperativeSticky`]. Not together with `group.protocol=consumer`, where
-    /// the broker decides.
+    /// registry. Not together with `group.protocol=consumer`, where the broker decides.
+    ///
+    /// By default a consumer uses the assignor of the group's live members. A new group gets
+    /// [`AssignmentStrategy::Range`] if its entry is in ZMS's format, and [`AssignmentStrategy::CooperativeSticky`] otherwise.
     #[must_use]
     pub fn assignment(self, strategy: AssignmentStrategy) -> Self {
         self.property("partition.assignment.strategy", strategy.as_str())

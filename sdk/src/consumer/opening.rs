@@ -8,6 +8,7 @@ use std::{
 
 use tracing::warn;
 use zms_core::{
+    assignor::{ASSIGNOR_PROPERTY, Negotiation},
     backoff::Backoff,
     property::{Scope, screen},
     route::GroupRoute,
@@ -17,6 +18,7 @@ use super::{
     alone::AloneClient,
     context::Context,
     delivery::Origin,
+    group_lookup::GroupLookup,
     holdings::Holdings,
     mode::Mode,
     moving::{arrival_on, place_on, start_after_copy},
@@ -42,6 +44,10 @@ pub(super) struct Away {
     pub(super) heritage: Option<Vec<i64>>,
     /// The workers for this topic on this cluster.
     pub(super) pool: Option<Box<Pool>>,
+    /// The choice of assignor, unless one is configured.
+    pub(super) negotiation: Option<Box<Negotiation>>,
+    /// The lookup that precedes the first choice.
+    pub(super) lookup: Option<GroupLookup>,
     pub(super) since: Instant,
     pub(super) failures: u32,
     pub(super) not_before: Instant,
@@ -64,6 +70,8 @@ impl Away {
             resumes: false,
             heritage: None,
             pool: None,
+            negotiation: None,
+            lookup: None,
             since: now,
             failures: 0,
             not_before: now,
@@ -119,7 +127,12 @@ impl Away {
         {
             warn!(group = %route.group, %dropped, "the registry has a consumer setting that is not used");
         }
-        let spec = consumer_spec(route, options, &mode)?;
+        let mut spec = consumer_spec(route, options, &mode)?;
+        // Engines default to the cooperative assignor.
+        if let Some(eager) = self.negotiation.as_deref().map(Negotiation::assignor).filter(|it| it.is_eager())
+        {
+            spec.properties.push((ASSIGNOR_PROPERTY.to_owned(), eager.offer().to_owned()));
+        }
         let holdings =
             Holdings::new(origin, Arc::clone(&context.books), policy, max_poll_interval(&spec.properties));
         let holdings = Arc::new(holdings);

@@ -49,6 +49,7 @@ impl Subscriber {
                 answering: None,
                 dead_letters: None,
                 registry: None,
+                peers: None,
                 membership: Box::new(()),
             })
         }))
@@ -324,7 +325,7 @@ fn begin(
     portion: Portion,
     runner: Arc<dyn Runner>,
 ) -> Result<Subscription, SubscribeError> {
-    let Enrolment { group, engine, route, answering, dead_letters, registry, membership } = enrolment;
+    let Enrolment { group, engine, route, answering, dead_letters, registry, peers, membership } = enrolment;
     let workers =
         options.check().map_err(|reason| SubscribeError::Option { group: group.clone(), reason })?;
     engine
@@ -361,7 +362,7 @@ fn begin(
     let context = Arc::new(Context::new(Arc::new(books), Arc::new(crew), &first, registry));
     membership.began(Ending(Arc::clone(&context)));
     let drop_limit = options.drain_limit * 2;
-    let driver = Driver::new(Arc::clone(&context), engine, (options, plan), route);
+    let driver = Driver::new(Arc::clone(&context), engine, (options, plan), route, peers);
     let home = Home::new(driver, answering);
     let last = ClosedAtLast::of(&context);
     thread::Builder::new()

@@ -50,7 +50,8 @@ impl Subscription {
     /// Dropping the future changes nothing; it may be called again.
     ///
     /// # Errors
-    /// [`NotReady`] when the client cannot be opened as things are, or the subscription has ended.
+    /// [`NotReady`] when the client cannot be opened as things are, it shares no assignor with the group's members, or
+    /// the subscription has ended.
     pub async fn ready(&self) -> Result<(), NotReady> {
         self.awaited.store(true, Relaxed);
         let group = || self.context.group.clone();

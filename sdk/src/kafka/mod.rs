@@ -15,6 +15,7 @@ mod control;
 mod error;
 mod features;
 mod fetch_error;
+mod group;
 mod identity;
 mod intake;
 mod leaving;
@@ -44,8 +45,8 @@ use self::tokens::Tokens;
 use crate::engine::{
     moving::{HistoryCopier, MoveClient, MoveEngine},
     port::{
-        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, OpenError,
-        ProducerClient, ProducerSpec,
+        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError,
+        GroupDescription, OpenError, ProducerClient, ProducerSpec,
     },
 };
 
@@ -117,6 +118,14 @@ impl Engine for KafkaEngine {
 
     fn probe_consumer(&self, spec: &ConsumerSpec, timeout: Duration) -> Result<(), EngineError> {
         probe::consumer(spec, &self.tokens, timeout)
+    }
+
+    fn describe_group(
+        &self,
+        spec: &ConsumerSpec,
+        timeout: Duration,
+    ) -> Result<Option<GroupDescription>, EngineError> {
+        group::describe(spec, &self.tokens, timeout).map(Some)
     }
 
     fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {

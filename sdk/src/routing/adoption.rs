@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use zms_core::{path::MIGRATIONS, route::ChangeId};
+use zms_core::{meta::Format, path::MIGRATIONS, route::ChangeId};
 
 use super::{
+    peers::group_format,
     refusal::{Complaint, Refusal},
     route::{Resolution, Route},
 };
@@ -20,6 +21,7 @@ pub(super) struct Adoption {
     /// A move of the topic is running.
     moving: bool,
     complaint: Option<Complaint>,
+    pub(super) group_format: Option<Format>,
 }
 
 /// A node's state.
@@ -84,6 +86,7 @@ impl Adoption {
         self.route = Some(resolution.route.clone());
         self.moving = resolution.moving;
         self.complaint = None;
+        self.group_format = group_format(&resolution.nodes);
     }
 
     fn stamp(&self, path: &str) -> Option<Stamp> {

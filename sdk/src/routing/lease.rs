@@ -5,7 +5,9 @@ use std::{fmt, sync::Arc};
 use tokio::sync::{oneshot, watch};
 use zms_core::route::GroupRoute;
 
-use super::{chance::random, entry::Entry, reconcile::RETRY, router::Router, voice::Voice};
+use super::{
+    chance::random, entry::Entry, peers::PeerReader, reconcile::RETRY, router::Router, voice::Voice,
+};
 use crate::registry::port::RegistryError;
 
 /// The use of a topic. Dropping it leaves the registry: the sink gets no further route and takes no more sends, and when
@@ -41,6 +43,10 @@ impl GroupLease {
     pub(super) fn new(lease: Lease) -> Option<Self> {
         let (routes, voice) = (lease.entry().subject.routes()?, Arc::clone(&lease.entry().voice));
         Some(Self { routes, voice, lease })
+    }
+
+    pub(crate) fn peers(&self) -> PeerReader {
+        PeerReader::new(&self.lease.router, &self.lease.entry)
     }
 }
 

@@ -11,6 +11,7 @@ mod error;
 mod first;
 mod interests;
 mod lease;
+mod peers;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod probe;
@@ -33,6 +34,7 @@ pub use counters::RoutingCounters;
 pub(crate) use counters::{EntryInspection, RoutingInspection};
 pub use error::ResolveError;
 pub(crate) use lease::{GroupLease, TopicLease};
+pub(crate) use peers::PeerReader;
 pub(crate) use router::Router;
 pub(crate) use secrets::Secrets;
 pub(crate) use voice::Voice;

@@ -270,7 +270,7 @@ impl Zms {
         let registration =
             RegistrationData { proto: COPY_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
         let lease = self.inner.router.member(&group, registration).await?;
-        let route = lease.routes.clone();
+        let (route, peers) = (lease.routes.clone(), Some(lease.peers()));
         let answering =
             Some(Answering { voice: Arc::clone(&lease.voice), runtime: Handle::current(), broadcast });
         let engine = Arc::clone(&self.inner.engine);
@@ -278,7 +278,7 @@ impl Zms {
         let membership = Box::new(Place { seat, _lease: lease });
         let registry = Some(self.registry_away());
         let dead_letters = Some(dead_letters);
-        Ok(Enrolment { group, engine, route, answering, dead_letters, registry, membership })
+        Ok(Enrolment { group, engine, route, answering, dead_letters, registry, peers, membership })
     }
 
     async fn attend(&self, topic: &str) -> Result<Enrolment, SubscribeError> {
@@ -294,7 +294,7 @@ impl Zms {
         let dead_letters = Some(dead_letters);
         // No move waits for such a reader.
         let answering = None;
-        Ok(Enrolment { group, engine, route, answering, dead_letters, registry, membership })
+        Ok(Enrolment { group, engine, route, answering, dead_letters, registry, peers: None, membership })
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use tracing::error;
-use zms_core::route::GroupRoute;
+use zms_core::{assignor::ASSIGNOR_PROPERTY, route::GroupRoute};
 
 use super::{Driver, Station};
 use crate::consumer::{
@@ -24,7 +24,6 @@ use crate::consumer::{
 };
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
-const ASSIGNOR: &str = "partition.assignment.strategy";
 
 /// New settings that have not worked yet.
 pub(super) struct Replacement {
@@ -173,5 +172,5 @@ fn with_settings_of(source: &GroupRoute, route: &GroupRoute) -> Arc<GroupRoute> 
 /// group from ever changing it.
 fn can_roll_back(previous: &GroupRoute, next: &GroupRoute) -> bool {
     Relation::of(previous, next) == Relation::Reopen
-        && previous.consumer.get(ASSIGNOR) == next.consumer.get(ASSIGNOR)
+        && previous.consumer.get(ASSIGNOR_PROPERTY) == next.consumer.get(ASSIGNOR_PROPERTY)
 }

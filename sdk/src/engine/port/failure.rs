@@ -50,3 +50,10 @@ pub struct EngineError {
     /// The client library's words, with its error code.
     pub reason: String,
 }
+
+impl EngineError {
+    /// Whether the coordinator rejected a consumer that shares no assignor with the group's members.
+    pub(crate) fn is_assignor_mismatch(&self) -> bool {
+        self.kind == FailureKind::Unsuited && self.reason.starts_with("InconsistentGroupProtocol")
+    }
+}

@@ -15,7 +15,7 @@ use zms_core::{
     route::ClusterSpec,
 };
 
-pub use zms_core::progress::TopicId;
+pub use zms_core::{assignor::GroupDescription, progress::TopicId};
 
 pub use self::{
     admin::{BrokerSettings, ClusterAdmin, GroupMember, NewTopic, TopicInfo},
@@ -76,6 +76,19 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// [`EngineError`] with the reason why such a consumer would not work now.
     fn probe_consumer(&self, _spec: &ConsumerSpec, _timeout: Duration) -> Result<(), EngineError> {
         Ok(())
+    }
+
+    /// Blocking: describes a consumer's group without joining it, so that the consumer can choose its assignor. Returns
+    /// `None` if the engine does not support this.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the coordinator denies the request or does not respond in time.
+    fn describe_group(
+        &self,
+        _spec: &ConsumerSpec,
+        _timeout: Duration,
+    ) -> Result<Option<GroupDescription>, EngineError> {
+        Ok(None)
     }
 
     /// Opens a handle for questions and administration.

@@ -9,6 +9,7 @@ use std::{
 };
 
 use zms_core::{
+    assignor::{ASSIGNOR_PROPERTY, Assignor, MIGRATION_CLIENT_ID},
     name::{GroupName, TopicName},
     progress::{Progress, StartTag},
 };
@@ -62,11 +63,15 @@ impl KafkaMoves {
     fn member_of(&self, topic: &TopicName, group: &GroupName) -> ConsumerSpec {
         ConsumerSpec {
             cluster: Arc::new(self.cluster.clone()),
-            client_id: "zms-move".to_owned(),
+            client_id: MIGRATION_CLIENT_ID.to_owned(),
             group: group.clone(),
             topic: topic.clone(),
             membership: Membership::Group,
-            properties: vec![("session.timeout.ms".to_owned(), SESSION.to_owned())],
+            properties: vec![
+                ("session.timeout.ms".to_owned(), SESSION.to_owned()),
+                // A Java consumer that joins meanwhile would not survive a rejection. SDK consumers retry.
+                (ASSIGNOR_PROPERTY.to_owned(), Assignor::Range.offer().to_owned()),
+            ],
         }
     }
 }
@@ -84,7 +89,12 @@ fn joined(
                 format!("{} of {partitions} partitions were assigned in time", assigned.held().len());
             return Err(failure(FailureKind::Unreachable, reason));
         }
-        member.poll(left.min(Duration::from_millis(100)), 0, &mut Vec::new())?;
+        match member.poll(left.min(Duration::from_millis(100)), 0, &mut Vec::new()) {
+            Err(error) if error.is_assignor_mismatch() => {
+                return Err(failure(FailureKind::Superseded, "a consumer has joined the group meanwhile"));
+            }
+            polled => polled?,
+        }
     }
     Ok(())
 }

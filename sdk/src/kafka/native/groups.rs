@@ -14,7 +14,7 @@ use super::{
     request::{ANSWER_GRACE, Options, Queue},
     sys,
 };
-use crate::engine::port::GroupMember;
+use crate::engine::port::{GroupDescription, GroupMember};
 
 /// The live members of a group of either protocol, with their partitions of `topic`. A missing group has none.
 pub(in crate::kafka) fn describe_group<C: ClientContext>(
@@ -25,6 +25,24 @@ pub(in crate::kafka) fn describe_group<C: ClientContext>(
 ) -> Result<Vec<GroupMember>, ErrorCode> {
     // SAFETY: the description is alive during the closure.
     with_description(client, group, limit, |group| unsafe { members(group, topic) })
+}
+
+/// The assignor and the members of a group. A missing group has neither.
+pub(in crate::kafka) fn describe_protocol<C: ClientContext>(
+    client: &Client<C>,
+    group: &str,
+    timeout: Duration,
+) -> Result<GroupDescription, ErrorCode> {
+    with_description(client, group, timeout, |group| {
+        // SAFETY: the description is alive during the closure.
+        let (assignor, members) = unsafe {
+            (text(sys::rd_kafka_ConsumerGroupDescription_partition_assignor(group)), members(group, None))
+        };
+        let mut description = GroupDescription::default();
+        description.assignor = Some(assignor).filter(|name| !name.is_empty());
+        description.client_ids = members.into_iter().map(|member| member.client_id).collect();
+        description
+    })
 }
 
 /// Passes a group's description to `read`. Returns the default value for a missing group.

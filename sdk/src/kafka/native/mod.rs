@@ -45,7 +45,7 @@ pub(super) use self::{
     create::create_topic,
     event::ClientError,
     fence_acls::FenceAcl,
-    groups::{describe_group, is_member},
+    groups::{describe_group, describe_protocol, is_member},
     inventory::{group_names, inspect_group},
     list::{End, ListEntry, LogEnds, ask_log_ends, entries, known_log_end, known_log_start, position},
     metadata::{PartitionMetadata, TopicOverview, broker_ids, topic_names, topic_overview, topic_partitions},

@@ -1,0 +1,80 @@
+//! Reads which kinds of consumers share a group, for the choice of its assignor.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak, mpsc::sync_channel},
+    time::Duration,
+};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::sync::Mutex;
+use zms_core::{
+    assignor::Peer,
+    meta::{Format, GroupMeta},
+    path::GROUPS,
+};
+
+use super::{entry::Entry, router::Router, snapshot::Nodes};
+use crate::registry::port::RegistryError;
+
+const CONCURRENT_READS: usize = 16;
+
+/// Registrations by node name. The kind of a registered consumer never changes, so each node is read once.
+type KnownPeers = BTreeMap<String, Option<Peer>>;
+
+/// Blocking access to a group's entry and registrations. Must not be used on an async thread.
+pub(crate) struct PeerReader {
+    router: Weak<Router>,
+    entry: Weak<Entry>,
+    known: Arc<Mutex<KnownPeers>>,
+}
+
+impl PeerReader {
+    pub(super) fn new(router: &Arc<Router>, entry: &Arc<Entry>) -> Self {
+        Self { router: Arc::downgrade(router), entry: Arc::downgrade(entry), known: Arc::default() }
+    }
+
+    /// The format of the adopted entry, which may come from the snapshot.
+    pub(crate) fn format(&self) -> Option<Format> {
+        self.entry.upgrade()?.adoption.blocking_lock().group_format
+    }
+
+    /// The registered consumers, or `None` if the registry does not list them in time.
+    pub(crate) fn peers(&self, timeout: Duration) -> Option<Vec<Peer>> {
+        let router = self.router.upgrade().filter(|router| router.away_since().is_none())?;
+        let path = self.entry.upgrade()?.subject.path();
+        let mut known = Arc::clone(&self.known).try_lock_owned().ok()?;
+        let (sender, receiver) = sync_channel(1);
+        router.runtime.clone().spawn(async move {
+            match list(&router, &path, &known).await {
+                Ok(listed) => {
+                    *known = listed;
+                    drop(sender.try_send(known.values().flatten().copied().collect()));
+                }
+                Err(error) => tracing::debug!(path, %error, "cannot list the group's registrations"),
+            }
+        });
+        receiver.recv_timeout(timeout).ok()
+    }
+}
+
+async fn list(router: &Router, path: &str, known: &KnownPeers) -> Result<KnownPeers, RegistryError> {
+    let _permit = router.calls.acquire().await;
+    let names = router.registry.children(path).await?.unwrap_or_default();
+    let classify = |name: String| async move {
+        if let Some(peer) = known.get(&name) {
+            return Ok(Some((name, *peer)));
+        }
+        let node = router.registry.read(&format!("{path}/{name}")).await?;
+        Ok(node.map(|node| (name, Peer::of(&node.data))))
+    };
+    let listed: Result<Vec<_>, RegistryError> =
+        stream::iter(names).map(classify).buffer_unordered(CONCURRENT_READS).try_collect().await;
+    Ok(listed?.into_iter().flatten().collect())
+}
+
+/// The format of the group entry among the nodes of a route.
+pub(super) fn group_format(nodes: &Nodes) -> Option<Format> {
+    let (path, node) = nodes.iter().find(|(path, _)| path.starts_with(GROUPS))?;
+    Some(GroupMeta::parse(path, &node.as_ref()?.data).ok()??.format())
+}
