@@ -7,13 +7,18 @@ use tokio::{
     sync::Mutex,
     time::{Instant, sleep},
 };
+use zms_core::assignor::ASSIGNOR_PROPERTY;
 use zms_sdk::{
     ClusterName, GroupName,
     admin::{Admin, GroupMeta, LiveClient, absent_consumers},
     engine::port::{ClusterAdmin, FailureKind, GroupMember},
 };
 
-use super::{estate::Estate, finding::Finding};
+use super::{
+    assignor::LiveGroup,
+    estate::Estate,
+    finding::{Finding, Severity},
+};
 use crate::{
     context::{ask, open_cluster},
     failure::Failure,
@@ -47,13 +52,35 @@ enum Connection {
 }
 
 impl Comparison<'_> {
-    /// Repeats the comparison until the timeout, because a consumer registers before it joins.
     async fn group(&self, name: &str) -> Option<Finding> {
         let (group, meta) = (GroupName::new(name).ok()?, self.estate.group(name)?);
-        let subject = format!("group {name}");
+        match self.compare(&group, meta).await {
+            Some(absent) if absent.severity == Severity::Error => {
+                let Some(live) = self.live_group(&group, meta).await else { return Some(absent) };
+                Some(live.explain(absent, &self.admin.members(&group).await.unwrap_or_default()))
+            }
+            None if meta.consumer.contains_key(ASSIGNOR_PROPERTY) => {
+                self.live_group(&group, meta).await?.check_setting()
+            }
+            other => other,
+        }
+    }
+
+    /// Other checks report a cluster or a group that cannot be read.
+    async fn live_group<'a>(&self, group: &'a GroupName, meta: &'a GroupMeta) -> Option<LiveGroup<'a>> {
+        self.members(&meta.cluster, group, meta).await.ok().filter(|members| !members.is_empty())?;
+        let _connection = self.clusters.get(meta.cluster.as_str())?.lock().await;
+        LiveGroup::describe(group, meta, self.estate.cluster(meta.cluster.as_str())?, self.timeout)
+            .await
+            .ok()?
+    }
+
+    /// Repeats the comparison until the timeout, because a consumer registers before it joins.
+    async fn compare(&self, group: &GroupName, meta: &GroupMeta) -> Option<Finding> {
+        let subject = format!("group {group}");
         let started = Instant::now();
         loop {
-            match self.absent(&group, meta).await.transpose()? {
+            match self.absent(group, meta).await.transpose()? {
                 Ok(_) if started.elapsed() < self.timeout => sleep(POLL_INTERVAL).await,
                 Ok(absent) => {
                     let found = format!(

@@ -1,5 +1,6 @@
 //! `zmsctl doctor`: what is wrong, what it means, what to do.
 
+mod assignor;
 mod estate;
 mod fence;
 mod finding;

@@ -221,7 +221,7 @@ impl Driver {
             );
         }
         format!(
-            "{theirs}, but the registry sets {ours}; run `zmsctl group set {} --consumer {ASSIGNOR_PROPERTY}=`",
+            "{theirs}, but the registry sets {ours}; run `zmsctl group set {} --unset-consumer {ASSIGNOR_PROPERTY}`",
             route.group
         )
     }

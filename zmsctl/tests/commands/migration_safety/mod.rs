@@ -8,7 +8,7 @@ mod preflight;
 mod preflight_access;
 mod recovery;
 mod replicas;
-mod route;
+pub(crate) mod route;
 mod target;
 mod verification;
 mod versions;

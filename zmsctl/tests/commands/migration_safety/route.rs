@@ -15,18 +15,18 @@ use zms_integration_tests::{
 
 use crate::operator::{Ended, Operator, end, interrupt};
 
-pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
-pub(super) const QUICK: &str = "--replica-lag 1s --linger 1s";
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const QUICK: &str = "--replica-lag 1s --linger 1s";
 
 /// A registry with the clusters `a` and `b`. In command lines, `$T` stands for the topic, which is on `a`.
-pub(super) struct Route {
-    pub(super) operator: Operator,
-    pub(super) topic: String,
+pub(crate) struct Route {
+    pub(crate) operator: Operator,
+    pub(crate) topic: String,
 }
 
 impl Route {
     /// `options` are those of `topic create`.
-    pub(super) fn new(a: &KafkaCluster, b: &KafkaCluster, options: &str) -> Self {
+    pub(crate) fn new(a: &KafkaCluster, b: &KafkaCluster, options: &str) -> Self {
         let route = Self::empty();
         route.done(&format!("cluster add a --bootstrap {}", a.direct_bootstrap()));
         route.done(&format!("cluster add b --bootstrap {}", b.direct_bootstrap()));
@@ -34,50 +34,50 @@ impl Route {
         route
     }
 
-    pub(super) fn empty() -> Self {
+    pub(crate) fn empty() -> Self {
         Self { operator: Operator::new(), topic: Shared::unique("route") }
     }
 
     /// Creates the topic with two partitions.
-    pub(super) fn create(&self, cluster: &KafkaCluster, options: &str) {
+    pub(crate) fn create(&self, cluster: &KafkaCluster, options: &str) {
         self.done(&format!("topic create $T --partitions 2 {options}"));
         await_that("the topic exists", || self.replicas(cluster).len() == 2);
     }
 
-    pub(super) fn spawn(&self, line: &str) -> Child {
+    pub(crate) fn spawn(&self, line: &str) -> Child {
         let line = line.replace("$T", &self.topic);
         self.operator.spawn(&line.split_whitespace().collect::<Vec<_>>())
     }
 
-    pub(super) fn run(&self, line: &str) -> Ended {
+    pub(crate) fn run(&self, line: &str) -> Ended {
         end(self.spawn(line))
     }
 
     #[track_caller]
-    pub(super) fn done(&self, line: &str) -> String {
+    pub(crate) fn done(&self, line: &str) -> String {
         self.run(line).expect(0).stdout
     }
 
     /// Runs the first `zmsctl` command that follows a colon in `text`, up to the end of its line.
-    pub(super) fn paste(&self, text: &str) -> Ended {
+    pub(crate) fn paste(&self, text: &str) -> Ended {
         self.run(text.split_once(": zmsctl ").unwrap().1.lines().next().unwrap())
     }
 
-    pub(super) fn start(&self, options: &str) -> Background {
+    pub(crate) fn start(&self, options: &str) -> Background {
         Background(Some(self.spawn(&format!("topic migrate $T --to b {QUICK} {options}"))))
     }
 
-    pub(super) fn migrate(&self, options: &str) -> Ended {
+    pub(crate) fn migrate(&self, options: &str) -> Ended {
         self.start(options).wait()
     }
 
     #[track_caller]
-    pub(super) fn produce(&self, lines: &str) {
+    pub(crate) fn produce(&self, lines: &str) {
         self.operator.feed(&["produce", &self.topic], lines).expect(0);
     }
 
     /// Starts an SDK consumer and waits for its registration.
-    pub(super) fn consume(&self, group: &str) -> Background {
+    pub(crate) fn consume(&self, group: &str) -> Background {
         let consumer = Background(Some(self.spawn(&format!("consume {group}"))));
         await_that("the consumer is registered", || {
             self.done(&format!("clients --group {group}")).contains("zmsctl")
@@ -86,14 +86,14 @@ impl Route {
     }
 
     /// Waits until the migration's status satisfies `holds`.
-    pub(super) fn await_status(&self, holds: impl Fn(&Value) -> bool) {
+    pub(crate) fn await_status(&self, holds: impl Fn(&Value) -> bool) {
         await_that("the migration has the expected status", || {
             holds(&self.run("migrate status $T -o json").json(&[]))
         });
     }
 
     /// The number of replicas of each partition.
-    pub(super) fn replicas(&self, cluster: &KafkaCluster) -> Vec<usize> {
+    pub(crate) fn replicas(&self, cluster: &KafkaCluster) -> Vec<usize> {
         let metadata = admin(cluster).inner().fetch_metadata(None, TIMEOUT).unwrap();
         let topics = metadata.topics().iter().filter(|topic| topic.name() == self.topic);
         topics
@@ -102,7 +102,7 @@ impl Route {
     }
 
     /// The topic's own settings as `name=value`, sorted by name.
-    pub(super) fn overrides(&self, cluster: &KafkaCluster) -> Vec<String> {
+    pub(crate) fn overrides(&self, cluster: &KafkaCluster) -> Vec<String> {
         let admin = admin(cluster);
         let resource = [ResourceSpecifier::Topic(&self.topic)];
         let request = admin.describe_configs(&resource, &AdminOptions::new());
@@ -115,7 +115,7 @@ impl Route {
     }
 
     /// Replaces the topic's own settings with one.
-    pub(super) fn configure(&self, cluster: &KafkaCluster, name: &str, value: &str) {
+    pub(crate) fn configure(&self, cluster: &KafkaCluster, name: &str, value: &str) {
         let (admin, change) =
             (admin(cluster), AlterConfig::new(ResourceSpecifier::Topic(&self.topic)).set(name, value));
         block_on(admin.alter_configs([&change], &AdminOptions::new())).unwrap().remove(0).unwrap();
@@ -124,20 +124,20 @@ impl Route {
 }
 
 /// A process that is killed when dropped.
-pub(super) struct Background(pub(super) Option<Child>);
+pub(crate) struct Background(pub(crate) Option<Child>);
 
 impl Background {
-    pub(super) fn child(&mut self) -> &mut Child {
+    pub(crate) fn child(&mut self) -> &mut Child {
         self.0.as_mut().unwrap()
     }
 
     /// Shuts it down cleanly.
-    pub(super) fn stop(mut self) -> Ended {
+    pub(crate) fn stop(mut self) -> Ended {
         interrupt(self.child());
         self.wait()
     }
 
-    pub(super) fn wait(mut self) -> Ended {
+    pub(crate) fn wait(mut self) -> Ended {
         end(self.0.take().unwrap())
     }
 }
@@ -151,21 +151,21 @@ impl Drop for Background {
     }
 }
 
-pub(super) fn client(cluster: &KafkaCluster) -> ClientConfig {
+pub(crate) fn client(cluster: &KafkaCluster) -> ClientConfig {
     ClientConfig::new().set("bootstrap.servers", cluster.direct_bootstrap()).clone()
 }
 
-pub(super) fn admin(cluster: &KafkaCluster) -> AdminClient<DefaultClientContext> {
+pub(crate) fn admin(cluster: &KafkaCluster) -> AdminClient<DefaultClientContext> {
     client(cluster).create().unwrap()
 }
 
-pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
 }
 
 /// Returns the check with this status whose detail contains `words`.
 #[track_caller]
-pub(super) fn check<'a>(output: &'a Value, status: &str, words: &str) -> &'a Value {
+pub(crate) fn check<'a>(output: &'a Value, status: &str, words: &str) -> &'a Value {
     let mut checks = output["checks"].as_array().unwrap().iter();
     let found =
         checks.find(|check| check["status"] == status && check["detail"].as_str().unwrap().contains(words));

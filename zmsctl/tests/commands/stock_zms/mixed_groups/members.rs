@@ -1,0 +1,147 @@
+//! Starts each kind of consumer in one group.
+
+use std::{
+    process::Stdio,
+    sync::{
+        Arc, LazyLock, Mutex,
+        mpsc::{SyncSender, TryRecvError, sync_channel},
+    },
+    thread,
+    time::Duration,
+};
+
+use rdkafka::{
+    consumer::{BaseConsumer, Consumer},
+    groups::GroupInfo,
+};
+use tokio::runtime::Runtime;
+use zms_integration_tests::{
+    java,
+    services::{KafkaCluster, KafkaVersion, Shared},
+    wait::{LIMIT, await_that},
+};
+use zms_sdk::{
+    Subscriber, Subscription, Zms,
+    registry::{ZooKeeper, ZooKeeperOptions, port::Registry},
+};
+
+use crate::migration_safety::route::{Background, Route, admin, client};
+
+pub(super) static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
+
+/// A topic with four partitions on cluster `a`, and a group of the same name.
+pub(super) struct Group {
+    pub(super) route: Route,
+    pub(super) cluster: &'static KafkaCluster,
+    /// The partition and offset of each handler call of the SDK members.
+    handled: Arc<Mutex<Vec<(i32, i64)>>>,
+}
+
+impl Group {
+    pub(super) fn new(cluster: &'static KafkaCluster, format: &str) -> Self {
+        let route = Route::empty();
+        for line in [
+            &format!("cluster add a --bootstrap {}", cluster.direct_bootstrap()),
+            &format!("cluster add b --bootstrap {}", Shared::get().b().direct_bootstrap()),
+            "topic create $T --cluster a --partitions 4 --register",
+            "group add $T --topic $T",
+        ] {
+            route.done(&format!("{line} --format {format}"));
+        }
+        await_that("the topic exists", || route.replicas(cluster).len() == 4);
+        Self { route, cluster, handled: Arc::default() }
+    }
+
+    pub(super) fn sdk(&self) -> Subscription {
+        self.sdk_with(|subscriber| subscriber)
+    }
+
+    pub(super) fn sdk_with(&self, configure: impl FnOnce(Subscriber) -> Subscriber) -> Subscription {
+        let handled = Arc::clone(&self.handled);
+        RUNTIME.block_on(async {
+            let builder = Zms::builder().zookeeper(&self.route.operator.registry).without_snapshot();
+            let zms = builder.instance(Shared::unique("sdk")).connect().await.unwrap();
+            let subscriber =
+                zms.subscribe(self.route.topic.as_str()).property("heartbeat.interval.ms", "300");
+            let subscription = configure(subscriber).handle_blocking(move |delivery| {
+                handled.lock().unwrap().push((delivery.partition(), delivery.offset()));
+            });
+            subscription.await.unwrap()
+        })
+    }
+
+    /// Starts a plain rdkafka consumer, which leaves when the result is dropped.
+    pub(super) fn rdkafka(&self, assignor: Option<&str>) -> SyncSender<()> {
+        let mut config = client(self.cluster);
+        config.set("group.id", &self.route.topic).set("heartbeat.interval.ms", "300");
+        config.set("auto.offset.reset", "earliest").set("auto.commit.interval.ms", "100");
+        if let Some(assignor) = assignor {
+            config.set("partition.assignment.strategy", assignor);
+        }
+        let consumer: BaseConsumer = config.create().unwrap();
+        consumer.subscribe(&[&self.route.topic]).unwrap();
+        let (guard, dropped) = sync_channel(0);
+        thread::spawn(move || {
+            while dropped.try_recv() == Err(TryRecvError::Empty) {
+                consumer.poll(Duration::from_millis(50));
+            }
+        });
+        guard
+    }
+
+    /// Starts a plain Java consumer, which leaves when it is waited for.
+    pub(super) fn java(&self, version: KafkaVersion, assignors: Option<&str>) -> Background {
+        let mut java = java::command(version, "PlainConsumer");
+        java.args([&self.cluster.direct_bootstrap(), &self.route.topic, &self.route.topic]).args(assignors);
+        Background(Some(java.stdin(Stdio::piped()).spawn().unwrap()))
+    }
+
+    /// Starts a consumer with the registration and the assignor of SDK 0.1.0.
+    pub(super) fn released(&self) -> (ZooKeeper, SyncSender<()>) {
+        (self.register("0.1.0", r#"{"proto":1,"role":"member"}"#), self.rdkafka(Some("cooperative-sticky")))
+    }
+
+    pub(super) fn register(&self, version: &str, data: &'static str) -> ZooKeeper {
+        let path = format!("/zms/consumergroup/{}/10.0.0.1||other||{version}||2026||1", self.route.topic);
+        RUNTIME.block_on(async {
+            let options = ZooKeeperOptions::new(&self.route.operator.registry);
+            let registry = ZooKeeper::connect(options).await.unwrap();
+            registry.register(&path, data.into()).await.unwrap();
+            registry
+        })
+    }
+
+    /// Waits until the coordinator reports a stable group of this size with this assignor.
+    #[track_caller]
+    pub(super) fn await_members(&self, count: usize, assignor: &str) {
+        self.await_group(&format!("{count} members use {assignor}"), |group| match group.state() {
+            "Stable" => group.protocol() == assignor && group.members().len() == count,
+            state => state == "Empty" && count == 0,
+        });
+    }
+
+    pub(super) fn await_first_member(&self) {
+        self.await_group("a member has joined", |group| !matches!(group.state(), "Empty" | "Dead"));
+    }
+
+    #[track_caller]
+    fn await_group(&self, what: &str, holds: impl Fn(&GroupInfo) -> bool) {
+        let admin = admin(self.cluster);
+        await_that(what, || {
+            let list = admin.inner().fetch_group_list(Some(&self.route.topic), LIMIT);
+            list.is_ok_and(|list| list.groups().iter().any(&holds))
+        });
+    }
+
+    pub(super) fn handled(&self) -> Vec<(i32, i64)> {
+        self.handled.lock().unwrap().clone()
+    }
+}
+
+/// Shuts a member down, and asserts that it has never reported a failure.
+#[track_caller]
+pub(super) fn stop(member: &Subscription) {
+    RUNTIME.block_on(member.shutdown(LIMIT)).unwrap();
+    let failure = RUNTIME.block_on(member.failures().next());
+    assert!(failure.is_none(), "{failure:?}");
+}
