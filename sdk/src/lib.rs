@@ -82,6 +82,7 @@ pub mod routing;
 mod secret;
 mod sentences;
 mod serial;
+mod settings;
 mod spares;
 mod statistics;
 #[cfg(feature = "testing")]

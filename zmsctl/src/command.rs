@@ -11,7 +11,7 @@ use crate::{
     context::{Context, Credential},
     doctor,
     failure::{EXIT_CODES, Failure},
-    group, moves, produce,
+    group, moves, produce, settings,
     text::duration,
     top, topic, verify,
     view::{Output, View},
@@ -111,6 +111,9 @@ pub(crate) enum Command {
     /// Moves of topics from one cluster to another; `topic migrate` begins one.
     #[command(subcommand)]
     Migrate(moves::Command),
+    /// Backups of the settings that the ZMS console erases from entries.
+    #[command(subcommand)]
+    Settings(settings::Command),
     /// Configuration files of services.
     #[command(subcommand)]
     Config(config::Command),
@@ -144,6 +147,7 @@ impl Command {
             Self::Topic(command) => command.run(context).await,
             Self::Group(command) => command.run(context).await,
             Self::Migrate(command) => command.run(context).await,
+            Self::Settings(command) => command.run(context).await,
             Self::Config(command) => Ok(command.run()),
             Self::Clients(args) => args.run(&context.admin().await?).await,
             Self::Top(args) => args.run(context).await,

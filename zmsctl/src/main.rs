@@ -25,6 +25,7 @@ mod live;
 mod moves;
 mod print;
 mod produce;
+mod settings;
 mod signal;
 #[cfg(test)]
 mod tests;

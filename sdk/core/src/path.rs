@@ -10,6 +10,8 @@ pub const TOPICS: &str = "/zms/topic";
 pub const GROUPS: &str = "/zms/consumergroup";
 /// The parent of all records of moves.
 pub const MIGRATIONS: &str = "/zms/migration";
+/// The root of the backups of settings. ZMS neither writes nor lists it.
+pub const SETTINGS: &str = "/zms/settings";
 
 /// The node of a cluster.
 pub fn cluster(name: &ClusterName) -> String {

@@ -32,6 +32,7 @@ mod error;
 mod format;
 mod group;
 pub(crate) mod membership;
+mod settings;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -43,6 +44,7 @@ pub use client::LiveClient;
 pub use cluster::shown_properties;
 pub use error::AdminError;
 pub use membership::absent_consumers;
+pub use settings::{BackupState, UnsyncedEntry};
 pub use zms_core::{
     meta::{
         BrokerKind, ClusterMeta, Format, Gate, GroupMeta, JavaFault, MetaError, StatisticsLogger, TopicMeta,

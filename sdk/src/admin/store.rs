@@ -12,12 +12,15 @@ use zms_core::{
 };
 
 use super::{AdminError, Entry, LiveClient};
-use crate::registry::port::{Op, RegistryError, SharedRegistry};
+use crate::{
+    registry::port::{Op, Registry, RegistryError, SharedRegistry},
+    settings::{self, BackupWrites, ReadError},
+};
 
 /// How often an edit is tried when others change the node in between.
 pub(super) const ATTEMPTS: usize = 8;
 /// Requests under way at a time in a listing.
-const PIPELINED: usize = 64;
+pub(super) const PIPELINED: usize = 64;
 /// The record of a topic that was never moved: something to compare-and-set against.
 const IDLE_RECORD: &str = r#"{"schema":1,"phase":"idle"}"#;
 
@@ -61,6 +64,8 @@ kind!(GroupMeta, "group", path::GROUPS);
 pub(super) struct Found<K> {
     pub(super) meta: K,
     pub(super) version: i32,
+    /// Some settings in `meta` come from the backup.
+    is_restored: bool,
 }
 
 #[derive(Debug)]
@@ -73,13 +78,18 @@ impl Store {
         Self { registry }
     }
 
+    pub(super) fn registry(&self) -> &dyn Registry {
+        &*self.registry
+    }
+
     /// Reads a node; a node without data counts as missing.
     pub(super) async fn find<K: Kind>(&self, name: &str) -> Result<Found<K>, AdminError> {
         let path = K::path(name);
         let missing = || AdminError::Missing { what: K::WHAT, name: name.to_owned() };
         let node = self.registry.read(&path).await?.ok_or_else(missing)?;
-        let meta = K::parse(&path, &node.data)?.ok_or_else(missing)?;
-        Ok(Found { meta, version: node.version })
+        let entry = settings::restore(self.registry(), &path, node).await?;
+        let meta = K::parse(&path, &entry.node.data)?.ok_or_else(missing)?;
+        Ok(Found { meta, version: entry.node.version, is_restored: !entry.erased.is_empty() })
     }
 
     /// All nodes of a kind, by name.
@@ -87,8 +97,13 @@ impl Store {
         let names = self.registry.children(K::ROOT).await?.unwrap_or_default();
         let entries = stream::iter(names).map(|name| async move {
             let path = K::path(&name);
-            let node = self.registry.read(&path).await?;
-            Ok::<_, RegistryError>(node.map(|node| Entry { meta: K::parse(&path, &node.data), name }))
+            let Some(node) = self.registry.read(&path).await? else { return Ok(None) };
+            let meta = match settings::restore(self.registry(), &path, node).await {
+                Ok(entry) => K::parse(&path, &entry.node.data),
+                Err(ReadError::Unreadable(error)) => Err(error),
+                Err(ReadError::Registry(error)) => return Err(error),
+            };
+            Ok(Some(Entry { name, meta }))
         });
         let entries: Vec<Option<Entry<K>>> = entries.buffered(PIPELINED).try_collect().await?;
         Ok(entries.into_iter().flatten().collect())
@@ -197,9 +212,19 @@ impl Store {
         }
     }
 
-    /// All or nothing; `false` if any of it was changed meanwhile. The directory of a node to create is made when it turns out
-    /// to be missing, which it is but once.
+    /// Commits `ops` together with the backups of their entries; `false` if any of it was changed meanwhile.
     pub(super) async fn commit(&self, ops: Vec<Op>) -> Result<bool, AdminError> {
+        let mut writes = BackupWrites::prepare(self.registry(), ops).await?;
+        loop {
+            match self.commit_with_directory(writes.ops.clone()).await {
+                Err(AdminError::Registry(RegistryError::Denied { path })) if writes.skip(&path) => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Creates the directory of a new node if it turns out to be missing.
+    async fn commit_with_directory(&self, ops: Vec<Op>) -> Result<bool, AdminError> {
         let is_directory = |missing: &str| {
             let is_in = |path: &str| path.rsplit_once('/').is_some_and(|(parent, _)| parent == missing);
             ops.iter().any(|op| matches!(op, Op::Create { path, .. } if is_in(path)))
@@ -221,7 +246,7 @@ impl Store {
 pub(super) fn replacement<K: Kind>(name: &str, found: &Found<K>, meta: &K) -> Result<Option<Op>, AdminError> {
     let path = K::path(name);
     let data = encode(&path, meta)?;
-    let is_news = data != found.meta.encode();
+    let is_news = found.is_restored || data != found.meta.encode();
     Ok(is_news.then_some(Op::Set { path, data, version: found.version }))
 }
 

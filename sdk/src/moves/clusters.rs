@@ -28,6 +28,7 @@ use crate::{
     },
     registry::port::SharedRegistry,
     routing::Secrets,
+    settings::SecurityGuard,
 };
 
 /// How long brokers have for one answer.
@@ -47,6 +48,7 @@ pub(super) struct Clusters {
     engine: Arc<dyn MoveEngine>,
     known: Mutex<HashMap<ClusterName, Known>>,
     secrets: Secrets,
+    security: SecurityGuard,
     questions: Semaphore,
     actions: Semaphore,
 }
@@ -65,6 +67,7 @@ impl Clusters {
             engine,
             known: Mutex::default(),
             secrets: Secrets::default(),
+            security: SecurityGuard::default(),
             questions: Semaphore::new(QUESTIONS),
             actions: Semaphore::new(ACTIONS),
         }
@@ -154,6 +157,8 @@ impl Clusters {
         let node = self.registry.read(&path).await.map_err(|error| error.to_string())?;
         let missing = || format!("cluster {cluster} is not in the registry");
         let node = node.ok_or_else(missing)?;
+        let restored = self.security.restore(&*self.registry, &path, node, async { None }).await;
+        let node = restored.map_err(|error| error.to_string())?.node;
         let meta = ClusterMeta::parse(&path, &node.data).map_err(|error| error.to_string())?;
         let described = cluster_spec(cluster, &meta.ok_or_else(missing)?, node.changed);
         let mut spec = described.map_err(|fault| fault.to_string())?.spec;

@@ -15,7 +15,10 @@ use super::{
     groups::{Binding, Groups},
     wake::Wake,
 };
-use crate::registry::port::{Node, RegistryError, SharedRegistry};
+use crate::{
+    registry::port::{Node, RegistryError, SharedRegistry},
+    settings::{self, ReadError},
+};
 
 /// Requests under way at a time.
 const PIPELINED: usize = 32;
@@ -88,7 +91,12 @@ impl<'a> Reader<'a> {
         unreadable: &mut BTreeMap<String, String>,
     ) -> Result<Found<T>, RegistryError> {
         let Some(node) = self.node(&path).await? else { return Ok(Found::Missing) };
-        Ok(match parse(&path, &node.data) {
+        let (parsed, node) = match settings::restore(&**self.registry, &path, node.clone()).await {
+            Ok(entry) => (parse(&path, &entry.node.data), entry.node),
+            Err(ReadError::Unreadable(error)) => (Err(error), node),
+            Err(ReadError::Registry(error)) => return Err(error),
+        };
+        Ok(match parsed {
             Ok(Some(value)) => Found::There(Versioned::new(value, node.version)),
             Ok(None) => Found::Empty(node.version),
             Err(error) => {

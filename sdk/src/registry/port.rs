@@ -171,6 +171,20 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
     /// Creates a persistent node with data in one step, and its missing parents without data.
     fn create<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<(), RegistryError>>;
 
+    /// Creates an empty persistent node with the ACL of the node at `model`. Without that node, and by default, this is
+    /// [`create`](Self::create).
+    fn create_like<'a>(&'a self, path: &'a str, model: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
+        let _ = model;
+        self.create(path, Bytes::new())
+    }
+
+    /// Returns the change that created a node; `None` if the node is missing or, by default, the store cannot tell.
+    /// Without it, an entry that ZMS's console deletes and creates again inherits the settings of the deleted one.
+    fn created<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
+        let _ = path;
+        Box::pin(async { Ok(None) })
+    }
+
     /// Replaces data if the node stands at `version`; the new version.
     fn set<'a>(
         &'a self,

@@ -19,7 +19,10 @@ use super::{
     snapshot::Saved,
     view::{self, NodeSource, Outcome, View},
 };
-use crate::registry::port::{BoxFuture, Node, RegistryError};
+use crate::{
+    registry::port::{BoxFuture, Node},
+    settings::ReadError,
+};
 
 impl Router {
     /// Waits for an entry's first adoption.
@@ -118,7 +121,7 @@ impl Router {
 }
 
 impl NodeSource for Saved<'_> {
-    fn node<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
+    fn node<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, ReadError>> {
         Box::pin(async move { Ok(Saved::node(self, path)) })
     }
 

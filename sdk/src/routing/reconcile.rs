@@ -5,6 +5,7 @@ use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use zms_core::{
     backoff::Backoff,
+    meta::settings::backup_path,
     name::TopicName,
     property::Dropped,
     route::{ChangeId, Source},
@@ -24,6 +25,7 @@ use super::{
 use crate::{
     producer::sink::TopicSink,
     registry::port::{BoxFuture, Node, RegistryError, SessionState},
+    settings::ReadError,
 };
 
 /// How a round ended that the registry answered.
@@ -242,16 +244,30 @@ struct LiveNodes<'a> {
 }
 
 impl NodeSource for LiveNodes<'_> {
-    fn node<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
+    fn node<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, ReadError>> {
         Box::pin(async move {
             if let Some(entry) = self.entry {
                 self.router.with_interests(entry, |interests| interests.add(entry.id, path));
             }
             let _permit = self.router.calls.acquire().await;
-            match self.entry {
-                Some(_) => self.router.registry.watch(path).await,
-                None => self.router.registry.read(path).await,
+            let Router { registry, security, snapshot, .. } = self.router;
+            let node = match self.entry {
+                Some(_) => registry.watch(path).await?,
+                None => registry.read(path).await?,
+            };
+            let Some(node) = node else { return Ok(None) };
+            // Boxed, so that the reads that wait for a permit stay small.
+            let entry = Box::pin(security.restore(&**registry, path, node, snapshot.cluster(path))).await?;
+            if !entry.erased.is_empty()
+                && backup_path(path)
+                    .is_some_and(|backup| self.router.is_first_report(&backup, entry.node.changed))
+            {
+                tracing::warn!(
+                    path, keys = ?entry.erased,
+                    "the ZMS console erased settings; using their backup until `zmsctl settings sync` restores them"
+                );
             }
+            Ok(Some(entry.node))
         })
     }
 

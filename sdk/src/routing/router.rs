@@ -37,6 +37,7 @@ use super::{
 use crate::{
     producer::sink::TopicSink,
     registry::port::{ChangeListener, Session, SessionState, SharedRegistry},
+    settings::SecurityGuard,
 };
 
 /// Follows the registry for all topics and groups of one handle.
@@ -54,6 +55,7 @@ pub(crate) struct Router {
     pub(super) counters: Counters,
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) secrets: Secrets,
+    pub(super) security: SecurityGuard,
     pub(super) clusters: Common<ClusterSpec>,
     /// Short: maps are looked up and changed, nothing is called under it.
     table: Mutex<Table>,
@@ -87,6 +89,7 @@ impl Router {
             counters: Counters::default(),
             snapshot: Arc::clone(&snapshot),
             secrets: Secrets::default(),
+            security: SecurityGuard::default(),
             clusters: Common::default(),
             table: Mutex::default(),
             down_since: Mutex::new((at_start.state != SessionState::Connected).then_some(silent_since)),
@@ -169,6 +172,16 @@ impl Router {
             counters: self.counters.values(self.snapshot.failures()),
             snapshot_age: self.snapshot.written_at_ms().map(age),
         }
+    }
+
+    /// Returns a warning for each cluster in use whose entry has lost its security settings.
+    pub(crate) fn refused_downgrades(&self) -> Vec<String> {
+        let is_used = |path: &str| self.table().interests.users(path).next().is_some();
+        self.security
+            .warnings()
+            .into_iter()
+            .filter_map(|(path, warning)| is_used(&path).then_some(warning))
+            .collect()
     }
 
     /// Gives all leases back, writes the snapshot and ends all tasks, within `limit`. Leases are of no use after it,

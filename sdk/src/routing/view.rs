@@ -21,12 +21,15 @@ use super::{
     snapshot::Nodes,
     subject::Subject,
 };
-use crate::registry::port::{BoxFuture, Node, RegistryError};
+use crate::{
+    registry::port::{BoxFuture, Node, RegistryError},
+    settings::ReadError,
+};
 
 /// Where nodes are read: the registry, with watches, or the snapshot.
 pub(super) trait NodeSource: Sync {
-    /// Reads a node; `None` when there is none.
-    fn node<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>>;
+    /// Reads a node, with any settings that the console has erased; `None` when there is none.
+    fn node<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, ReadError>>;
 
     /// The path, to be kept: the same text as all others keep.
     fn shared(&self, path: &str) -> Arc<str>;
@@ -316,8 +319,11 @@ impl Reading<'_> {
         path: &str,
         parse: impl FnOnce(&str, &[u8]) -> Result<Option<T>, MetaError>,
     ) -> Result<Option<T>, Stop> {
-        let node = self.viewer.source.node(path).await?;
-        let parsed = node.as_ref().map_or(Ok(None), |node| parse(path, &node.data));
+        let (parsed, node) = match self.viewer.source.node(path).await {
+            Ok(node) => (node.as_ref().map_or(Ok(None), |node| parse(path, &node.data)), node),
+            Err(ReadError::Unreadable(error)) => (Err(error), None),
+            Err(ReadError::Registry(error)) => return Err(error.into()),
+        };
         let changed = node.as_ref().map(|node| node.changed);
         self.nodes.insert(self.viewer.source.shared(path), node);
         parsed.map_err(|error| {

@@ -213,6 +213,7 @@ impl Zms {
                 .iter()
                 .filter_map(trouble)
                 .chain(inner.producers.rejected_edits())
+                .chain(inner.router.refused_downgrades())
                 .collect(),
             routing: routing.counters,
             sends: inner.producers.stats(),
@@ -227,6 +228,7 @@ impl Zms {
             registry_away: inner.router.away_since(),
             subscriptions: inner.subscriptions.health(),
             dropped: inner.subscriptions.dropped(),
+            refused_downgrades: inner.router.refused_downgrades(),
             unusable: unusable
                 .map(|(topic, cluster, reason)| UnusableTopic { topic, cluster, reason })
                 .collect(),

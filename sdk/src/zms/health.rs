@@ -29,6 +29,11 @@ pub struct ZmsHealth {
     pub dropped: Vec<GroupName>,
     /// Topics to which nothing can be sent, because no client can be opened for their cluster.
     pub unusable: Vec<UnusableTopic>,
+    /// A message for each cluster whose entry has lost its `security.protocol` without a current backup. This process keeps
+    /// its previous settings and stays ready; one that starts without a snapshot does not have them. JSON omits an empty
+    /// list.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub refused_downgrades: Vec<String>,
 }
 
 /// One subscription.

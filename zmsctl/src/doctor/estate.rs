@@ -137,7 +137,7 @@ fn listed<M>(
 }
 
 /// An answer; a refusal becomes a finding.
-fn answered<T>(
+pub(super) fn answered<T>(
     path: &str,
     answer: Result<T, AdminError>,
     findings: &mut Vec<Finding>,

@@ -9,6 +9,7 @@ mod limits;
 mod members;
 mod migration;
 mod registry;
+mod settings;
 mod spelling;
 mod topic;
 mod unread;
@@ -31,6 +32,7 @@ Also reports unread records on clusters that neither a topic nor its group point
 a topic has left.
 Names topics and groups that a cluster has and the registry lacks, and consumers that a migration has left behind.
 Compares the registered consumers of each group with its members at the brokers.
+Reports settings that the ZMS console has erased, and settings without a current backup.
 Nothing is changed. A finding that applies to several entries is printed once; --output json lists each.
 
 Clusters are asked in parallel, each with --wait for an answer, so that dead ones cost that time once.
@@ -74,6 +76,7 @@ impl DoctorArgs {
         let (estate, mut findings) = Estate::read(&admin, self).await?;
         findings.extend(registry::check(&estate));
         findings.extend(spelling::check(&estate));
+        findings.extend(settings::check(&admin, &estate).await?);
         let ((clusters, responding), unread, members, fences) = futures_util::future::join4(
             kafka::check(&estate, context.wait()),
             unread::check(context, &estate, self),

@@ -8,8 +8,8 @@ use super::{Document, Format, JavaFault, Key, MetaError, MetaWarning, java};
 
 const BOOTSTRAP: Key = Key { properties: "bootAddr", json: &["bootstrap"] };
 const BROKER: Key = Key { properties: "brokerType", json: &["broker"] };
-const KAFKA_ID: Key = Key { properties: "clusterId", json: &["clusterId"] };
-const PROPERTIES: Key = Key { properties: "properties.", json: &["properties"] };
+pub(super) const KAFKA_ID: Key = Key { properties: "clusterId", json: &["clusterId"] };
+pub(super) const PROPERTIES: Key = Key { properties: "properties.", json: &["properties"] };
 const SERVER_IPS: Key = Key { properties: "serverIps", json: &["serverIps"] };
 
 pub(super) const KEYS: &[Key] = &[BOOTSTRAP, BROKER, KAFKA_ID, PROPERTIES];

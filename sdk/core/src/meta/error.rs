@@ -67,6 +67,14 @@ pub enum MetaError {
         /// The encoding detected.
         encoding: &'static str,
     },
+    /// ZMS's console may have erased settings of the entry, and they cannot be recovered.
+    #[error("{path}: {reason}")]
+    SettingsLost {
+        /// The entry.
+        path: String,
+        /// Why its backup cannot be used.
+        reason: String,
+    },
 }
 
 /// A value as an error shows it: quoted, and not longer than a line.

@@ -19,7 +19,7 @@ const TOPIC: Key = Key { properties: "bindingTopic", json: &["topic"] };
 const BROADCAST: Key = Key { properties: "broadcast", json: &["broadcast"] };
 const CONSUME_FROM: Key = Key { properties: "consumeFrom", json: &["consumeFrom"] };
 const SUSPEND: Key = Key { properties: "suspend", json: &["suspend"] };
-const CONSUMER: Key = Key { properties: "consumer.", json: &["consumer"] };
+pub(super) const CONSUMER: Key = Key { properties: "consumer.", json: &["consumer"] };
 
 pub(super) const KEYS: &[Key] =
     &[CLUSTER, TOPIC, BROADCAST, CONSUME_FROM, SUSPEND, CONSUMER, gate::ADDRESSES, gate::CLUSTER];

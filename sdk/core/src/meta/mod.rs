@@ -16,6 +16,7 @@ mod java;
 mod json;
 mod properties;
 mod repair;
+pub mod settings;
 #[cfg(test)]
 mod tests;
 mod topic;

@@ -12,8 +12,8 @@ use crate::name::ClusterName;
 
 const CLUSTER: Key = Key { properties: "clusterName", json: &["cluster"] };
 const TYPE: Key = Key { properties: "type", json: &["type"] };
-const STATISTICS: Key = Key { properties: "statisticsLogger", json: &["statisticsLogger"] };
-const PRODUCER: Key = Key { properties: "producer.", json: &["producer"] };
+pub(super) const STATISTICS: Key = Key { properties: "statisticsLogger", json: &["statisticsLogger"] };
+pub(super) const PRODUCER: Key = Key { properties: "producer.", json: &["producer"] };
 
 pub(super) const KEYS: &[Key] = &[CLUSTER, STATISTICS, PRODUCER, gate::ADDRESSES, gate::CLUSTER];
 /// The keys that ZMS's console writes, with their defaults.

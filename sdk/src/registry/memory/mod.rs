@@ -12,6 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use tokio::sync::watch;
+use zms_core::route::ChangeId;
 
 use self::{
     store::{ClientId, Store, unavailable},
@@ -178,6 +179,12 @@ impl Registry for MemoryRegistry {
 
     fn create<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<(), RegistryError>> {
         Box::pin(async move { self.call(|store, _| Ok(((), store.tree.create_with_parents(path, data)?))) })
+    }
+
+    fn created<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
+        Box::pin(async move {
+            self.call(|store, _| Ok((store.tree.get(path).map(|entry| entry.created), Touched::new())))
+        })
     }
 
     fn set<'a>(

@@ -16,6 +16,7 @@ pub(super) type SessionId = u64;
 #[derive(Debug, Clone)]
 pub(super) struct Entry {
     pub(super) node: Node,
+    pub(super) created: ChangeId,
     /// The session that an ephemeral node lives with.
     pub(super) owner: Option<SessionId>,
 }
@@ -155,7 +156,7 @@ impl Tree {
             }
         }
         let node = Node { data, version: 0, changed: self.last_change };
-        self.nodes.insert(path.to_owned(), Entry { node, owner });
+        self.nodes.insert(path.to_owned(), Entry { created: node.changed, node, owner });
         touched.push(path.to_owned());
         Ok(())
     }

@@ -80,6 +80,32 @@ impl Link {
         outcome.map(drop).map_err(|error| translate_creation(path, error))
     }
 
+    pub(super) async fn create_like(&self, path: &str, model: &str) -> Result<(), RegistryError> {
+        check_path(path)?;
+        check_path(model)?;
+        let acl = match self.client.get_acl(model).await {
+            Ok((acl, _)) => acl,
+            Err(Error::NoNode) => return self.create(path, &[]).await,
+            Err(error) => return Err(translate(model, error)),
+        };
+        // The server masks password hashes for a client without the ADMIN permission. Such an ACL would match no identity.
+        if acl.iter().any(|entry| entry.scheme() == "digest" && entry.id().ends_with(":x")) {
+            return Err(RegistryError::Denied { path: path.to_owned() });
+        }
+        let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
+        self.client
+            .create(path, &[], &options)
+            .await
+            .map(drop)
+            .map_err(|error| translate_creation(path, error))
+    }
+
+    pub(super) async fn created(&self, path: &str) -> Result<Option<ChangeId>, RegistryError> {
+        check_path(path)?;
+        let stat = self.client.check_stat(path).await.map_err(|error| translate(path, error))?;
+        Ok(stat.map(|stat| ChangeId(stat.czxid)))
+    }
+
     pub(super) async fn set(&self, path: &str, data: &[u8], version: i32) -> Result<i32, RegistryError> {
         check_path(path)?;
         check_data(path, data)?;

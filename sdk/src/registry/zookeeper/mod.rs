@@ -32,6 +32,7 @@ use std::{
 
 use bytes::Bytes;
 use tokio::{runtime::Handle, sync::watch, time::timeout};
+use zms_core::route::ChangeId;
 
 pub use self::acl::NodeAcl;
 pub(crate) use self::configured::KEYS;
@@ -174,6 +175,14 @@ impl Registry for ZooKeeper {
 
     fn create<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<(), RegistryError>> {
         Box::pin(async move { self.within(self.link()?.create(path, &data)).await })
+    }
+
+    fn create_like<'a>(&'a self, path: &'a str, model: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
+        Box::pin(async move { self.within(self.link()?.create_like(path, model)).await })
+    }
+
+    fn created<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
+        Box::pin(async move { self.within(self.link()?.created(path)).await })
     }
 
     fn set<'a>(

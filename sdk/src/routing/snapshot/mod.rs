@@ -1,6 +1,6 @@
 //! The last-known-good registry data on disk, for a start while the registry is down.
 //!
-//! Holds raw nodes of adopted entries, so that a route from it comes about exactly as one from the registry does. Node
+//! Holds the nodes of adopted entries, so that a route from it comes about exactly as one from the registry does. Node
 //! data only refers to secrets; the file is readable by its owner alone all the same.
 
 mod file;
@@ -24,7 +24,7 @@ use self::{
     file::{Contents, Loaded},
     path::fingerprint,
 };
-use crate::registry::port::Node;
+use crate::{registry::port::Node, settings::is_cluster};
 
 /// Nodes by path; `None` says that there certainly is no such node.
 pub(super) type Nodes = BTreeMap<Arc<str>, Option<Node>>;
@@ -37,6 +37,8 @@ pub(super) struct Snapshot {
     state: Mutex<State>,
     /// What the file held when it was first needed.
     loaded: OnceCell<Contents>,
+    /// The cluster entries that the file held when one was first needed.
+    clusters: OnceCell<BTreeMap<String, Node>>,
     /// One writer at a time; held across the write, on blocking threads only.
     writing: Mutex<()>,
     dirty: Notify,
@@ -63,6 +65,7 @@ impl Snapshot {
             registry: fingerprint(connect),
             state: Mutex::default(),
             loaded: OnceCell::new(),
+            clusters: OnceCell::new(),
             writing: Mutex::default(),
             dirty: Notify::new(),
             written_at_ms: AtomicU64::new(0),
@@ -91,6 +94,13 @@ impl Snapshot {
     /// Everything known without the registry. Reads the file once.
     pub(super) async fn saved(&self) -> Saved<'_> {
         Saved { snapshot: self, contents: self.loaded.get_or_init(|| self.load()).await }
+    }
+
+    /// Returns the cluster entry at `path` as an earlier process used it.
+    pub(super) async fn cluster(&self, path: &str) -> Option<Node> {
+        let load =
+            || async { self.load().await.nodes.into_iter().filter(|(path, _)| is_cluster(path)).collect() };
+        self.clusters.get_or_init(load).await.get(path).cloned()
     }
 
     async fn load(&self) -> Contents {

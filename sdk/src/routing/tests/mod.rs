@@ -1,6 +1,7 @@
 //! The routing driver against a registry in memory, starting from what goes wrong.
 
 mod adopting;
+mod console;
 mod leaving;
 mod moving;
 mod offline;

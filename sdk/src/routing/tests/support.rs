@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tokio::sync::{Notify, Semaphore, watch};
 use zms_core::{
     name::{GroupName, TopicName},
-    route::TopicRoute,
+    route::{ChangeId, TopicRoute},
 };
 
 use crate::{
@@ -150,7 +150,7 @@ impl Spoilt {
         Router::start(Arc::clone(self) as SharedRegistry, config)
     }
 
-    /// Calls so far, as `watch /zms/topic/t`; the name of a registration is left out.
+    /// Calls so far, as `watch /zms/topic/t`; the name of a registration and unwatched reads of backups are left out.
     pub(super) fn calls(&self) -> Vec<String> {
         self.calls.lock().unwrap().clone()
     }
@@ -223,7 +223,12 @@ impl Spoilt {
 
 impl Registry for Spoilt {
     fn read<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
-        self.note("read", path);
+        if !path.starts_with(zms_core::path::SETTINGS) {
+            self.note("read", path);
+        }
+        if let Some(answer) = self.answers.lock().unwrap().get(path).cloned() {
+            return Box::pin(async { answer });
+        }
         self.inner.read(path)
     }
 
@@ -243,6 +248,10 @@ impl Registry for Spoilt {
 
     fn create<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<(), RegistryError>> {
         self.inner.create(path, data)
+    }
+
+    fn created<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
+        self.inner.created(path)
     }
 
     fn set<'a>(
