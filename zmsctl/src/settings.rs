@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
-use zms_sdk::admin::BackupState;
+use zms_sdk::admin::{AdminError, BackupState};
 
 use crate::{
     context::Context,
@@ -38,7 +38,10 @@ impl Command {
                 json!({ "kind": entry.kind, "name": entry.name, "action": action, "keys": entry.keys });
             if let Err(error) = result {
                 row[PROBLEM] = error.to_string().into();
-                failure.get_or_insert(Failure::from(error));
+                failure.get_or_insert(match error {
+                    AdminError::Invalid { .. } => Failure::Refused(error.to_string()),
+                    error => error.into(),
+                });
             }
             rows.push(row);
         }

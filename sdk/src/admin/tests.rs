@@ -65,7 +65,7 @@ async fn entries_are_written_in_the_format_asked_for_and_kept_in_it() {
         .unwrap();
     assert_eq!(
         estate.text("/zms/topic/orders").await,
-        "clusterName=a\ntype=topic\ngatedIps=\ngatedCluster=\nproducer.linger=5ms"
+        "clusterName=a\ntype=topic\ngatedIps=\ngatedCluster=\nproducer.linger=5ms\nsdkSettingsSince=0"
     );
     let billing = estate.admin.group(&group("billing")).await.unwrap();
     assert_eq!((billing.format(), billing.cluster), (Format::Properties, cluster("a")));

@@ -1,1 +1,245 @@
 //! Settings that must survive a rewrite by the ZMS console.
+
+use std::{path::Path, time::Duration};
+
+use serde_json::Value;
+use tokio::runtime::Runtime;
+use zms_integration_tests::{
+    java::ZmsConsole,
+    services::{KafkaCluster, Shared, require_services_and_jdk},
+    wait::await_that,
+};
+use zms_sdk::{
+    Delivery, Message, Outcome, Subscription, Zms,
+    registry::{ZooKeeper, ZooKeeperOptions, port::Registry},
+};
+
+use crate::{doctor::assert_found, migration_safety::route::Route, operator::end};
+
+/// A producer and a consumer of the route's topic.
+struct Service {
+    zms: Zms,
+    subscription: Subscription,
+    topic: String,
+    runtime: Runtime,
+}
+
+impl Service {
+    fn start(route: &Route) -> Self {
+        let (runtime, topic) = (Runtime::new().unwrap(), route.topic.clone());
+        let (zms, subscription) = runtime.block_on(async {
+            let builder = Zms::builder().zookeeper_with(ZooKeeperOptions::new(&route.operator.registry));
+            let zms = builder.without_snapshot().connect().await.unwrap();
+            let subscription =
+                zms.subscribe(&topic).handle(|_: Delivery| async { Outcome::Done }).await.unwrap();
+            (zms, subscription)
+        });
+        let service = Self { zms, subscription, topic, runtime };
+        service.round_trip();
+        service
+    }
+
+    fn round_trip(&self) {
+        let handled = || self.subscription.inspect().counts.handled;
+        let before = handled();
+        self.runtime.block_on(self.zms.send(&self.topic, Message::new("m"))).unwrap();
+        await_that("the message is handled", || handled() > before);
+    }
+
+    #[track_caller]
+    fn assert_undisturbed(&self) {
+        self.round_trip();
+        let (counts, sends) = (self.subscription.inspect().counts, self.zms.status().sends);
+        assert_eq!((counts.revocations, counts.rebuilds, counts.switches), (0, 0, 0));
+        assert_eq!((sends.switches, sends.clients), (0, 1));
+    }
+}
+
+impl Drop for Service {
+    fn drop(&mut self) {
+        let _ = self.runtime.block_on(self.zms.close(Duration::from_secs(10)));
+    }
+}
+
+/// Returns the properties with which a new user may use the route's topic and group on the SASL cluster.
+fn credentials(route: &Route) -> Vec<String> {
+    let user = Shared::unique_user();
+    for resource in ["topic", "group"] {
+        Shared::authorized().acls().add(&format!("allow {user} All {resource} {}", route.topic));
+    }
+    let password = Path::new(env!("CARGO_TARGET_TMPDIR")).join(&route.topic);
+    std::fs::write(&password, KafkaCluster::PASSWORD).unwrap();
+    vec![
+        "security.protocol=SASL_PLAINTEXT".to_owned(),
+        "sasl.mechanism=PLAIN".to_owned(),
+        format!("sasl.username={user}"),
+        format!("sasl.password=${{file:{}}}", password.display()),
+    ]
+}
+
+/// Appends `lines` to a node without a backup, as version 0.1.0 does, and returns its data.
+fn append(route: &Route, path: &str, lines: &str) -> String {
+    let path = path.replace("$T", &route.topic);
+    Runtime::new().unwrap().block_on(async {
+        let registry = ZooKeeper::connect(ZooKeeperOptions::new(&route.operator.registry)).await.unwrap();
+        let node = registry.read(&path).await.unwrap().unwrap();
+        let data = format!("{}{lines}", str::from_utf8(&node.data).unwrap());
+        if !lines.is_empty() {
+            registry.set(&path, data.clone().into(), node.version).await.unwrap();
+        }
+        registry.close().await;
+        data
+    })
+}
+
+fn stored(route: &Route, path: &str) -> String {
+    append(route, path, "")
+}
+
+fn doctor(route: &Route) -> Value {
+    route.run("doctor -o json").json(&[])
+}
+
+/// Runs the command that `doctor` recommends for the finding that contains `words`.
+fn follow_advice(route: &Route, report: &Value, words: &str) {
+    let mut findings = report["findings"].as_array().unwrap().iter();
+    let finding = findings.find(|it| it["found"].as_str().unwrap().contains(words)).unwrap();
+    let command = finding["action"].as_str().unwrap().split('`').nth(1).unwrap();
+    route.done(command.strip_prefix("zmsctl ").unwrap());
+}
+
+#[test]
+fn clients_of_a_sasl_cluster_do_not_notice_a_rewrite() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    for format in ["properties", "json"] {
+        let (route, bootstrap) = (Route::empty(), Shared::authorized().bootstrap());
+        let properties = credentials(&route).join(" --property ");
+        route.done(&format!(
+            "cluster add a --format {format} --bootstrap {bootstrap} --property {properties}"
+        ));
+        route.create(Shared::authorized(), "--cluster a --register");
+        route.done("topic set $T --producer linger=7ms");
+        route.done("group add $T --topic $T --consumer session.timeout.ms=20000");
+        let service = Service::start(&route);
+
+        let console = ZmsConsole::new(&route.operator.registry);
+        console.save_cluster("a", &bootstrap);
+        console.save_topic(&route.topic, "a");
+        console.save_group(&route.topic, &route.topic, "a");
+        assert!(!stored(&route, "/zms/cluster/a").contains("SASL"));
+        service.assert_undisturbed();
+        let mut produce = route.operator.command(&["produce", &route.topic, "m"]);
+        let log = end(produce.env("RUST_LOG", "zms_sdk=debug").spawn().unwrap()).expect(0).stderr;
+        assert!(log.contains("properties.sasl.password") && !log.contains("${file:"), "{log}");
+
+        let report = doctor(&route);
+        assert_found(&report, "error", "cluster a", "erased clusterId, properties.sasl.mechanism");
+        assert_found(&report, "warning", &format!("topic {}", route.topic), "erased producer.linger");
+        follow_advice(&route, &report, "erased consumer.session.timeout.ms");
+        assert!(stored(&route, "/zms/cluster/a").contains("properties.security.protocol=SASL_PLAINTEXT"));
+        assert_eq!(route.done("settings sync -o json").trim(), "[]");
+        service.assert_undisturbed();
+    }
+}
+
+#[test]
+fn a_cluster_without_a_backup_is_reported_and_not_downgraded() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let (route, bootstrap) = (Route::empty(), Shared::authorized().bootstrap());
+    let console = ZmsConsole::new(&route.operator.registry);
+    let lines = format!("\nproperties.{}", credentials(&route).join("\nproperties."));
+    console.save_cluster("a", &bootstrap);
+    append(&route, "/zms/cluster/a", &lines);
+    route.create(Shared::authorized(), "--cluster a --register");
+    route.done("group add $T --topic $T");
+    let service = Service::start(&route);
+
+    console.save_cluster("a", &bootstrap);
+    await_that("health reports the loss", || service.zms.health().refused_downgrades.len() == 1);
+    service.assert_undisturbed();
+    append(&route, "/zms/cluster/a", &lines);
+    await_that("health has recovered", || service.zms.health().refused_downgrades.is_empty());
+
+    let report = doctor(&route);
+    assert_found(&report, "warning", "cluster a", "has no backup");
+    follow_advice(&route, &report, "has no backup");
+    console.save_cluster("a", &bootstrap);
+    route.produce("m\n");
+    service.assert_undisturbed();
+}
+
+#[test]
+fn a_migration_writes_erased_settings_back() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let route = Route::empty();
+    let console = ZmsConsole::new(&route.operator.registry);
+    for (name, cluster) in [("a", Shared::get().a()), ("b", Shared::get().b())] {
+        route.done(&format!("cluster add {name} --format properties --bootstrap {}", cluster.bootstrap()));
+    }
+    route.create(Shared::get().a(), "--cluster a --register");
+    route.done("topic set $T --producer linger=7ms");
+    route.done("group add $T --topic $T --consumer session.timeout.ms=20000");
+    let service = Service::start(&route);
+    console.move_topic(&route.topic, "a");
+    console.move_group(&route.topic, "a");
+    route.migrate("").expect(0);
+    assert!(stored(&route, "/zms/topic/$T").contains("producer.linger=7ms"));
+    assert!(stored(&route, "/zms/consumergroup/$T").contains("consumer.session.timeout.ms=20000"));
+
+    // The runbook: the console repeats the move to update its database.
+    service.round_trip();
+    let revocations = service.subscription.inspect().counts.revocations;
+    console.move_topic(&route.topic, "b");
+    console.move_group(&route.topic, "b");
+    assert_eq!(route.done("settings sync").matches("restored").count(), 2);
+    service.round_trip();
+    assert_eq!(service.subscription.inspect().counts.revocations, revocations);
+}
+
+#[test]
+fn the_cluster_id_still_rejects_other_brokers() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let route = Route::empty();
+    route.done(&format!("cluster add a --format properties --bootstrap {}", Shared::get().a().bootstrap()));
+    ZmsConsole::new(&route.operator.registry).save_cluster("a", &Shared::get().b().bootstrap());
+    let report = doctor(&route);
+    assert_found(&report, "error", "cluster a", "but the registry states clusterId");
+    follow_advice(&route, &report, "but the registry states clusterId");
+    assert_eq!(doctor(&route)["errors"], 0);
+}
+
+#[test]
+fn a_backup_has_the_acl_of_its_entry_and_an_edit_needs_no_right_on_it() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let (add, ops) = ("--bootstrap 127.0.0.1:1 --no-kafka-id", "--zk-auth ops:password");
+    let route = Route::empty();
+    route.done(&format!("cluster add open {add}"));
+    route.done(&format!("cluster set open --kafka-id one {ops}"));
+    route.done("cluster set open --kafka-id two");
+    assert!(stored(&route, "/zms/settings/cluster/open").contains("two"));
+
+    route.done(&format!("cluster add private {add} {ops} --acl auth::cdrwa"));
+    route.done(&format!("cluster set private --kafka-id one {ops} --acl open"));
+    Runtime::new().unwrap().block_on(async {
+        let registry = ZooKeeper::connect(ZooKeeperOptions::new(&route.operator.registry)).await.unwrap();
+        let error = registry.read("/zms/settings/cluster/private").await.unwrap_err();
+        assert!(error.to_string().contains("no permission"), "{error}");
+    });
+
+    // Other identities may edit this entry, but not create nodes.
+    let route = Route::empty();
+    route.done(&format!("cluster add a {add} {ops} --acl auth::cdrwa,world:anyone:rw"));
+    assert!(route.run("cluster set a --kafka-id one").expect(0).stderr.contains("zmsctl settings sync"));
+    route.run("settings sync").expect(5);
+    assert!(route.done(&format!("settings sync {ops}")).contains("saved"));
+}
