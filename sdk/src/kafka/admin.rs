@@ -23,6 +23,7 @@ use super::{
     config::Settings,
     connection::ConnectionMonitor,
     control,
+    end_offsets::end_offsets,
     error::{coded, deadline, failure, reported},
     log_range::log_ranges,
     moving::has_messages,
@@ -259,6 +260,11 @@ impl ClusterAdmin for KafkaAdmin {
         let partitions: Vec<i32> = (0..self.known(topic, limit)?.partitions).collect();
         let left = deadline.saturating_duration_since(Instant::now());
         log_ranges(self.client(), topic.as_str(), &partitions, left)
+    }
+
+    fn end_offsets(&self, topics: &[TopicName], timeout: Duration) -> Vec<Result<Vec<i64>, EngineError>> {
+        self.request(timeout, |client, left| end_offsets(client, topics, left))
+            .unwrap_or_else(|error| vec![Err(error); topics.len()])
     }
 
     fn committed(

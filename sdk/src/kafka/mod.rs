@@ -12,6 +12,7 @@ mod config;
 mod connection;
 mod consumer;
 mod control;
+mod end_offsets;
 mod error;
 mod features;
 mod fetch_error;

@@ -74,6 +74,14 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
     /// [`EngineError`] when a partition has no leader or no broker answers.
     fn log_ranges(&self, topic: &TopicName, limit: Duration) -> Result<Vec<LogRange>, EngineError>;
 
+    /// Returns the high watermarks of each topic's partitions, in the order of `topics`.
+    ///
+    /// An engine may batch the topics. `timeout` applies to each request.
+    fn end_offsets(&self, topics: &[TopicName], timeout: Duration) -> Vec<Result<Vec<i64>, EngineError>> {
+        let ends = |topic| Ok(self.log_ranges(topic, timeout)?.iter().map(|log| log.high).collect());
+        topics.iter().map(ends).collect()
+    }
+
     /// Committed positions of a group on a topic, without joining it.
     ///
     /// # Errors

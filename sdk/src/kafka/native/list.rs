@@ -9,6 +9,7 @@ use rdkafka::{
 
 use super::{
     ErrorCode,
+    groups::text,
     record::bytes_at,
     request::{ANSWER_GRACE, Options, Queue},
     still::while_still,
@@ -163,6 +164,11 @@ pub(in crate::kafka) fn ask_log_ends<C: ClientContext>(
 impl LogEnds {
     /// Waits for the answer, which is for each partition apart, in any order.
     pub(in crate::kafka) fn answer(self) -> Result<Vec<ListEntry>, ErrorCode> {
+        Ok(self.by_topic()?.into_iter().map(|(_, entry)| entry).collect())
+    }
+
+    /// Like [`Self::answer`], with the topic of each partition.
+    pub(in crate::kafka) fn by_topic(self) -> Result<Vec<(String, ListEntry)>, ErrorCode> {
         let event = self.queue.answer(self.limit.saturating_add(ANSWER_GRACE))?;
         // SAFETY: the event is alive.
         Ok(unsafe { listed(event.0) })
@@ -171,7 +177,7 @@ impl LogEnds {
 
 /// # Safety
 /// `event` must be live.
-unsafe fn listed(event: *mut sys::rd_kafka_event_t) -> Vec<ListEntry> {
+unsafe fn listed(event: *mut sys::rd_kafka_event_t) -> Vec<(String, ListEntry)> {
     // SAFETY: the event is live; the result is null when it is of another kind.
     let result = unsafe { sys::rd_kafka_event_ListOffsets_result(event) };
     if result.is_null() {
@@ -186,6 +192,9 @@ unsafe fn listed(event: *mut sys::rd_kafka_event_t) -> Vec<ListEntry> {
     // SAFETY: the array has `count` live infos, and the partition of each lives with it.
     unsafe { slice::from_raw_parts(infos, count) }
         .iter()
-        .map(|info| unsafe { entry(sys::rd_kafka_ListOffsetsResultInfo_topic_partition(*info)) })
+        .map(|info| unsafe {
+            let element = sys::rd_kafka_ListOffsetsResultInfo_topic_partition(*info);
+            (text((*element).topic), entry(element))
+        })
         .collect()
 }

@@ -1,6 +1,10 @@
 //! Metadata requests.
 
-use std::{collections::BTreeSet, ptr, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ptr,
+    time::Duration,
+};
 
 use rdkafka::client::{Client, ClientContext};
 
@@ -75,6 +79,23 @@ pub(in crate::kafka) fn topic_names<C: ClientContext>(
     // SAFETY: the array has the stated length and lives as long as the response.
     Ok(unsafe {
         pointers((*metadata.0).topics, (*metadata.0).topic_cnt).map(|it| text((*it).topic)).collect()
+    })
+}
+
+/// Fetches the partition count of every topic that this client may describe.
+pub(in crate::kafka) fn partition_counts<C: ClientContext>(
+    client: &Client<C>,
+    timeout: Duration,
+) -> Result<BTreeMap<String, Result<i32, ErrorCode>>, ErrorCode> {
+    let metadata = Metadata::fetch(client, None, timeout)?;
+    // SAFETY: the array has the stated length and lives as long as the response. No `err` field is read as an enum.
+    Ok(unsafe {
+        pointers((*metadata.0).topics, (*metadata.0).topic_cnt)
+            .map(|it| {
+                let count = succeeded(ErrorCode::read(&raw const (*it).err)).map(|()| (*it).partition_cnt);
+                (text((*it).topic), count)
+            })
+            .collect()
     })
 }
 

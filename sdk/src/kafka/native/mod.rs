@@ -48,7 +48,10 @@ pub(super) use self::{
     groups::{describe_group, describe_protocol, is_member},
     inventory::{group_names, inspect_group},
     list::{End, ListEntry, LogEnds, ask_log_ends, entries, known_log_end, known_log_start, position},
-    metadata::{PartitionMetadata, TopicOverview, broker_ids, topic_names, topic_overview, topic_partitions},
+    metadata::{
+        PartitionMetadata, TopicOverview, broker_ids, partition_counts, topic_names, topic_overview,
+        topic_partitions,
+    },
     positions::{group_positions, set_group_positions},
     produce::{Freight, FreightProducer, Outline, Rejected, Report},
     queue::{Messages, Wake, WatchedQueue},
