@@ -1,5 +1,6 @@
 //! `zmsctl group`.
 
+pub(crate) mod java;
 pub(crate) mod lag;
 mod reset;
 
@@ -121,17 +122,17 @@ pub(crate) struct SetArgs {
 #[derive(Debug, Args)]
 struct SettingArgs {
     /// Where the group begins without a committed position: earliest, latest, a date (UTC), a time such as
-    /// 2024-05-01T12:00Z, or timestamp:MILLISECONDS. Java services of ZMS know the first two only;
-    /// to them all else is latest.
+    /// 2024-05-01T12:00Z, or timestamp:MILLISECONDS. With anything but earliest, ZMS's Java consumers start at
+    /// offset 0, or at the log end if offset 0 has been deleted.
     #[arg(long, value_parser = time::consume_from, value_name = "earliest|latest|TIME")]
     consume_from: Option<ConsumeFrom>,
-    /// Every member gets every message.
+    /// Every member gets every message. ZMS's Java consumers ignore it.
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "true|false")]
     broadcast: Option<bool>,
-    /// Nothing is handled until it is resumed.
+    /// Nothing is handled until it is resumed. ZMS's Java consumers ignore it.
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "true|false")]
     suspend: Option<bool>,
-    /// A setting for all members, such as sessionTimeout=30s or fetch.min.bytes=1024. Durations without a unit are in
+    /// A setting for all SDK members, such as sessionTimeout=30s or fetch.min.bytes=1024. Durations without a unit are in
     /// milliseconds.
     #[arg(long, value_parser = setting, value_name = "NAME=VALUE")]
     consumer: Vec<(String, String)>,
@@ -145,6 +146,7 @@ impl Command {
             Self::Set(args) => args.run(context).await,
             Self::Show { name } => {
                 let group = admin.group(&name).await?;
+                java::warn(admin, &name, &group, admin.members(&name).await).await;
                 Ok(View::One(json(name.as_str(), &group)))
             }
             Self::List => Ok(View::entries(COLUMNS, &admin.groups().await?, json)),
@@ -166,6 +168,7 @@ impl AddArgs {
         };
         let format = self.new.format(admin, Some(&admin.topic(&self.topic).await?.cluster)).await?;
         let group = admin.add_group(&self.name, format, &self.topic, fill).await?;
+        java::note_for_new_group(admin, &group).await;
         Ok(View::One(json(self.name.as_str(), &group)))
     }
 }
@@ -177,6 +180,8 @@ impl SetArgs {
             (None, Some(topic)) => Some(admin.topic(topic).await?.cluster),
             (cluster, _) => cluster.clone(),
         };
+        // Read first: a Java consumer deletes its registration while it restarts for a change.
+        let members = admin.members(&self.name).await;
         let mut before = None;
         let change = |group: &mut GroupMeta| {
             before = Some(group.clone());
@@ -196,6 +201,7 @@ impl SetArgs {
                 self.name, group.cluster
             ));
         }
+        java::warn(&admin, &self.name, &group, members).await;
         if let Some(before) = &before {
             unread::warn_after_group_change(context, &self.name, before, &group).await;
         }

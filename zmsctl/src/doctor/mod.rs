@@ -4,6 +4,7 @@ mod assignor;
 mod estate;
 mod fence;
 mod finding;
+mod java_settings;
 mod kafka;
 mod limits;
 mod members;
@@ -85,6 +86,7 @@ impl DoctorArgs {
         )
         .await;
         findings.extend(clusters.into_iter().chain(unread).chain(members).chain(fences));
+        findings.extend(java_settings::check(&admin, &estate).await);
         findings.extend(migration::check(context, &estate, self, &responding).await?);
         findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));
         Ok((estate.scope, findings))
