@@ -21,11 +21,12 @@ pub(crate) enum Kind {
 /// What clients of one topic or group tell, together.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub(crate) struct Figures {
+    /// The clients that measure their rates.
     pub(crate) instances: usize,
     /// Messages sent or handled a second, over the last minute.
     pub(crate) rate: f64,
     pub(crate) failures: f64,
-    /// Of the slowest instance, as all times here: percentiles cannot be added up.
+    /// Of the slowest instance, as all times here: percentiles cannot be added up. 0 if nothing was timed.
     pub(crate) median_ms: f64,
     pub(crate) p99_ms: f64,
     pub(crate) max_ms: f64,
@@ -44,8 +45,18 @@ struct Heard {
     /// The last two times between its reports. Two, for one may be cut short: by a report that came twice, or by a
     /// second process of the same name.
     gaps: [Duration; 2],
-    figures: Figures,
+    /// By timestamp. Java processes on one host report under one name, so there is one for each process.
+    figures: BTreeMap<u64, Figures>,
 }
+
+/// A Java process reports every 10 s, so reports that are less than this far apart come from different processes.
+const JAVA_ROUND_MS: u64 = 9_000;
+
+/// A report that is this much older than the newest one means that the host's clock was set back.
+const CLOCK_STEP_MS: u64 = 60_000;
+
+/// The most Java processes that are kept under one name.
+const MOST_PROCESSES: usize = 64;
 
 /// Clients report every ten seconds unless they are set otherwise; who left out four is gone. Not sooner: a cluster that
 /// hangs may be noticed half a minute after the last report from there.
@@ -61,6 +72,17 @@ const FORGOTTEN: Duration = Duration::from_secs(65 * 60);
 const MOST: usize = 200_000;
 
 impl Heard {
+    /// Keeps the newest round of reports. They may arrive out of order, from several partitions.
+    fn insert(&mut self, time: u64, figures: Figures) {
+        self.figures.retain(|other, _| other.saturating_sub(time) < CLOCK_STEP_MS);
+        self.figures.insert(time, figures);
+        let newest = self.figures.last_key_value().map_or(time, |(newest, _)| *newest);
+        self.figures.retain(|other, _| newest - other < JAVA_ROUND_MS);
+        if self.figures.len() > MOST_PROCESSES {
+            self.figures.pop_first();
+        }
+    }
+
     fn is_there(&self, now: Instant) -> bool {
         let [one, other] = self.gaps;
         now.saturating_duration_since(self.at) < GONE.max(one.max(other) * LEFT_OUT)
@@ -70,13 +92,17 @@ impl Heard {
 impl Board {
     /// Takes a message of a statistics topic, with its header `mark`; what is none of its kind is passed over.
     pub(super) fn take(&mut self, now: Instant, kind: Kind, (payload, mark): (&[u8], &[u8])) {
-        let Some(Report { of, client, figures }) = Report::read(payload, mark) else { return };
+        let Some(Report { of, client, java_time, figures }) = Report::read(payload, mark) else { return };
         let key = (kind, of, client);
         if let Some(heard) = self.clients.get_mut(&key) {
-            let gaps = [now.saturating_duration_since(heard.at), heard.gaps[0]];
-            *heard = Heard { at: now, gaps, figures };
+            heard.gaps = [now.saturating_duration_since(heard.at), heard.gaps[0]];
+            heard.at = now;
+            heard.insert(java_time, figures);
         } else if self.clients.len() < MOST {
-            self.clients.insert(key, Heard { at: now, gaps: [Duration::ZERO; 2], figures });
+            self.clients.insert(
+                key,
+                Heard { at: now, gaps: [Duration::ZERO; 2], figures: [(java_time, figures)].into() },
+            );
         }
     }
 
@@ -93,16 +119,16 @@ impl Board {
         let is_known = |heard: &Heard| has_room && now.saturating_duration_since(heard.at) < FORGOTTEN;
         self.clients.retain(|_, heard| heard.is_there(now) || is_known(heard));
         let mut sums = BTreeMap::<_, Figures>::new();
-        for ((kind, of, _), Heard { figures: one, .. }) in
-            self.clients.iter().filter(|(_, heard)| heard.is_there(now))
-        {
+        for ((kind, of, _), heard) in self.clients.iter().filter(|(_, heard)| heard.is_there(now)) {
             let sum = sums.entry((*kind, of.clone())).or_default();
-            sum.instances += 1;
-            sum.rate += one.rate;
-            sum.failures += one.failures;
-            sum.median_ms = sum.median_ms.max(one.median_ms);
-            sum.p99_ms = sum.p99_ms.max(one.p99_ms);
-            sum.max_ms = sum.max_ms.max(one.max_ms);
+            for one in heard.figures.values() {
+                sum.instances += one.instances;
+                sum.rate += one.rate;
+                sum.failures += one.failures;
+                sum.median_ms = sum.median_ms.max(one.median_ms);
+                sum.p99_ms = sum.p99_ms.max(one.p99_ms);
+                sum.max_ms = sum.max_ms.max(one.max_ms);
+            }
         }
         sums
     }
@@ -170,6 +196,21 @@ mod tests {
         assert_eq!(seen(&mut board, start + GONE), [Kind::Topic]);
         board.excuse(start + GONE, Kind::Group);
         assert_eq!(seen(&mut board, start + GONE), [Kind::Topic], "who was gone before stays so");
+    }
+
+    #[test]
+    fn java_processes_on_one_host_are_told_apart_by_their_timestamps() {
+        let (mut board, now) = (Board::default(), Instant::now());
+        let mut take = |second: u64, rate| {
+            let mut report: serde_json::Value = serde_json::from_slice(&report("a", rate, 1.0)).unwrap();
+            report["timestamp"] = (second * 1000).into();
+            board.take(now, Kind::Topic, (report.to_string().as_bytes(), b""));
+            board.figures(now).into_values().map(|figures| (figures.instances, figures.rate)).next().unwrap()
+        };
+        assert_eq!([take(500, 1.0), take(503, 20.0), take(510, 2.0)], [(1, 1.0), (2, 21.0), (2, 22.0)]);
+        assert_eq!([take(493, 70.0), take(510, 2.0)], [(2, 22.0); 2], "a late report and a duplicate");
+        assert_eq!(take(520, 3.0), (1, 3.0), "one has stopped");
+        assert_eq!(take(100, 4.0), (1, 4.0), "the clock was set back");
     }
 
     #[test]

@@ -15,7 +15,7 @@ use zms_sdk::{
 };
 
 use super::{
-    Board, Figures, Kind,
+    Board, Figures, Kind, Unknown,
     intake::{Intake, Start},
 };
 use crate::{
@@ -58,7 +58,7 @@ impl Feed {
                 }
                 Err(AdminError::Missing { .. }) => {
                     note(&format!(
-                        "clients report nothing: the registry has no topic {topic}; \
+                        "failures and latency are not known: the registry has no topic {topic}; \
                          do: zmsctl topic create {topic} --cluster CLUSTER --partitions 3 --register"
                     ));
                     continue;
@@ -101,20 +101,17 @@ impl Feed {
     }
 
     /// Explains, for each kind of client whose reports may be missing from the board, why they are.
-    pub(crate) fn problems(&self) -> BTreeMap<Kind, String> {
-        let problem = |(topic, kind)| {
-            let problem = if self.has(kind) {
-                self.check(kind).err()?.to_string()
-            } else {
-                format!("no rates: create topic {topic} (see zmsctl top --help)")
-            };
-            Some((kind, problem))
-        };
-        TOPICS.into_iter().filter_map(problem).collect()
+    pub(crate) fn problems(&self) -> BTreeMap<Kind, Unknown> {
+        TOPICS.into_iter().filter_map(|(_, kind)| Some((kind, self.check(kind).err()?.into()))).collect()
     }
 
     /// Fails unless all current reports of this kind have been read.
     fn check(&self, kind: Kind) -> Result<(), Failure> {
+        if let Some((topic, _)) = TOPICS.iter().find(|(_, reported)| *reported == kind && !self.has(kind)) {
+            return Err(Failure::Missing(format!(
+                "no statistics: create topic {topic} (see zmsctl top --help)"
+            )));
+        }
         let now = Instant::now();
         let reader = self.subscriptions.iter().find(|(reported, _)| *reported == kind);
         if let Some(failure) = reader.and_then(|(_, reader)| trouble(&reader.health())) {

@@ -11,6 +11,8 @@ pub(super) struct Report {
     pub(super) of: String,
     /// Which client it is.
     pub(super) client: Client,
+    /// The timestamp of a Java client's report, in milliseconds. Other reports have 0.
+    pub(super) java_time: u64,
     pub(super) figures: Figures,
 }
 
@@ -26,15 +28,21 @@ impl Report {
         let of = Some(text("clientName")).filter(|name| !name.is_empty())?;
         let rate = |kinds: [&str; 2]| number(&message, "meters", &kinds, "min1Rate");
         let time = |field| number(&message, "timers", &["sendCostRate", "userCostTimeMs"], field);
+        // ZMS's Java client marks no meter for Kafka consumers and one-way sends, so its zeros are not measurements.
+        let mut meters = message["meters"].as_array().into_iter().flatten();
+        let is_metered = !mark.is_empty()
+            || meters
+                .any(|meter| ["count", "min1Rate"].iter().any(|field| meter[field].as_f64() > Some(0.0)));
+        let java_time = message["timestamp"].as_u64().filter(|_| mark.is_empty()).unwrap_or(0);
         let figures = Figures {
-            instances: 1,
+            instances: is_metered.into(),
             rate: rate(["messageSuccessRate", "consumeSuccessRate"]),
             failures: rate(["messageFailureRate", "consumeFailureRate"]),
             median_ms: time("median"),
             p99_ms: time("percent99"),
             max_ms: time("max"),
         };
-        Some(Self { of, client: (text("ip"), text("zmsName"), mark.to_vec()), figures })
+        Some(Self { of, client: (text("ip"), text("zmsName"), mark.to_vec()), java_time, figures })
     }
 }
 
@@ -75,6 +83,13 @@ mod tests {
         let bare =
             r#"{"clientInfo":{"clientName":"t"},"meters":[{"type":"messageSuccessRate","min1Rate":-1}]}"#;
         let nothing = Figures { instances: 1, ..Figures::default() };
-        assert_eq!(Report::read(bare.as_bytes(), b"").unwrap().figures, nothing);
+        assert_eq!(Report::read(bare.as_bytes(), b"7").unwrap().figures, nothing);
+    }
+
+    #[test]
+    fn unmarked_java_meters_measure_nothing() {
+        let report = br#"{"clientInfo":{"clientName":"billing"},"timers":[{"type":"userCostTimeMs","max":8}],
+            "meters":[{"type":"consumeSuccessRate","count":0,"min1Rate":0.0}]}"#;
+        assert_eq!(Report::read(report, b"").unwrap().figures, Figures { max_ms: 8.0, ..Figures::default() });
     }
 }

@@ -1,119 +1,57 @@
-//! What the registry has, with the lag of each group: looked at again and again.
+//! Lists the registry's topics and groups, and observes them repeatedly.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::BTreeMap;
 
-use futures_util::future::join_all;
-use tokio::task::{JoinError, JoinSet};
-use zms_core::path;
-use zms_sdk::{
-    ClusterName, GroupName,
-    admin::{Admin, Entry, GroupMeta},
-    registry::port::SharedRegistry,
-};
+use futures_util::stream::{self, StreamExt};
+use zms_sdk::{GroupName, TopicName};
 
 use crate::{
     failure::Failure,
-    live::{Groups, Kind, Progress},
+    live::{Kind, Observation, Sampler, Target, Unknown},
 };
 
-/// Topics and groups with their clusters.
+/// Registry requests in flight at a time.
+const PIPELINED: usize = 64;
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct Estate {
-    pub(super) topics: BTreeMap<String, String>,
-    pub(super) groups: BTreeMap<String, Group>,
-    /// The number of registered producers of each topic and consumers of each group, where known.
-    pub(super) instances: BTreeMap<(Kind, String), usize>,
+    pub(super) observations: BTreeMap<(Kind, String), Observation>,
     /// Why nothing newer is known.
     pub(super) trouble: Option<String>,
 }
 
-#[derive(Debug, Clone)]
-pub(super) struct Group {
-    pub(super) cluster: String,
-    /// `None`: its cluster does not tell, or it has none as a broadcast group.
-    pub(super) lag: Option<i64>,
-}
-
-/// The exit code of a cluster that does not answer.
-const UNANSWERED: u8 = 8;
-/// Groups asked about at a time.
-const AT_ONCE: usize = 8;
-/// Registry requests in flight at a time.
-const PIPELINED: usize = 64;
-
 impl Estate {
-    /// Reads the registry and asks the clusters. What is unreadable or does not answer is left out.
-    pub(super) async fn look(registry: &SharedRegistry, asked: &Arc<Groups>) -> Result<Self, Failure> {
-        let admin = Admin::new(Arc::clone(registry));
-        let topics = admin.topics().await?.into_iter();
-        let topics = topics.filter_map(|topic| Some((topic.name, topic.meta.ok()??.cluster.to_string())));
-        let mut estate = Self { topics: topics.collect(), ..Self::default() };
-        let mut questions = JoinSet::new();
-        let mut silent = BTreeSet::new();
-        for Entry { name, meta } in admin.groups().await? {
-            let (Ok(Some(meta)), Ok(group)) = (meta, GroupName::new(&name)) else { continue };
-            if questions.len() == AT_ONCE {
-                silent.extend(estate.note(questions.join_next().await));
-            }
-            // One that does not answer is not waited for once for each of its groups.
-            if silent.contains(&meta.cluster) {
-                estate.groups.insert(name, Group { cluster: meta.cluster.to_string(), lag: None });
-                continue;
-            }
-            let asked = Arc::clone(asked);
-            questions.spawn(async move {
-                let progress = asked.progress_of(&group, &meta).await;
-                (name, meta, progress)
-            });
-        }
-        while !questions.is_empty() {
-            estate.note(questions.join_next().await);
-        }
-        estate.count_instances(registry).await;
-        Ok(estate)
+    /// Observes the readable entries whose names contain `filter`.
+    pub(super) async fn look(sampler: &mut Sampler, filter: &str) -> Result<Self, Failure> {
+        let admin = sampler.admin();
+        let (topics, groups) = (admin.topics().await?, admin.groups().await?);
+        let groups: Vec<_> = groups
+            .into_iter()
+            .filter(|entry| entry.name.contains(filter))
+            .filter_map(|entry| {
+                Some(Target::group(&admin, GroupName::new(&entry.name).ok()?, entry.meta.ok()??))
+            })
+            .collect();
+        let mut targets: Vec<_> = stream::iter(groups).buffered(PIPELINED).collect().await;
+        targets.extend(
+            topics.into_iter().filter(|entry| entry.name.contains(filter)).filter_map(|entry| {
+                Some(Target::topic(TopicName::new(&entry.name).ok()?, entry.meta.ok()??))
+            }),
+        );
+        Ok(Self { observations: sampler.observe(&targets).await, trouble: None })
     }
 
-    /// Clients register as children of their topic's or group's node.
-    async fn count_instances(&mut self, registry: &SharedRegistry) {
-        let topics = self.topics.keys().map(|name| (Kind::Topic, name, format!("{}/{name}", path::TOPICS)));
-        let groups = self.groups.keys().map(|name| (Kind::Group, name, format!("{}/{name}", path::GROUPS)));
-        let nodes: Vec<_> = topics.chain(groups).collect();
-        for nodes in nodes.chunks(PIPELINED) {
-            let requests: Vec<_> = nodes.iter().map(|(_, _, path)| registry.children(path)).collect();
-            let answers = join_all(requests).await;
-            for ((kind, name, _), answer) in nodes.iter().zip(answers) {
-                if let Ok(Some(clients)) = answer {
-                    self.instances.insert((*kind, (*name).clone()), clients.len());
+    /// Observes again. Without the registry, only the names and their clusters are kept.
+    pub(super) async fn look_again(&mut self, sampler: &mut Sampler, filter: &str) {
+        match Self::look(sampler, filter).await {
+            Ok(seen) => *self = seen,
+            Err(error) => {
+                self.trouble = Some(format!("lag is not known: {error}"));
+                let unknown = Observation::unknown(Unknown::from(error));
+                for observation in self.observations.values_mut() {
+                    *observation = Observation { cluster: observation.cluster.take(), ..unknown.clone() };
                 }
             }
         }
     }
-
-    /// Looks again. Without the registry the names stay, but nobody knows how far groups are.
-    pub(super) async fn look_again(&mut self, registry: &SharedRegistry, asked: &Arc<Groups>) {
-        match Self::look(registry, asked).await {
-            Ok(seen) => *self = seen,
-            Err(error) => self.lose_sight(&error),
-        }
-    }
-
-    fn lose_sight(&mut self, error: &Failure) {
-        self.groups.values_mut().for_each(|group| group.lag = None);
-        self.instances.clear();
-        self.trouble = Some(format!("lag is not known: {error}"));
-    }
-
-    /// The cluster, if it did not answer.
-    fn note(&mut self, answer: Option<Result<Answer, JoinError>>) -> Option<ClusterName> {
-        let (name, meta, progress) = answer?.ok()?;
-        let lag = progress.as_ref().ok().map(|progress| progress.lag);
-        self.groups.insert(name, Group { cluster: meta.cluster.to_string(), lag });
-        let is_silent = progress.is_err_and(|error| error.code() == UNANSWERED);
-        is_silent.then_some(meta.cluster)
-    }
 }
-
-type Answer = (String, GroupMeta, Result<Progress, Failure>);

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::view::cell;
 
 /// The columns that make room for names, in the order in which they are left out.
-const OPTIONAL: [&str; 3] = ["maxMs", "p50Ms", "p99Ms"];
+const OPTIONAL: [&str; 4] = ["maxMs", "p50Ms", "p99Ms", "source"];
 /// The cluster's column is shortened to this width before names are.
 const SHORT_CLUSTER: usize = 12;
 /// Names keep this width, even if further columns have to be left out.
@@ -82,8 +82,8 @@ mod tests {
             let latency = columns.iter().map(|column| column.field).filter(|field| field.ends_with("Ms"));
             (columns[0].width, latency.collect::<Vec<_>>())
         };
-        assert_eq!(layout(10, "rate"), (10, vec!["p50Ms", "p99Ms", "maxMs"]));
-        assert_eq!(layout(25, "rate"), (25, vec!["p99Ms"]));
+        assert_eq!(layout(10, "rate"), (10, vec!["p50Ms", "p99Ms"]));
+        assert_eq!(layout(17, "rate"), (17, vec!["p99Ms"]));
         assert_eq!(layout(200, "rate"), (33, vec![]));
         assert_eq!(layout(200, "p99Ms"), (26, vec!["p99Ms"]));
     }

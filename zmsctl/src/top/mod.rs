@@ -6,6 +6,7 @@ mod screen;
 mod table;
 
 use std::{
+    collections::BTreeMap,
     io::{IsTerminal, stdout},
     sync::Arc,
     time::Duration,
@@ -16,9 +17,8 @@ use ratatui::crossterm::event;
 use tokio::{
     sync::{mpsc, watch},
     task::JoinHandle,
-    time::{Instant, MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
-use zms_sdk::registry::port::SharedRegistry;
 
 use self::{
     estate::Estate,
@@ -28,7 +28,7 @@ use self::{
 use crate::{
     context::Context,
     failure::Failure,
-    live::{Feed, Groups},
+    live::{Brokers, Feed, Sampler, WindowArgs},
     print::{self, note},
     signal::Interrupt,
     text::{duration, visible},
@@ -41,15 +41,21 @@ Examples:
   zmsctl top --sort lag billing
   zmsctl top --once --output json
 
-Columns: connected instances; messages sent or handled per second and failures per second, over the last minute; latency
-in milliseconds of the slowest instance; lag in messages, which broadcast groups do not have. An unknown value is -, or
-null in JSON. A narrow terminal shows fewer latency columns.
+Columns: connected instances; messages sent or handled per second, and the source of that rate; failures per second;
+latency in milliseconds of the slowest reporting instance; lag in messages, which broadcast groups do not have. An unknown
+value is -, or null in JSON. A narrow terminal shows fewer columns.
 
-Services, including Java's, report rates and latency every 10 s by default; --once does not wait for those that report
-less often than every 25 s. They need these topics, which have to exist when top starts:
+The source is `clients` if their statistics cover all traffic. Otherwise it is `offsets`: a topic's log end offsets or a
+group's committed offsets, which cover any Kafka client. The first such rate takes 10 s, or --window, also with --once.
+
+Failures and latency come only from statistics, which services send every 10 s by default; --once does not wait for those
+that report less often than every 25 s. They need these topics, which have to exist when top starts:
   zmsctl topic create statistic_topic_producerinfo --cluster a --partitions 3 --register
   zmsctl topic create statistic_topic_consumerinfo --cluster a --partitions 3 --register
 ";
+
+/// Further samples that a single run may take. The second replaces an interval with an offset reset or a cutover.
+const RESAMPLES: usize = 2;
 
 #[derive(Debug, Args)]
 pub(crate) struct TopArgs {
@@ -62,25 +68,26 @@ pub(crate) struct TopArgs {
     /// Prints the tables once. So it is where the output is no terminal; JSON without it is a line every --every.
     #[arg(long)]
     once: bool,
-    /// How often the registry is read and clusters are asked for lag.
+    /// How often the registry is read and clusters are asked for offsets.
     #[arg(long, default_value = "5s", value_parser = duration, value_name = "DURATION")]
     every: Duration,
+    #[command(flatten)]
+    window: WindowArgs,
 }
 
 impl TopArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, Failure> {
         let admin = context.admin().await?;
-        let groups = Arc::new(Groups::new(admin.clone(), context.wait()));
+        let brokers = Arc::new(Brokers::new(admin.clone(), context.wait()));
         let feed = Feed::open(context, &admin).await?;
         feed.caught_up(context.wait()).await;
-        let registry = context.registry().await?;
-        let estate = Estate::look(&registry, &groups).await?;
+        let mut sampler = Sampler::new(context.registry().await?, brokers, self.window);
         let shown = match context.output() {
-            Output::Json if !self.once => self.stream(estate, &registry, &groups, &feed).await,
+            Output::Json if !self.once => self.stream(&mut sampler, &feed).await,
             Output::Table if !self.once && stdout().is_terminal() => {
-                self.screen(estate, registry, groups, &feed, &context.registry_name()).await
+                self.screen(sampler, &feed, &context.registry_name()).await
             }
-            _ => Ok(self.answer(&estate, &feed)),
+            _ => self.answer(&mut sampler, &feed).await,
         };
         feed.close(context.wait()).await;
         shown
@@ -91,53 +98,53 @@ impl TopArgs {
         Tables::new(estate, &figures, &feed.problems(), &self.filter).sorted(self.sort, Direction::Usual)
     }
 
-    fn answer(&self, estate: &Estate, feed: &Feed) -> View {
-        let tables = self.tables(estate, feed);
+    async fn answer(&self, sampler: &mut Sampler, feed: &Feed) -> Result<View, Failure> {
+        let mut tables = self.tables(&Estate::look(sampler, &self.filter).await?, feed);
+        for _ in 0..RESAMPLES {
+            let Some(until) = tables.pending else { break };
+            sleep_until(until).await;
+            tables = self.tables(&Estate::look(sampler, &self.filter).await?, feed);
+        }
+        tables.offset_problems.values().for_each(|problem| note(problem));
         let text =
             format!("{}\n{}", list(TOPIC_COLUMNS, &tables.topics), list(GROUP_COLUMNS, &tables.groups));
-        View::Report { value: tables.json(), text, failure: None }
+        Ok(View::Report { value: tables.json(), text, failure: None })
     }
 
     /// A line for each look, until nobody reads or the operator ends it.
-    async fn stream(
-        &self,
-        mut estate: Estate,
-        registry: &SharedRegistry,
-        groups: &Arc<Groups>,
-        feed: &Feed,
-    ) -> Result<View, Failure> {
+    async fn stream(&self, sampler: &mut Sampler, feed: &Feed) -> Result<View, Failure> {
+        let mut estate = Estate::look(sampler, &self.filter).await?;
         let mut interrupt = Interrupt::watch()?;
         let mut look = paced(self.every);
         let mut is_said = false;
+        let mut noted = BTreeMap::new();
+        look.reset();
         loop {
-            tokio::select! {
-                () = interrupt.received() => return Ok(View::Printed),
-                _ = look.tick() => {}
-            }
             match &estate.trouble {
                 Some(trouble) if !is_said => note(trouble),
                 None if is_said => note("lag is known again"),
                 _ => {}
             }
             is_said = estate.trouble.is_some();
-            let value = || self.tables(&estate, feed).json();
-            if let Err(gone) = print::line(Output::Json, String::new, value) {
+            let tables = self.tables(&estate, feed);
+            let new = tables.offset_problems.iter().filter(|(cluster, _)| !noted.contains_key(*cluster));
+            new.for_each(|(_, problem)| note(problem));
+            noted.clone_from(&tables.offset_problems);
+            if let Err(gone) = print::line(Output::Json, String::new, || tables.json()) {
                 return gone.outcome().map(|()| View::Printed);
             }
-            estate.look_again(registry, groups).await;
+            tokio::select! {
+                () = interrupt.received() => return Ok(View::Printed),
+                _ = look.tick() => estate.look_again(sampler, &self.filter).await,
+            }
         }
     }
 
-    async fn screen(
-        &self,
-        estate: Estate,
-        registry: SharedRegistry,
-        groups: Arc<Groups>,
-        feed: &Feed,
-        address: &str,
-    ) -> Result<View, Failure> {
+    async fn screen(&self, mut sampler: Sampler, feed: &Feed, address: &str) -> Result<View, Failure> {
+        // The operator can change the filter, so everything is sampled.
+        let estate = Estate::look(&mut sampler, "").await?;
         let mut interrupt = Interrupt::watch()?;
-        let (estates, looking) = keep_looking(estate, registry, groups, self.every);
+        let (estates, looking) = keep_looking(estate, sampler, self.every);
         let mut screen = Screen::new(self.sort, &self.filter);
         let mut keys = keys()?;
         let mut redraw = paced(Duration::from_secs(1));
@@ -167,8 +174,7 @@ impl TopArgs {
 /// Looks at registry and clusters in the background, so that one that is slow holds up no key.
 fn keep_looking(
     first: Estate,
-    registry: SharedRegistry,
-    groups: Arc<Groups>,
+    mut sampler: Sampler,
     every: Duration,
 ) -> (watch::Receiver<Estate>, JoinHandle<()>) {
     let (estates, seen) = watch::channel(first.clone());
@@ -178,7 +184,7 @@ fn keep_looking(
         look.tick().await;
         loop {
             look.tick().await;
-            estate.look_again(&registry, &groups).await;
+            estate.look_again(&mut sampler, "").await;
             estates.send_replace(estate.clone());
         }
     });

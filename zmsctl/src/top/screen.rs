@@ -91,7 +91,9 @@ impl Screen {
         let longest = tables.topics.len().max(tables.groups.len());
         self.skipped = self.skipped.min(longest.saturating_sub(1));
         let topics = u16::try_from(tables.topics.len()).unwrap_or(u16::MAX).saturating_add(2);
-        let head = u16::try_from(tables.problems.len().max(1) + 1).unwrap_or(u16::MAX);
+        let problems: Vec<_> =
+            tables.problems.iter().chain(tables.offset_problems.values().take(3)).collect();
+        let head = u16::try_from(problems.len().max(1) + 1).unwrap_or(u16::MAX);
         // The topics' table is no higher than it has to be, and leaves half of the screen to the groups.
         let most = frame.area().height.saturating_sub(head).saturating_sub(1) / 2;
         let [head, above, below, foot] = Layout::vertical([
@@ -103,7 +105,7 @@ impl Screen {
         .areas(frame.area());
         let counts = [(tables.topics.len(), "topic"), (tables.groups.len(), "group")];
         let counts = counts.map(|(count, what)| counted(count as u64, what)).join(", ");
-        let problems = tables.problems.iter().map(|problem| Line::from(visible(problem)).red());
+        let problems = problems.iter().map(|problem| Line::from(visible(problem)).red());
         let heading = Line::from(format!("zmsctl top   {about}   {counts}")).bold();
         frame.render_widget([heading].into_iter().chain(problems).collect::<Text<'_>>(), head);
         self.table(frame, above, TOPIC_COLUMNS, &tables.topics);
@@ -178,20 +180,21 @@ mod tests {
     fn both_tables_are_drawn_with_what_they_are_sorted_by() {
         let row = |kind: &str, name: &str| {
             json!({ kind: name, "cluster": "a", "instances": 2, "rate": 12.5, "failures": 0.0, "p50Ms": 1.0,
-                "p99Ms": 3.0, "maxMs": 9.0, "lag": 42 })
+                "p99Ms": 3.0, "maxMs": 9.0, "lag": 42, "source": "clients" })
         };
         let tables = Tables {
             topics: vec![row("topic", "orders")],
             groups: vec![row("group", "billing"), row("group", "audit\u{1b}")],
             problems: vec!["lag is not known".to_owned()],
+            ..Tables::default()
         };
         let mut screen = Screen::default();
         let lines = shown(&mut screen, &tables);
         assert_eq!(lines[0], "zmsctl top zk1:2181 1 topic, 2 groups");
         assert_eq!(lines[1], "lag is not known");
-        assert_eq!(lines[2], "TOPIC CLUSTER INSTANCES RATE▼ FAILURES P50MS P99MS MAXMS");
-        assert_eq!(lines[3], "orders a 2 12.5 0.0 1.0 3.0 9.0");
-        assert_eq!(lines[6], "billing a 2 12.5 0.0 1.0 3.0 9.0 42");
+        assert_eq!(lines[2], "TOPIC CLUSTER INSTANCES RATE▼ SOURCE FAILURES P50MS P99MS MAXMS");
+        assert_eq!(lines[3], "orders a 2 12.5 clients 0.0 1.0 3.0 9.0");
+        assert_eq!(lines[6], "billing a 2 12.5 clients 0.0 1.0 3.0 9.0 42");
         assert!(lines[7].starts_with("audit\u{FFFD} a"), "{lines:?}");
         assert!(lines[11].starts_with("q quit"));
         press(&mut screen, "sssr");

@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use super::estate::Estate;
-use crate::live::{Figures, Kind};
+use crate::live::{Figures, Kind, Summary, Unknown};
 
 pub(super) const TOPIC_COLUMNS: &[&str] =
-    &["topic", "cluster", "instances", "rate", "failures", "p50Ms", "p99Ms", "maxMs"];
+    &["topic", "cluster", "instances", "rate", "source", "failures", "p50Ms", "p99Ms", "maxMs"];
 pub(super) const GROUP_COLUMNS: &[&str] =
-    &["group", "cluster", "instances", "rate", "failures", "p50Ms", "p99Ms", "maxMs", "lag"];
+    &["group", "cluster", "instances", "rate", "source", "failures", "p50Ms", "p99Ms", "maxMs", "lag"];
 
 /// What comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
@@ -58,6 +59,10 @@ pub(super) struct Tables {
     pub(super) groups: Vec<Value>,
     /// The reasons why some values are unknown.
     pub(super) problems: Vec<String>,
+    /// For each cluster, the first reason why offsets are unknown.
+    pub(super) offset_problems: BTreeMap<String, String>,
+    /// Some rates need another sample, at this time.
+    pub(super) pending: Option<Instant>,
 }
 
 impl Tables {
@@ -65,27 +70,31 @@ impl Tables {
     pub(super) fn new(
         estate: &Estate,
         figures: &BTreeMap<(Kind, String), Figures>,
-        problems: &BTreeMap<Kind, String>,
+        problems: &BTreeMap<Kind, Unknown>,
         filter: &str,
     ) -> Self {
         let mut tables = Self::default();
-        tables.problems.extend(estate.trouble.iter().chain(problems.values()).cloned());
+        tables.problems.extend(estate.trouble.iter().chain(problems.values().map(|it| &it.reason)).cloned());
         tables.problems.dedup();
-        let topics = estate.topics.keys().map(|name| (Kind::Topic, name.clone()));
-        let groups = estate.groups.keys().map(|name| (Kind::Group, name.clone()));
-        let keys: BTreeSet<_> = topics.chain(groups).chain(figures.keys().cloned()).collect();
-        for key @ (kind, name) in keys.iter().filter(|(_, name)| name.contains(filter)) {
-            let registered = estate.instances.get(key).copied();
-            let is_idle = registered == Some(0) && !problems.contains_key(kind);
-            let row = |names| row(names, figures.get(key), registered, is_idle);
+        let keys: BTreeSet<_> = estate.observations.keys().chain(figures.keys()).collect();
+        for key @ (kind, name) in keys.into_iter().filter(|(_, name)| name.contains(filter)) {
+            let observed = estate.observations.get(key);
+            let reported = figures.get(key).copied().unwrap_or_default();
+            let reports = problems.get(kind).cloned().map_or(Ok(reported), Err);
+            let summary = Summary::new(*kind, observed, &reports);
+            tables.pending = tables.pending.max(summary.pending);
+            let cluster = observed.and_then(|it| it.cluster.as_ref()).map(ToString::to_string);
+            if let (Some(cluster), Some(Err(unknown)), None) =
+                (&cluster, observed.map(|it| &it.rate), &estate.trouble)
+            {
+                tables.offset_problems.entry(cluster.clone()).or_insert_with(|| unknown.reason.clone());
+            }
+            let row = |names| row(names, summary, &reports.unwrap_or_default());
             match kind {
-                Kind::Topic => {
-                    tables.topics.push(row(json!({ "topic": name, "cluster": estate.topics.get(name) })));
-                }
+                Kind::Topic => tables.topics.push(row(json!({ "topic": name, "cluster": cluster }))),
                 Kind::Group => {
-                    let group = estate.groups.get(name);
-                    let mut row = row(json!({ "group": name, "cluster": group.map(|it| &it.cluster) }));
-                    row["lag"] = json!(group.and_then(|group| group.lag));
+                    let mut row = row(json!({ "group": name, "cluster": cluster }));
+                    row["lag"] = json!(observed.and_then(|it| it.lag));
                     tables.groups.push(row);
                 }
             }
@@ -134,35 +143,46 @@ fn name(row: &Value) -> &str {
     row.get("topic").or_else(|| row.get("group")).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Adds the measurements to a row. Without a report they are unknown, except that idle rates are zero.
-fn row(mut row: Value, reported: Option<&Figures>, registered: Option<usize>, is_idle: bool) -> Value {
-    // A client may register without reporting, or report without registering.
-    row["instances"] = json!(registered.max(reported.map(|figures| figures.instances)));
-    let idle_rate = is_idle.then_some(0.0);
+/// Adds the measurements to a row.
+fn row(mut row: Value, summary: Summary, reported: &Figures) -> Value {
+    row["instances"] = json!(summary.instances);
+    // A zero from some of the clients says nothing about the others.
+    let [rate, failures] = [summary.rate, summary.failures]
+        .map(|rate| rate.ok().filter(|it| !it.is_partial || it.per_second >= 0.05));
+    let timed = |ms: f64| (ms > 0.0).then_some(ms);
     let numbers = [
-        ("rate", reported.map(|figures| figures.rate).or(idle_rate)),
-        ("failures", reported.map(|figures| figures.failures).or(idle_rate)),
-        ("p50Ms", reported.map(|figures| figures.median_ms)),
-        ("p99Ms", reported.map(|figures| figures.p99_ms)),
-        ("maxMs", reported.map(|figures| figures.max_ms)),
+        ("rate", rate.map(|rate| rate.per_second)),
+        ("failures", failures.map(|failures| failures.per_second)),
+        ("p50Ms", timed(reported.median_ms)),
+        ("p99Ms", timed(reported.p99_ms)),
+        ("maxMs", timed(reported.max_ms)),
     ];
     for (column, number) in numbers {
         row[column] = json!(number.map(|number| (number * 10.0).round() / 10.0));
     }
+    row["source"] = json!(rate.map(|rate| rate.source));
     row
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{super::estate::Group, *};
+    use super::*;
+    use crate::live::{Observation, OffsetRate};
 
     fn tables(filter: &str) -> Tables {
-        let group = |lag| Group { cluster: "a".to_owned(), lag };
-        let estate = Estate {
-            topics: [("orders".to_owned(), "a".to_owned())].into(),
-            groups: [("billing".to_owned(), group(Some(7))), ("audit".to_owned(), group(None))].into(),
-            ..Estate::default()
+        let observed = |kind, name: &str, instances, lag| {
+            let (cluster, rate) = ("a".parse().ok(), Ok(OffsetRate::PerSecond(10.0)));
+            (
+                (kind, name.to_owned()),
+                Observation { cluster, instances: Some(instances), broadcasters: 0, lag, rate },
+            )
         };
+        let observations = [
+            observed(Kind::Topic, "orders", 2, None),
+            observed(Kind::Group, "billing", 3, Some(7)),
+            observed(Kind::Group, "audit", 0, None),
+        ];
+        let estate = Estate { observations: observations.into(), trouble: None };
         let busy = |rate| Figures { instances: 2, rate, ..Figures::default() };
         let figures = [
             ((Kind::Topic, "orders".to_owned()), busy(10.04)),
@@ -194,22 +214,9 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_without_a_report_is_zero_only_if_nothing_could_have_reported() {
-        let rate = |registered, problems: &[(Kind, String)]| {
-            let estate = Estate {
-                topics: [("orders".to_owned(), "a".to_owned())].into(),
-                instances: [((Kind::Topic, "orders".to_owned()), registered)].into(),
-                ..Estate::default()
-            };
-            let tables = Tables::new(&estate, &BTreeMap::new(), &problems.iter().cloned().collect(), "");
-            assert_eq!(
-                (&tables.topics[0]["instances"], tables.problems.len()),
-                (&json!(registered), problems.len())
-            );
-            tables.topics[0]["rate"].clone()
-        };
-        assert_eq!(rate(0, &[]), json!(0.0));
-        assert_eq!(rate(2, &[]), Value::Null);
-        assert_eq!(rate(0, &[(Kind::Topic, "no statistics".to_owned())]), Value::Null);
+    fn unknown_figures_of_a_mixed_group_are_null() {
+        let expected = json!({ "group": "billing", "cluster": "a", "instances": 3, "rate": 10.0, "source": "offsets",
+            "failures": null, "p50Ms": null, "p99Ms": null, "maxMs": null, "lag": 7 });
+        assert_eq!(tables("billing").groups, [expected]);
     }
 }

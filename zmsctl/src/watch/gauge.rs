@@ -3,17 +3,18 @@
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use zms_sdk::GroupName;
+use zms_sdk::{GroupName, admin::AdminError};
 
 use super::rule::{Metric, Rule, Value};
 use crate::{
     failure::Failure,
-    live::{Feed, Figures, Groups, Kind, Progress},
+    live::{Brokers, Feed, Figures, Kind, Observation, Progress, Rate, Sampler, Summary, Target, Unknown},
+    print::note,
 };
 
 /// Where values come from.
 pub(super) struct Sources {
-    pub(super) groups: Groups,
+    pub(super) brokers: Arc<Brokers>,
     /// There when a rule needs it.
     pub(super) feed: Option<Feed>,
 }
@@ -22,6 +23,16 @@ pub(super) struct Sources {
 pub(super) struct Gauge {
     sources: Arc<Sources>,
     standing: Option<Standing>,
+    sampler: Sampler,
+    is_once: bool,
+    has_warned: bool,
+}
+
+pub(super) enum Measurement {
+    /// A value, with its source if it is a rate.
+    Ready(Value, Option<&'static str>),
+    /// The rule needs another sample of offsets, at this time.
+    Pending(Instant),
 }
 
 /// Where a group stands.
@@ -35,25 +46,72 @@ struct Standing {
 }
 
 impl Gauge {
-    pub(super) fn new(sources: Arc<Sources>) -> Self {
-        Self { sources, standing: None }
+    pub(super) fn new(sources: Arc<Sources>, sampler: Sampler, is_once: bool) -> Self {
+        Self { sources, standing: None, sampler, is_once, has_warned: false }
     }
 
-    pub(super) async fn value(&mut self, rule: &Rule) -> Result<Value, Failure> {
-        match rule.metric {
-            Metric::Lag => Ok(Value::Known(whole(self.progress(rule).await?.lag))),
+    pub(super) async fn measure(&mut self, rule: &Rule) -> Result<Measurement, Failure> {
+        let value = match rule.metric {
+            Metric::Lag => Value::Known(whole(self.progress(rule).await?.lag)),
             Metric::Age => {
                 let progress = self.progress(rule).await?;
-                Ok(age(&mut self.standing, Instant::now(), progress))
+                age(&mut self.standing, Instant::now(), progress)
             }
-            Metric::Rate(kind) => Ok(Value::Known(self.figures(kind, &rule.of)?.rate)),
-            Metric::Failures(kind) => Ok(Value::Known(self.figures(kind, &rule.of)?.failures)),
-        }
+            Metric::Rate(kind) => {
+                let summary = self.summary(kind, &rule.of).await;
+                return self.rate(rule, summary.rate, summary.pending);
+            }
+            Metric::Failures(kind) => {
+                let summary = self.summary(kind, &rule.of).await;
+                // Offsets matter only to show that a name without instances is idle.
+                return self.rate(
+                    rule,
+                    summary.failures,
+                    summary.pending.filter(|_| summary.instances == Some(0)),
+                );
+            }
+        };
+        Ok(Measurement::Ready(value, None))
+    }
+
+    fn rate(
+        &mut self,
+        rule: &Rule,
+        rate: Result<Rate, Unknown>,
+        pending: Option<Instant>,
+    ) -> Result<Measurement, Failure> {
+        const PARTIAL: &str = "only some of its clients report failures";
+        let decides = |rate: &Rate| !rate.is_partial || rule.judge(Value::AtLeast(rate.per_second)).is_some();
+        let rate = match (rate, pending) {
+            (Ok(rate), _) if decides(&rate) => rate,
+            (_, Some(until)) => return Ok(Measurement::Pending(until)),
+            (Err(unknown), None) => return Err(unknown.into()),
+            (Ok(_), None) if self.is_once => {
+                return Err(Failure::NoAnswer(format!("{}: {PARTIAL}", rule.of)));
+            }
+            // An alert that the reporting clients have raised must also resolve.
+            (Ok(rate), None) => {
+                if !std::mem::replace(&mut self.has_warned, true) {
+                    note(&format!("warning: {rule}: {PARTIAL}; the rule does not cover the others"));
+                }
+                rate
+            }
+        };
+        Ok(Measurement::Ready(Value::Known(rate.per_second), Some(rate.source)))
+    }
+
+    async fn summary(&mut self, kind: Kind, name: &str) -> Summary {
+        let observed = match Target::read(&self.sampler.admin(), kind, name).await {
+            Ok(target) => self.sampler.observe(&[target]).await.into_values().next(),
+            Err(Failure::Admin(AdminError::Missing { .. })) => None,
+            Err(failure) => Some(Observation::unknown(failure.into())),
+        };
+        Summary::new(kind, observed.as_ref(), &self.figures(kind, name).map_err(Unknown::from))
     }
 
     async fn progress(&self, rule: &Rule) -> Result<Progress, Failure> {
         let group = GroupName::new(&rule.of).map_err(|error| Failure::Usage(error.to_string()))?;
-        self.sources.groups.progress(&group).await
+        self.sources.brokers.progress(&group).await
     }
 
     fn figures(&self, kind: Kind, of: &str) -> Result<Figures, Failure> {

@@ -20,14 +20,14 @@ use zms_sdk::{
 
 use self::{
     alarm::{Alarm, Change},
-    gauge::{Gauge, Sources},
+    gauge::{Gauge, Measurement, Sources},
     rule::{Metric, Rule},
 };
 use crate::{
     context::Context,
     failure::Failure,
     group::lag::no_position,
-    live::{Feed, Groups, Kind},
+    live::{Brokers, Feed, Kind, Sampler, WindowArgs},
     print::{self, note},
     signal::Interrupt,
     text::duration,
@@ -43,7 +43,9 @@ Rules: METRIC(NAME) > NUMBER [for DURATION], also with >=, < and <=. Metrics:
   failures(GROUP)       failures of its handlers per second
   send_rate(TOPIC)      messages sent per second
   send_failures(TOPIC)  failed sends per second
-Rates and failures come from the clients' statistics: without any from a topic or group they are 0. Services report
+Rates come from the clients' statistics if those cover all traffic, and otherwise from broker offsets, which cover any
+Kafka client. The first rate from offsets takes 10 s, or --window. Failures come only from statistics, and are not known
+for Java consumers and plain Kafka clients. A rule whose value is not known neither fires nor resolves. Services report
 every 10 s unless they are set otherwise; --once does not wait for those that report less often than every 25 s.
 Lag and age are not known of broadcast groups, whose instances keep positions of their own.
 
@@ -73,6 +75,8 @@ pub(crate) struct WatchArgs {
     /// Time between two looks.
     #[arg(long, default_value = "10s", value_parser = duration, value_name = "DURATION")]
     every: Duration,
+    #[command(flatten)]
+    window: WindowArgs,
 }
 
 impl WatchArgs {
@@ -81,9 +85,10 @@ impl WatchArgs {
         let sources = Arc::new(self.sources(context).await?);
         let mut guards = JoinSet::new();
         for rule in &self.rules {
+            let sampler = Sampler::new(context.registry().await?, Arc::clone(&sources.brokers), self.window);
             let guard = Guard {
                 rule: rule.clone(),
-                gauge: Gauge::new(Arc::clone(&sources)),
+                gauge: Gauge::new(Arc::clone(&sources), sampler, self.once),
                 alarm: Alarm::default(),
                 command: self.exec.clone(),
                 output: context.output(),
@@ -122,23 +127,23 @@ impl WatchArgs {
             Metric::Rate(kind) | Metric::Failures(kind) => Some((rule, kind)),
         });
         let needed: Vec<_> = needed.collect();
-        for (rule, kind) in &needed {
-            if is_unregistered(&admin, *kind, &rule.of).await {
-                note(&format!(
-                    "warning: {rule}: {} is not in the registry; without reports its value is 0",
-                    rule.of
-                ));
-            }
-        }
         let feed = if needed.is_empty() { None } else { Some(Feed::open(context, &admin).await?) };
         if let Some(feed) = &feed {
-            if let Some((rule, _)) = needed.iter().find(|(_, kind)| !feed.has(*kind)) {
-                let reason = "needs the clients' statistics, for which the registry has no topic";
-                return Err(Failure::Missing(format!("{rule}: {reason}")));
+            for (rule, kind) in needed {
+                if is_unregistered(&admin, kind, &rule.of).await {
+                    let missing = format!("{rule}: {} is not in the registry", rule.of);
+                    if !feed.has(kind) {
+                        return Err(Failure::Missing(missing));
+                    }
+                    note(&format!("warning: {missing}; without reports its value is 0"));
+                } else if matches!(rule.metric, Metric::Failures(_)) && !feed.has(kind) {
+                    let reason = "needs the clients' statistics, for which the registry has no topic";
+                    return Err(Failure::Missing(format!("{rule}: {reason}")));
+                }
             }
             feed.caught_up(context.wait()).await;
         }
-        Ok(Sources { groups: Groups::new(admin, context.wait()), feed })
+        Ok(Sources { brokers: Arc::new(Brokers::new(admin, context.wait())), feed })
     }
 
     /// A rule that can never hold is refused. What cannot be read now may be read later.
@@ -190,8 +195,12 @@ impl Guard {
         let mut unknown_since: Option<Instant> = None;
         loop {
             look.tick().await;
-            let value = match self.gauge.value(&self.rule).await {
-                Ok(value) => value,
+            let (value, source) = match self.gauge.measure(&self.rule).await {
+                Ok(Measurement::Ready(value, source)) => (value, source),
+                Ok(Measurement::Pending(until)) => {
+                    look.reset_at(until.min(Instant::now() + every));
+                    continue;
+                }
                 Err(error) => {
                     let since = *unknown_since.get_or_insert_with(|| {
                         note(&format!("{}: not known now: {error}", self.rule));
@@ -210,7 +219,7 @@ impl Guard {
             let Some(holds) = self.rule.judge(value) else { continue };
             let change = self.alarm.see(Instant::now(), holds, self.rule.lasting);
             if let Some(change) = change {
-                self.tell(change, value.number()).await?;
+                self.tell(change, value.number(), source).await?;
             }
             if patience.is_some() && !self.alarm.is_pending() {
                 return Ok(change == Some(Change::Firing));
@@ -218,14 +227,14 @@ impl Guard {
         }
     }
 
-    async fn tell(&self, change: Change, value: f64) -> Result<(), Failure> {
+    async fn tell(&self, change: Change, value: f64, source: Option<&str>) -> Result<(), Failure> {
         let state = match change {
             Change::Firing => "firing",
             Change::Resolved => "resolved",
         };
-        let text = || format!("{state}: {} (now {value})", self.rule);
-        let object =
-            || json!({ "state": state, "rule": self.rule.to_string(), "name": self.rule.of, "value": value });
+        let from = source.map(|source| format!(", source: {source}")).unwrap_or_default();
+        let text = || format!("{state}: {} (now {value}{from})", self.rule);
+        let object = || json!({ "state": state, "rule": self.rule.to_string(), "name": self.rule.of, "value": value, "source": source });
         if let Err(gone) = print::line(self.output, text, object) {
             gone.outcome()?;
         }

@@ -11,14 +11,18 @@ use zms_integration_tests::{
 
 use crate::operator::{Operator, end, interrupt};
 
-/// An operator whose registry has the statistics topics, with a report of a service in Java about `name`.
-fn observed(name: &str) -> Operator {
-    let operator = Operator::with_clusters();
+pub(crate) fn add_statistics_topics(operator: &Operator) {
     for topic in ["statistic_topic_producerinfo", "statistic_topic_consumerinfo"] {
         // The clusters are shared with other tests, and with them the topics. The README creates them on a.
         operator.run(&["topic", "create", topic, "--cluster", "b", "--partitions", "1"]);
         operator.done(&["topic", "add", topic, "--cluster", "b"]);
     }
+}
+
+/// An operator whose registry has the statistics topics, with a report of a service in Java about `name`.
+fn observed(name: &str) -> Operator {
+    let operator = Operator::with_clusters();
+    add_statistics_topics(&operator);
     let report = |kind: &str, time: &str| {
         format!(
             r#"{{"clientInfo":{{"clientName":"{name}","zmsName":"pod-1","ip":"10.0.0.1"}},"timestamp":1,"meters":[{{"type":"{kind}SuccessRate","count":9,"mean":2.0,"min1Rate":12.5,"min5Rate":1.0,"min15Rate":1.0}},{{"type":"{kind}FailureRate","count":1,"mean":0.1,"min1Rate":0.5,"min5Rate":0.1,"min15Rate":0.1}}],"timers":[{{"type":"{time}","min":1,"max":80,"mean":5.0,"median":4.0,"percent99":9.5}}]}}"#
@@ -32,7 +36,7 @@ fn observed(name: &str) -> Operator {
     operator
 }
 
-fn row<'a>(rows: &'a Value, column: &str, name: &str) -> &'a Value {
+pub(crate) fn row<'a>(rows: &'a Value, column: &str, name: &str) -> &'a Value {
     let rows = rows.as_array().unwrap();
     rows.iter().find(|row| row[column] == *name).unwrap_or_else(|| panic!("no {name}: {rows:?}"))
 }
@@ -48,7 +52,7 @@ fn top_shows_what_services_report_and_how_far_groups_are() {
     operator.done(&["group", "add", &name, "--topic", &name]);
     operator.feed(&["produce", &name], "one\ntwo\nthree\n").expect(0);
 
-    let seen = operator.json(&["top", "--once", "-o", "json", &name]);
+    let seen = operator.json(&["top", "--once", "--window", "100ms", "-o", "json", &name]);
     let topic = row(&seen["topics"], "topic", &name);
     assert_eq!(
         (&topic["rate"], &topic["p99Ms"], &topic["cluster"]),
@@ -58,7 +62,7 @@ fn top_shows_what_services_report_and_how_far_groups_are() {
     assert_eq!((&group["failures"], &group["lag"], &group["instances"]), (&0.5.into(), &3.into(), &2.into()));
 
     // No terminal: once.
-    let table = operator.done(&["top", &name]);
+    let table = operator.done(&["top", "--window", "100ms", &name]);
     assert!(table.starts_with("TOPIC") && table.contains("\nGROUP") && table.contains("LAG"), "{table}");
 
     let holds = |rule: &str| operator.run(&["watch", "--once", "--every", "100ms", "--rule", rule]).code;
@@ -76,7 +80,7 @@ fn top_shows_what_services_report_and_how_far_groups_are() {
     }
 
     operator.done(&["group", "set", &name, "--broadcast", "--force"]);
-    let seen = operator.json(&["top", "--once", "-o", "json", &name]);
+    let seen = operator.json(&["top", "--once", "--window", "100ms", "-o", "json", &name]);
     assert_eq!(
         row(&seen["groups"], "group", &name)["lag"],
         Value::Null,
@@ -87,18 +91,19 @@ fn top_shows_what_services_report_and_how_far_groups_are() {
 }
 
 #[test]
-fn top_without_statistics_counts_registered_instances_and_knows_no_rates() {
+fn top_without_statistics_counts_instances_and_takes_rates_from_offsets() {
     if !require_services() {
         return;
     }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let consumer = operator.spawn(&["consume", &name]);
-    let top = || operator.json(&["top", "--once", "-o", "json"]);
+    let top = || operator.json(&["top", "--once", "--window", "100ms", "-o", "json"]);
     await_that("the consumer is counted", || top()["groups"][0]["instances"] == 1);
     let seen = top();
     for row in [row(&seen["topics"], "topic", &name), row(&seen["groups"], "group", &name)] {
-        assert_eq!((row.get("rate"), row.get("p99Ms")), (Some(&Value::Null), Some(&Value::Null)), "{row}");
+        assert_eq!((&row["rate"], &row["source"]), (&0.0.into(), &"offsets".into()), "{row}");
+        assert_eq!([row.get("failures"), row.get("p99Ms")], [Some(&Value::Null); 2], "{row}");
     }
     interrupt(&consumer);
     end(consumer).expect(0);

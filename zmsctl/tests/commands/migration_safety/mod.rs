@@ -4,7 +4,7 @@ mod backlog;
 mod documented_acls;
 mod fence;
 mod history;
-mod preflight;
+pub(crate) mod preflight;
 mod preflight_access;
 mod recovery;
 mod replicas;

@@ -69,10 +69,10 @@ impl Drop for Process {
 }
 
 /// Repeats an action until dropped.
-struct Repeating(SyncSender<()>, Option<JoinHandle<()>>);
+pub(crate) struct Repeating(SyncSender<()>, Option<JoinHandle<()>>);
 
 impl Repeating {
-    fn every(interval: Duration, mut action: impl FnMut() + Send + 'static) -> Self {
+    pub(crate) fn every(interval: Duration, mut action: impl FnMut() + Send + 'static) -> Self {
         let (stop, stopped) = sync_channel(1);
         action();
         let thread = thread::spawn(move || {
