@@ -12,6 +12,7 @@ use std::{
 
 use rdkafka::{
     consumer::{BaseConsumer, Consumer},
+    mocking::MockCluster,
     producer::{BaseRecord, DefaultProducerContext, ThreadedProducer},
 };
 use serde_json::{Value, json};
@@ -219,6 +220,54 @@ fn unreadable_offsets_are_unknown_and_leave_other_topics_measured() {
     for rule in rules {
         assert_eq!(rule.wait().expect(5).stdout, "");
     }
+}
+
+#[test]
+fn thousands_of_partitions_are_sampled_beside_a_cluster_that_is_down() {
+    if !require_services() {
+        return;
+    }
+    let operator = Operator::new();
+    let (large, down) = (MockCluster::new(3).unwrap(), MockCluster::new(1).unwrap());
+    down.broker_down(1).unwrap();
+    for (name, cluster) in [("large", &large), ("down", &down)] {
+        operator.done(&[
+            "cluster",
+            "add",
+            name,
+            "--no-kafka-id",
+            "--bootstrap",
+            &cluster.bootstrap_servers(),
+        ]);
+    }
+    operator.done(&["topic", "add", "lost", "--cluster", "down"]);
+    let mut nodes = Vec::new();
+    for number in 0..1000 {
+        large.create_topic(&format!("t{number}"), 3, 1).unwrap();
+        nodes.push((format!("/zms/topic/t{number}"), "clusterName=large"));
+    }
+    // One timeout for each of these groups would exceed the limit of a command.
+    nodes.extend(
+        (0..200)
+            .map(|number| (format!("/zms/consumergroup/g{number}"), "clusterName=down\nbindingTopic=lost")),
+    );
+    write(&operator, &nodes.iter().map(|(path, data)| (path.as_str(), *data)).collect::<Vec<_>>());
+
+    let rule = watch(&operator, "rate(g0) < 1", &["--wait", "4s"]);
+    let ended = operator.run(&["top", "--once", "-o", "json", "--window", "1s", "--wait", "5s"]).expect(0);
+    assert_eq!(ended.stderr.matches("cluster down: cannot read").count(), 1, "{}", ended.stderr);
+    let top = ended.json(&["top"]);
+    let rows: Vec<_> = ["topics", "groups"].iter().flat_map(|table| top[table].as_array().unwrap()).collect();
+    assert_eq!(rows.len(), 1201);
+    for row in rows {
+        assert_eq!(
+            row["rate"].as_f64(),
+            (row["cluster"] == "large").then_some(0.0),
+            "{row}: {}",
+            ended.stderr
+        );
+    }
+    rule.wait().expect(8);
 }
 
 #[test]
