@@ -99,7 +99,8 @@ pub use message::{Header, Message, Receipt};
 pub use producer::{Producer, SendError, Sending};
 pub use routing::ResolveError;
 pub use zms::{
-    CloseError, ConnectError, Status, SubscriptionHealth, UnusableTopic, Zms, ZmsBuilder, ZmsHealth,
+    CloseError, ConnectError, StaleTopic, Status, SubscriptionHealth, UnusableTopic, Zms, ZmsBuilder,
+    ZmsHealth,
 };
 pub use zms_core::name::{ClusterName, GroupName, NameError, TopicName};
 

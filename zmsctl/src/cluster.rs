@@ -6,13 +6,14 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName,
-    admin::{Admin, ClusterMeta, shown_properties},
+    admin::{Admin, ClusterMeta, EntryName, shown_properties},
 };
 
 use crate::{
     argument::{ForceArgs, NewArgs, apply, setting},
     context::{Context, ask, open_cluster},
     failure::Failure,
+    java_entries,
     moves::drain::{self, DrainArgs},
     print::note,
     view::View,
@@ -38,6 +39,8 @@ pub(crate) enum Command {
     Add(AddArgs),
     /// Changes a cluster; running clients follow.
     Set(SetArgs),
+    #[command(flatten)]
+    Java(java_entries::Command),
     /// Shows a cluster. Secrets in plain text are hidden.
     Show {
         /// Its name.
@@ -75,7 +78,7 @@ pub(crate) struct AddArgs {
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("change").required(true).multiple(true).args([
-    "bootstrap", "kafka_id", "property", "unset_property",
+    "bootstrap", "kafka_id", "server_ips", "property", "unset_property",
 ])))]
 pub(crate) struct SetArgs {
     /// Its name.
@@ -95,6 +98,9 @@ struct SettingArgs {
     /// Kafka's own cluster id; clients that find another one refuse the cluster. Empty: no longer stated.
     #[arg(long, value_name = "ID")]
     kafka_id: Option<String>,
+    /// The Kafka cluster's own ZooKeeper, where ZMS's console reads topic settings. Empty removes it.
+    #[arg(long, value_name = "HOST:PORT,…")]
+    server_ips: Option<String>,
     /// A librdkafka property for all clients of the cluster. Secrets as ${env:NAME} or ${file:/path}.
     #[arg(long, value_parser = setting, value_name = "NAME=VALUE")]
     property: Vec<(String, String)>,
@@ -108,6 +114,7 @@ impl Command {
             Self::Add(args) => args.run(&admin.await?, context.wait()).await,
             Self::Set(args) => args.run(&admin.await?).await,
             Self::Drain(args) => args.run(context).await,
+            Self::Java(command) => command.run(&admin.await?, EntryName::Cluster).await,
             Self::Show { name } => {
                 let cluster = admin.await?.cluster(&name).await?;
                 Ok(View::One(json(name.as_str(), &cluster)))
@@ -128,6 +135,7 @@ impl AddArgs {
             self.settings.apply(cluster, &[]);
         };
         let mut cluster = admin.add_cluster(&self.name, self.new.format(admin, None).await?, fill).await?;
+        java_entries::warn(admin, [EntryName::Cluster(self.name.clone())]).await;
         if self.settings.kafka_id.is_none() && !self.no_kafka_id {
             match self.kafka_id(&cluster, wait.min(ID_LIMIT)).await {
                 Ok(id) => {
@@ -168,6 +176,9 @@ impl SettingArgs {
         if let Some(id) = &self.kafka_id {
             cluster.kafka_id = Some(id.clone()).filter(|id| !id.is_empty());
         }
+        if let Some(address) = &self.server_ips {
+            cluster.set_server_ips(address);
+        }
         apply(&mut cluster.properties, &self.property, unset);
     }
 }
@@ -178,6 +189,7 @@ fn json(name: &str, cluster: &ClusterMeta) -> Value {
         "bootstrap": cluster.bootstrap,
         "broker": cluster.broker.as_str(),
         "clusterId": cluster.kafka_id,
+        "serverIps": cluster.server_ips(),
         "properties": shown_properties(cluster),
         "format": cluster.format().to_string(),
     })

@@ -87,7 +87,8 @@ pub(crate) struct RegistryArgs {
     pub(crate) zk_key: Option<String>,
 
     /// Who may do what with the nodes that are written: open, guarded (this identity may do everything, others read and
-    /// register), or scheme:id:permissions,…. Nodes that exist keep theirs. Without it: guarded with --zk-auth or
+    /// register, and delete registrations under entries in properties format),
+    /// or scheme:id:permissions,…. Nodes that exist keep theirs. Without it: guarded with --zk-auth or
     /// --zk-sasl, else open.
     #[arg(long, global = true, env = "ZMS_ACL", value_name = "ACL")]
     pub(crate) acl: Option<NodeAcl>,

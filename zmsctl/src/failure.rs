@@ -131,7 +131,10 @@ fn admin_code(error: &AdminError) -> u8 {
         AdminError::Invalid { .. } | AdminError::Secret { .. } => 2,
         AdminError::Missing { .. } => 3,
         AdminError::Exists { .. } | AdminError::Contended { .. } => 4,
-        AdminError::InUse { .. } | AdminError::Misplaced { .. } | AdminError::Moving { .. } => 5,
+        AdminError::InUse { .. }
+        | AdminError::Misplaced { .. }
+        | AdminError::Moving { .. }
+        | AdminError::BreaksJava { .. } => 5,
         AdminError::Unreadable(_) => 7,
         AdminError::Registry(error) => registry_code(error),
         _ => 1,

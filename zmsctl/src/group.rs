@@ -8,13 +8,14 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, ConsumeFrom, GroupMeta},
+    admin::{Admin, ConsumeFrom, EntryName, GroupMeta},
 };
 
 use crate::{
     argument::{ForceArgs, GateArgs, GateChangeArgs, NewArgs, apply, gate_json, setting},
     context::Context,
     failure::Failure,
+    java_entries,
     print::note,
     time, unread,
     view::View,
@@ -50,6 +51,8 @@ pub(crate) enum Command {
     /// Changes a group; running members follow.
     #[command(after_help = SET_EXAMPLES)]
     Set(SetArgs),
+    #[command(flatten)]
+    Java(java_entries::Command),
     /// Shows a group.
     Show {
         /// Its name.
@@ -144,6 +147,7 @@ impl Command {
         match self {
             Self::Add(args) => args.run(admin).await,
             Self::Set(args) => args.run(context).await,
+            Self::Java(command) => command.run(admin, EntryName::Group).await,
             Self::Show { name } => {
                 let group = admin.group(&name).await?;
                 java::warn(admin, &name, &group, admin.members(&name).await).await;
@@ -169,6 +173,7 @@ impl AddArgs {
         let format = self.new.format(admin, Some(&admin.topic(&self.topic).await?.cluster)).await?;
         let group = admin.add_group(&self.name, format, &self.topic, fill).await?;
         java::note_for_new_group(admin, &group).await;
+        java_entries::warn(admin, [EntryName::Group(self.name.clone())]).await;
         Ok(View::One(json(self.name.as_str(), &group)))
     }
 }
@@ -203,6 +208,9 @@ impl SetArgs {
         }
         java::warn(&admin, &self.name, &group, members).await;
         if let Some(before) = &before {
+            if (&before.cluster, &before.gate) != (&group.cluster, &group.gate) {
+                java_entries::warn(&admin, [EntryName::Group(self.name.clone())]).await;
+            }
             unread::warn_after_group_change(context, &self.name, before, &group).await;
         }
         Ok(View::One(json(self.name.as_str(), &group)))

@@ -21,6 +21,7 @@ mod context;
 mod doctor;
 mod failure;
 mod group;
+mod java_entries;
 mod live;
 mod moves;
 mod print;

@@ -31,6 +31,9 @@ impl Admin {
         let mut meta = empty.clone();
         fill(&mut meta);
         check(&empty, &meta)?;
+        if format == Format::Json && self.default_format(None).await? == Format::Properties {
+            tracing::warn!(cluster = %name, "ZMS's Java clients and collector cannot use a JSON entry");
+        }
         for _ in 0..ATTEMPTS {
             if self.store.add(name.as_str(), &meta, &[]).await? {
                 return Ok(meta);
@@ -66,7 +69,7 @@ impl Admin {
         mut change: impl FnMut(&mut ClusterMeta),
     ) -> Result<ClusterMeta, AdminError> {
         for _ in 0..ATTEMPTS {
-            let found = self.store.find::<ClusterMeta>(name.as_str()).await?;
+            let found = self.find_for_edit::<ClusterMeta>(name.as_str(), &mut change).await?;
             let mut meta = found.meta.clone();
             change(&mut meta);
             check(&found.meta, &meta)?;
@@ -179,7 +182,7 @@ pub(super) fn check_gate(gate: Option<&Gate>) -> Result<(), AdminError> {
 }
 
 /// Whether an entry is on a cluster; one that cannot be read may be.
-fn may_use<M>(
+pub(super) fn may_use<M>(
     entry: &Entry<M>,
     name: &ClusterName,
     on: impl Fn(&M) -> (&ClusterName, Option<&Gate>),

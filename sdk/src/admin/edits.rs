@@ -14,6 +14,7 @@ use zms_core::{
 
 use super::{
     Admin, AdminError, Entry, Safety,
+    java::JavaRoute,
     store::{ATTEMPTS, Found, Kind, Properties, contended, replacement},
     topic::{check, refuse_unfit},
 };
@@ -120,7 +121,12 @@ impl Admin {
         safety: Safety,
         change: &Mutex<impl FnMut(&TopicName, &mut TopicMeta)>,
     ) -> Vec<Result<Option<TopicMeta>, AdminError>> {
-        let found = join_all(names.iter().map(|name| self.store.find::<TopicMeta>(name.as_str()))).await;
+        let found = join_all(names.iter().map(|name| {
+            self.find_for_edit::<TopicMeta>(name.as_str(), move |topic| {
+                change.lock().unwrap_or_else(PoisonError::into_inner)(name, topic);
+            })
+        }))
+        .await;
         let asked = names.iter().zip(found).map(|(name, found)| {
             let found = found?;
             let mut after = found.meta.clone();
@@ -174,6 +180,7 @@ impl Admin {
         } else {
             let (clusters, mut guards) = estate.standing(after)?;
             guards.push(self.store.not_moving(name).await?);
+            self.protect_java(Some(&JavaRoute::topic(name, before)), &JavaRoute::topic(name, after)).await?;
             (clusters, guards)
         };
         refuse_unfit(Some((before, &estate.known(before))), after, &clusters)?;

@@ -11,8 +11,10 @@ pub enum AdminError {
     /// The registry did not do it. After [`RegistryError::Unavailable`] a write may have taken effect: look again.
     #[error(transparent)]
     Registry(#[from] RegistryError),
-    /// A node cannot be understood. Mend it by hand, or remove it by force and add it again.
-    #[error("{0}; mend the node, or remove it with --force and add it again")]
+    /// A node cannot be parsed. An edit that assigns every invalid field repairs it.
+    #[error(
+        "{0}; give every invalid field of an entry a value in one `set` command, or remove it with --force and add it again"
+    )]
     Unreadable(#[from] MetaError),
     /// There is no such entry.
     #[error("{what} {name} is not in the registry; `zmsctl {what} list` shows what is")]
@@ -92,6 +94,15 @@ pub enum AdminError {
         name: String,
         /// How often the edit was tried.
         attempts: usize,
+    },
+    /// The edit would stop ZMS's Java clients. [`Safety::Forced`](super::Safety::Forced) does not override this.
+    #[error("{reason}; first run `{remedy}`")]
+    #[non_exhaustive]
+    BreaksJava {
+        /// The problem.
+        reason: String,
+        /// The command line that fixes it.
+        remedy: String,
     },
 }
 

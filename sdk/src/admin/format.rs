@@ -2,11 +2,16 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_core::{
-    meta::{ClusterMeta, Format},
-    name::ClusterName,
+    meta::{ClusterMeta, Format, GroupMeta, MetaError, TopicMeta},
+    name::{ClusterName, GroupName, TopicName},
 };
 
-use super::{Admin, AdminError, store::Kind};
+use super::{
+    Admin, AdminError, Entry, EntryName, Safety,
+    cluster::{may_use, refuse_used},
+    java::JavaRoute,
+    store::{ATTEMPTS, Kind},
+};
 use crate::registry::port::RegistryError;
 
 const CONCURRENT_READS: usize = 64;
@@ -27,18 +32,99 @@ impl Admin {
         Ok(if has_properties { Format::Properties } else { Format::Json })
     }
 
+    /// Rewrites an entry in `format`, keeping all of its fields, its ACL and its registrations.
+    ///
+    /// An entry that is already `.properties` text gets the keys that ZMS writes and it lacks. That can restart its
+    /// Java clients once.
+    ///
+    /// # Errors
+    /// [`AdminError::Missing`]; [`AdminError::Moving`] for a topic or group during a migration; [`AdminError::InUse`]
+    /// if Java clients depend on an entry that would become JSON, unless forced; [`AdminError::BreaksJava`];
+    /// [`AdminError::Invalid`] if an unknown field would take effect in `format`.
+    pub async fn convert(&self, entry: &EntryName, format: Format, safety: Safety) -> Result<(), AdminError> {
+        for _ in 0..ATTEMPTS {
+            if format == Format::Json && safety == Safety::Checked {
+                self.refuse_if_java_depends(entry).await?;
+            }
+            let is_written = match entry {
+                EntryName::Cluster(name) => self.convert_cluster(name, format).await?,
+                EntryName::Topic(name) => self.convert_topic(name, format).await?,
+                EntryName::Group(name) => self.convert_group(name, format).await?,
+            };
+            if is_written {
+                return Ok(());
+            }
+        }
+        Err(AdminError::Contended { what: entry.kind(), name: entry.name().to_owned(), attempts: ATTEMPTS })
+    }
+
+    async fn convert_cluster(&self, name: &ClusterName, format: Format) -> Result<bool, AdminError> {
+        let found = self.store.find::<ClusterMeta>(name.as_str()).await?;
+        let meta = found.meta.converted(format).map_err(|error| not_convertible(&error))?;
+        self.store.replace(name.as_str(), &found, &meta, &[]).await
+    }
+
+    async fn convert_topic(&self, name: &TopicName, format: Format) -> Result<bool, AdminError> {
+        let found = self.store.find::<TopicMeta>(name.as_str()).await?;
+        let meta = found.meta.converted(format).map_err(|error| not_convertible(&error))?;
+        let (_, mut guards) = self.store.clusters(&meta.cluster, meta.gate.as_ref()).await?;
+        guards.push(self.store.not_moving(name).await?);
+        self.protect_java(Some(&JavaRoute::topic(name, &found.meta)), &JavaRoute::topic(name, &meta)).await?;
+        self.store.replace(name.as_str(), &found, &meta, &guards).await
+    }
+
+    async fn convert_group(&self, name: &GroupName, format: Format) -> Result<bool, AdminError> {
+        let found = self.store.find::<GroupMeta>(name.as_str()).await?;
+        let meta = found.meta.converted(format).map_err(|error| not_convertible(&error))?;
+        let (_, mut guards) = self.store.clusters(&meta.cluster, meta.gate.as_ref()).await?;
+        guards.push(self.store.not_moving(&meta.topic).await?);
+        self.protect_java(Some(&JavaRoute::group(name, &found.meta)), &JavaRoute::group(name, &meta)).await?;
+        self.store.replace(name.as_str(), &found, &meta, &guards).await
+    }
+
+    async fn refuse_if_java_depends(&self, entry: &EntryName) -> Result<(), AdminError> {
+        let clients = self.java_clients(entry).await?.into_iter().map(|node| format!("Java client {node}"));
+        let name = match entry {
+            EntryName::Topic(name) => return refuse_used::<TopicMeta>(name.as_str(), clients),
+            EntryName::Group(name) => return refuse_used::<GroupMeta>(name.as_str(), clients),
+            EntryName::Cluster(name) => name,
+        };
+        if self.cluster(name).await?.format() == Format::Json {
+            return Ok(());
+        }
+        let (mut topics, mut groups) = (self.topics().await?, self.groups().await?);
+        topics.retain(|it| {
+            !is_json(it, TopicMeta::format) && may_use(it, name, |it| (&it.cluster, it.gate.as_ref()))
+        });
+        groups.retain(|it| {
+            !is_json(it, GroupMeta::format) && may_use(it, name, |it| (&it.cluster, it.gate.as_ref()))
+        });
+        let topics = topics.iter().map(|it| format!("topic {} in ZMS's format", it.name));
+        let groups = groups.iter().map(|it| format!("group {} in ZMS's format", it.name));
+        refuse_used::<ClusterMeta>(name.as_str(), topics.chain(groups))
+    }
+
     /// Skips entries that are invalid or hidden from this identity, so that they do not block the creation of others.
     pub(super) async fn any_cluster(&self, matches: fn(&ClusterMeta) -> bool) -> Result<bool, AdminError> {
-        let names = unless_denied(self.registry.children(ClusterMeta::ROOT).await)?.unwrap_or_default();
+        let names =
+            unless_denied(self.store.registry().children(ClusterMeta::ROOT).await)?.unwrap_or_default();
         let results = stream::iter(names).map(|name| async move {
             let path = ClusterMeta::path(&name);
-            let node = unless_denied(self.registry.read(&path).await)?;
+            let node = unless_denied(self.store.registry().read(&path).await)?;
             Ok(node
                 .and_then(|node| ClusterMeta::parse(&path, &node.data).ok()?)
                 .is_some_and(|it| matches(&it)))
         });
         results.buffered(CONCURRENT_READS).try_any(std::future::ready).await
     }
+}
+
+fn is_json<M>(entry: &Entry<M>, format: fn(&M) -> Format) -> bool {
+    matches!(&entry.meta, Ok(Some(meta)) if format(meta) == Format::Json)
+}
+
+fn not_convertible(error: &MetaError) -> AdminError {
+    AdminError::Invalid { field: "format".to_owned(), reason: error.to_string() }
 }
 
 fn unless_denied<T>(result: Result<Option<T>, RegistryError>) -> Result<Option<T>, RegistryError> {

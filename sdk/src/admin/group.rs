@@ -1,7 +1,7 @@
 //! Consumer groups: `/zms/consumergroup/<group>`.
 
 use zms_core::{
-    meta::{ClusterMeta, Format, GroupMeta, TopicMeta},
+    meta::{ClusterMeta, Format, GroupMeta, PLACEHOLDER_NAMES, TopicMeta},
     name::{GroupName, TopicName},
     property::{self, Dropped, Scope},
 };
@@ -9,6 +9,7 @@ use zms_core::{
 use super::{
     Admin, AdminError, Entry, LiveClient, Safety,
     cluster::{check_gate, refuse_used},
+    java::JavaRoute,
     store::{ATTEMPTS, Kind, Properties, contended},
 };
 use crate::{consumer::check_overrides_on, registry::port::Op};
@@ -34,6 +35,7 @@ impl Admin {
             fill(&mut meta);
             self.check_group(&empty, &meta).await?;
             let guards = self.placement_guards(name, &meta, Safety::Checked).await?;
+            self.protect_java(None, &JavaRoute::group(name, &meta)).await?;
             if self.store.add(name.as_str(), &meta, &guards).await? {
                 return Ok(meta);
             }
@@ -72,11 +74,13 @@ impl Admin {
         mut change: impl FnMut(&mut GroupMeta),
     ) -> Result<GroupMeta, AdminError> {
         for _ in 0..ATTEMPTS {
-            let found = self.store.find::<GroupMeta>(name.as_str()).await?;
+            let found = self.find_for_edit::<GroupMeta>(name.as_str(), &mut change).await?;
             let mut meta = found.meta.clone();
             change(&mut meta);
             self.check_group(&found.meta, &meta).await?;
             let guards = self.change_guards(name, &found.meta, &meta, safety).await?;
+            self.protect_java(Some(&JavaRoute::group(name, &found.meta)), &JavaRoute::group(name, &meta))
+                .await?;
             if self.store.replace(name.as_str(), &found, &meta, &guards).await? {
                 return Ok(meta);
             }
@@ -131,7 +135,7 @@ impl Admin {
             self.refuse_if_group_used(name).await?;
         }
         let mut guards = self.placement_guards(name, after, safety).await?;
-        if rebound {
+        if rebound && !PLACEHOLDER_NAMES.contains(&before.topic.as_str()) {
             guards.push(self.store.not_moving(&before.topic).await?);
         }
         Ok(guards)

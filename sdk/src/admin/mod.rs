@@ -28,10 +28,13 @@
 mod client;
 mod cluster;
 mod edits;
+mod entry_name;
 mod error;
 mod format;
 mod group;
+pub(crate) mod java;
 pub(crate) mod membership;
+mod repair;
 mod settings;
 mod store;
 #[cfg(test)]
@@ -42,6 +45,7 @@ use std::sync::Arc;
 
 pub use client::LiveClient;
 pub use cluster::shown_properties;
+pub use entry_name::EntryName;
 pub use error::AdminError;
 pub use membership::absent_consumers;
 pub use settings::{BackupState, UnsyncedEntry};
@@ -61,13 +65,12 @@ use crate::registry::port::SharedRegistry;
 #[derive(Debug, Clone)]
 pub struct Admin {
     store: Arc<Store>,
-    registry: SharedRegistry,
 }
 
 impl Admin {
     /// Edits this registry.
     pub fn new(registry: SharedRegistry) -> Self {
-        Self { store: Arc::new(Store::new(Arc::clone(&registry))), registry }
+        Self { store: Arc::new(Store::new(registry)) }
     }
 }
 

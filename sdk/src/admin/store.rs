@@ -65,7 +65,7 @@ pub(super) struct Found<K> {
     pub(super) meta: K,
     pub(super) version: i32,
     /// Some settings in `meta` come from the backup.
-    is_restored: bool,
+    pub(super) is_restored: bool,
 }
 
 #[derive(Debug)]

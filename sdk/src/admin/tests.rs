@@ -374,6 +374,9 @@ fn edits_can_be_made_on_any_thread() {
     assert_send(&admin.add_group(&group, Format::Json, &topic, |_| ()));
     assert_send(&admin.remove_group(&group, Safety::Checked));
     assert_send(&admin.clusters());
+    assert_send(&admin.set_group(&group, Safety::Checked, |_| ()));
+    assert_send(&admin.convert(&EntryName::Topic(topic.clone()), Format::Json, Safety::Checked));
+    assert_send(&admin.check_java(&EntryName::Topic(topic.clone())));
 }
 
 #[tokio::test]
@@ -430,4 +433,25 @@ async fn many_topics_are_changed_by_few_writes_and_each_by_itself() {
     let node = registry.read("/zms/topic/topic-3").await.unwrap().unwrap();
     assert_eq!(&node.data[..], br#"{"schema":1,"cluster":"a","owner":"x"}"#);
     assert_eq!(calls, 2);
+}
+
+#[tokio::test]
+async fn repair_and_conversion_keep_settings_that_the_console_erased() {
+    let Estate { admin, registry } = estate(Format::Properties).await;
+    let (billing, path) = (group("billing"), "/zms/consumergroup/billing");
+    let tune = |meta: &mut GroupMeta| drop(meta.consumer.insert("sessionTimeout".into(), "10s".into()));
+    let settings = admin.set_group(&billing, Safety::Checked, tune).await.unwrap().consumer;
+    let rewrite = async |broadcast: &str| {
+        let data = format!("clusterName=a\nbindingTopic=orders\nbroadcast={broadcast}");
+        registry.set(path, data.into(), registry.read(path).await.unwrap().unwrap().version).await.unwrap();
+    };
+    rewrite("maybe").await;
+    admin.set_group(&billing, Safety::Checked, |meta| meta.broadcast = false).await.unwrap();
+    assert_eq!(admin.group(&billing).await.unwrap().consumer, settings);
+    rewrite("null").await;
+    for format in [Format::Json, Format::Properties] {
+        admin.convert(&EntryName::Group(billing.clone()), format, Safety::Checked).await.unwrap();
+        let read = admin.group(&billing).await.unwrap();
+        assert_eq!((read.format(), &read.consumer), (format, &settings));
+    }
 }

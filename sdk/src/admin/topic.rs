@@ -10,6 +10,7 @@ use zms_core::{
 use super::{
     Admin, AdminError, Entry, LiveClient, Safety,
     cluster::{check_gate, refuse_used},
+    java::JavaRoute,
     store::{ATTEMPTS, Kind, Properties, contended},
 };
 use crate::producer::{ProducerConfigError, check_overrides};
@@ -34,6 +35,7 @@ impl Admin {
         for _ in 0..ATTEMPTS {
             let (clusters, guards) = self.store.clusters(&meta.cluster, meta.gate.as_ref()).await?;
             refuse_unfit(None, &meta, &clusters)?;
+            self.protect_java(None, &JavaRoute::topic(name, &meta)).await?;
             if self.store.add(name.as_str(), &meta, &guards).await? {
                 return Ok(meta);
             }

@@ -18,7 +18,7 @@ use zms_core::{
 
 use super::{
     control::Orders,
-    enrolment::RegistryAway,
+    enrolment::RegistryProbe,
     error::Fault,
     health::LastingKind,
     holdings::{Books, Holdings},
@@ -39,7 +39,7 @@ pub(super) struct Context {
     pub(super) fault: OnceLock<Fault>,
     pub(super) dropped: OnceLock<Dropped>,
     pub(super) phase: watch::Sender<Phase>,
-    registry: Option<RegistryAway>,
+    registry: Option<RegistryProbe>,
     view: Mutex<View>,
 }
 
@@ -77,7 +77,7 @@ impl Context {
         books: Arc<Books>,
         crew: Arc<Crew>,
         route: &GroupRoute,
-        registry: Option<RegistryAway>,
+        registry: Option<RegistryProbe>,
     ) -> Self {
         Self {
             group: route.group.clone(),
@@ -117,7 +117,7 @@ impl Context {
 
     /// For how long the registry has been away.
     pub(super) fn registry_away(&self) -> Option<Duration> {
-        let since = self.registry.as_ref().and_then(|away| away())?;
+        let since = self.registry.as_ref().and_then(|probe| (probe.away_since)())?;
         // A clock that was set back says nothing.
         Some(since.elapsed().unwrap_or_default())
     }

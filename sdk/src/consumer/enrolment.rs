@@ -29,16 +29,22 @@ pub(crate) struct Enrolment {
     pub(crate) answering: Option<Answering>,
     /// What sends dead letters, where there is something.
     pub(crate) dead_letters: Option<Arc<dyn DeadLetters>>,
-    /// Since when the registry is away; `None` where there is none to ask.
-    pub(crate) registry: Option<RegistryAway>,
+    /// `None` without a registry.
+    pub(crate) registry: Option<RegistryProbe>,
     /// Reads the group's registrations; `None` without a registry or a group.
     pub(crate) peers: Option<PeerReader>,
     /// Kept until the group is left.
     pub(crate) membership: Box<dyn Membership>,
 }
 
-/// Tells since when the registry is away, if it is.
-pub(crate) type RegistryAway = Arc<dyn Fn() -> Option<SystemTime> + Send + Sync>;
+/// Reports whether a subscription can follow the registry.
+#[derive(Clone)]
+pub(crate) struct RegistryProbe {
+    /// Returns the start of the current registry outage.
+    pub(crate) away_since: Arc<dyn Fn() -> Option<SystemTime> + Send + Sync>,
+    /// Returns the reason why the subscription cannot follow its entry.
+    pub(crate) stale_reason: Arc<dyn Fn() -> Option<String> + Send + Sync>,
+}
 
 /// A subscription's place among others. Dropped, on the subscription's own thread, when the group is left.
 pub(crate) trait Membership: Send {

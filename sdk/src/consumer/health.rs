@@ -113,6 +113,12 @@ pub enum Cause {
         /// Why they do not work.
         reason: String,
     },
+    /// The entry of the group or its cluster is missing or invalid. The subscription keeps its last route, and misses
+    /// new messages if the topic changes its cluster.
+    StaleRoute {
+        /// The fault in the registry.
+        reason: String,
+    },
 }
 
 /// A failure that lasts until somebody mends its cause.

@@ -79,7 +79,7 @@ pub(crate) use configured::Configured;
 pub use control::{SeekError, SeekTo};
 pub use dead_letter::{Buried, BuryError, DeadLetters, Letter};
 pub use delivery::Delivery;
-pub(crate) use enrolment::{Ending, Enrolment, GroupFigures, Membership, Pending, RegistryAway};
+pub(crate) use enrolment::{Ending, Enrolment, GroupFigures, Membership, Pending, RegistryProbe};
 pub use error::{Fault, NotReady, ShutdownError, SubscribeError};
 pub use health::{Cause, Failure, Health, LastingKind};
 pub use holdings::Behind;

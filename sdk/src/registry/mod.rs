@@ -4,6 +4,7 @@ mod listeners;
 mod memory;
 mod path;
 pub mod port;
+mod rights;
 pub(crate) mod write;
 mod zookeeper;
 

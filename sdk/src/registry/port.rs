@@ -6,6 +6,8 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use zms_core::route::ChangeId;
 
+pub use super::rights::{AnonymousRights, Right};
+
 /// A boxed future, so that the port can be used as a trait object.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -206,6 +208,23 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
 
     /// Removes an ephemeral node; a node already gone is fine.
     fn unregister<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), RegistryError>>;
+
+    /// Returns the rights of clients without credentials on a node; `None` if the node is missing or the store has no ACLs.
+    fn anonymous_rights<'a>(
+        &'a self,
+        _path: &'a str,
+    ) -> BoxFuture<'a, Result<Option<AnonymousRights>, RegistryError>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Gives every client these rights on a node, and keeps the rest of its ACL.
+    fn grant_anonymous<'a>(
+        &'a self,
+        _path: &'a str,
+        _rights: &'a [Right],
+    ) -> BoxFuture<'a, Result<(), RegistryError>> {
+        Box::pin(async { Err(RegistryError::Invalid { reason: "this registry has no ACLs".to_owned() }) })
+    }
 
     /// Adds a listener for watch events. Held weakly: it ends with its last strong reference.
     fn listen(&self, listener: std::sync::Weak<dyn ChangeListener>);

@@ -48,6 +48,12 @@ impl GroupLease {
     pub(crate) fn peers(&self) -> PeerReader {
         PeerReader::new(&self.lease.router, &self.lease.entry)
     }
+
+    /// Returns a function that reports why the route is stale, if it is. It does not extend the lease.
+    pub(crate) fn stale_probe(&self) -> impl Fn() -> Option<String> + Send + Sync + use<> {
+        let entry = Arc::downgrade(self.lease.entry());
+        move || entry.upgrade()?.stale_reason()
+    }
 }
 
 impl fmt::Debug for GroupLease {

@@ -22,6 +22,7 @@ mod route;
 mod router;
 mod secrets;
 mod snapshot;
+mod stale;
 mod subject;
 #[cfg(test)]
 mod tests;

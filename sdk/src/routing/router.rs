@@ -303,7 +303,7 @@ impl Router {
         }
     }
 
-    fn entries(&self) -> Vec<Arc<Entry>> {
+    pub(super) fn entries(&self) -> Vec<Arc<Entry>> {
         self.table().entries.values().cloned().collect()
     }
 

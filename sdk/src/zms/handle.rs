@@ -10,13 +10,13 @@ use zms_core::{
 };
 
 use super::{
-    CloseError, ConnectError, Status, UnusableTopic, ZmsBuilder, ZmsHealth,
+    CloseError, ConnectError, StaleTopic, Status, UnusableTopic, ZmsBuilder, ZmsHealth,
     dead_letters::DeadLetterSender,
     subscriptions::{Seat, Subscriptions},
 };
 use crate::{
     consumer::{
-        Answering, Configured, DeadLetters, Ending, Enrolment, Membership, Pending, RegistryAway,
+        Answering, Configured, DeadLetters, Ending, Enrolment, Membership, Pending, RegistryProbe,
         SubscribeError, Subscriber,
     },
     engine::port::Engine,
@@ -229,6 +229,12 @@ impl Zms {
             subscriptions: inner.subscriptions.health(),
             dropped: inner.subscriptions.dropped(),
             refused_downgrades: inner.router.refused_downgrades(),
+            stale: inner
+                .router
+                .stale_topics()
+                .into_iter()
+                .map(|(topic, reason)| StaleTopic { topic, reason })
+                .collect(),
             unusable: unusable
                 .map(|(topic, cluster, reason)| UnusableTopic { topic, cluster, reason })
                 .collect(),
@@ -261,9 +267,12 @@ impl Zms {
         self.inner.resolver.producer_for(topic, messages, Demand::Awaited).await
     }
 
-    fn registry_away(&self) -> RegistryAway {
+    fn registry_probe(&self, lease: &GroupLease) -> RegistryProbe {
         let router = Arc::downgrade(&self.inner.router);
-        Arc::new(move || router.upgrade()?.away_since())
+        RegistryProbe {
+            away_since: Arc::new(move || router.upgrade()?.away_since()),
+            stale_reason: Arc::new(lease.stale_probe()),
+        }
     }
 
     async fn enrol(&self, group: &str, broadcast: bool) -> Result<Enrolment, SubscribeError> {
@@ -277,8 +286,8 @@ impl Zms {
             Some(Answering { voice: Arc::clone(&lease.voice), runtime: Handle::current(), broadcast });
         let engine = Arc::clone(&self.inner.engine);
         let dead_letters: Arc<dyn DeadLetters> = Arc::new(Arc::clone(&self.inner.dead_letters));
+        let registry = Some(self.registry_probe(&lease));
         let membership = Box::new(Place { seat, _lease: lease });
-        let registry = Some(self.registry_away());
         let dead_letters = Some(dead_letters);
         Ok(Enrolment { group, engine, route, answering, dead_letters, registry, peers, membership })
     }
@@ -291,8 +300,8 @@ impl Zms {
         let route = lease.routes.clone();
         let engine = Arc::clone(&self.inner.engine);
         let dead_letters: Arc<dyn DeadLetters> = Arc::new(Arc::clone(&self.inner.dead_letters));
+        let registry = Some(self.registry_probe(&lease));
         let membership = Box::new(Place { seat, _lease: lease });
-        let registry = Some(self.registry_away());
         let dead_letters = Some(dead_letters);
         // No move waits for such a reader.
         let answering = None;

@@ -34,6 +34,22 @@ pub struct ZmsHealth {
     /// list.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub refused_downgrades: Vec<String>,
+    /// Topics whose producers keep their last route because an entry is missing or invalid. They still send, so this does
+    /// not affect readiness. JSON omits an empty list.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stale: Vec<StaleTopic>,
+}
+
+/// A topic whose producers cannot follow the registry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct StaleTopic {
+    /// The topic.
+    #[serde(serialize_with = "serial::text")]
+    pub topic: TopicName,
+    /// The fault in the registry.
+    pub reason: String,
 }
 
 /// One subscription.

@@ -13,5 +13,5 @@ mod ways;
 pub use builder::ZmsBuilder;
 pub use error::{CloseError, ConnectError};
 pub use handle::Zms;
-pub use health::{SubscriptionHealth, UnusableTopic, ZmsHealth};
+pub use health::{StaleTopic, SubscriptionHealth, UnusableTopic, ZmsHealth};
 pub use status::Status;

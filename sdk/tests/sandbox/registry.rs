@@ -7,6 +7,7 @@ use tokio::task::JoinHandle;
 use zms_sdk::{
     ClusterName, Delivery, Message, Outcome, Receipt, SendError, Subscription, TopicName, Zms,
     admin::Safety,
+    consumer::{Cause, Health},
     registry::{Fault, MemoryRegistry, port::Registry},
     testing::Sandbox,
 };
@@ -340,4 +341,28 @@ async fn a_cluster_with_a_new_address_is_followed() {
     sandbox.admin().set_topic(&topic, Safety::Forced, |meta| meta.cluster = a.clone()).await.unwrap();
     sent(&zms).await;
     zms.close(LIMIT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_reports_an_invalid_entry_until_it_is_fixed() {
+    let (_sandbox, registry, zms, subscription) = world().await;
+    sent_to(&zms, "a").await;
+    let is_stale = || {
+        let Health::Degraded { causes } = subscription.health() else { return false };
+        causes
+            .iter()
+            .any(|cause| matches!(cause, Cause::StaleRoute { reason } if reason.contains("cannot be read")))
+    };
+    for (path, expected) in [
+        ("/zms/consumergroup/billing", (true, 0)),
+        ("/zms/cluster/a", (true, 1)),
+        ("/zms/topic/orders", (false, 1)),
+    ] {
+        let valid = registry.read(path).await.unwrap().unwrap().data;
+        write(&registry, path, "{").await;
+        until(path, || (is_stale(), zms.health().stale.len()) == expected).await;
+        assert!(zms.health().is_ready());
+        write(&registry, path, valid).await;
+        until("healthy", || subscription.health() == Health::Healthy && zms.health().stale.is_empty()).await;
+    }
 }

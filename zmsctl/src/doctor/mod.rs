@@ -4,6 +4,7 @@ mod assignor;
 mod estate;
 mod fence;
 mod finding;
+mod java_entries;
 mod java_settings;
 mod kafka;
 mod limits;
@@ -75,6 +76,7 @@ impl DoctorArgs {
     async fn examine(&self, context: &Context) -> Result<(Scope, Vec<Finding>), Failure> {
         let admin = context.admin().await?;
         let (estate, mut findings) = Estate::read(&admin, self).await?;
+        findings.extend(java_entries::check(&admin, &estate).await);
         findings.extend(registry::check(&estate));
         findings.extend(spelling::check(&estate));
         findings.extend(settings::check(&admin, &estate).await?);

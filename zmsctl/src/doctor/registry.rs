@@ -76,12 +76,15 @@ fn node<M>(
 }
 
 fn unreadable(subject: &str, what: &str, name: &str, error: &MetaError) -> Finding {
+    let fix = match error {
+        MetaError::Invalid { field, .. } | MetaError::Missing { field, .. } if field != "schema" => {
+            format!("assign the field with `zmsctl {what} set {} …`", shell_quoted(name))
+        }
+        _ => "fix the node manually".to_owned(),
+    };
     Finding::error(subject, error.to_string())
         .means("running clients stay with the last value that they could read; new ones fail")
-        .todo(format!(
-            "mend the node by hand, or `zmsctl {what} remove {} --force` and add it again",
-            shell_quoted(name)
-        ))
+        .todo(format!("{fix}, or `zmsctl {what} remove {} --force` and add it again", shell_quoted(name)))
 }
 
 fn cluster(name: &str, meta: &ClusterMeta) -> Vec<Finding> {

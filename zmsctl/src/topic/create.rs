@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 use zms_sdk::{
     ClusterName, TopicName,
-    admin::{Admin, AdminError},
+    admin::{Admin, AdminError, EntryName},
     engine::port::{ClusterAdmin, EngineError, FailureKind, NewTopic},
 };
 
@@ -14,6 +14,7 @@ use crate::{
     argument::{NewArgs, assignment},
     context::{Context, ask, open_cluster},
     failure::Failure,
+    java_entries,
     view::View,
 };
 
@@ -61,6 +62,7 @@ impl CreateArgs {
         self.create(&admin, &cluster, context.wait()).await?;
         if self.register && registered.is_none() {
             self.register(&admin, &cluster).await?;
+            java_entries::warn(&admin, [EntryName::Topic(self.name.clone())]).await;
         }
         let registered = registered.or_else(|| self.register.then(|| cluster.clone()));
         Ok(View::One(json!({

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use zms_core::name::shell_quoted;
 use zms_sdk::{
     ClusterName, TopicName,
-    admin::{Admin, AdminError, StatisticsLogger, TopicMeta},
+    admin::{Admin, AdminError, EntryName, Format, StatisticsLogger, TopicMeta},
 };
 
 use self::create::CreateArgs;
@@ -18,6 +18,7 @@ use crate::{
     argument::{ForceArgs, GateArgs, GateChangeArgs, NewArgs, apply, gate_json, setting},
     context::Context,
     failure::Failure,
+    java_entries,
     moves::begin::{self, MigrateArgs},
     print::note,
     unread::{self, TopicChange, clusters_of},
@@ -53,6 +54,8 @@ pub(crate) enum Command {
     /// Changes one topic or many; running producers follow.
     #[command(after_help = SET_EXAMPLES)]
     Set(SetArgs),
+    #[command(flatten)]
+    Java(java_entries::Command),
     /// Moves a topic to another cluster while services send and read, with its groups and what is left to handle.
     #[command(after_help = begin::EXAMPLES)]
     Migrate(MigrateArgs),
@@ -140,6 +143,7 @@ impl Command {
             Self::Set(args) => args.run(context).await,
             Self::Migrate(args) => args.run(context).await,
             Self::Reopen(args) => args.run(context).await,
+            Self::Java(command) => command.run(&admin.await?, EntryName::Topic).await,
             Self::Show { name } => {
                 let topic = admin.await?.topic(&name).await?;
                 Ok(View::One(json(name.as_str(), &topic)))
@@ -161,6 +165,7 @@ impl AddArgs {
         };
         let format = self.new.format(admin, Some(&self.cluster)).await?;
         let topic = admin.add_topic(&self.name, format, &self.cluster, fill).await?;
+        java_entries::warn(admin, [EntryName::Topic(self.name.clone())]).await;
         Ok(View::One(json(self.name.as_str(), &topic)))
     }
 }
@@ -183,7 +188,12 @@ impl SetArgs {
             let left = before.get(name)? - &clusters_of(&meta.cluster, meta.gate.as_ref());
             Some((name.clone(), TopicChange { meta, left }))
         });
-        let changes = changes.collect();
+        let changes: BTreeMap<_, _> = changes.collect();
+        let rerouted = changes.iter().filter(|(name, TopicChange { meta, .. })| {
+            meta.format() == Format::Properties
+                && before.get(*name) != Some(&clusters_of(&meta.cluster, meta.gate.as_ref()))
+        });
+        java_entries::warn(&admin, rerouted.map(|(name, _)| EntryName::Topic(name.clone()))).await;
         let view = self.report(&admin, results).await;
         unread::warn_after_topic_change(context, &changes).await;
         view

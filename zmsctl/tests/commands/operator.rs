@@ -2,6 +2,7 @@
 
 use std::{
     io::Write,
+    path::Path,
     process::{Child, Command, Output, Stdio},
     sync::mpsc::sync_channel,
     time::Duration,
@@ -83,6 +84,19 @@ impl Operator {
         }
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
+    }
+
+    /// Returns a shell that runs `script` with `zmsctl` on its path.
+    pub(crate) fn shell(&self, script: &str) -> Command {
+        let commands = Path::new(env!("CARGO_BIN_EXE_zmsctl")).parent().unwrap();
+        let path = format!("{}:{}", commands.display(), std::env::var("PATH").unwrap());
+        let mut shell = self.program("sh");
+        shell.args(["-e", "-c", script]).env("PATH", path);
+        shell
+    }
+
+    pub(crate) fn paste(&self, script: &str) -> Ended {
+        end(self.shell(script).spawn().unwrap())
     }
 
     pub(crate) fn spawn(&self, arguments: &[&str]) -> Child {

@@ -1,6 +1,6 @@
 //! What the README says to paste.
 
-use std::{path::Path, process::Stdio};
+use std::process::Stdio;
 
 use zms_integration_tests::{
     documents::scripts,
@@ -42,10 +42,7 @@ impl Shell<'_> {
             .lines()
             .chain(script.lines())
             .filter(|line| !others.iter().any(|other| line.starts_with(other)));
-        let commands = Path::new(env!("CARGO_BIN_EXE_zmsctl")).parent().unwrap();
-        let path = format!("{}:{}", commands.display(), std::env::var("PATH").unwrap());
-        let mut shell = self.operator.program("sh");
-        shell.args(["-e", "-c", &lines.collect::<Vec<_>>().join("\n")]).env("PATH", path);
+        let mut shell = self.operator.shell(&lines.collect::<Vec<_>>().join("\n"));
         for (name, cluster) in ["ZMS_KAFKA_A", "ZMS_KAFKA_B"].into_iter().zip(self.clusters) {
             shell.env(name, cluster.bootstrap());
         }

@@ -77,7 +77,8 @@ impl Context {
         let partitions = holdings.as_deref().map(blocked).unwrap_or_default();
         let blocked = (!partitions.is_empty()).then_some(Cause::Blocked { partitions });
         let joining = without.filter(|_| has_run).map(|since| Cause::Joining { since });
-        let away = self.registry.as_ref().and_then(|away| away());
+        let away = self.registry.as_ref().and_then(|probe| (probe.away_since)());
+        let stale = self.registry.as_ref().and_then(|probe| (probe.stale_reason)());
         let stalled = seen.0.elapsed() >= ABSENCE + self.books.drain_limit;
         let settings = self.view().unused_settings.clone().map(|reason| Cause::Settings { reason });
         let causes: Vec<Cause> = [
@@ -88,6 +89,7 @@ impl Context {
             journey.failure().map(|(cluster, reason)| Cause::Move { cluster, reason }),
             joining,
             away.map(|since| Cause::RegistryAway { since }),
+            stale.map(|reason| Cause::StaleRoute { reason }),
             stalled.then_some(Cause::Stalled { since: seen.1 }),
         ]
         .into_iter()

@@ -6,6 +6,7 @@ mod consumers;
 mod context;
 mod fence;
 mod history;
+mod java_entries;
 mod members;
 mod producers;
 mod replicas;
@@ -32,6 +33,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
     // The effect on unregistered producers depends on the fence, so it is chosen first.
     let fence = fence::checks(context).await;
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
+        Box::pin(java_entries::checks(context)),
         Box::pin(context.if_inspectable(rights::checks(context))),
         Box::pin(context.if_inspectable(client_access::checks(context))),
         Box::pin(context.if_inspectable(consumers::checks(context))),

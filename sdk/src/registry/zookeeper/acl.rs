@@ -2,9 +2,14 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
-use zookeeper_client::{Acl, Acls, AuthId, CreateMode, CreateOptions, Permission};
+use zms_core::path::{GROUPS, TOPICS};
+use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, CreateOptions, Error, Permission};
 
-use crate::registry::port::RegistryError;
+use super::error::translate;
+use crate::registry::{
+    path::{check_path, parent},
+    port::{AnonymousRights, RegistryError, Right},
+};
 
 /// Who may do what with the persistent nodes that a connection creates; those that exist keep what they have.
 ///
@@ -16,30 +21,103 @@ use crate::registry::port::RegistryError;
 /// # Ok::<(), zms_sdk::registry::port::RegistryError>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeAcl(Arc<[Acl]>);
+pub struct NodeAcl {
+    entries: Arc<[Acl]>,
+    /// Replaces `entries` on topics and groups in ZMS's format. Differs only in permissions.
+    for_java: Option<Arc<[Acl]>>,
+}
 
 impl NodeAcl {
     /// Everybody may do everything, as with the nodes of ZMS. The default.
     pub fn open() -> Self {
-        Self(Acls::anyone_all().to_vec().into())
+        Self { entries: Acls::anyone_all().to_vec().into(), for_java: None }
     }
 
     /// Those with an identity of this connection may do everything; everybody else may read, and register as a client.
     /// Needs a connection with an identity ([`ZooKeeperOptions::digest`](super::ZooKeeperOptions::digest) or
     /// [`sasl`](super::ZooKeeperOptions::sasl)).
+    ///
+    /// Under topics and groups in ZMS's format, every client may also delete registrations. ZMS's Java client has no
+    /// credentials, and stops at a route change if it cannot delete its own.
     pub fn guarded() -> Self {
-        let others = Acl::new(Permission::READ | Permission::CREATE, AuthId::anyone());
-        Self([Acl::new(Permission::ALL, AuthId::authed()), others].into())
+        let acl =
+            |others| [Acl::new(Permission::ALL, AuthId::authed()), Acl::new(others, AuthId::anyone())].into();
+        let register = Permission::READ | Permission::CREATE;
+        Self { entries: acl(register), for_java: Some(acl(register | Permission::DELETE)) }
     }
 
     /// The bytes that it adds to a request.
     pub(super) fn encoded_len(&self) -> usize {
-        4 + self.0.iter().map(|acl| 12 + acl.scheme().len() + acl.id().len()).sum::<usize>()
+        4 + self.entries.iter().map(|acl| 12 + acl.scheme().len() + acl.id().len()).sum::<usize>()
     }
 
     pub(super) fn persistent(&self) -> CreateOptions<'_> {
-        CreateMode::Persistent.with_acls(Acls::new(&self.0))
+        CreateMode::Persistent.with_acls(Acls::new(&self.entries))
     }
+
+    /// Returns the options for a persistent node that will hold `data`.
+    pub(super) fn for_node(&self, path: &str, data: &[u8]) -> CreateOptions<'_> {
+        let is_properties = data.trim_ascii_start().first().is_some_and(|first| *first != b'{');
+        match &self.for_java {
+            Some(acl) if is_properties && matches!(parent(path), Some(TOPICS | GROUPS)) => {
+                CreateMode::Persistent.with_acls(Acls::new(acl))
+            }
+            _ => self.persistent(),
+        }
+    }
+}
+
+const RIGHTS: [(Right, Permission); 4] = [
+    (Right::Read, Permission::READ),
+    (Right::Write, Permission::WRITE),
+    (Right::Create, Permission::CREATE),
+    (Right::Delete, Permission::DELETE),
+];
+
+pub(super) async fn anonymous_rights(
+    client: &Client,
+    path: &str,
+) -> Result<Option<AnonymousRights>, RegistryError> {
+    check_path(path)?;
+    match client.get_acl(path).await {
+        Ok((acl, _)) => Ok(Some(rights_in(&acl))),
+        Err(Error::NoNode) => Ok(None),
+        Err(error) => Err(translate(path, error)),
+    }
+}
+
+fn rights_in(acl: &[Acl]) -> AnonymousRights {
+    let rights = |applies: fn(&Acl) -> bool| {
+        let has = |permission| acl.iter().any(|entry| applies(entry) && entry.permission().has(permission));
+        RIGHTS.iter().filter(|(_, permission)| has(*permission)).map(|(right, _)| *right).collect()
+    };
+    AnonymousRights {
+        granted: rights(|entry| entry.scheme() == "world"),
+        conditional: rights(|entry| match entry.scheme() {
+            "world" | "digest" => false,
+            "ip" => true,
+            // An identity that may change the ACL is taken to be an operator's.
+            _ => !entry.permission().has(Permission::ADMIN),
+        }),
+    }
+}
+
+pub(super) async fn grant_anonymous(
+    client: &Client,
+    path: &str,
+    rights: &[Right],
+) -> Result<(), RegistryError> {
+    check_path(path)?;
+    let (acl, stat) = client.get_acl(path).await.map_err(|error| translate(path, error))?;
+    let (world, mut others): (Vec<_>, Vec<_>) = acl.into_iter().partition(|entry| entry.scheme() == "world");
+    let before = world.iter().fold(Permission::NONE, |all, entry| all | entry.permission());
+    let added = RIGHTS.iter().filter(|(right, _)| rights.contains(right));
+    let after = added.fold(before, |all, (_, permission)| all | *permission);
+    if after == before {
+        return Ok(());
+    }
+    others.push(Acl::new(after, AuthId::anyone()));
+    client.set_acl(path, &others, Some(stat.aversion)).await.map(drop).map_err(|error| translate(path, error))
 }
 
 impl FromStr for NodeAcl {
@@ -58,7 +136,7 @@ impl FromStr for NodeAcl {
             _ => {
                 let entries = text.split(',').map(|entry| entry_of(entry.trim()));
                 let entries: Option<Vec<Acl>> = entries.collect();
-                entries.map(|entries| Self(entries.into())).ok_or_else(wrong)
+                entries.map(|entries| Self { entries: entries.into(), for_java: None }).ok_or_else(wrong)
             }
         }
     }
@@ -66,7 +144,7 @@ impl FromStr for NodeAcl {
 
 impl fmt::Display for NodeAcl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, acl) in self.0.iter().enumerate() {
+        for (index, acl) in self.entries.iter().enumerate() {
             let letters = LETTERS.iter().filter(|(_, permission)| acl.permission().has(*permission));
             let letters: String = letters.map(|(letter, _)| letter).collect();
             let comma = if index == 0 { "" } else { "," };
@@ -98,6 +176,17 @@ fn entry_of(text: &str) -> Option<Acl> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rights_by_address_or_service_identity_are_conditional() {
+        let acl: NodeAcl =
+            "sasl:ops:cdrwa,digest:u:x:w,world:anyone:r,ip:10.0.0.0/8:c,sasl:app:d".parse().unwrap();
+        let rights = rights_in(&acl.entries);
+        assert_eq!(
+            (rights.granted, rights.conditional),
+            (vec![Right::Read], vec![Right::Create, Right::Delete])
+        );
+    }
 
     #[test]
     fn lists_are_written_as_zookeepers_tools_write_them() {

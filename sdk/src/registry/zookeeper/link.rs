@@ -27,7 +27,7 @@ const ATTEMPTS: u32 = 8;
 /// A connection that was established; requests on it fail once it is lost. No request has a time limit here.
 pub(super) struct Link {
     /// Dropped before `watches`, so that the library sends no request for the dropped watchers.
-    client: Client,
+    pub(super) client: Client,
     epoch: u64,
     watches: Watches,
     acl: NodeAcl,
@@ -72,10 +72,10 @@ impl Link {
     pub(super) async fn create(&self, path: &str, data: &[u8]) -> Result<(), RegistryError> {
         check_path(path)?;
         check_data(path, data)?;
-        let mut outcome = self.client.create(path, data, &self.acl.persistent()).await;
+        let mut outcome = self.client.create(path, data, &self.acl.for_node(path, data)).await;
         if outcome == Err(Error::NoNode) {
             self.create_parents(path).await?;
-            outcome = self.client.create(path, data, &self.acl.persistent()).await;
+            outcome = self.client.create(path, data, &self.acl.for_node(path, data)).await;
         }
         outcome.map(drop).map_err(|error| translate_creation(path, error))
     }

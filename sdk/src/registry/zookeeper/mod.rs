@@ -44,7 +44,10 @@ use self::{
     request_size::RequestLimit,
     supervisor::{Shared, Supervisor},
 };
-use super::port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session, SessionState};
+use super::port::{
+    AnonymousRights, BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
+    SessionState,
+};
 
 /// One client of a `ZooKeeper` ensemble, with its session.
 ///
@@ -208,6 +211,21 @@ impl Registry for ZooKeeper {
 
     fn unregister<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
         Box::pin(async move { self.within(self.link()?.unregister(path)).await })
+    }
+
+    fn anonymous_rights<'a>(
+        &'a self,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<Option<AnonymousRights>, RegistryError>> {
+        Box::pin(async move { self.within(acl::anonymous_rights(&self.link()?.client, path)).await })
+    }
+
+    fn grant_anonymous<'a>(
+        &'a self,
+        path: &'a str,
+        rights: &'a [Right],
+    ) -> BoxFuture<'a, Result<(), RegistryError>> {
+        Box::pin(async move { self.within(acl::grant_anonymous(&self.link()?.client, path, rights)).await })
     }
 
     fn listen(&self, listener: Weak<dyn ChangeListener>) {

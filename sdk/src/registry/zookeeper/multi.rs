@@ -62,7 +62,7 @@ impl MultiSender<'_> {
     fn add(&self, writer: &mut MultiWriter<'_>, op: &Op) -> Result<(), Error> {
         match op {
             Op::Check { path, version } => writer.add_check_version(path, *version),
-            Op::Create { path, data } => writer.add_create(path, data, &self.acl.persistent()),
+            Op::Create { path, data } => writer.add_create(path, data, &self.acl.for_node(path, data)),
             Op::Set { path, data, version } => writer.add_set_data(path, data, Some(*version)),
             Op::Delete { path, version } => writer.add_delete(path, Some(*version)),
         }

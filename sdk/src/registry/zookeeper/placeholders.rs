@@ -47,7 +47,7 @@ pub(super) async fn are_needed(client: &Client) -> Result<bool, Error> {
 /// Commits `ops` without a create inside the `multi`.
 pub(super) async fn commit(sender: &MultiSender<'_>, ops: &[Op]) -> Result<(), RegistryError> {
     if let [Op::Create { path, data }] = ops {
-        match sender.client.create(path, data, &sender.acl.persistent()).await {
+        match sender.client.create(path, data, &sender.acl.for_node(path, data)).await {
             // Possibly a placeholder.
             Err(Error::NodeExists) => {}
             result => return result.map(drop).map_err(|error| translate_creation(path, error)),
@@ -57,8 +57,9 @@ pub(super) async fn commit(sender: &MultiSender<'_>, ops: &[Op]) -> Result<(), R
     if let Some(failed) = dry_run(sender, ops).await? {
         return Err(failed.translate(ops));
     }
-    for (_, path) in creates(ops) {
-        create_placeholder(sender, path).await.map_err(|error| translate_creation(path, error))?;
+    for op in ops {
+        let Op::Create { path, data } = op else { continue };
+        create_placeholder(sender, path, data).await.map_err(|error| translate_creation(path, error))?;
     }
     sender.send(&rewritten).await?.map_err(|failed| match (ops.get(failed.index), &failed.error) {
         (Some(Op::Create { path, .. }), Error::BadVersion) => RegistryError::Exists { path: path.clone() },
@@ -132,8 +133,9 @@ async fn check_creatable(client: &Client, path: &str, parent: Option<&str>) -> R
     }
 }
 
-async fn create_placeholder(sender: &MultiSender<'_>, path: &str) -> Result<(), Error> {
-    match sender.client.create(path, &[], &sender.acl.persistent()).await {
+/// Creates an empty node with the ACL for its future `data`.
+async fn create_placeholder(sender: &MultiSender<'_>, path: &str, data: &[u8]) -> Result<(), Error> {
+    match sender.client.create(path, &[], &sender.acl.for_node(path, data)).await {
         Err(Error::NodeExists) => {
             sender.client.check_stat(path).await?.filter(is_placeholder).map(drop).ok_or(Error::NodeExists)
         }

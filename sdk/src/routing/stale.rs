@@ -1,0 +1,27 @@
+//! Reports clients that keep their last route because they cannot follow their entry.
+
+use std::sync::Arc;
+
+use zms_core::name::TopicName;
+
+use super::{entry::Entry, router::Router, subject::Subject};
+
+impl Entry {
+    /// Returns the reason why the route in use is not the one that the registry describes.
+    pub(super) fn stale_reason(&self) -> Option<String> {
+        let progress = self.progress();
+        let progress = progress.borrow();
+        progress.route.as_ref().and(progress.refusal.as_ref()).map(ToString::to_string)
+    }
+}
+
+impl Router {
+    /// Returns the topics whose producers use a stale route, each with the reason.
+    pub(crate) fn stale_topics(&self) -> Vec<(TopicName, String)> {
+        let stale = |entry: &Arc<Entry>| match &entry.subject {
+            Subject::Topic { topic, .. } => entry.stale_reason().map(|reason| (topic.clone(), reason)),
+            Subject::Group { .. } | Subject::Reader { .. } => None,
+        };
+        self.entries().iter().filter_map(stale).collect()
+    }
+}
