@@ -126,7 +126,11 @@ impl Scenario {
                 self.decide(state, who, world);
             }
             Does::Commits => {
-                let Stage::Commits(write) = std::mem::take(&mut state.chiefs[who].stage) else { return };
+                let Stage::Commits(mut write) = std::mem::take(&mut state.chiefs[who].stage) else { return };
+                if self.uses_placeholders && state.create_placeholder(&mut write) {
+                    state.chiefs[who].stage = Stage::Commits(write);
+                    return;
+                }
                 let written = self.commit_as_chief(state, &write);
                 state.chiefs[who].machine.as_mut().expect("a coordinator").wrote(written);
             }
@@ -413,6 +417,7 @@ impl State {
 fn found<T: Clone>(node: Option<&Shared<Node>>, content: Option<std::sync::Arc<Versioned<T>>>) -> Found<T> {
     match (node, content) {
         (Some(_), Some(content)) => Found::There(content.as_ref().clone()),
-        _ => Found::Missing,
+        (Some(node), None) => Found::Empty(node.version),
+        (None, _) => Found::Missing,
     }
 }

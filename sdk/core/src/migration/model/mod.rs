@@ -8,6 +8,7 @@ mod graph;
 mod judge;
 mod members;
 mod nodes;
+mod placeholders;
 mod producers;
 mod refusals;
 mod scenario;

@@ -30,6 +30,7 @@ pub(super) struct Node {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Content {
+    Empty,
     Record(Arc<Versioned<Record>>),
     Marks(Arc<Versioned<Marks>>),
     Part(Arc<Versioned<GroupPart>>),
@@ -44,6 +45,7 @@ impl Content {
             Arc::new(Versioned::new(parsed.expect("readable").expect("not empty"), version))
         }
         match node {
+            _ if data.is_empty() => Self::Empty,
             RECORD => Self::Record(read(Record::parse("/", data), version)),
             MARKS => Self::Marks(read(Marks::parse("/", data), version)),
             PART => Self::Part(read(GroupPart::parse("/", data), version)),

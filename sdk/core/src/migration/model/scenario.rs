@@ -80,6 +80,8 @@ pub(super) struct Scenario {
     /// A refused close has applied the first of two steps.
     pub(super) closes_half: bool,
     pub(super) smallest_batches: bool,
+    /// The registry is `ZooKeeper` 3.4.
+    pub(super) uses_placeholders: bool,
     pub(super) without: Option<Fix>,
     /// Only this counts as wrong, by how it begins.
     pub(super) expects: Option<&'static str>,
@@ -128,6 +130,7 @@ impl Default for Scenario {
             times_out: false,
             closes_half: false,
             smallest_batches: false,
+            uses_placeholders: false,
             without: None,
             expects: None,
             recorder: None,
