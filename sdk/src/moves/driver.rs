@@ -32,7 +32,7 @@ use super::{
 };
 use crate::registry::{
     port::{ChangeListener, RegistryError},
-    write::{commit, written},
+    write::{commit, is_current, written},
 };
 
 /// How long to wait for a change before looking again, by phase: brokers do not tell of theirs.
@@ -266,15 +266,16 @@ impl Driver {
         }
     }
 
-    /// Brokers have no compare-and-set: the record is read once more right before.
+    /// Brokers have no compare-and-set: the record's version is checked once more right before.
     async fn act(&mut self, action: BrokerAction, record_version: Option<i32>) -> Result<(), MoveError> {
         let shared = Arc::clone(&self.shared);
         let turn = shared.clusters.turn().await;
-        let found = match shared.registry.read(&path::migration(&self.topic)).await {
-            Ok(found) => found.map(|node| node.version),
-            Err(error) => return self.pass(error).await,
-        };
-        if found != record_version {
+        let is_unchanged =
+            match is_current(&*shared.registry, path::migration(&self.topic), record_version).await {
+                Ok(is_unchanged) => is_unchanged,
+                Err(error) => return self.pass(error).await,
+            };
+        if !is_unchanged {
             self.coordinator.acted(&action, Ok(()));
             return Ok(());
         }

@@ -9,7 +9,10 @@ use zms_core::{
 };
 
 use super::{MoveError, Moves};
-use crate::registry::{port::RegistryError, write::commit};
+use crate::registry::{
+    port::RegistryError,
+    write::{commit, is_current},
+};
 
 /// The result of [`Moves::reopen`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
@@ -87,9 +90,9 @@ impl Moves {
             _ if fence.is_some_and(|fence| fence.acl.is_some()) => ReopenOutcome::TopicMissing,
             _ => return Ok(Some(ReopenOutcome::TopicMissing)),
         };
-        // Brokers have no compare-and-set, so the record is read again just before the request.
+        // Brokers have no compare-and-set, so the record's version is checked just before the request.
         let turn = self.shared.clusters.turn().await;
-        if self.record(topic).await?.as_ref() != world.current() {
+        if !is_current(&*self.shared.registry, path::migration(topic), world.record.version()).await? {
             return Ok(None);
         }
         let open = BrokerAction::Open { cluster: cluster.clone(), previous: previous.cloned().flatten() };
