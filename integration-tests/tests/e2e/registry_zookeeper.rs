@@ -392,29 +392,58 @@ async fn the_server_holds_one_watch_for_a_path_until_the_client_closes(version: 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_server_of_a_mixed_ensemble_accepts_transactions_under_either_leader() {
+async fn a_3_4_leader_is_detected_through_a_newer_follower() {
     use ZooKeeperVersion::{V3_4, V3_5};
+    commit_on_mixed_ensemble([V3_5, V3_4, V3_4], |ensemble| ensemble.servers()[0].connect_string()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_3_4_follower_of_a_newer_leader_misses_no_transaction() {
+    use ZooKeeperVersion::{V3_4, V3_9};
+    commit_on_mixed_ensemble([V3_4, V3_9, V3_9], ZooKeeperEnsemble::connect_string).await;
+}
+
+/// Commits through `address` and through the first server, and reads the result from every server.
+async fn commit_on_mixed_ensemble(
+    versions: [ZooKeeperVersion; 3],
+    address: fn(&ZooKeeperEnsemble) -> String,
+) {
     if !blocking(require_services).await {
         return;
     }
-    for (versions, created_version) in [([V3_5, V3_4, V3_4], 1), ([V3_4, V3_5, V3_5], 0)] {
-        let ensemble = blocking(move || ZooKeeperEnsemble::start(versions).unwrap()).await;
-        let options = ensemble.servers().iter().map(|server| ZooKeeperOptions::new(server.connect_string()));
-        let clients = join_all(options.map(connect)).await;
-        for (index, writer) in clients.iter().enumerate() {
-            let paths = [format!("/n{index}"), format!("/n{index}/child")];
-            let ops = paths.iter().map(|path| Op::Create { path: path.clone(), data: "a".into() });
-            writer.commit(ops.collect()).await.unwrap();
-            writer.register("/me", "".into()).await.unwrap();
-            for reader in &clients {
-                let read = async || reader.read(&paths[1]).await.unwrap().filter(|node| node.data == "a");
-                let node = eventually(read).await;
-                // A 3.4 follower may use placeholders under either leader.
-                assert!(node.version == created_version || versions[index] == V3_4, "{versions:?}: {node:?}");
-            }
-            assert_eq!(writer.session().borrow().connection, 1);
+    let ensemble = blocking(move || ZooKeeperEnsemble::start(versions).unwrap()).await;
+    let options = ensemble.servers().iter().map(|server| ZooKeeperOptions::new(server.connect_string()));
+    let readers = join_all(options.map(connect)).await;
+    let client = connect(ZooKeeperOptions::new(address(&ensemble))).await;
+    for (path, writer) in [("/a", &client), ("/b", &readers[0])] {
+        let child = format!("{path}/child");
+        let ops = [path, &child].map(|path| Op::Create { path: path.into(), data: path.to_owned().into() });
+        writer.commit(ops.into()).await.unwrap();
+        writer.register("/me", path.into()).await.unwrap();
+        for reader in &readers {
+            eventually(async || reader.read("/me").await.unwrap().filter(|node| node.data == path)).await;
+            assert_eq!(reader.read(&child).await.unwrap().unwrap().data, child);
         }
+        assert_eq!(writer.session().borrow().connection, 1);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_without_its_leader_answers_a_read_but_not_a_check() {
+    if !blocking(require_services).await {
+        return;
+    }
+    let ensemble = blocking(|| ZooKeeperEnsemble::start([ZooKeeperVersion::V3_4; 3]).unwrap()).await;
+    let client =
+        connect(ZooKeeperOptions::new(ensemble.servers()[0].connect_string()).session_timeout(LONG)).await;
+    client.create("/n", "a".into()).await.unwrap();
+    let leader = ensemble.leader().unwrap();
+    on(leader, |leader| leader.pause().unwrap()).await;
+    assert_eq!(client.read("/n").await.unwrap().unwrap().version, 0);
+    let mut check = client.commit(vec![Op::Check { path: "/n".into(), version: 0 }]);
+    assert!(tokio::time::timeout(Duration::from_millis(500), &mut check).await.is_err());
+    on(leader, |leader| leader.resume().unwrap()).await;
+    check.await.unwrap();
 }
 
 async fn connect(options: ZooKeeperOptions) -> SharedRegistry {

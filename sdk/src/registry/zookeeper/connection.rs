@@ -5,7 +5,10 @@ use std::{sync::Arc, time::Duration};
 use tokio::{task::JoinHandle, time::timeout};
 use zookeeper_client::{Error, SessionInfo, SessionState, StateWatcher};
 
-use super::{capture::capture, error::translate, link::Link, options::ZooKeeperOptions, watches::Watches};
+use super::{
+    capture::capture, detection::VersionDetector, error::translate, link::Link, options::ZooKeeperOptions,
+    watches::Watches,
+};
 use crate::registry::{listeners::Listeners, port::RegistryError};
 
 /// One connection of one session.
@@ -46,7 +49,8 @@ impl Connection {
         }
         let (watches, pump) = Watches::new(listeners);
         tasks.pump = Some(tokio::spawn(pump));
-        let link = Arc::new(Link::new(client, epoch, watches, options.acl.clone()));
+        let link =
+            Arc::new(Link::new(client, epoch, watches, options.acl.clone(), VersionDetector::new(options)));
         Ok(Self { link, session, states, tasks })
     }
 
@@ -94,11 +98,16 @@ impl Connection {
 
 impl ConnectError {
     pub(super) fn new(options: &ZooKeeperOptions, error: Error) -> Self {
+        let hint = if options.credentials.sasl.is_some() {
+            " (older servers also close the connection for a wrong SASL password)"
+        } else {
+            ""
+        };
         match error {
             Error::SessionExpired => Self::SessionExpired,
             Error::AuthFailed => Self::Failed(options.credentials.refused()),
             Error::NoHosts => Self::Failed(RegistryError::Unavailable {
-                reason: format!("no ZooKeeper can be reached at {}", options.connect),
+                reason: format!("no ZooKeeper can be reached at {}{hint}", options.connect),
             }),
             Error::Timeout => Self::Failed(RegistryError::Unavailable {
                 reason: format!("none of {} answers", options.connect),

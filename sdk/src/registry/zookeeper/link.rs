@@ -1,12 +1,12 @@
 //! One connection of a session, and the port's requests on it.
 
 use bytes::Bytes;
-use tokio::sync::OnceCell;
 use zms_core::route::ChangeId;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, Stat};
 
 use super::{
     acl::NodeAcl,
+    detection::VersionDetector,
     error::{translate, translate_creation},
     multi::{self, MultiSender},
     placeholders,
@@ -31,12 +31,18 @@ pub(super) struct Link {
     epoch: u64,
     watches: Watches,
     acl: NodeAcl,
-    needs_placeholders: OnceCell<bool>,
+    detector: VersionDetector,
 }
 
 impl Link {
-    pub(super) fn new(client: Client, epoch: u64, watches: Watches, acl: NodeAcl) -> Self {
-        Self { client, epoch, watches, acl, needs_placeholders: OnceCell::new() }
+    pub(super) fn new(
+        client: Client,
+        epoch: u64,
+        watches: Watches,
+        acl: NodeAcl,
+        detector: VersionDetector,
+    ) -> Self {
+        Self { client, epoch, watches, acl, detector }
     }
 
     pub(super) async fn read(&self, path: &str) -> Result<Option<Node>, RegistryError> {
@@ -124,14 +130,12 @@ impl Link {
         ops.iter().try_for_each(multi::validate)?;
         let sender = MultiSender { client: &self.client, acl: &self.acl, limit };
         let creates = ops.iter().any(|op| matches!(op, Op::Create { .. }));
-        if creates && self.needs_placeholders().await.map_err(|error| translate("a multi", error))? {
+        if creates
+            && self.detector.has_3_4(&self.client).await.map_err(|error| translate("a multi", error))?
+        {
             return placeholders::commit(&sender, ops).await;
         }
         sender.commit(ops).await
-    }
-
-    async fn needs_placeholders(&self) -> Result<bool, Error> {
-        self.needs_placeholders.get_or_try_init(|| placeholders::are_needed(&self.client)).await.copied()
     }
 
     /// See [`crate::registry::port::Registry::register`]. A node that an earlier session left is replaced:
@@ -205,7 +209,7 @@ impl Link {
     }
 
     async fn replace_ephemeral(&self, path: &str, data: &[u8], version: i32) -> Result<(), Error> {
-        if self.needs_placeholders().await? {
+        if self.detector.has_3_4(&self.client).await? {
             // Other clients see what they would see had the earlier session expired just now.
             self.client.delete(path, Some(version)).await?;
             return self.client.create(path, data, &EPHEMERAL).await.map(drop);

@@ -11,6 +11,7 @@ mod capture;
 mod configured;
 mod connection;
 mod credentials;
+mod detection;
 mod error;
 #[cfg(feature = "zookeeper-tls")]
 mod handshake;

@@ -12,6 +12,9 @@ use crate::registry::{
     port::{Op, RegistryError},
 };
 
+/// A check of this version fails; -1 would match every version.
+pub(super) const NO_VERSION: i32 = -2;
+
 /// The bytes of a request's id and type.
 const REQUEST_HEADER: usize = 8;
 

@@ -11,38 +11,16 @@
 use std::collections::HashSet;
 
 use futures_util::future::join_all;
-use zookeeper_client::{Acls, Client, CreateMode, Error, MultiWriteError, Stat};
+use zookeeper_client::{Client, Error, Stat};
 
 use super::{
     error::translate_creation,
-    multi::{FailedOp, MultiSender, path_of},
+    multi::{FailedOp, MultiSender, NO_VERSION, path_of},
 };
 use crate::registry::{
     path::parent,
     port::{Op, RegistryError},
 };
-
-/// A check of this version fails; -1 would match every version.
-const NO_VERSION: i32 = -2;
-
-/// Detects whether the ensemble rejects a create inside a `multi`. The answer holds for one connection: the leader decodes
-/// the request, and an election closes all connections.
-pub(super) async fn are_needed(client: &Client) -> Result<bool, Error> {
-    let root = client.clone().chroot("/").unwrap_or_else(|client| client);
-    // Servers have this node from 3.5. Asking for it first spares a 3.4 server the error that it logs for the probe.
-    if root.check_stat("/zookeeper/config").await == Ok(None) {
-        return Ok(true);
-    }
-    // The leader may still be older, during a rolling upgrade or after a downgrade.
-    let mut probe = root.new_multi_writer();
-    probe.add_check_version("/zookeeper", NO_VERSION)?;
-    probe.add_create("/zookeeper", &[], &CreateMode::Persistent.with_acls(Acls::anyone_all()))?;
-    match probe.commit().await {
-        Ok(_) | Err(MultiWriteError::OperationFailed { .. }) => Ok(false),
-        Err(MultiWriteError::RequestFailed { source: Error::MarshallingError }) => Ok(true),
-        Err(MultiWriteError::RequestFailed { source }) => Err(source),
-    }
-}
 
 /// Commits `ops` without a create inside the `multi`.
 pub(super) async fn commit(sender: &MultiSender<'_>, ops: &[Op]) -> Result<(), RegistryError> {
