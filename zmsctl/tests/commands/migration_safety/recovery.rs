@@ -18,12 +18,19 @@ use zms_core::{
 };
 use zms_integration_tests::{
     proxy::Proxy,
-    services::{KafkaCluster, Shared, ZooKeeperServer, require_services, require_services_and_jdk},
+    services::{
+        KafkaCluster, Shared, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion, require_services,
+        require_services_and_jdk,
+    },
     wait::await_that,
 };
-use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions, port::Registry};
+use zms_sdk::registry::{
+    ZooKeeper, ZooKeeperOptions,
+    port::{Op, Registry},
+};
 
-use crate::operator::{Ended, Operator, end, interrupt};
+use super::route::Background;
+use crate::operator::{Ended, Operator, end, interrupt, messages_of};
 
 const QUICK: [&str; 4] = ["--replica-lag", "1s", "--linger", "1s"];
 /// The starts of the lines that offer a command.
@@ -190,7 +197,7 @@ fn a_half_applied_fence_is_removed() {
     assert_eq!(acls.of_topic(&fixture.name), [format!("allow User:{} all", fixture.user)]);
     end(load).expect(0);
     // The group had members, so verification expects one on the target.
-    let _consumer = super::route::Background(Some(fixture.operator.spawn(&["consume", &fixture.name])));
+    let _consumer = Background(Some(fixture.operator.spawn(&["consume", &fixture.name])));
     fixture.run_remedy(&stopped, AFTER_FIX).expect(0);
     fixture.assert_idle_and_writable_on("b");
 }
@@ -370,4 +377,58 @@ fn consumers_find_partitions_added_before_and_during_a_migration() {
     end(command).expect(0);
     interrupt(&consumer);
     assert_eq!(end(consumer).expect(0).stdout.matches("new partition").count(), 2);
+}
+
+/// Kills the leader in `prepare`, and the next leader while producers are paused for the cutover.
+fn migrate_across_zookeeper_elections(version: ZooKeeperVersion) {
+    if !require_services() {
+        return;
+    }
+    let ensemble = ZooKeeperEnsemble::start([version; 3]).unwrap();
+    let fixture = Fixture::plain(Operator { registry: ensemble.connect_string() });
+    let kill_leader = || {
+        let (leader, session) = (ensemble.leader().unwrap(), fixture.registry.session());
+        let connection = session.borrow().connection;
+        leader.kill();
+        await_that("the new leader accepts writes", || {
+            let check = vec![Op::Check { path: "/zms".into(), version: 0 }];
+            session.borrow().connection > connection
+                && fixture.runtime.block_on(fixture.registry.commit(check)).is_ok()
+        });
+        leader
+    };
+    let (operator, name) = (&fixture.operator, &fixture.name);
+    let verify = ["verify", "--topic", name, "--group", name, "--count=1000000", "--rate=200", "-ojson"];
+    let load = Background(Some(operator.spawn(&verify)));
+    await_that("records arrive", || messages_of(name) > 0);
+    fixture.block(None);
+    let command = Background(Some(fixture.migrate(&["--hold-limit", "60s"])));
+    fixture.await_phase(&Phase::Prepare);
+    kill_leader().restart().unwrap();
+    fixture.block(Some(Ack::of(&fixture.record().unwrap(), AckPhase::Prepare)));
+    fixture.await_phase(&Phase::Fence);
+    kill_leader();
+    fixture.unblock();
+    command.wait().expect(0);
+    await_that("the group consumes both partitions of the target", || {
+        let lag = operator.json(&["group", "lag", name, "-o", "json"]);
+        (0..2).all(|partition| lag[partition]["committed"].as_i64() > Some(0))
+    });
+
+    let report = load.stop().expect(14).json(&[]);
+    assert_eq!(report["clusters"], serde_json::json!(["a", "b"]), "{report}");
+    for field in ["notSent", "unknown", "lost", "reordered", "handledAgain", "storedTwice"] {
+        assert_eq!(report[field], 0, "{field}: {report}");
+    }
+    fixture.assert_idle_and_writable_on("b");
+}
+
+#[test]
+fn a_migration_under_load_survives_elections_on_zookeeper_3_4() {
+    migrate_across_zookeeper_elections(ZooKeeperVersion::V3_4);
+}
+
+#[test]
+fn a_migration_under_load_survives_elections_on_zookeeper_3_9() {
+    migrate_across_zookeeper_elections(ZooKeeperVersion::V3_9);
 }

@@ -1,23 +1,26 @@
-//! The README's commands, from older Kafka releases to the newest.
+//! The README's commands, from older Kafka releases to the newest, and on `ZooKeeper` 3.4.
 
 use rdkafka::{
     error::RDKafkaErrorCode,
     producer::{FutureProducer, FutureRecord},
 };
-use zms_integration_tests::services::{KafkaCluster, KafkaVersion, require_services};
+use zms_integration_tests::services::{
+    KafkaCluster, KafkaVersion, ZooKeeperServer, ZooKeeperVersion, require_services,
+};
 
 use super::route::{block_on, client};
 use crate::{operator::Operator, readme::Shell};
 
-fn migrate_to_the_newest(version: KafkaVersion, is_fenced: bool) {
+fn migrate_to_the_newest(version: KafkaVersion, is_fenced: bool, zookeeper: ZooKeeperVersion, prelude: &str) {
     if !require_services() {
         return;
     }
     // The README's topic names are fixed, so the clusters cannot be shared.
     let source = KafkaCluster::builder().version(version).start().unwrap();
     let target = KafkaCluster::start(1).unwrap();
-    let operator = Operator::new();
-    Shell { operator: &operator, clusters: [&source, &target], prelude: "" }.follow_readme();
+    let zookeeper = ZooKeeperServer::builder().version(zookeeper).start().unwrap();
+    let operator = Operator { registry: zookeeper.connect_string() };
+    Shell { operator: &operator, clusters: [&source, &target], prelude }.follow_readme();
 
     let producer: FutureProducer = client(&source).create().unwrap();
     let sent = block_on(producer.send_result(FutureRecord::<(), _>::to("smoke").payload("late")).unwrap());
@@ -26,16 +29,16 @@ fn migrate_to_the_newest(version: KafkaVersion, is_fenced: bool) {
 }
 
 #[test]
-fn the_readme_works_from_kafka_2_2() {
-    migrate_to_the_newest(KafkaVersion::V2_2, false);
+fn the_readme_works_from_kafka_2_2_on_zookeeper_3_4() {
+    migrate_to_the_newest(KafkaVersion::V2_2, false, ZooKeeperVersion::V3_4, "");
 }
 
 #[test]
-fn the_readme_works_from_kafka_2_8() {
-    migrate_to_the_newest(KafkaVersion::V2_8, true);
+fn the_readme_works_from_kafka_2_8_on_zookeeper_3_4_with_acls() {
+    migrate_to_the_newest(KafkaVersion::V2_8, true, ZooKeeperVersion::V3_4, "export ZMS_ZK_AUTH=ops:s3cr3t");
 }
 
 #[test]
 fn the_readme_works_from_kafka_3_9() {
-    migrate_to_the_newest(KafkaVersion::V3_9, true);
+    migrate_to_the_newest(KafkaVersion::V3_9, true, ZooKeeperVersion::V3_9, "");
 }
