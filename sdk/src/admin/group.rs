@@ -99,6 +99,8 @@ impl Admin {
             }
             let guards = match self.store.find::<GroupMeta>(name.as_str()).await {
                 Ok(found) => vec![self.store.not_moving(&found.meta.topic).await?],
+                // An empty node has no topic. The store reports a node that does not exist.
+                Err(AdminError::Missing { .. }) => Vec::new(),
                 // Nobody can tell its topic; force is the way to get rid of it.
                 Err(AdminError::Unreadable(_)) if safety == Safety::Forced => Vec::new(),
                 Err(error) => return Err(error),

@@ -182,7 +182,7 @@ pub(super) async fn read(moves: &Moves, cluster: &ClusterName) -> Result<Invento
     }
     let sources =
         past_sources(moves, cluster, &topics.names & &children(moves, path::MIGRATIONS).await?).await?;
-    let mut unregistered = &topics.names - &children(moves, path::TOPICS).await?;
+    let mut unregistered = &topics.names - &entry_names(moves, path::TOPICS).await?;
     for source in &sources {
         unregistered.remove(source.as_str());
     }
@@ -190,7 +190,7 @@ pub(super) async fn read(moves: &Moves, cluster: &ClusterName) -> Result<Invento
 
     let mut scan = GroupScan::default();
     let groups = scan.list(clusters, cluster).await;
-    let registered = children(moves, path::GROUPS).await?;
+    let registered = entry_names(moves, path::GROUPS).await?;
     let unregistered = &groups - &registered;
     // Describing a group takes three requests, so describe only those whose state affects the result.
     let has_owner = |name: &str| owners(name).any(|owner| registered.contains(owner));
@@ -243,6 +243,17 @@ async fn has_left(moves: &Moves, topic: &TopicName, cluster: &ClusterName) -> Re
     let path = path::topic(topic);
     let Some(node) = moves.shared.registry.read(&path).await? else { return Ok(true) };
     Ok(zms_core::meta::TopicMeta::parse(&path, &node.data)?.is_none_or(|entry| entry.cluster != *cluster))
+}
+
+/// Returns the children of `parent` that have data. An empty node registers nothing.
+async fn entry_names(moves: &Moves, parent: &str) -> Result<BTreeSet<String>, MoveError> {
+    let read = |name: String| async move {
+        let node = moves.shared.registry.read(&format!("{parent}/{name}")).await;
+        node.map(|node| node.is_some_and(|node| !node.data.trim_ascii().is_empty()).then_some(name))
+    };
+    let names = stream::iter(children(moves, parent).await?);
+    let found: Vec<_> = names.map(read).buffered(CONCURRENT_REQUESTS).try_collect().await?;
+    Ok(found.into_iter().flatten().collect())
 }
 
 async fn children(moves: &Moves, parent: &str) -> Result<BTreeSet<String>, MoveError> {
