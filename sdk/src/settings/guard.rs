@@ -62,15 +62,11 @@ impl SecurityGuard {
             return Err(MetaError::SettingsLost { path: path.to_owned(), reason }.into());
         }
         if is_latest {
-            let is_secured =
-                |node: &Node| EntrySettings::of_entry(path, &node.data).is_some_and(|it| it.is_secured());
             if retained.is_some() {
                 tracing::error!("{}", warning(path));
-            } else if previous.is_some_and(is_secured) && !is_secured(&restored.node) {
-                tracing::warn!(
-                    cluster = name(path),
-                    "the cluster entry was changed to plaintext without authentication"
-                );
+            } else if let Some((from, to)) = previous.and_then(|it| protocol_change(path, it, &restored.node))
+            {
+                tracing::warn!(cluster = name(path), from, to, "the cluster's security.protocol has changed");
             }
             let (stored, in_use) = (restored.stored.clone(), restored.node.clone());
             clusters
@@ -109,6 +105,17 @@ fn retained(path: &str, entry: &EntrySettings, backup: &Backup, previous: &Node)
     let is_newer = *changed > previous.changed && settings.security_protocol().is_some();
     let is_same = entry.restored_from(settings).differences(&retained).is_empty();
     (!is_newer && !is_same).then_some(retained)
+}
+
+/// Returns the old and the new protocol of a secured cluster, if they differ.
+fn protocol_change(path: &str, previous: &Node, current: &Node) -> Option<(String, String)> {
+    let from = EntrySettings::of_entry(path, &previous.data)
+        .filter(EntrySettings::is_secured)?
+        .security_protocol()?;
+    let to = EntrySettings::of_entry(path, &current.data)?
+        .security_protocol()
+        .unwrap_or_else(|| "PLAINTEXT".to_owned());
+    (!from.eq_ignore_ascii_case(&to)).then_some((from, to))
 }
 
 fn warning(path: &str) -> String {
