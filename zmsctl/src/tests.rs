@@ -132,7 +132,7 @@ fn every_setting_reaches_the_node() {
 
     let line = "zmsctl group add g --topic orders --format properties --consume-from latest --broadcast --suspend --consumer sessionTimeout=10s";
     operator.json(line);
-    let expected = "clusterName=a\ntype=consumergroup\nbindingTopic=orders\nbroadcast=true\nconsumeFrom=latest\nsuspend=true\ngatedIps=\ngatedCluster=\nconsumer.sessionTimeout=10s";
+    let expected = "clusterName=a\ntype=consumergroup\nbindingTopic=orders\nbroadcast=true\nconsumeFrom=latest\nsuspend=true\ngatedIps=\ngatedCluster=\nconsumer.sessionTimeout=10s\nsdkSettingsSince=0";
     assert_eq!(operator.data("/zms/consumergroup/g"), expected);
     let resumed = operator.json("zmsctl group set g --suspend false");
     assert_eq!((&resumed["suspend"], &resumed["broadcast"]), (&false.into(), &true.into()));
