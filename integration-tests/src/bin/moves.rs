@@ -10,8 +10,10 @@ use clap::{Parser, Subcommand, ValueEnum as _};
 use futures_util::{StreamExt as _, stream};
 use zms_integration_tests::estate::Estate;
 use zms_integration_tests::fleet::{Order, Standstill};
-use zms_integration_tests::moving::{Kind, Load, Plan, attack, drain, there_and_back};
-use zms_sdk::moves::Settings;
+use zms_integration_tests::moving::{Kind, Load, Plan, Switch, attack, drain, java_pause, there_and_back};
+use zms_integration_tests::services::{KafkaCluster, KafkaVersion, Shared};
+use zms_sdk::admin::Format;
+use zms_sdk::moves::{Mode, Settings};
 
 type Outcome = Result<(), Box<dyn Error>>;
 
@@ -33,6 +35,9 @@ enum Task {
         /// Messages in a second, from four producers; two groups of two members read them.
         #[arg(long, default_value_t = 10_000)]
         rate: u64,
+        /// Measures one Java producer and two Java consumers instead, beside a switch by ZMS's console.
+        #[arg(long)]
+        java: bool,
     },
     /// Empties a cluster: how long does it take?
     Drain {
@@ -69,7 +74,8 @@ enum Task {
 async fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Task::Part { order } => part(&order).await,
-        Task::Migrate { runs, rate } => migrate(runs, rate).await,
+        Task::Migrate { runs, rate, java: true } => migrate_java(runs, rate).await,
+        Task::Migrate { runs, rate, java: false } => migrate(runs, rate).await,
         Task::Drain { topics, busy } => empty(topics, busy).await,
         Task::Chaos { kind, runs, seed, at_once } => {
             let kinds = kind.map_or(Kind::value_variants().to_vec(), |kind| vec![kind]);
@@ -109,6 +115,36 @@ async fn migrate(runs: usize, rate: u64) -> Outcome {
     println!("longest time without a handler call: {}", of(|each| each.gap));
     println!("{findings}");
     findings.verdict()?;
+    Ok(())
+}
+
+async fn migrate_java(runs: usize, rate: u64) -> Outcome {
+    let start = || {
+        (
+            Shared::get(),
+            KafkaCluster::builder().version(KafkaVersion::V2_2).brokers(2).start(),
+            Shared::oldest(),
+        )
+    };
+    let (shared, old_a, old_b) = tokio::task::spawn_blocking(start).await?;
+    let switches = [
+        ("console", Switch::Console),
+        ("--legacy", Switch::Migration(Mode::Ordered)),
+        ("--mode strict", Switch::Migration(Mode::Strict)),
+    ];
+    // The Kafka 2.2 source is the slowest case: it has two replicas and no fence, so no strict mode either.
+    for (kafka, a, b, switches) in
+        [("4.1", shared.a(), shared.b(), &switches[..]), ("2.2", &old_a?, old_b, &switches[..2])]
+    {
+        let estate = Estate::written_as(Format::Properties, shared.zookeeper(), &[("a", a), ("b", b)]).await;
+        for (name, switch) in (0..runs).flat_map(|_| switches) {
+            let result = java_pause(&estate, switch.clone(), rate.try_into()?).await;
+            println!("Kafka {kafka}  {name:13}  {result}");
+            if result.lost > 0 && matches!(switch, Switch::Migration(_)) {
+                return Err("a migration lost messages".into());
+            }
+        }
+    }
     Ok(())
 }
 

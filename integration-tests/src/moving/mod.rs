@@ -3,11 +3,13 @@
 
 mod attacked;
 mod drained;
+mod java_pause;
 mod plan;
 mod planned;
 
 pub use attacked::{Attack, attack};
 pub use drained::{Drained, drain};
+pub use java_pause::{JavaPause, Switch, java_pause};
 pub use plan::{Harm, Kind, Plan, Role, Strike};
 pub use planned::{Load, see_through, there_and_back};
 

@@ -1,6 +1,6 @@
 //! Matches a group's registrations with the members that the brokers report.
 
-use zms_core::registration::RegistrationName;
+use zms_core::{assignor::MIGRATION_CLIENT_ID, registration::RegistrationName};
 
 use crate::engine::port::GroupMember;
 
@@ -9,8 +9,14 @@ use crate::engine::port::GroupMember;
 /// `registrations` are node names, without those of broadcast instances. Where instances cannot be told apart, such as Java
 /// consumers on one host, the description names all candidates: `1 of a at 10.0.0.1, b at 10.0.0.1`.
 pub fn absent_consumers(registrations: &[&str], members: &[GroupMember]) -> Option<String> {
-    let absent = registrations.len().checked_sub(members.len()).filter(|count| *count > 0)?;
     let names: Vec<_> = registrations.iter().map(|node| RegistrationName::parse(node)).collect();
+    // A Java consumer that has lost its registration must not hide a dead one on another host.
+    let may_be_registered = |member: &&GroupMember| {
+        member.client_id != MIGRATION_CLIENT_ID
+            && java_address(member).is_none_or(|address| names.iter().any(|name| name.ip == address))
+    };
+    let members: Vec<_> = members.iter().filter(may_be_registered).collect();
+    let absent = registrations.len().checked_sub(members.len()).filter(|count| *count > 0)?;
     // The SDK's default `client.id` is its instance name. Other consumers are matched by address.
     let by_name =
         |name: &RegistrationName| members.iter().filter(|member| member.client_id == name.instance).count();
@@ -23,14 +29,28 @@ pub fn absent_consumers(registrations: &[&str], members: &[GroupMember]) -> Opti
         }
         present => present < names.iter().filter(|other| other.instance == name.instance).count(),
     };
-    let candidates: Vec<_> = names.iter().filter(is_candidate).map(describe).collect();
-    let list = candidates.join(", ");
-    Some(if candidates.len() > absent { format!("{absent} of {list}") } else { list })
+    let candidates: Vec<_> = names.iter().filter(is_candidate).collect();
+    let list = candidates.iter().copied().map(describe).collect::<Vec<_>>().join(", ");
+    if candidates.len() <= absent {
+        return Some(list);
+    }
+    // A Java consumer logs its client id at every start.
+    let alive =
+        unnamed.iter().filter(|member| candidates.iter().any(|name| java_address(member) == Some(&name.ip)));
+    let alive = alive.map(|member| member.client_id.as_str()).collect::<Vec<_>>().join(", ");
+    let hint = if alive.is_empty() { alive } else { format!(" (still running: client.id {alive})") };
+    Some(format!("{absent} of {list}{hint}"))
 }
 
-/// ZMS's Java client uses the `client.id` `<group>--<address>--<number>`.
+/// Returns the address in the `client.id` of ZMS's Java client, `<group>--<address>--<number>`.
+pub(crate) fn java_address(member: &GroupMember) -> Option<&str> {
+    let (rest, number) = member.client_id.rsplit_once("--")?;
+    let (_, address) = rest.rsplit_once("--")?;
+    (number.parse::<u32>().is_ok() && address.parse::<std::net::IpAddr>().is_ok()).then_some(address)
+}
+
 fn is_at(member: &GroupMember, address: &str) -> bool {
-    member.client_id.contains(&format!("--{address}--")) || member.host.rsplit('/').next() == Some(address)
+    java_address(member).or_else(|| member.host.rsplit('/').next()) == Some(address)
 }
 
 pub(crate) fn describe(name: &RegistrationName) -> String {
@@ -61,6 +81,12 @@ mod tests {
         let [one, two, three] = ["g--10.0.0.1--7", "g--10.0.0.2--8", "g--10.0.0.2--9"];
         assert_eq!(absent(&["custom", one, two, three]), None);
         assert_eq!(absent(&["rust", two, three]).unwrap(), "one at 10.0.0.1");
-        assert_eq!(absent(&["rust", one, three]).unwrap(), "1 of two at 10.0.0.2, three at 10.0.0.2");
+        assert_eq!(
+            absent(&["rust", one, three]).unwrap(),
+            "1 of two at 10.0.0.2, three at 10.0.0.2 (still running: client.id g--10.0.0.2--9)"
+        );
+        for unregistered in ["g--10.0.0.3--1", MIGRATION_CLIENT_ID] {
+            assert_eq!(absent(&["rust", unregistered, two, three]).unwrap(), "one at 10.0.0.1");
+        }
     }
 }

@@ -20,6 +20,14 @@ pub trait Inspector {
 
     fn replicas(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<Replicas>, EngineError>;
 
+    /// Returns `true` only if no leader holds a record at or above these high watermarks, replicated or not.
+    fn is_replicated(
+        &self,
+        topic: &TopicName,
+        high_watermarks: &[i64],
+        timeout: Duration,
+    ) -> Result<bool, EngineError>;
+
     /// Returns the first offset at or after a time, for each partition that has one.
     fn offsets_since(
         &self,

@@ -7,3 +7,4 @@ pub(crate) mod inspect;
 pub mod moving;
 pub mod port;
 mod records;
+pub(crate) mod standby;

@@ -9,7 +9,7 @@ use std::{
 
 use zms_core::{
     migration::{Answer, BrokerAction, Fact, FenceQuery, FenceSupport, WriteFence, Writes},
-    name::TopicName,
+    name::{GroupName, TopicName},
     route::ClusterSpec,
 };
 
@@ -81,6 +81,17 @@ pub trait MoveClient: Send + Sync + fmt::Debug {
     #[doc(hidden)]
     fn inspector(&self) -> Option<&dyn super::inspect::Inspector> {
         None
+    }
+
+    /// Joins an empty group and stays until another member joins; `None` if the engine does not offer this.
+    #[doc(hidden)]
+    fn join_standby(
+        &self,
+        _topic: &TopicName,
+        _group: &GroupName,
+        _timeout: Duration,
+    ) -> Result<Option<Box<dyn super::standby::StandbyMember>>, EngineError> {
+        Ok(None)
     }
 
     /// Asks the brokers about a topic.

@@ -131,6 +131,12 @@ impl Settings {
         self
     }
 
+    /// Reports an offset that is out of range as an error.
+    pub(super) fn without_offset_reset(mut self) -> Self {
+        self.put("auto.offset.reset", "error");
+        self
+    }
+
     /// Opens the client.
     pub(super) fn open<C, T>(&self, context: C) -> Result<T, OpenError>
     where

@@ -14,7 +14,7 @@ use tokio::{
 use zms_core::{
     meta::ClusterMeta,
     migration::{Answer, BrokerAction, Coordinator, Fact},
-    name::{ClusterName, TopicName},
+    name::{ClusterName, GroupName, TopicName},
     path,
     resolve::cluster_spec,
     route::ClusterSpec,
@@ -25,6 +25,7 @@ use crate::{
     engine::{
         moving::{CopyError, HistoryCopier, MoveClient, MoveEngine},
         port::{EngineError, FailureKind},
+        standby::StandbyMember,
     },
     registry::port::SharedRegistry,
     routing::Secrets,
@@ -187,6 +188,18 @@ pub(super) struct Turn<'a> {
 }
 
 impl Turn<'_> {
+    pub(super) async fn join_standby(
+        self,
+        cluster: &ClusterName,
+        topic: TopicName,
+        group: GroupName,
+    ) -> Result<Option<Box<dyn StandbyMember>>, String> {
+        let join = move |client: &dyn MoveClient| {
+            client.join_standby(&topic, &group, BrokerAction::LIMIT).map_err(|error| error.reason)
+        };
+        self.clusters.call((cluster, Duration::MAX), join).await
+    }
+
     /// Has brokers do it.
     pub(super) async fn act(self, topic: &TopicName, action: BrokerAction) -> Result<(), EngineError> {
         let (topic, cluster) = (topic.clone(), action.cluster().clone());

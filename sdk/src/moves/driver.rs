@@ -11,7 +11,8 @@ use tokio::{
 };
 use zms_core::{
     migration::{
-        BrokerAction, Coordinator, Found, Obstacle, Phase, Record, Step, Task, Warning, World, Write, WriteOp,
+        BrokerAction, Coordinator, FenceKind, Found, Obstacle, Phase, Record, Step, Task, Warning, World,
+        Write, WriteOp,
     },
     name::TopicName,
     path,
@@ -26,6 +27,7 @@ use super::{
     progress::{begins_fence, warnings},
     reader::Reader,
     refusals::action_ended,
+    standby::{Standbys, waiting_java_groups},
     target,
     verify::ConsumerObserver,
     wake::Wake,
@@ -56,6 +58,9 @@ pub(super) struct Driver {
     holds: HoldTimer,
     following: Following,
     consumers: ConsumerObserver,
+    standbys: Standbys,
+    /// When a Java group last finished or began waiting for its backlog, and whether it has one.
+    java_wait: Option<(Instant, bool)>,
     warnings: Vec<Warning>,
     /// Writes refused one after the other.
     refusals: u32,
@@ -82,6 +87,8 @@ impl Driver {
             holds: HoldTimer::default(),
             following: Following::default(),
             warnings: Vec::new(),
+            standbys: Standbys::default(),
+            java_wait: None,
             refusals: 0,
         }
     }
@@ -92,9 +99,12 @@ impl Driver {
     }
 
     /// Runs the task, then verifies the result unless the task is an abort.
-    pub(super) async fn run_verified(self, moves: Moves) -> Result<Report, MoveError> {
+    pub(super) async fn run_verified(mut self, moves: Moves) -> Result<Report, MoveError> {
         let (progress, is_abort) = (self.progress.clone(), self.is_abort());
-        let report = self.run().await?;
+        let report = self.run().await;
+        std::mem::take(&mut self.standbys).leave().await;
+        drop(self);
+        let report = report?;
         if is_abort { Ok(report) } else { moves.verified(report, &progress).await }
     }
 
@@ -103,12 +113,15 @@ impl Driver {
     }
 
     /// Until the task is done, or cannot be.
-    async fn run(mut self) -> Result<Report, MoveError> {
+    async fn run(&mut self) -> Result<Report, MoveError> {
         let begun = Instant::now();
         let mut world = self.read().await?;
         let options = self.gate.as_ref().map(|gate| gate.options.clone());
         if let Some(gate) = self.gate.take() {
-            gate.check(&self.shared, &self.topic, &self.coordinator, world).await?;
+            let fence = gate.check(&self.shared, &self.topic, &self.coordinator, world).await?;
+            if fence == Some(FenceKind::Acl) {
+                self.coordinator = self.coordinator.clone().choosing_fence(fence);
+            }
             world = self.read().await?;
         } else if world.current().is_some_and(|record| record.value.history_copy().is_some()) {
             self.recheck_target(&world).await?;
@@ -141,7 +154,8 @@ impl Driver {
                 Step::Broker { action, record_version } => self.act(action, record_version).await?,
                 Step::Wait(obstacles) => self.wait(&world, &obstacles).await,
                 Step::Done(ending) => {
-                    let report = Report::new(&self.topic, ending, &world).followed(self.following);
+                    let report = Report::new(&self.topic, ending, &world)
+                        .followed(std::mem::take(&mut self.following));
                     return Ok(Report {
                         longest_hold: self.holds.longest(report.rounds),
                         took: begun.elapsed(),
@@ -162,6 +176,10 @@ impl Driver {
                 Ok(mut world) => {
                     self.note_fence(world.current().map(|record| &record.value));
                     self.following.see(&world);
+                    self.standbys.expire(&world);
+                    if is_draining(&world) && self.join_java_groups(&world).await {
+                        continue;
+                    }
                     if !self.is_abort() {
                         self.consumers.observe(&self.shared, &self.topic, &mut world).await;
                     }
@@ -189,6 +207,9 @@ impl Driver {
     ) -> Result<(), MoveError> {
         let after = self.record_after(&write);
         if after.as_ref().is_some_and(|after| matches!(after.phase, Phase::Fence | Phase::Settle)) {
+            if self.join_java_groups(world).await {
+                return Ok(());
+            }
             self.recheck_target(world).await?;
         }
         if after.is_some_and(|after| begins_fence(world.current().map(|record| &record.value), &after)) {
@@ -222,6 +243,13 @@ impl Driver {
             }
         }
         Ok(())
+    }
+
+    /// Returns `true` if `world` is outdated afterwards.
+    async fn join_java_groups(&mut self, world: &World) -> bool {
+        !self.is_abort()
+            && !self.coordinator.permits().source_is_dead
+            && self.standbys.join(&self.shared.clusters, &self.topic, world).await
     }
 
     /// Waits for our turn to have senders hold; `false` if what was read is out of date by then.
@@ -280,7 +308,11 @@ impl Driver {
             return Ok(());
         }
         tracing::info!(topic = %self.topic, ?action, "having brokers act for a move");
-        let outcome = turn.act(&self.topic, action.clone()).await;
+        let outcome = if self.standbys.commit(&action).await {
+            Ok(())
+        } else {
+            turn.act(&self.topic, action.clone()).await
+        };
         action_ended(&mut self.coordinator, &action, outcome);
         Ok(())
     }
@@ -296,7 +328,17 @@ impl Driver {
             Some(left) => left.min(LONGEST),
             None => poll,
         };
+        let limit = self.java_poll_interval(world, obstacles).map_or(limit, |interval| interval.min(limit));
         self.wake.wait(limit).await;
+    }
+
+    /// A Java group receives nothing until the coordinator switches it. The interval grows while that takes long.
+    fn java_poll_interval(&mut self, world: &World, obstacles: &[Obstacle]) -> Option<Duration> {
+        waiting_java_groups(world).next().filter(|_| is_draining(world))?;
+        let is_behind = obstacles.iter().any(|obstacle| matches!(obstacle, Obstacle::GroupBehind { .. }));
+        self.java_wait.take_if(|(_, was_behind)| *was_behind != is_behind);
+        let (since, _) = self.java_wait.get_or_insert_with(|| (Instant::now(), is_behind));
+        Some((since.elapsed() / 30).clamp(WHILE_HELD, ELSE))
     }
 
     fn tell(&mut self, world: &World, step: &Step, of_copy: &[Warning]) {
@@ -314,6 +356,10 @@ impl Driver {
             is_news
         });
     }
+}
+
+fn is_draining(world: &World) -> bool {
+    world.current().is_some_and(|record| record.value.phase == Phase::Drain)
 }
 
 /// How long an obstacle stands that goes by itself.

@@ -1,7 +1,7 @@
 //! Answers a coordinator's queries.
 
 use zms_core::{
-    migration::{Coordinator, Fact, World},
+    migration::{Coordinator, Fact, ReplicationQuery, World},
     name::TopicName,
 };
 
@@ -20,6 +20,16 @@ pub(super) async fn look_up(
         let response = clusters.fence_response(topic, query, world).await;
         let response = response.map_err(|error| query_failed(coordinator, &fact, error));
         return coordinator.fence_answered(response);
+    }
+    if let Some(ReplicationQuery { cluster, high_watermarks, .. }) = coordinator.replication_query() {
+        let name = topic.clone();
+        let response = clusters.inspect(&cluster, move |brokers, timeout| {
+            brokers.is_replicated(&name, &high_watermarks, timeout)
+        });
+        let response = response
+            .await
+            .inspect_err(|error| tracing::debug!(%topic, %error, "cannot check the replication"));
+        return coordinator.replication_answered(response.unwrap_or(false));
     }
     let timestamps = Coordinator::timestamps_to_look_up(world, &facts);
     world.facts.extend(clusters.ask_for(coordinator, topic, facts).await);

@@ -84,6 +84,7 @@ mod reopen;
 mod report;
 mod run;
 mod shown;
+mod standby;
 mod target;
 #[cfg(test)]
 mod tests;

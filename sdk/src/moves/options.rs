@@ -47,7 +47,8 @@ impl MoveOptions {
     }
 
     /// Requires this write fence on the source. The default is [`FenceKind::Config`] where it is safe and permitted, and
-    /// [`FenceKind::Unfenced`] elsewhere. A forced migration falls back to the default.
+    /// [`FenceKind::Unfenced`] elsewhere. Strict mode prefers [`FenceKind::Acl`] while Java producers are registered.
+    /// A forced migration falls back to the default.
     #[must_use]
     pub fn fence(mut self, kind: FenceKind) -> Self {
         self.fence = Some(kind);

@@ -123,10 +123,14 @@ impl Clusters {
             let created = changed(format!("{}/{name}", path::topic(topic))).await?;
             response.java_producers.extend(created.map(|created| (name.to_owned(), created)));
         }
-        if !response.java_producers.is_empty()
-            && let Some(changed) = changed(path::topic(topic)).await?
-        {
-            response.topic_changed = changed;
+        if !response.java_producers.is_empty() {
+            response.topic_changed = changed(path::topic(topic)).await?.unwrap_or_default();
+            // ZMS's console may have rewritten the entry since the cutover.
+            if world.marks.content().is_some_and(|marks| !marks.value.drain_to.is_empty())
+                && let Some(offsets_changed) = changed(path::migration_offsets(topic)).await?
+            {
+                response.topic_changed = response.topic_changed.min(offsets_changed);
+            }
         }
         Ok(Some(response))
     }

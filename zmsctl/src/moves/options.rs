@@ -17,7 +17,7 @@ enum ModeArg {
     #[default]
     Ordered,
     /// Order by key, with any producer: the old cluster is closed for writes while producers pause. Java producers do
-    /// not pause: their sends fail for a few seconds, until they follow.
+    /// not pause: about 4 s of their sends fail under the config fence, and about 1 s under the acl fence.
     Strict,
     /// Order for each producer, without a pause.
     Fast,
@@ -42,10 +42,11 @@ pub(crate) struct MoveArgs {
     #[arg(long, value_enum, default_value_t)]
     mode: ModeArg,
     /// How the old cluster is closed for writes. The default is config where that is safe and permitted; otherwise the old
-    /// cluster stays unfenced.
+    /// cluster stays unfenced. Strict mode prefers acl while Java producers are registered.
     #[arg(long, value_enum)]
     fence: Option<FenceArg>,
-    /// Accepts Java clients and old SDKs, which follow without a word: what they send may overtake, nothing is lost.
+    /// Accepts Java clients and old SDKs, whose messages may be reordered. Java producers restart at the cutover: their sends
+    /// throw or return code 401, typically for under 0.5 s. A Java-only group pauses for 3 to 5 s; see --plan.
     #[arg(long)]
     legacy: bool,
     /// The longest pause of producers in one cutover attempt. After it they resume on the old cluster until the next attempt.
@@ -155,6 +156,7 @@ impl MoveArgs {
 #[derive(Debug, Args)]
 pub(crate) struct PatienceArgs {
     /// How long the end offsets of the closed topic must stay unchanged: the brokers' replica.lag.time.max.ms and some more.
+    /// A Java-only group waits for it only if the brokers cannot confirm that every record is replicated.
     #[arg(long, default_value = "35s", value_parser = duration, value_name = "DURATION")]
     replica_lag: Duration,
     /// For how long at least the old cluster stays watched for late messages.

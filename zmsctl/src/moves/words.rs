@@ -52,7 +52,7 @@ pub(super) fn now(progress: &Progress) -> String {
     let name = |cluster: &Option<_>| cluster.as_ref().map_or_else(|| "?".to_owned(), ToString::to_string);
     let (from, to) = (name(&progress.from), name(&progress.to));
     if let [Obstacle::Unverified { .. }, ..] = progress.waits_for[..] {
-        return format!("verifying that {to} accepts writes and that the consumers have followed");
+        return format!("verifying that {to} accepts writes and that the consumers have joined it");
     }
     let words = if stays(progress) {
         format!("the topic stays on {from}; {}", what_happens((&Mode::Ordered, &Phase::Closing), &to, &from))
@@ -199,6 +199,9 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
              backlog unread with zmsctl migrate skip-group {topic} {}",
             shell_quoted(group)
         ),
+        Obstacle::Conflict { needed, .. } => {
+            format!("set the entry to {needed} with the tool that changed it, such as ZMS's console")
+        }
         Obstacle::TooOldToCopy { .. } => "update or stop that client".to_owned(),
         Obstacle::OpenTransaction { .. } => "end the transaction, or wait for its timeout".to_owned(),
         Obstacle::GroupBehind { group, suspended: true, .. } => {

@@ -66,7 +66,7 @@ pub use coordinator::{
     Found, Members, Move, Now, Obstacle, Operation, PartitionEnds, Permits, Right, Settings, Step, Survey,
     Task, TopicFacts, Warning, World, Writes,
 };
-pub use coordinator::{Refusal, Stopped};
+pub use coordinator::{Refusal, ReplicationQuery, Stopped};
 pub use copy::{COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};
 pub use group_part::{GroupKind, GroupPart, GroupState};
 pub use marks::{History, Marks, PastMarks};

@@ -100,6 +100,20 @@ impl Inspector for KafkaMoves {
         Ok(replicas.collect())
     }
 
+    fn is_replicated(
+        &self,
+        topic: &TopicName,
+        high_watermarks: &[i64],
+        timeout: Duration,
+    ) -> Result<bool, EngineError> {
+        let has_followers = self.replicas(topic, timeout)?.iter().any(|replicas| replicas.assigned != 1);
+        if has_followers && !self.logs_end_at(topic, high_watermarks, timeout)? {
+            return Ok(false);
+        }
+        // An offset below the log start is out of range too.
+        Ok(self.ends(topic, timeout)?.iter().map(|ends| &ends.high).eq(high_watermarks))
+    }
+
     fn offsets_since(
         &self,
         topic: &TopicName,

@@ -3,6 +3,8 @@
 //! Brokers take a commit from anybody while a group is empty. So a slow one could come when the group works again, and
 //! put it back. A commit by a member of the group's present generation cannot: for this once we are that member.
 
+mod standby;
+
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},

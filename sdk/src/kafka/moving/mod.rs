@@ -5,6 +5,7 @@ mod fence_support;
 mod inspect;
 mod member;
 mod remainder;
+mod replication;
 mod topic_config;
 mod version;
 mod writes;
@@ -16,6 +17,7 @@ use std::{fmt, time::Duration};
 
 use rdkafka::TopicPartitionList;
 use zms_core::{
+    assignor::MIGRATION_CLIENT_ID,
     migration::{
         Answer, BrokerAction, Commit, Fact, FenceQuery, FenceSupport, Members, PartitionEnds, TopicFacts,
         WriteFence, Writes,
@@ -36,6 +38,7 @@ use crate::engine::{
     inspect::Inspector,
     moving::{BrokerVersion, MoveClient, TopicConfig},
     port::{ClusterAdmin, EngineError, FailureKind, NewTopic, OpenError, TopicInfo},
+    standby::StandbyMember,
 };
 
 /// Settings that a message sent to the target may run into.
@@ -112,6 +115,13 @@ impl KafkaMoves {
         Ok(Members { count: found.len(), names: names.collect() })
     }
 
+    /// Returns the members other than coordinators.
+    fn consumers(&self, group: &GroupName, timeout: Duration) -> Result<Members, EngineError> {
+        let mut names = self.members(group, timeout)?.names;
+        names.retain(|name| !name.starts_with(&format!("{MIGRATION_CLIENT_ID} at ")));
+        Ok(Members { count: names.len(), names })
+    }
+
     /// One that is there already is fine, also when it came just now.
     fn create(&self, wanted: &NewTopic, limit: Duration) -> Result<(), EngineError> {
         let deadline = deadline(limit);
@@ -135,6 +145,15 @@ impl MoveClient for KafkaMoves {
         Some(self)
     }
 
+    fn join_standby(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        timeout: Duration,
+    ) -> Result<Option<Box<dyn StandbyMember>>, EngineError> {
+        self.join_as_standby(topic, group, timeout).map(Some)
+    }
+
     fn answer(&self, topic: &TopicName, fact: &Fact, limit: Duration) -> Result<Answer, EngineError> {
         match fact {
             Fact::Identity { .. } => self.admin.cluster_id(limit).map(Answer::Identity),
@@ -143,7 +162,7 @@ impl MoveClient for KafkaMoves {
             Fact::Ends { .. } => self.ends(topic, limit).map(Answer::Ends),
             Fact::Writes { .. } => self.writes(topic, &WriteFence::default(), limit).map(Answer::Writes),
             Fact::Committed { group, .. } => self.committed(topic, group, limit).map(Answer::Committed),
-            Fact::Members { group, .. } => self.members(group, limit).map(Answer::Members),
+            Fact::Members { group, .. } => self.consumers(group, limit).map(Answer::Members),
             Fact::Remainder { partition, from, to, .. } => {
                 self.remainder(topic, (*partition, *from, *to), limit).map(Answer::Remainder)
             }

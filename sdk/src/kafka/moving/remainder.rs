@@ -95,9 +95,17 @@ impl KafkaMoves {
     }
 
     pub(super) fn reader(&self, topic: &TopicName) -> Result<Consumer<DefaultClientContext>, OpenError> {
+        self.reader_with(topic, Settings::for_remainders)
+    }
+
+    pub(super) fn reader_with(
+        &self,
+        topic: &TopicName,
+        configure: fn(Settings) -> Settings,
+    ) -> Result<Consumer<DefaultClientContext>, OpenError> {
         // Never joined: the client library wants a name.
         let settings = Settings::questions(&self.cluster)?.for_group(&format!("zms-remainder-{topic}"));
-        let reader: Consumer<_> = settings.for_remainders().open(DefaultClientContext)?;
+        let reader: Consumer<_> = configure(settings).open(DefaultClientContext)?;
         if are_wanted(&self.cluster) {
             self.tokens.of(&self.cluster.name).provide(reader.client());
         }

@@ -15,6 +15,7 @@ pub(crate) struct ErrorCode(pub(crate) i32);
 impl ErrorCode {
     pub(crate) const ALL_BROKERS_DOWN: Self = Self(Known::AllBrokersDown as i32);
     pub(crate) const ASSIGN_PARTITIONS: Self = Self(Known::AssignPartitions as i32);
+    pub(crate) const AUTO_OFFSET_RESET: Self = Self(Known::AutoOffsetReset as i32);
     pub(crate) const AUTHENTICATION: Self = Self(Known::Authentication as i32);
     pub(crate) const BAD_COMPRESSION: Self = Self(Known::BadCompression as i32);
     pub(crate) const BAD_MESSAGE: Self = Self(Known::BadMessage as i32);

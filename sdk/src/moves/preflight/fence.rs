@@ -79,7 +79,12 @@ async fn source_fence(context: &Context<'_>) -> Vec<Check> {
         }
         Err(check) => return vec![check],
     };
-    let fence = match support.choose(options.fence) {
+    // Strict mode fences while Java producers still send, and they treat only a denial as final.
+    let prefers_acl = options.mode == Mode::Strict
+        && support.config.is_ok()
+        && support.acl.is_ok()
+        && !java_producers(context.world).is_empty();
+    let fence = match support.choose(options.fence.or(prefers_acl.then_some(FenceKind::Acl))) {
         Ok(fence) => fence,
         Err(reason) => {
             let remedy = "fix that, or run the command without --fence";
@@ -87,9 +92,7 @@ async fn source_fence(context: &Context<'_>) -> Vec<Check> {
         }
     };
     context.fence.get_or_init(|| fence.kind());
-    let mut checks = vec![chosen(context, &support, &fence)];
-    checks.extend(java(context, &support, fence.kind()));
-    checks
+    vec![chosen(context, &support, &fence)]
 }
 
 async fn support(
@@ -180,36 +183,6 @@ fn chosen(context: &Context<'_>, support: &FenceSupport, fence: &WriteFence) -> 
             )
         }
     }
-}
-
-fn java(context: &Context<'_>, support: &FenceSupport, kind: FenceKind) -> Option<Check> {
-    let producers = Some(java_producers(context.world).join(", ")).filter(|names| !names.is_empty())?;
-    let source = context.source;
-    let ordered = "use --mode ordered --legacy, which fences only after the cutover";
-    Some(match (context.options.mode == Mode::Strict, kind) {
-        (true, FenceKind::Config) => Check::warn(
-            FENCE,
-            format!(
-                "Java producers do not pause ({producers}): their sends fail with RecordTooLargeException or are retried in a loop \
-                 until they follow, which takes about 4 s; one that does not follow can run out of memory"
-            ),
-            if support.acl.is_ok() { "use --fence acl" } else { ordered },
-        ),
-        (true, FenceKind::Acl) => Check::warn(
-            FENCE,
-            format!(
-                "Java producers do not pause ({producers}): their sends fail with TopicAuthorizationException until they follow"
-            ),
-            format!("make sure that they retry failed sends, or {ordered}"),
-        ),
-        (true, _) | (false, FenceKind::Acl) => return None,
-        (false, _) => Check::pass(
-            FENCE,
-            format!(
-                "after the cutover, the migration waits for these Java producers to leave {source}: {producers}"
-            ),
-        ),
-    })
 }
 
 /// Checks that a fenced target can be reopened.

@@ -6,6 +6,7 @@ mod consumers;
 mod context;
 mod fence;
 mod history;
+mod java;
 mod java_entries;
 mod members;
 mod producers;
@@ -37,6 +38,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
         Box::pin(context.if_inspectable(rights::checks(context))),
         Box::pin(context.if_inspectable(client_access::checks(context))),
         Box::pin(context.if_inspectable(consumers::checks(context))),
+        Box::pin(java::checks(context)),
         Box::pin(backlog::checks(context)),
         Box::pin(context.if_inspectable(producers::checks(context))),
         Box::pin(context.if_inspectable(transactions::checks(context))),
@@ -156,17 +158,17 @@ pub(super) struct Gate {
 }
 
 impl Gate {
-    /// Fails if a check blocks the migration.
+    /// Returns the fence that the checks have chosen, or fails if one blocks the migration.
     pub(super) async fn check(
         self,
         shared: &Shared,
         topic: &TopicName,
         coordinator: &Coordinator,
         world: World,
-    ) -> Result<(), MoveError> {
+    ) -> Result<Option<super::FenceKind>, MoveError> {
         let preflight = run(shared, topic, &self.options, coordinator, world, &self.batch).await;
-        let refusals = preflight.survey.refusals.clone();
+        let (refusals, fence) = (preflight.survey.refusals.clone(), preflight.fence);
         self.results.send_replace(Some(preflight));
-        if refusals.is_empty() { Ok(()) } else { Err(MoveError::Refused(refusals)) }
+        if refusals.is_empty() { Ok(fence) } else { Err(MoveError::Refused(refusals)) }
     }
 }

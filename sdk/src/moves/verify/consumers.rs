@@ -2,6 +2,7 @@
 
 use futures_util::future::join;
 use zms_core::{
+    assignor::MIGRATION_CLIENT_ID,
     migration::{Answer, Check, Client, Commit, Fact, GroupKind, GroupState, ObservedConsumers, Risk},
     name::{ClusterName, GroupName},
     registration::RegistrationName,
@@ -9,13 +10,14 @@ use zms_core::{
 
 use super::Migration;
 use crate::{
-    admin::{absent_consumers, membership::describe},
+    admin::{
+        absent_consumers,
+        membership::{describe, java_address},
+    },
     engine::port::{EngineError, FailureKind, GroupMember},
 };
 
 pub(super) const NAME: &str = "consumers";
-/// The `client.id` with which a coordinator joins a group to commit its start offsets.
-const COORDINATOR: &str = "zms-move";
 
 pub(super) async fn checks(migration: &Migration<'_>, group: &GroupName) -> Vec<Check> {
     let Migration { source, target, .. } = *migration;
@@ -59,9 +61,9 @@ impl Migration<'_> {
         let members = self.shared.clusters.query(cluster, move |client, timeout| {
             client.admin().map(|admin| admin.members(&group, &topic, timeout)).transpose()
         });
-        Ok(members
-            .await?
-            .map(|members| members.into_iter().filter(|member| member.client_id != COORDINATOR).collect()))
+        Ok(members.await?.map(|members| {
+            members.into_iter().filter(|member| member.client_id != MIGRATION_CLIENT_ID).collect()
+        }))
     }
 
     pub(super) async fn ask(&self, fact: Fact) -> Answer {
@@ -119,8 +121,8 @@ impl<'a> Group<'a> {
         };
         let problem = if members.iter().all(|member| member.partitions.is_empty()) {
             "none is assigned a partition of the topic"
-        } else if self.is_stalled().await {
-            "has committed none of the records there"
+        } else if self.is_stalled(members).await {
+            "a Java consumer has committed none of the records there"
         } else {
             return Check::pass(
                 NAME,
@@ -147,11 +149,11 @@ impl<'a> Group<'a> {
             return Check::pass(NAME, format!("group {group} had no members"));
         };
         let commits = self.commits().await;
-        let has_joined =
-            observed.reached_target || commits.as_ref().is_some_and(|commits| self.has_advanced(commits));
+        let has_joined = observed.reached_target
+            || commits.as_ref().is_some_and(|commits| self.has_advanced(commits, |_| true));
         let detail = match commits {
             _ if !has_joined => format!("group {group} had members, but none has joined {target}"),
-            Some(commits) if !self.may_have_unread(&commits).await => {
+            Some(commits) if !self.may_have_unread(&commits, |_| true).await => {
                 return Check::pass(
                     NAME,
                     format!(
@@ -184,21 +186,28 @@ impl<'a> Group<'a> {
     }
 
     /// A Java consumer that lost its workers in the restart stays a member until its first record arrives.
-    async fn is_stalled(&self) -> bool {
+    async fn is_stalled(&self, members: &[GroupMember]) -> bool {
         let migration = self.migration;
         if self.java.is_empty()
             || migration.world.groups.get(self.name).is_some_and(|entry| entry.value.suspend)
         {
             return false;
         }
-        let Some(commits) = self.commits().await.filter(|commits| !self.has_advanced(commits)) else {
-            return false;
-        };
-        self.may_have_unread(&commits).await
+        let Some(commits) = self.commits().await else { return false };
+        if !self.has_advanced(&commits, |_| true) {
+            return self.may_have_unread(&commits, |_| true).await;
+        }
+        for member in members.iter().filter(|member| java_address(member).is_some()) {
+            let owns = |partition| member.partitions.iter().any(|own| usize::try_from(*own) == Ok(partition));
+            if !self.has_advanced(&commits, owns) && self.may_have_unread(&commits, owns).await {
+                return true;
+            }
+        }
+        false
     }
 
     /// Returns `false` only if the target confirms that no record follows the committed offsets.
-    async fn may_have_unread(&self, commits: &[Option<Commit>]) -> bool {
+    async fn may_have_unread(&self, commits: &[Option<Commit>], includes: impl Fn(usize) -> bool) -> bool {
         let migration = self.migration;
         let Answer::Ends(ends) = migration.ask(Fact::Ends { cluster: migration.target.clone() }).await else {
             return true;
@@ -206,7 +215,7 @@ impl<'a> Group<'a> {
         for (partition, (commit, ends)) in commits.iter().zip(ends).enumerate() {
             let (from, to) = (commit.as_ref().map_or(ends.start, |commit| commit.offset), ends.stable);
             let unread = Fact::Remainder { cluster: migration.target.clone(), partition, from, to };
-            if from < to && migration.ask(unread).await != Answer::Remainder(false) {
+            if includes(partition) && from < to && migration.ask(unread).await != Answer::Remainder(false) {
                 return true;
             }
         }
@@ -220,9 +229,9 @@ impl<'a> Group<'a> {
     }
 
     /// Whether a consumer has committed beyond the start offsets, which carry a migration's tag.
-    fn has_advanced(&self, commits: &[Option<Commit>]) -> bool {
+    fn has_advanced(&self, commits: &[Option<Commit>], includes: impl Fn(usize) -> bool) -> bool {
         let starts = self.migration.part(self.name).map(|part| &part.value.start_at[..]).unwrap_or_default();
-        commits.iter().enumerate().any(|(partition, commit)| {
+        commits.iter().enumerate().filter(|(partition, _)| includes(*partition)).any(|(partition, commit)| {
             commit
                 .as_ref()
                 .is_some_and(|commit| commit.tag.is_none() && Some(&commit.offset) > starts.get(partition))

@@ -2,6 +2,7 @@
 
 mod consumers;
 mod history;
+mod late_records;
 mod observer;
 mod unregistered;
 mod writes;
@@ -242,6 +243,7 @@ impl<'a> Migration<'a> {
                 missing.push(group.clone());
             }
             checks.extend(results);
+            checks.extend(late_records::check(self, group).await);
         }
         checks.extend(unregistered);
         checks.extend(history::check(self).await);

@@ -1,1 +1,216 @@
 //! Java clients during a migration.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rdkafka::producer::{FutureProducer, FutureRecord};
+use zms_core::route::{ChangeId, ClusterSpec, SecretsMark};
+use zms_integration_tests::{
+    java::{Event, RunningService, ZmsConsole, ZmsService},
+    services::{KafkaCluster, KafkaVersion, Shared, require_services_and_jdk},
+    wait::await_that,
+};
+use zms_sdk::{engine::moving::MoveEngine, kafka::KafkaEngine};
+
+use crate::migration_safety::route::{Background, QUICK, Route, TIMEOUT, block_on, check, client};
+
+/// Creates a topic and a group of the same name that Java clients can use.
+fn route(source: &KafkaCluster, options: &str) -> Route {
+    let route = Route::empty();
+    for (name, cluster) in [("a", source), ("b", Shared::get().b())] {
+        route.done(&format!(
+            "cluster add {name} --bootstrap {} --format properties",
+            cluster.direct_bootstrap()
+        ));
+    }
+    route.create(source, &format!("--cluster a --register --format properties {options}"));
+    route.done("group add $T --topic $T --format properties");
+    route
+}
+
+fn producer(route: &Route) -> RunningService {
+    let producer = ZmsService::producer(&route.operator.registry, &route.topic).start();
+    await_that("the producer sends", || !producer.acknowledged().is_empty());
+    producer
+}
+
+fn consumer(route: &Route) -> ZmsService {
+    ZmsService::consumer(&route.operator.registry, &route.topic)
+}
+
+/// Starts a migration whose replica lag does not pass during the test.
+fn start_with_long_lag(route: &Route, options: &str) -> Background {
+    Background(Some(route.spawn(&format!("topic migrate $T --to b --legacy --replica-lag 30m {options}"))))
+}
+
+fn await_target(consumer: &RunningService) {
+    await_that("the consumer reads the target", || {
+        consumer.handled().iter().any(|event| event.cluster == "b")
+    });
+}
+
+fn await_all_handled(producer: &RunningService, consumer: &RunningService) {
+    let records = |events: Vec<Event>| -> BTreeSet<_> {
+        events.into_iter().map(|event| (event.cluster, event.partition, event.offset)).collect()
+    };
+    producer.stop();
+    await_that("every acknowledged record is handled", || {
+        records(producer.acknowledged()).is_subset(&records(consumer.handled()))
+    });
+}
+
+/// Writes a record with `acks=1`, bypassing the registry.
+fn write_directly(route: &Route, cluster: &KafkaCluster, bytes: usize) -> i64 {
+    let producer: FutureProducer = client(cluster).set("acks", "1").create().unwrap();
+    let payload = "x".repeat(bytes);
+    let record = FutureRecord::to(&route.topic).partition(0).key("k").payload(&payload);
+    block_on(producer.send_result(record).unwrap()).unwrap().unwrap().offset
+}
+
+fn has_handled_on_source(consumer: &RunningService, offset: i64) -> bool {
+    consumer
+        .handled()
+        .iter()
+        .any(|event| (&*event.cluster, event.partition, event.offset) == ("a", 0, offset))
+}
+
+#[test]
+fn a_java_group_switches_early_and_survives_console_rewrites() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let route = route(Shared::get().a(), "");
+    let (consumer, producer) = (consumer(&route).start(), producer(&route));
+    let plan = route.migrate("--legacy --plan -o json").expect(0).json(&[]);
+    check(&plan, "pass", "will pause for about 3 s");
+    check(&plan, "warn", "new sends throw or return code 401");
+
+    let console = ZmsConsole::new(&route.operator.registry);
+    let migration = start_with_long_lag(&route, "");
+    route.await_status(|status| status["phase"].as_str().is_some_and(|phase| phase != "idle"));
+    route.done("topic set $T --statistics disk");
+    await_target(&consumer);
+    drop(migration);
+    console.save_topic(&route.topic, "b");
+    assert!(route.done(&format!("migrate resume $T {QUICK}")).contains("config"));
+    await_all_handled(&producer, &consumer);
+    assert_eq!(consumer.handled().len(), producer.acknowledged().len());
+}
+
+#[test]
+fn a_java_group_returns_to_an_unfenced_source_for_late_records() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let route = route(Shared::oldest(), "");
+    let (consumer, producer) = (consumer(&route).start(), producer(&route));
+    let migration = start_with_long_lag(&route, "");
+    await_target(&consumer);
+    drop(migration);
+
+    // The console's database still names the source.
+    let console = ZmsConsole::new(&route.operator.registry);
+    console.save_topic(&route.topic, "a");
+    await_that("the producer is back", || producer.acknowledged().last().unwrap().cluster == "a");
+    assert!(route.run("migrate status $T").stdout.contains("set the entry to cluster b"));
+    console.move_topic(&route.topic, "b");
+    route.done(&format!("migrate resume $T {QUICK}"));
+    await_all_handled(&producer, &consumer);
+
+    let offset = write_directly(&route, Shared::oldest(), 1);
+    let failure = route.run("migrate verify $T --verify-timeout 1s").expect(33).stderr;
+    let findings = route.paste(&failure).stdout;
+    let mut switches = findings.split('`').filter_map(|text| text.strip_prefix("zmsctl group set"));
+    route.done(&format!("group set {}", switches.next().unwrap()));
+    await_that("the late record is handled", || has_handled_on_source(&consumer, offset));
+    await_that("the group is back", || {
+        route.run(&format!("group set {}", switches.clone().next().unwrap())).code == 0
+    });
+    route.done("migrate verify $T");
+}
+
+/// Followers fetch only 100 kB at a time, so a smaller record stays above the high watermark.
+fn leaders_reveal_unreplicated_records(version: KafkaVersion) {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let source = KafkaCluster::builder()
+        .version(version)
+        .brokers(2)
+        .property("offsets.topic.replication.factor", "1")
+        .property("replica.fetch.min.bytes", "100000")
+        .property("replica.fetch.wait.max.ms", "600000")
+        .property("replica.socket.timeout.ms", "700000")
+        .property("replica.lag.time.max.ms", "700000")
+        .start()
+        .unwrap();
+    let route = route(&source, "--replication 2");
+    let spec = ClusterSpec {
+        name: "a".parse().unwrap(),
+        bootstrap: source.direct_bootstrap(),
+        kafka_id: None,
+        properties: BTreeMap::new(),
+        secrets: SecretsMark::default(),
+        changed: ChangeId::default(),
+    };
+    let (brokers, topic) = (KafkaEngine::new().open_for_moves(&spec).unwrap(), route.topic.parse().unwrap());
+    let is_replicated = || brokers.inspector().unwrap().is_replicated(&topic, &[0, 0], TIMEOUT / 10);
+    await_that("the leaders confirm the empty logs", || matches!(is_replicated(), Ok(true)));
+    let offset = write_directly(&route, &source, 1);
+    assert!(!matches!(is_replicated(), Ok(true)));
+    assert_eq!(brokers.admin().unwrap().log_ranges(&topic, TIMEOUT).unwrap()[0].high, 0);
+
+    write_directly(&route, &source, 200_000);
+    let consumer = consumer(&route).start();
+    let _migration = start_with_long_lag(&route, "--accept-fewer-replicas");
+    route.await_status(|status| status["phase"] == "closing");
+    assert!(has_handled_on_source(&consumer, offset));
+}
+
+#[test]
+fn a_java_group_leaves_a_replicated_topic_early_on_kafka_2_2() {
+    leaders_reveal_unreplicated_records(KafkaVersion::V2_2);
+}
+
+#[test]
+fn a_java_group_leaves_a_replicated_topic_early_on_kafka_4_1() {
+    leaders_reveal_unreplicated_records(KafkaVersion::V4_1);
+}
+
+fn assert_dead_consumer_is_named(route: &Route, name: &str) {
+    let _producer = producer(route);
+    let dying = consumer(route).dies_at_restart().start();
+    let ended = route.migrate("--legacy --verify-timeout 10s").expect(33);
+    assert!(
+        ended.stderr.contains("do: restart") && ended.stderr.contains("DEFAULT_CONSUMER at "),
+        "{ended:?}"
+    );
+    assert!(!ended.stdout.contains("followed") && !ended.stderr.contains("followed"), "{ended:?}");
+    await_that("doctor names the instance", || {
+        let doctor = route.run("doctor --topic $T --wait 2s");
+        doctor.code != 0 && doctor.stdout.contains(&format!("not members on cluster b: {name}"))
+    });
+    dying.stop();
+    let _restarted = consumer(route).start();
+    route.done("migrate verify $T");
+}
+
+#[test]
+fn a_dead_consumer_is_named_in_a_java_group() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let route = route(Shared::get().a(), "");
+    let _healthy = consumer(&route).start();
+    assert_dead_consumer_is_named(&route, "1 of DEFAULT_CONSUMER at ");
+}
+
+#[test]
+fn a_dead_consumer_is_named_in_a_mixed_group() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let route = route(Shared::get().a(), "");
+    let mut sdk = route.operator.command(&["consume", &route.topic]);
+    let _sdk = Background(Some(sdk.stdout(std::process::Stdio::null()).spawn().unwrap()));
+    assert_dead_consumer_is_named(&route, "DEFAULT_CONSUMER at ");
+}

@@ -20,8 +20,18 @@ impl Scene<'_> {
             return Ok(wait(Obstacle::Incomplete { phase, what: "which cluster is left behind" }));
         };
         if !self.permits.accept_stragglers {
+            if tail == self.from
+                && let Some(step) = self.switch_again(memory)?
+            {
+                return Ok(step);
+            }
             if !super::without(super::Fix::Closing)
                 && let Some(step) = self.final_end(tail, memory)?
+            {
+                return Ok(step);
+            }
+            if tail == self.from
+                && let Some(step) = self.return_for_unread()?
             {
                 return Ok(step);
             }
@@ -83,7 +93,7 @@ impl Scene<'_> {
         self.goes_late(group).map(Some)
     }
 
-    fn goes_late(&self, group: Mover<'_>) -> Decision {
+    pub(super) fn goes_late(&self, group: Mover<'_>) -> Decision {
         let state = if group.part.value.state == GroupState::Skipped {
             GroupState::Skipped
         } else {

@@ -38,7 +38,7 @@ impl<'a> Scene<'a> {
         }
         obstacles.extend(self.world.unreadable_nodes());
         obstacles.extend(self.foreign_groups(&[self.from, self.to]));
-        obstacles.extend(self.topic_elsewhere(self.to));
+        obstacles.extend(self.topic_elsewhere(self.to).filter(|conflict| !obstacles.contains(conflict)));
         if !obstacles.is_empty() {
             return Ok(Step::Wait(obstacles));
         }
@@ -80,6 +80,10 @@ impl<'a> Scene<'a> {
             let phase = self.move_().phase.to_string();
             return Err(wait(Obstacle::Incomplete { phase, what: "its marks" }));
         };
+        // While the driver's standby member is in the group, no other coordinator can commit these offsets.
+        if self.world.is_java_group(group.name) {
+            self.starts_committed(group, memory)?;
+        }
         self.handled(group.name, self.from, &marks.drain_to)?;
         if self.has_parties(group.name) {
             self.members_have_started(group)?;
@@ -91,14 +95,10 @@ impl<'a> Scene<'a> {
         self.move_without_members(group, memory)
     }
 
-    /// Nobody of the group will come back to the source once it has moved: so first nothing more may come there.
+    /// Only SDK consumers keep reading the source after the switch, so any other group must consume all of it first.
     fn move_without_members(&self, group: Mover<'_>, memory: &mut Memory) -> Decision {
         if !self.permits.accept_stragglers && !super::without(super::Fix::FinalEndBeforeMove) {
-            if let Some(step) = self.final_end(self.from, memory)? {
-                return Ok(step);
-            }
-            let marks = self.marks().map(|marks| marks.final_to.clone()).unwrap_or_default();
-            self.handled(group.name, self.from, &marks)?;
+            self.handled(group.name, self.from, &self.switch_offsets(group.name, memory)?)?;
         }
         self.starts_committed(group, memory)?;
         self.group_goes(group, GroupState::Moved)

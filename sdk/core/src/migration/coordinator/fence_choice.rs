@@ -43,7 +43,7 @@ impl FenceQuery {
 pub struct FenceResponse {
     /// The brokers' part.
     pub support: FenceSupport,
-    /// The last change of the topic's node. Needed only while Java producers are registered.
+    /// The earliest known change at or after the cutover. Needed only while Java producers are registered.
     pub topic_changed: ChangeId,
     /// The creation of each Java producer's registration, by node name.
     pub java_producers: BTreeMap<String, ChangeId>,
@@ -59,16 +59,19 @@ impl FenceResponse {
 /// The coordinator's inputs for the write fence. A response is valid for as long as the world that it was read with.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct FenceInputs {
-    is_enabled: bool,
+    pub(super) is_enabled: bool,
     requested: Option<FenceKind>,
     query: Option<FenceQuery>,
     response: Option<Result<Option<FenceResponse>, String>>,
+    pub(super) replication_query: Option<super::ReplicationQuery>,
+    pub(super) is_replicated: Option<bool>,
 }
 
 impl FenceInputs {
     pub(super) fn step_ended(&mut self, step: &Step) {
         if !matches!(step, Step::Look(_)) {
             (self.query, self.response) = (None, None);
+            (self.replication_query, self.is_replicated) = (None, None);
         }
     }
 
@@ -97,7 +100,8 @@ impl FenceInputs {
 
 impl Coordinator {
     /// Makes the coordinator choose a write fence and store it in the record. `requested` applies to a migration that it
-    /// starts. The driver must then serve [`fence_query`](Self::fence_query) on every [`Step::Look`], and close and open
+    /// starts. The driver must then serve [`fence_query`](Self::fence_query) and
+    /// [`replication_query`](Self::replication_query) on every [`Step::Look`], and close and open
     /// topics as [`Record::write_fence`] says.
     #[must_use]
     pub fn choosing_fence(mut self, requested: Option<FenceKind>) -> Self {

@@ -16,6 +16,12 @@ impl Scene<'_> {
     ///
     /// An unfenced cluster accepts later records, as an ACL fence does from super users. The offsets are then stored again.
     pub(super) fn final_end(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
+        // Java producers follow the entry, so they would meet the fence.
+        if cluster == self.from
+            && let Some(conflict) = self.topic_elsewhere(self.to)
+        {
+            return Err(wait(conflict));
+        }
         let kind = self.move_().chosen_fence(cluster);
         if let Some(step) = self.close(cluster, memory)? {
             // An engine's own fence may reject the markers that end a transaction.

@@ -55,6 +55,14 @@ pub(crate) enum Fix {
     FinalEndReadAgain,
     /// Outside strict mode, Java producers leave the source before it is closed.
     JavaProducersLeave,
+    /// A Java group switches before the replica lag has passed only if no record awaits replication.
+    ReplicatedEnds,
+    /// It stays on an unfenced source while Java producers may be flushing.
+    JavaFlush,
+    /// It returns to the source for records that it has missed.
+    JavaGroupReturns,
+    /// A rewrite of the topic's entry that keeps its cluster is no conflict.
+    TolerateRewrite,
     /// Strict mode opens the target with the cut.
     LateOpening,
     /// A coordinator stops with a remedy when a request is refused.

@@ -74,6 +74,7 @@ impl Scene<'_> {
         record.mode == Mode::Forced
             && record.tail.as_ref() == Some(self.from)
             && !record.closed.from
+            && self.marks().is_none_or(|marks| marks.final_to.is_empty())
             && self.movers().any(|group| group.node.value.cluster == *self.from)
     }
 

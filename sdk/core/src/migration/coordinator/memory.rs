@@ -27,6 +27,8 @@ pub(super) struct Memory {
     failed: Option<(BrokerAction, String)>,
     /// When this coordinator began to wait for the rest after the last move.
     resting: Option<Duration>,
+    /// When no Java producer was registered on the source any more.
+    pub(super) java_producers_left: Option<Duration>,
     /// Why it had the move abort by itself.
     pub(super) conflict: Option<Obstacle>,
     pub(super) recovery: Recovery,

@@ -13,6 +13,7 @@ mod fix;
 mod force;
 mod groups;
 mod init;
+mod java_groups;
 mod memory;
 mod obstacle;
 mod prepare;
@@ -26,6 +27,7 @@ mod write_fence;
 
 pub use access::{Access, Acl, Operation, Right};
 pub use fence_choice::{FenceQuery, FenceResponse};
+pub use java_groups::ReplicationQuery;
 pub use obstacle::{Obstacle, Warning};
 pub use refusal::{Refusal, Stopped};
 pub use step::{BrokerAction, Ending, Move, Now, Permits, Settings, Step, Survey, Task};

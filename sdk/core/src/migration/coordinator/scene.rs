@@ -257,10 +257,20 @@ impl<'a> Scene<'a> {
         let needed = format!("cluster {} at version {}", self.from, self.move_().topic_version);
         let found = match &self.world.topic {
             None => "nothing".to_owned(),
-            Some(node) if node.version == self.move_().topic_version => return None,
+            Some(node) if node.version == self.move_().topic_version || self.is_rewrite(node) => return None,
             Some(node) => format!("cluster {} at version {}", node.value.cluster, node.version),
         };
         Some(Obstacle::Conflict { path, found, needed })
+    }
+
+    /// Whether the entry was saved again with the same route, as ZMS's console does on every edit. Two writes can hide a
+    /// switch to the target and back, whose records are safe only once the start offsets are stored.
+    fn is_rewrite(&self, node: &Versioned<TopicMeta>) -> bool {
+        let writes = node.version - self.move_().topic_version;
+        node.value.cluster == *self.from
+            && node.value.gate.is_none()
+            && (writes == 1 || (writes > 1 && self.marks().is_some()))
+            && !super::without(super::Fix::TolerateRewrite)
     }
 
     /// Nodes of groups that say another cluster than any of `allowed`.

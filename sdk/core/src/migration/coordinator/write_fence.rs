@@ -1,5 +1,7 @@
 //! Closes a cluster for writes, and reopens it. The record holds the data to undo a fence before any broker is changed.
 
+use std::time::Duration;
+
 use super::{
     BrokerAction, FenceResponse, Fix, Obstacle, Step, Writes,
     memory::Memory,
@@ -11,6 +13,9 @@ use crate::{
     name::ClusterName,
     path,
 };
+
+/// Covers the usual flush of a Java producer that has deleted its registration.
+const FLUSH_GRACE: Duration = Duration::from_millis(500);
 
 impl Scene<'_> {
     /// Returns the next step towards closing `cluster`, or `None` once every leader enforces the fence. After the cutover
@@ -34,6 +39,7 @@ impl Scene<'_> {
                     if fence.kind() == FenceKind::Unfenced && record.phase != Phase::Cut {
                         return Ok(None);
                     }
+                    self.await_java_flush(cluster, memory)?;
                     save_fence(&mut record, cluster, fence, current)?;
                 }
                 record.closed.previous.insert(cluster.clone(), previous.clone());
@@ -61,12 +67,31 @@ impl Scene<'_> {
         }
     }
 
+    /// A batch that meets the config fence is retried until the flush times out, and new sends fail for all that time.
+    fn await_java_flush(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<()> {
+        let (record, now) = (self.move_(), self.now.monotonic);
+        let grace = FLUSH_GRACE.min(self.settings.linger);
+        let may_have_java = record.legacy || record.mode == Mode::Fast;
+        if !may_have_java
+            || record.mode == Mode::Strict
+            || grace.is_zero()
+            || record.write_fence(cluster).is_some()
+        {
+            return Ok(());
+        }
+        match (*memory.java_producers_left.get_or_insert(now) + grace).saturating_sub(now) {
+            Duration::ZERO => Ok(()),
+            left => Err(wait(Obstacle::Linger { left })),
+        }
+    }
+
     /// Waits for the Java producers that have not followed the cutover. Under the config fence they would retry until they
     /// run out of memory, and without a fence their records would be lost. One that follows deletes its registration.
     fn await_java_producers(&self, cluster: &ClusterName, current: &FenceResponse) -> Decision<()> {
         let record = self.move_();
         let applies = cluster == self.from && record.mode != Mode::Strict && record.phase != Phase::Cut;
-        if !applies || without(Fix::JavaProducersLeave) {
+        let have_left = self.marks().is_some_and(|marks| !marks.final_to.is_empty());
+        if !applies || have_left || without(Fix::JavaProducersLeave) {
             return Ok(());
         }
         let plan = record.fence_plan().unwrap_or_default();
@@ -78,11 +103,8 @@ impl Scene<'_> {
                 cluster: cluster.clone(),
             })
             .collect();
-        if obstacles.is_empty() {
-            return Ok(());
-        }
-        if plan.cutover.is_some() {
-            return Err(Step::Wait(obstacles));
+        if plan.cutover.is_some() || current.java_producers.is_empty() {
+            return if obstacles.is_empty() { Ok(()) } else { Err(Step::Wait(obstacles)) };
         }
         // A Java client can miss a change for good. Writing the same data again notifies it.
         let node = self.topic_node()?;

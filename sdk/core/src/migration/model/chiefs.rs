@@ -215,6 +215,7 @@ impl Scenario {
     fn coordinator(&self, task: Task, state: &State) -> Coordinator {
         let zero = Duration::ZERO;
         let lag = if self.acks_one { Duration::from_secs(1) } else { zero };
+        let lag = if self.confirms_replication { super::java::REPLICA_LAG } else { lag };
         let settings =
             Settings { name: String::new(), quiet: zero, lag, linger: zero, rest: zero, back_off: zero };
         let permits = Permits {
@@ -233,6 +234,7 @@ impl Scenario {
     fn decide(&self, state: &mut State, who: usize, world: World) {
         let now = self.now(state, who);
         let step = state.chiefs[who].machine.as_mut().expect("a coordinator").step(now, &world);
+        self.judge_java_step(state, &step);
         self.end_unfenced_writes(state, &step);
         let fences = self.fence.map(|_| self.fence_response(state));
         let chief = &mut state.chiefs[who];
@@ -240,6 +242,10 @@ impl Scenario {
         match step {
             Step::Look(_) if machine.fence_query().is_some() => {
                 machine.fence_answered(Ok(fences));
+                self.decide(state, who, world);
+            }
+            Step::Look(_) if machine.replication_query().is_some() => {
+                machine.replication_answered(self.confirms_replication && state.brokers[A].is_caught_up());
                 self.decide(state, who, world);
             }
             Step::Look(facts) if !self.looks_apart => {
@@ -296,6 +302,7 @@ impl Scenario {
         let machine = state.chiefs[who].machine.as_ref().expect("a coordinator");
         let caught_up = state.brokers.iter().all(|broker| broker.is_caught_up());
         let passes = Duration::from_secs(u64::from(self.acks_one && caught_up));
+        let passes = if self.confirms_replication { state.time_unchanged() } else { passes };
         let monotonic = machine.final_end_since().map_or(Duration::ZERO, |since| since + passes);
         Now { monotonic: monotonic.max(state.outage.clock), unix_ms: 0 }
     }

@@ -36,13 +36,13 @@ impl Scenario {
         response
     }
 
-    /// Ends the writes to an unfenced source at its last reading: when the coordinator decides to end the migration, or to
-    /// switch a Java group, which does not return there.
+    /// Ends the writes to an unfenced source at its last reading: when the coordinator decides to end the migration.
     pub(super) fn end_unfenced_writes(&self, state: &mut State, step: &Step) {
         let (Some(FenceKind::Unfenced), Step::Commit(write)) = (self.fence, step) else { return };
         let is_last = write.ops.iter().any(|op| match op {
-            WriteOp::Set { path, .. } if path.starts_with(crate::path::GROUPS) => self.java_members != 0,
-            WriteOp::Set { path, data, .. } => {
+            WriteOp::Set { path, data, .. }
+                if *path == crate::path::migration(&super::state::topic_name()) =>
+            {
                 matches!(Record::parse(path, data), Ok(Some(record)) if record.phase == Phase::Idle)
             }
             _ => false,

@@ -2,7 +2,7 @@
 
 use super::state::{A, B, State, index};
 use crate::migration::{
-    AckPhase, Fix, GroupState, Mode, PastOutcome, Phase, Record, Write, WriteOp, without,
+    AckPhase, FenceKind, Fix, GroupState, Mode, PastOutcome, Phase, Record, Write, WriteOp, without,
 };
 
 /// The steps between phases that there are, besides staying in one.
@@ -147,7 +147,9 @@ impl State {
         }
         // Members of this SDK handle the cluster left behind also after the move, if only those that come later.
         let is_java = !self.members.is_empty() && self.members.iter().all(|member| member.java);
-        if is_java && !self.lenient && !self.brokers[from].closed {
+        let is_unfenced =
+            record.value.chosen_fence(&super::state::cluster(from)) == Some(FenceKind::Unfenced);
+        if is_java && !is_unfenced && !self.lenient && !self.brokers[from].closed {
             self.blame("a group of Java members moved while the source was open");
         }
     }

@@ -5,6 +5,7 @@ mod chiefs;
 mod copy;
 mod fences;
 mod graph;
+mod java;
 mod judge;
 mod members;
 mod nodes;

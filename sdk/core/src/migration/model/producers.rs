@@ -96,7 +96,8 @@ impl Producer {
     /// Something was acknowledged to it on a cluster at or above these marks, and it has always held its session.
     pub(super) fn has_acked_above(&self, at: usize, marks: &[i64]) -> bool {
         let is_above = self.max_acked[at].iter().zip(marks).any(|(acked, mark)| acked > mark);
-        self.session == 1 && self.has_session() && is_above
+        // A Java producer reports no offsets, and has no promise of order.
+        !self.java && self.session == 1 && self.has_session() && is_above
     }
 }
 

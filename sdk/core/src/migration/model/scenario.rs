@@ -59,6 +59,8 @@ pub(super) struct Scenario {
     /// Once dead it does not come back.
     pub(super) for_good: bool,
     pub(super) acks_one: bool,
+    /// The leaders tell whether records await replication.
+    pub(super) confirms_replication: bool,
     /// A producer that has lost its session sends nothing new.
     pub(super) lost_stop: bool,
     pub(super) reads_in_halves: bool,
@@ -116,6 +118,7 @@ impl Default for Scenario {
             down: false,
             for_good: false,
             acks_one: false,
+            confirms_replication: false,
             lost_stop: false,
             reads_in_halves: false,
             acknowledges_later: false,
@@ -154,6 +157,7 @@ pub(super) enum Action {
     SourceDies,
     /// Somebody else puts the topic and its group on the other cluster, blindly.
     Console,
+    Rewrite,
     RequestsFail(Requests),
 }
 
@@ -173,7 +177,11 @@ impl Action {
                 use chiefs::Does::{Begins, BeginsToAbort, Dies, GrantsRights};
                 matches!(does, Begins | BeginsToAbort | Dies | GrantsRights)
             }
-            Self::GhostArrives(_) | Self::SourceDies | Self::Console | Self::RequestsFail(_) => true,
+            Self::GhostArrives(_)
+            | Self::SourceDies
+            | Self::Console
+            | Self::Rewrite
+            | Self::RequestsFail(_) => true,
             Self::GhostVanishes(_) | Self::Replicates(..) | Self::SourceReturns => false,
         }
     }
@@ -352,6 +360,9 @@ impl Model for Scenario {
         if state.budgets.deaths > 0 && state.running().is_some() {
             actions.push(Action::SourceDies);
         }
+        if state.budgets.rewrites > 0 {
+            actions.push(Action::Rewrite);
+        }
         if state.budgets.foreign > 0 && state.is_unmoved() {
             actions.push(Action::Console);
         }
@@ -382,6 +393,10 @@ impl Model for Scenario {
                 next.source_dies();
             }
             Action::Console => next.console(),
+            Action::Rewrite => {
+                next.budgets.rewrites -= 1;
+                next.save_entries(state.topic_on(), state.group_on());
+            }
             Action::RequestsFail(requests) => next.outage.begin(*requests),
         }
         next.judge_always();

@@ -50,6 +50,8 @@ pub(super) struct Budgets {
     pub(super) leaves: u8,
     pub(super) stops: u8,
     pub(super) foreign: u8,
+    /// Of the topic's and the group's entry, with unchanged data.
+    pub(super) rewrites: u8,
     /// Of the source, in the middle of a move.
     pub(super) deaths: u8,
 }
@@ -171,10 +173,13 @@ impl State {
     /// A console of another kind moves the topic and its group.
     pub(super) fn console(&mut self) {
         self.budgets.foreign -= 1;
-        let other = cluster(1 - self.topic_on());
+        self.save_entries(1 - self.topic_on(), 1 - self.topic_on());
+    }
+
+    pub(super) fn save_entries(&mut self, topic_on: usize, group_on: usize) {
         let mut topic = self.topic_node().expect("a topic").value.clone();
         let mut group = self.group_node().expect("a group").value.clone();
-        (topic.cluster, group.cluster) = (other.clone(), other);
+        (topic.cluster, group.cluster) = (cluster(topic_on), cluster(group_on));
         for (node, data) in [(TOPIC, topic.encode()), (GROUP, group.encode())] {
             let version = self.version(node).unwrap_or(0) + 1;
             self.put(node, &data, version);

@@ -16,7 +16,7 @@ pub(super) fn holds(name: &str, scenario: Scenario) {
 }
 
 /// The same; how many states have no good end, and one of them, if there are any.
-fn tell(name: &str, scenario: Scenario, moves: bool) -> Option<String> {
+pub(super) fn tell(name: &str, scenario: Scenario, moves: bool) -> Option<String> {
     let recorder = Recorder::default();
     let scenario = Scenario { recorder: Some(recorder.clone()), ..scenario };
     let checker = scenario.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
@@ -293,6 +293,8 @@ mutations! {
             chiefs: 2,
             budgets: Budgets { stops: 1, ..budgets(1) },
             begins_in: Phase::Drain,
+            // Closing the source would change the record's version, which also stops a stale commit.
+            accepts_stragglers: true,
             ..one()
         };
     a_source_left_open_takes_messages = Closing, "the move ended with the cluster left behind still open", one();

@@ -18,7 +18,7 @@ fn the_config_fence_waits_until_a_java_producer_has_followed() {
     let producer = ZmsService::producer(&fixture.operator.registry, &fixture.topic).start();
     let sends_to = |cluster: &str| producer.acknowledged().iter().any(|event| event.cluster == cluster);
     await_that("it sends to a", || sends_to("a"));
-    assert_contains(&fixture.check("write-fence", "--to b --mode strict"), "RecordTooLargeException");
+    assert_contains(&fixture.check("java-producers", "--to b --mode strict"), "RecordTooLargeException");
 
     assert_eq!(fixture.migrate("--to b --legacy"), "config");
     await_that("it sends to b", || sends_to("b"));
@@ -50,12 +50,14 @@ fn a_registration_from_before_the_cutover_is_named_with_remedies() {
 }
 
 #[test]
-fn the_acl_fence_fails_a_java_batch_without_retries() {
+fn strict_mode_prefers_the_acl_fence_which_fails_a_java_batch_without_retries() {
     if !require_services_and_jdk() {
         return;
     }
     let fixture = Fixture::permitted(Shared::authorized());
-    fixture.migrate("--to b --fence acl");
+    fixture.register_producer("");
+    assert_contains(&fixture.check("java-producers", "--to b --mode strict"), "TopicAuthorizationException");
+    assert_eq!(fixture.migrate("--to b --mode strict"), "acl");
     let arguments =
         [&fixture.source.bootstrap(), fixture.user.as_ref().unwrap(), KafkaCluster::PASSWORD, &fixture.topic];
     for version in [KafkaVersion::V2_2, KafkaVersion::V4_1] {

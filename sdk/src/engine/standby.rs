@@ -1,0 +1,14 @@
+//! The coordinator's own membership in a consumer group. Not part of the public API.
+
+use zms_core::migration::BrokerAction;
+
+use super::port::EngineError;
+
+/// The only member of a group. It consumes nothing, and leaves when another member joins or when it is dropped.
+pub trait StandbyMember: Send + Sync {
+    /// Carries out a [`BrokerAction::CommitAsMember`]. Blocks, and fails once the member has left.
+    fn commit(&self, action: BrokerAction) -> Result<(), EngineError>;
+
+    /// Blocks until the member has left.
+    fn leave(self: Box<Self>);
+}
