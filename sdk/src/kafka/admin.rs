@@ -38,6 +38,9 @@ use crate::engine::port::{
     Position, TopicInfo,
 };
 
+/// The timeout of the first attempt at a group request.
+const FIRST_GROUP_ATTEMPT: Duration = Duration::from_secs(3);
+
 /// A handle for questions.
 pub(super) struct KafkaAdmin {
     cluster: ClusterSpec,
@@ -73,22 +76,38 @@ impl KafkaAdmin {
     ///
     /// librdkafka 2.16 discards its broker handles during an outage but keeps them in its coordinator cache, so that later
     /// requests time out although the cluster is back. The client is therefore replaced after an outage or a timeout.
+    ///
+    /// librdkafka also stops looking for a coordinator after three attempts, which is too few while a new cluster creates
+    /// its offsets topic. A request without a prompt response is therefore repeated once.
     pub(super) fn group_request<T>(
         &self,
         timeout: Duration,
-        send: impl FnOnce(&Client, Duration) -> Result<T, EngineError>,
+        send: impl Fn(&Client, Duration) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
-        self.request(timeout, |_, left| {
+        let is_unanswered = |result: &Result<T, EngineError>| {
+            result.as_ref().is_err_and(|error| error.kind == FailureKind::Unreachable)
+        };
+        let attempt = |timeout| {
             let mut asker = self.asker()?;
             if asker.errors().any(|error| error.code == ErrorCode::ALL_BROKERS_DOWN) {
                 self.discard(asker);
                 asker = self.asker()?;
             }
-            let result = send(asker.client(), left);
-            if result.as_ref().is_err_and(|error| error.kind == FailureKind::Unreachable) {
+            let result = send(asker.client(), timeout);
+            if is_unanswered(&result) {
                 self.discard(asker);
             }
             result
+        };
+        self.request(timeout, |_, left| {
+            let deadline = deadline(left);
+            if left > 2 * FIRST_GROUP_ATTEMPT {
+                let result = attempt(FIRST_GROUP_ATTEMPT);
+                if !is_unanswered(&result) {
+                    return result;
+                }
+            }
+            attempt(deadline.saturating_duration_since(Instant::now()))
         })
     }
 

@@ -52,16 +52,19 @@ impl KafkaMoves {
                 Some(Code::NotCoordinator | Code::CoordinatorNotAvailable | Code::CoordinatorLoadInProgress)
             )
         };
-        self.admin.group_request(timeout, |client, left| {
-            let deadline = deadline(left);
-            loop {
-                let left = deadline.saturating_duration_since(Instant::now());
-                match send(client, left) {
-                    Err(code) if is_transient(code) && left > RETRY_BACKOFF => thread::sleep(RETRY_BACKOFF),
-                    response => return response.map_err(coded),
-                }
+        let deadline = deadline(timeout);
+        let left = || deadline.saturating_duration_since(Instant::now());
+        loop {
+            let response =
+                self.admin.group_request(left(), |client, timeout| match send(client, timeout) {
+                    Err(code) if is_transient(code) && left() > RETRY_BACKOFF => Ok(None),
+                    response => response.map(Some).map_err(coded),
+                })?;
+            match response {
+                Some(response) => return Ok(response),
+                None => thread::sleep(RETRY_BACKOFF),
             }
-        })
+        }
     }
 }
 

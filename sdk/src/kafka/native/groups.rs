@@ -11,7 +11,7 @@ use rdkafka::client::{Client, ClientContext};
 use super::{
     ErrorCode,
     list::elements,
-    request::{ANSWER_GRACE, Options, Queue},
+    request::{Options, Queue},
     sys,
 };
 use crate::engine::port::{GroupDescription, GroupMember};
@@ -55,13 +55,13 @@ pub(super) fn with_description<C: ClientContext, T: Default>(
     let group = CString::new(group).map_err(|_| ErrorCode::INVALID_GROUP_ID)?;
     let queue = Queue::new(client);
     let request = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECONSUMERGROUPS;
-    let options = Options::new(client, request, limit);
+    let options = Options::for_coordinator(client, request);
     let mut groups = [group.as_ptr()];
     // SAFETY: everything is alive through the call, which copies what it is given.
     unsafe {
         sys::rd_kafka_DescribeConsumerGroups(client.native_ptr(), groups.as_mut_ptr(), 1, options.0, queue.0);
     }
-    let event = queue.answer(limit.saturating_add(ANSWER_GRACE))?;
+    let event = queue.coordinator_response(limit)?;
     // SAFETY: the result and all that it leads to live with the event; each is null when there is none.
     unsafe {
         let result = sys::rd_kafka_event_DescribeConsumerGroups_result(event.0);

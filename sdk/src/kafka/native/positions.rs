@@ -14,7 +14,7 @@ use super::{
     ErrorCode,
     groups::{error, first},
     list::{ListEntry, raw_entries},
-    request::{ANSWER_GRACE, Options, Queue},
+    request::{Options, Queue},
     sys,
 };
 
@@ -44,14 +44,14 @@ pub(super) unsafe fn with_offsets<C: ClientContext, T>(
     let group = CString::new(group).map_err(|_| ErrorCode::INVALID_GROUP_ID)?;
     check_group(client)?;
     let queue = Queue::new(client);
-    let options = Options::new(client, RD_KAFKA_ADMIN_OP_LISTCONSUMERGROUPOFFSETS, limit);
+    let options = Options::for_coordinator(client, RD_KAFKA_ADMIN_OP_LISTCONSUMERGROUPOFFSETS);
     // SAFETY: all are alive; the calls copy name and list, then the request and the options, and the answer is an event
     // on `queue`. The request is destroyed once.
     let event = unsafe {
         let mut request = sys::rd_kafka_ListConsumerGroupOffsets_new(group.as_ptr(), list);
         sys::rd_kafka_ListConsumerGroupOffsets(client.native_ptr(), &raw mut request, 1, options.0, queue.0);
         sys::rd_kafka_ListConsumerGroupOffsets_destroy(request);
-        queue.answer(limit.saturating_add(ANSWER_GRACE))?
+        queue.coordinator_response(limit)?
     };
     // SAFETY: the result and all that it leads to live with the event; each is null when there is none.
     unsafe {
@@ -76,13 +76,13 @@ pub(in crate::kafka) fn set_group_positions<C: ClientContext>(
     let group = CString::new(group).map_err(|_| ErrorCode::INVALID_GROUP_ID)?;
     check_group(client)?;
     let queue = Queue::new(client);
-    let options = Options::new(client, RD_KAFKA_ADMIN_OP_ALTERCONSUMERGROUPOFFSETS, limit);
+    let options = Options::for_coordinator(client, RD_KAFKA_ADMIN_OP_ALTERCONSUMERGROUPOFFSETS);
     // SAFETY: as in `with_offsets`.
     let event = unsafe {
         let mut request = sys::rd_kafka_AlterConsumerGroupOffsets_new(group.as_ptr(), list.ptr());
         sys::rd_kafka_AlterConsumerGroupOffsets(client.native_ptr(), &raw mut request, 1, options.0, queue.0);
         sys::rd_kafka_AlterConsumerGroupOffsets_destroy(request);
-        queue.answer(limit.saturating_add(ANSWER_GRACE))?
+        queue.coordinator_response(limit)?
     };
     // SAFETY: the result and all that it leads to live with the event; each is null when there is none.
     unsafe {

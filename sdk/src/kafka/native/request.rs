@@ -54,6 +54,11 @@ impl Queue {
         self.event(limit).ok_or(ErrorCode::OPERATION_TIMED_OUT)?.checked()
     }
 
+    /// Waits for the response to a request with [`Options::for_coordinator`].
+    pub(super) fn coordinator_response(&self, timeout: Duration) -> Result<Event, ErrorCode> {
+        self.answer(timeout.min(LONGEST / 4))
+    }
+
     /// Waits for an event; `None` when there is none within the limit.
     pub(super) fn event(&self, limit: Duration) -> Option<Event> {
         let deadline = deadline(limit);
@@ -91,6 +96,17 @@ impl Options {
         // SAFETY: the options are alive, and no text is asked for. Fails only for a limit out of range.
         let _ = unsafe { sys::rd_kafka_AdminOptions_set_request_timeout(options, limit, ptr::null_mut(), 0) };
         Self(options)
+    }
+
+    /// Creates the options of a request to a group coordinator. A caller that stops waiting must drop the client.
+    ///
+    /// librdkafka 2.16 uses freed memory if such a request times out and its coordinator is found afterwards, so its own
+    /// timeout must never expire.
+    pub(super) fn for_coordinator<C: ClientContext>(
+        client: &Client<C>,
+        request: sys::rd_kafka_admin_op_t,
+    ) -> Self {
+        Self::new(client, request, LONGEST)
     }
 
     /// Sends the request to this broker.

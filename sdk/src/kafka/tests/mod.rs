@@ -1,6 +1,7 @@
 //! The adapter against the in-process mock cluster.
 
 mod commits;
+mod coordinator_lookup;
 mod delivery;
 mod groups;
 mod identity;
