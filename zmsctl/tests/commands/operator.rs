@@ -152,16 +152,23 @@ impl Ended {
 /// Waits for the end, and fails the test when there is none.
 #[track_caller]
 pub(crate) fn end(child: Child) -> Ended {
+    end_within(child, LIMIT)
+}
+
+/// Like [`end`], for a command that may take longer.
+#[track_caller]
+pub(crate) fn end_within(child: Child, timeout: Duration) -> Ended {
     let pid = rustix::process::Pid::from_child(&child);
     let (ended, answer) = sync_channel(1);
     std::thread::spawn(move || ended.send(child.wait_with_output()));
-    let Ok(output) = answer.recv_timeout(LIMIT) else {
+    let Ok(output) = answer.recv_timeout(timeout) else {
         let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
-        panic!("the command did not end within {LIMIT:?}");
+        panic!("the command did not end within {timeout:?}");
     };
     let Output { status, stdout, stderr } = output.unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
-    let code = status.code().unwrap_or_else(|| panic!("ended by {status}"));
+    let code =
+        status.code().unwrap_or_else(|| panic!("ended by {status}: {}", String::from_utf8_lossy(&stderr)));
     let ended = Ended { code, stdout: text(stdout), stderr: text(stderr) };
     assert!(!ended.stderr.contains("panicked"), "{ended:?}");
     ended

@@ -1,5 +1,6 @@
 //! The SDK and `zmsctl` beside the servers, the Java clients and the console of ZMS.
 
+mod all_defaults;
 mod console;
 mod entries;
 mod migration;
