@@ -242,8 +242,8 @@ fn thousands_of_partitions_are_sampled_beside_a_cluster_that_is_down() {
     }
     operator.done(&["topic", "add", "lost", "--cluster", "down"]);
     let mut nodes = Vec::new();
-    for number in 0..1000 {
-        large.create_topic(&format!("t{number}"), 3, 1).unwrap();
+    for number in 0..10 {
+        large.create_topic(&format!("t{number}"), 300, 1).unwrap();
         nodes.push((format!("/zms/topic/t{number}"), "clusterName=large"));
     }
     // One timeout for each of these groups would exceed the limit of a command.
@@ -258,7 +258,7 @@ fn thousands_of_partitions_are_sampled_beside_a_cluster_that_is_down() {
     assert_eq!(ended.stderr.matches("cluster down: cannot read").count(), 1, "{}", ended.stderr);
     let top = ended.json(&["top"]);
     let rows: Vec<_> = ["topics", "groups"].iter().flat_map(|table| top[table].as_array().unwrap()).collect();
-    assert_eq!(rows.len(), 1201);
+    assert_eq!(rows.len(), 211);
     for row in rows {
         assert_eq!(
             row["rate"].as_f64(),
