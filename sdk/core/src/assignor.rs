@@ -68,11 +68,11 @@ impl Assignor {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupDescription {
-    /// The assignor in use. Coordinators report none for an empty group or during a rebalance.
+    /// The members' assignor. `None` for an empty group, during a rebalance, and with `group.protocol=consumer`.
     pub assignor: Option<String>,
     /// The `client.id` of each member.
     pub client_ids: Vec<String>,
-    /// The group is empty, and some of its offsets were committed by a client other than this SDK.
+    /// The group is empty, and some of its offsets are known to come from a client other than this SDK.
     pub has_foreign_offsets: bool,
 }
 

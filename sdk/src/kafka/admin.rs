@@ -34,8 +34,8 @@ use super::{
     tokens::{Tokens, Wallet, are_wanted},
 };
 use crate::engine::port::{
-    BrokerSettings, ClusterAdmin, EngineError, FailureKind, GroupMember, LogRange, NewTopic, OpenError,
-    Position, TopicInfo,
+    BrokerSettings, ClusterAdmin, EngineError, FailureKind, GroupDescription, GroupMember, LogRange,
+    NewTopic, OpenError, Position, TopicInfo,
 };
 
 /// The timeout of the first attempt at a group request.
@@ -325,6 +325,16 @@ impl ClusterAdmin for KafkaAdmin {
         let list = control::positions_list(topic.as_str(), positions)?;
         self.group_request(limit, |client, left| {
             control::ended(topic.as_str(), set_group_positions(client, group.as_str(), &list, left))
+        })
+    }
+
+    fn describe_group(
+        &self,
+        group: &GroupName,
+        timeout: Duration,
+    ) -> Result<Option<GroupDescription>, EngineError> {
+        self.group_request(timeout, |client, left| {
+            native::describe_protocol(client, group.as_str(), left).map(Some).map_err(coded)
         })
     }
 

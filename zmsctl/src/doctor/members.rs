@@ -11,14 +11,10 @@ use zms_core::assignor::ASSIGNOR_PROPERTY;
 use zms_sdk::{
     ClusterName, GroupName,
     admin::{Admin, GroupMeta, LiveClient, absent_consumers},
-    engine::port::{ClusterAdmin, FailureKind, GroupMember},
+    engine::port::{ClusterAdmin, EngineError, FailureKind},
 };
 
-use super::{
-    assignor::LiveGroup,
-    estate::Estate,
-    finding::{Finding, Severity},
-};
+use super::{assignor, estate::Estate, finding::Finding};
 use crate::{
     context::{ask, open_cluster},
     failure::Failure,
@@ -30,8 +26,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) async fn check(admin: &Admin, estate: &Estate, timeout: Duration) -> Vec<Finding> {
     let clusters = estate.clusters.keys().map(|name| (name.as_str(), Mutex::default())).collect();
     let comparison = Comparison { admin, estate, timeout, clusters };
-    let groups = estate.scope.groups.iter().map(|name| comparison.group(name));
-    join_all(groups).await.into_iter().flatten().collect()
+    let groups = estate
+        .scope
+        .groups
+        .iter()
+        .map(async |name| [comparison.group(name).await, comparison.assignor(name).await]);
+    join_all(groups).await.into_iter().flatten().flatten().collect()
 }
 
 struct Comparison<'a> {
@@ -52,35 +52,13 @@ enum Connection {
 }
 
 impl Comparison<'_> {
+    /// Repeats the comparison until the timeout, because a consumer registers before it joins.
     async fn group(&self, name: &str) -> Option<Finding> {
         let (group, meta) = (GroupName::new(name).ok()?, self.estate.group(name)?);
-        match self.compare(&group, meta).await {
-            Some(absent) if absent.severity == Severity::Error => {
-                let Some(live) = self.live_group(&group, meta).await else { return Some(absent) };
-                Some(live.explain(absent, &self.admin.members(&group).await.unwrap_or_default()))
-            }
-            None if meta.consumer.contains_key(ASSIGNOR_PROPERTY) => {
-                self.live_group(&group, meta).await?.check_setting()
-            }
-            other => other,
-        }
-    }
-
-    /// Other checks report a cluster or a group that cannot be read.
-    async fn live_group<'a>(&self, group: &'a GroupName, meta: &'a GroupMeta) -> Option<LiveGroup<'a>> {
-        self.members(&meta.cluster, group, meta).await.ok().filter(|members| !members.is_empty())?;
-        let _connection = self.clusters.get(meta.cluster.as_str())?.lock().await;
-        LiveGroup::describe(group, meta, self.estate.cluster(meta.cluster.as_str())?, self.timeout)
-            .await
-            .ok()?
-    }
-
-    /// Repeats the comparison until the timeout, because a consumer registers before it joins.
-    async fn compare(&self, group: &GroupName, meta: &GroupMeta) -> Option<Finding> {
-        let subject = format!("group {group}");
+        let subject = format!("group {name}");
         let started = Instant::now();
         loop {
-            match self.absent(group, meta).await.transpose()? {
+            match self.absent(&group, meta).await.transpose()? {
                 Ok(_) if started.elapsed() < self.timeout => sleep(POLL_INTERVAL).await,
                 Ok(absent) => {
                     let found = format!(
@@ -104,29 +82,48 @@ impl Comparison<'_> {
         }
     }
 
-    async fn absent(&self, group: &GroupName, meta: &GroupMeta) -> Result<Option<String>, Failure> {
+    /// Runs even if no consumer seems absent, because an unregistered member can take its place in the count.
+    /// [`Self::group`] reports a group that cannot be read.
+    async fn assignor(&self, name: &str) -> Option<Finding> {
+        let (group, meta) = (GroupName::new(name).ok()?, self.estate.group(name)?);
+        let mut registered = self.registered(&group, meta).await.ok()?;
+        registered.retain(|client| meta.gate.as_ref().is_none_or(|gate| !gate.admits(client.ip.as_slice())));
+        if registered.is_empty() && !meta.consumer.contains_key(ASSIGNOR_PROPERTY) {
+            return None;
+        }
+        let (id, timeout) = (group.clone(), self.timeout);
+        let live = self.request(&meta.cluster, move |client| client.describe_group(&id, timeout)).await;
+        assignor::check(&group, meta, &live.ok()??, &registered)
+    }
+
+    async fn registered(&self, group: &GroupName, meta: &GroupMeta) -> Result<Vec<LiveClient>, Failure> {
         // Java consumers, which register without data, join even a broadcast group.
-        let joins = |client: &&LiveClient| {
+        let joins = |client: &LiveClient| {
             client.data.as_ref().is_none_or(|data| !meta.broadcast && data["broadcast"] != true)
         };
-        let clients = self.admin.members(group).await?;
-        let registered: Vec<_> = clients.iter().filter(joins).map(|client| client.node.as_str()).collect();
+        Ok(self.admin.members(group).await?.into_iter().filter(joins).collect())
+    }
+
+    async fn absent(&self, group: &GroupName, meta: &GroupMeta) -> Result<Option<String>, Failure> {
+        let clients = self.registered(group, meta).await?;
+        let registered: Vec<_> = clients.iter().map(|client| client.node.as_str()).collect();
         if registered.is_empty() {
             return Ok(None);
         }
         let mut members = Vec::new();
         for cluster in clusters_of(&meta.cluster, meta.gate.as_ref()) {
-            members.extend(self.members(&cluster, group, meta).await?);
+            let (group, topic, timeout) = (group.clone(), meta.topic.clone(), self.timeout);
+            members
+                .extend(self.request(&cluster, move |client| client.members(&group, &topic, timeout)).await?);
         }
         Ok(absent_consumers(&registered, &members))
     }
 
-    async fn members(
+    async fn request<T: Send + 'static>(
         &self,
         cluster: &ClusterName,
-        group: &GroupName,
-        meta: &GroupMeta,
-    ) -> Result<Vec<GroupMember>, Failure> {
+        send: impl FnOnce(&dyn ClusterAdmin) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, Failure> {
         let known = self.clusters.get(cluster.as_str()).zip(self.estate.cluster(cluster.as_str()));
         let (connection, entry) =
             known.ok_or_else(|| Failure::Missing(format!("cluster {cluster} has no usable entry")))?;
@@ -135,12 +132,11 @@ impl Comparison<'_> {
             *connection = Connection::Open(open_cluster(cluster, entry)?);
         }
         if let Connection::Open(client) = &*connection {
-            let (client, group, topic, timeout) =
-                (Arc::clone(client), group.clone(), meta.topic.clone(), self.timeout);
-            match ask(move || Ok(client.members(&group, &topic, timeout))).await? {
+            let client = Arc::clone(client);
+            match ask(move || Ok(send(&*client))).await? {
                 Err(error) if error.kind == FailureKind::Unreachable => *connection = Connection::Unreachable,
-                members => {
-                    return members.map_err(|error| Failure::Other(format!("cluster {cluster}: {error}")));
+                response => {
+                    return response.map_err(|error| Failure::Other(format!("cluster {cluster}: {error}")));
                 }
             }
         }

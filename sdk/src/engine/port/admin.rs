@@ -7,7 +7,7 @@ use zms_core::{
     name::{GroupName, TopicName},
 };
 
-use super::{EngineError, LogRange, Position};
+use super::{EngineError, GroupDescription, LogRange, Position};
 
 /// A topic as its cluster knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -129,6 +129,18 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
         _limit: Duration,
     ) -> Result<bool, EngineError> {
         Ok(true)
+    }
+
+    /// The assignor and the members of a group; `None` if the engine does not support this.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the coordinator denies the request or does not respond in time.
+    fn describe_group(
+        &self,
+        _group: &GroupName,
+        _timeout: Duration,
+    ) -> Result<Option<GroupDescription>, EngineError> {
+        Ok(None)
     }
 
     /// The members of a group, with what they have of a topic; empty where the engine cannot tell.

@@ -33,13 +33,16 @@ pub(in crate::kafka) fn describe_protocol<C: ClientContext>(
     group: &str,
     timeout: Duration,
 ) -> Result<GroupDescription, ErrorCode> {
+    use sys::rd_kafka_consumer_group_type_t::RD_KAFKA_CONSUMER_GROUP_TYPE_CONSUMER as BROKER_ASSIGNS;
     with_description(client, group, timeout, |group| {
+        // SAFETY: the description is alive during the closure. librdkafka sets the type itself.
+        let is_classic = unsafe { sys::rd_kafka_ConsumerGroupDescription_type(group) } != BROKER_ASSIGNS;
         // SAFETY: the description is alive during the closure.
         let (assignor, members) = unsafe {
             (text(sys::rd_kafka_ConsumerGroupDescription_partition_assignor(group)), members(group, None))
         };
         let mut description = GroupDescription::default();
-        description.assignor = Some(assignor).filter(|name| !name.is_empty());
+        description.assignor = Some(assignor).filter(|name| is_classic && !name.is_empty());
         description.client_ids = members.into_iter().map(|member| member.client_id).collect();
         description
     })

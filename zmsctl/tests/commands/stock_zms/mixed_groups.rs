@@ -196,6 +196,7 @@ fn an_assignor_that_librdkafka_lacks_is_reported_with_its_remedy() {
     group.await_members(1, "sticky");
     let member = group.sdk();
     assert!(rejection(&member).contains("use sticky, which this client does not support; add range"));
+    assert!(doctor(&group).contains("add range to the members'"));
     let both = format!("{STICKY},org.apache.kafka.clients.consumer.RangeAssignor");
     let _restarted = group.java(KafkaVersion::V2_2, Some(&both));
     group.await_members(2, "sticky");
