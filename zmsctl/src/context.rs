@@ -183,7 +183,7 @@ impl fmt::Debug for Credential {
     }
 }
 
-/// A cluster to ask, as its entry describes it.
+/// A cluster to ask, as its entry describes it. Read `meta` with [`Admin::connectable_cluster`].
 pub(crate) fn open_cluster(name: &ClusterName, meta: &ClusterMeta) -> Result<Arc<dyn ClusterAdmin>, Failure> {
     let described = cluster_spec(name, meta, ChangeId::default());
     let described = described.map_err(|fault| Failure::Refused(fault.to_string()))?;

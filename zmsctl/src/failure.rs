@@ -134,6 +134,7 @@ fn admin_code(error: &AdminError) -> u8 {
         AdminError::InUse { .. }
         | AdminError::Misplaced { .. }
         | AdminError::Moving { .. }
+        | AdminError::Downgraded { .. }
         | AdminError::BreaksJava { .. } => 5,
         AdminError::Unreadable(_) => 7,
         AdminError::Registry(error) => registry_code(error),

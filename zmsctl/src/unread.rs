@@ -302,7 +302,7 @@ async fn search_cluster(
     timeout: Duration,
 ) -> Result<Vec<Result<Option<Unread>, EngineError>>, Failure> {
     let admin = context.admin().await?;
-    let (meta, clusters) = (admin.cluster(cluster).await?, admin.clusters().await?);
+    let (meta, clusters) = (admin.connectable_cluster(cluster).await?, admin.clusters().await?);
     let client = context.cluster_admin(cluster, &meta)?;
     let probe = Probe { client, timeout, deadline: Instant::now() + timeout * TIMEOUTS_PER_CLUSTER };
     ask(move || {

@@ -42,12 +42,24 @@ impl Admin {
         Err(contended::<ClusterMeta>(name.as_str(), ATTEMPTS))
     }
 
-    /// A cluster.
+    /// A cluster. To connect to its brokers, use [`connectable_cluster`](Self::connectable_cluster).
     ///
     /// # Errors
     /// [`AdminError::Missing`], [`AdminError::Unreadable`].
     pub async fn cluster(&self, name: &ClusterName) -> Result<ClusterMeta, AdminError> {
         Ok(self.store.find::<ClusterMeta>(name.as_str()).await?.meta)
+    }
+
+    /// Returns a cluster unless a connection to its brokers would be an unintended downgrade to plaintext.
+    ///
+    /// # Errors
+    /// [`AdminError::Missing`], [`AdminError::Unreadable`], [`AdminError::Downgraded`].
+    pub async fn connectable_cluster(&self, name: &ClusterName) -> Result<ClusterMeta, AdminError> {
+        let found = self.store.find::<ClusterMeta>(name.as_str()).await?;
+        if found.is_downgraded {
+            return Err(AdminError::Downgraded { cluster: name.to_string() });
+        }
+        Ok(found.meta)
     }
 
     /// All clusters, by name.
@@ -62,7 +74,7 @@ impl Admin {
     ///
     /// # Errors
     /// [`AdminError::Missing`]; [`AdminError::Invalid`] and [`AdminError::Secret`] for changes that no client could or
-    /// should use.
+    /// should use; [`AdminError::Downgraded`] unless the result states a `security.protocol`.
     pub async fn set_cluster(
         &self,
         name: &ClusterName,

@@ -104,6 +104,17 @@ pub enum AdminError {
         /// The command line that fixes it.
         remedy: String,
     },
+    /// ZMS's console has replaced a secured cluster with an entry that has no `security.protocol`.
+    #[error(
+        "cluster {cluster} replaces a secured cluster and has no security.protocol; set its properties again, or allow \
+         plaintext with `zmsctl cluster set {} --property security.protocol=PLAINTEXT`",
+        zms_core::name::shell_quoted(cluster)
+    )]
+    #[non_exhaustive]
+    Downgraded {
+        /// The cluster.
+        cluster: String,
+    },
 }
 
 impl From<Dropped> for AdminError {

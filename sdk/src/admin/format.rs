@@ -40,7 +40,7 @@ impl Admin {
     /// # Errors
     /// [`AdminError::Missing`]; [`AdminError::Moving`] for a topic or group during a migration; [`AdminError::InUse`]
     /// if Java clients depend on an entry that would become JSON, unless forced; [`AdminError::BreaksJava`];
-    /// [`AdminError::Invalid`] if an unknown field would take effect in `format`.
+    /// [`AdminError::Invalid`] if an unknown field would take effect in `format`; [`AdminError::Downgraded`].
     pub async fn convert(&self, entry: &EntryName, format: Format, safety: Safety) -> Result<(), AdminError> {
         for _ in 0..ATTEMPTS {
             if format == Format::Json && safety == Safety::Checked {

@@ -36,6 +36,11 @@ impl Admin {
         }
         // An edit that changes nothing is not written.
         let meta = if one.encode() == changed { other } else { one };
-        Ok(Found { meta, version: entry.node.version, is_restored: !entry.erased.is_empty() })
+        Ok(Found {
+            meta,
+            version: entry.node.version,
+            is_restored: !entry.erased.is_empty(),
+            is_downgraded: entry.is_downgraded(&path),
+        })
     }
 }

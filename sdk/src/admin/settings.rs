@@ -109,8 +109,8 @@ impl Admin {
         let Some(node) = node else { return Ok(None) };
         let Some(entry) = EntrySettings::of_entry(path, &node.data) else { return Ok(None) };
         match settings::read_backup(registry, path, &node, &entry).await {
+            Ok(Backup::Ignored(error)) | Err(ReadError::Unreadable(error)) => unreadable(error.to_string()),
             Ok(backup) => Ok(Some(compare(&entry, &backup)).filter(|(_, keys)| !keys.is_empty())),
-            Err(ReadError::Unreadable(error)) => unreadable(error.to_string()),
             Err(ReadError::Registry(error)) => Err(error),
         }
     }
@@ -123,7 +123,7 @@ fn compare(entry: &EntrySettings, backup: &Backup) -> (BackupState, Vec<String>)
             (BackupState::Downgraded, keys(earlier))
         }
         Backup::Orphaned(earlier) if entry.values().is_empty() => (BackupState::Orphaned, keys(earlier)),
-        Backup::Absent | Backup::Orphaned(_) => (BackupState::Missing, keys(entry)),
+        Backup::Absent | Backup::Orphaned(_) | Backup::Ignored(_) => (BackupState::Missing, keys(entry)),
         Backup::Valid { settings, .. } => {
             let erased = entry.restored_from(settings).differences(entry);
             if entry.may_be_rewritten() && !erased.is_empty() {

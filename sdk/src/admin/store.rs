@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use zms_core::{
-    meta::{ClusterMeta, Gate, GroupMeta, MetaError, TopicMeta},
+    meta::{ClusterMeta, Gate, GroupMeta, MetaError, TopicMeta, settings::EntrySettings},
     migration::MigrationRecord,
     name::{ClusterName, TopicName},
     path,
@@ -66,6 +66,8 @@ pub(super) struct Found<K> {
     pub(super) version: i32,
     /// Some settings in `meta` come from the backup.
     pub(super) is_restored: bool,
+    /// The entry replaces a secured cluster and has no `security.protocol`.
+    pub(super) is_downgraded: bool,
 }
 
 #[derive(Debug)]
@@ -89,7 +91,12 @@ impl Store {
         let node = self.registry.read(&path).await?.ok_or_else(missing)?;
         let entry = settings::restore(self.registry(), &path, node).await?;
         let meta = K::parse(&path, &entry.node.data)?.ok_or_else(missing)?;
-        Ok(Found { meta, version: entry.node.version, is_restored: !entry.erased.is_empty() })
+        Ok(Found {
+            meta,
+            version: entry.node.version,
+            is_restored: !entry.erased.is_empty(),
+            is_downgraded: entry.is_downgraded(&path),
+        })
     }
 
     /// All nodes of a kind, by name.
@@ -246,6 +253,12 @@ impl Store {
 pub(super) fn replacement<K: Kind>(name: &str, found: &Found<K>, meta: &K) -> Result<Option<Op>, AdminError> {
     let path = K::path(name);
     let data = encode(&path, meta)?;
+    // The write would add the marker and replace the backup, after which new clients would accept plaintext.
+    if found.is_downgraded
+        && EntrySettings::of_entry(&path, &data).and_then(|it| it.security_protocol()).is_none()
+    {
+        return Err(AdminError::Downgraded { cluster: name.to_owned() });
+    }
     let is_news = found.is_restored || data != found.meta.encode();
     Ok(is_news.then_some(Op::Set { path, data, version: found.version }))
 }

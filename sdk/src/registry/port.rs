@@ -180,6 +180,17 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
         self.create(path, Bytes::new())
     }
 
+    /// Gives a node the ACL that [`create_like`](Self::create_like) would, if its own grants more access to its data.
+    /// Does nothing if the node is missing, and by default.
+    fn restrict_like<'a>(
+        &'a self,
+        path: &'a str,
+        model: &'a str,
+    ) -> BoxFuture<'a, Result<(), RegistryError>> {
+        let _ = (path, model);
+        Box::pin(async { Ok(()) })
+    }
+
     /// Returns the change that created a node; `None` if the node is missing or, by default, the store cannot tell.
     /// Without it, an entry that ZMS's console deletes and creates again inherits the settings of the deleted one.
     fn created<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {

@@ -8,6 +8,7 @@ use zms_core::{
     route::ChangeId,
 };
 
+use super::is_cluster;
 use crate::registry::port::{Node, Registry, RegistryError};
 
 /// Why the settings of an entry are unknown.
@@ -30,6 +31,8 @@ pub(crate) enum Backup {
     },
     /// It was not written together with this entry, typically because the entry was deleted and created again.
     Orphaned(EntrySettings),
+    /// It is malformed, but was created after the entry's last write, so the entry does not depend on it.
+    Ignored(MetaError),
 }
 
 /// An entry with the settings that the console erased.
@@ -46,6 +49,13 @@ pub(crate) struct RestoredEntry {
 impl RestoredEntry {
     pub(super) fn unchanged(node: Node) -> Self {
         Self { stored: node.clone(), node, erased: Vec::new(), backup: Backup::Absent }
+    }
+
+    /// See [`Backup::shows_downgrade`].
+    pub(crate) fn is_downgraded(&self, path: &str) -> bool {
+        matches!(self.backup, Backup::Orphaned(_))
+            && EntrySettings::of_entry(path, &self.stored.data)
+                .is_some_and(|it| self.backup.shows_downgrade(&it))
     }
 }
 
@@ -69,12 +79,17 @@ pub(crate) async fn restore(
                 let restored = entry.restored_from(settings).marked(result.node.version);
                 (result.erased, result.node.data) = (restored.differences(&entry), restored.encode());
             }
-            // A writer may have replaced both nodes between the two reads.
-            Backup::Orphaned(_) => {
+            Backup::Orphaned(_) | Backup::Ignored(_) => {
+                // A writer may have replaced both nodes between the two reads.
                 if let Some(later) = registry.read(path).await?.filter(|it| it.changed > result.node.changed)
                 {
                     node = later;
                     continue;
+                }
+                // A migration writes topics and groups back as it read them. Without the marker, that write would pass
+                // for a rewrite by the console and make the backup apply.
+                if !is_cluster(path) {
+                    result.node.data = entry.marked(result.node.version).encode();
                 }
             }
         }
@@ -109,7 +124,13 @@ pub(crate) async fn read_backup(
     match entry.parse_backup(&backup_path, &backup.data) {
         Ok(Some(settings)) if is_recreated || is_later => Ok(Backup::Orphaned(settings)),
         Ok(Some(settings)) => Ok(Backup::Valid { settings, changed: backup.changed }),
-        Err(error) if !is_recreated => Err(unreadable(&error).into()),
+        Err(error) if !is_recreated => {
+            // A backup that was only damaged later may have held settings that the console erased.
+            let is_created_later = is_later
+                && registry.created(&backup_path).await?.map_or(backup.version == 0, |it| it > node.changed);
+            let error = unreadable(&error);
+            if is_created_later { Ok(Backup::Ignored(error)) } else { Err(error.into()) }
+        }
         Ok(None) | Err(_) => Ok(Backup::Absent),
     }
 }

@@ -23,7 +23,7 @@ pub(crate) struct BackupWrites {
 }
 
 impl BackupWrites {
-    /// Adds the backups to `ops`. May create empty nodes, which count as absent.
+    /// Adds the backups to `ops`. May create empty nodes, which count as absent, and restrict the ACLs of backups.
     pub(crate) async fn prepare(registry: &dyn Registry, ops: Vec<Op>) -> Result<Self, RegistryError> {
         let extended: Vec<_> = ops.into_iter().map(|op| with_backup(registry, op)).collect();
         Ok(Self { ops: stream::iter(extended).buffered(PIPELINED).try_concat().await? })
@@ -76,6 +76,7 @@ async fn backup_write(registry: &dyn Registry, op: &Op) -> Result<Option<Op>, Re
     let Some(entry) = entry else { return Ok(None) };
     let data = entry.encode_backup();
     if let Some(Node { version, .. }) = registry.read(&path).await? {
+        registry.restrict_like(&path, entry_path).await?;
         return Ok(Some(Op::Set { path, data, version }));
     }
     if entry.values().is_empty() {
@@ -85,12 +86,14 @@ async fn backup_write(registry: &dyn Registry, op: &Op) -> Result<Option<Op>, Re
         ensure(registry, path::SETTINGS, parent(path::SETTINGS)).await?;
         ensure(registry, parent(&path), parent(entry_path)).await?;
     }
-    if matches!(op, Op::Create { .. }) {
-        // Both nodes get the ACL of this connection.
-        return Ok(Some(Op::Create { path, data }));
+    // A new entry and its backup both get the ACL of this connection.
+    let is_new = matches!(op, Op::Create { .. });
+    if !is_new {
+        ensure(registry, &path, entry_path).await?;
     }
-    ensure(registry, &path, entry_path).await?;
-    Ok(Some(Op::Set { path, data, version: 0 }))
+    // The write may fill an empty node that another client has created.
+    registry.restrict_like(&path, entry_path).await?;
+    Ok(Some(if is_new { Op::Create { path, data } } else { Op::Set { path, data, version: 0 } }))
 }
 
 async fn ensure(registry: &dyn Registry, path: &str, model: &str) -> Result<(), RegistryError> {
@@ -116,7 +119,7 @@ fn check_size(op: Op) -> Result<Op, RegistryError> {
 fn report_denied(path: &str) {
     tracing::error!(
         path,
-        "no permission to update the backup of the settings, so the ZMS console can undo this change; \
+        "no permission to update the backup of the settings or its ACL, so the ZMS console can undo this change; \
          run `zmsctl settings sync` with an identity that has it"
     );
 }

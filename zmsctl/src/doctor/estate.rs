@@ -19,6 +19,8 @@ pub(super) type Entries<M> = BTreeMap<String, Result<Option<M>, MetaError>>;
 #[derive(Debug, Default)]
 pub(super) struct Estate {
     pub(super) clusters: Entries<ClusterMeta>,
+    /// Clusters that replace a secured one and have no `security.protocol`.
+    pub(super) downgraded: BTreeSet<String>,
     pub(super) topics: Entries<TopicMeta>,
     pub(super) groups: Entries<GroupMeta>,
     /// Moves that are under way.
@@ -45,6 +47,13 @@ impl Estate {
             ..Self::default()
         };
         estate.scope = estate.narrow(args)?;
+        for name in estate.clusters.keys().filter_map(|name| ClusterName::new(name).ok()) {
+            match admin.connectable_cluster(&name).await {
+                Err(AdminError::Downgraded { cluster, .. }) => drop(estate.downgraded.insert(cluster)),
+                Err(error @ AdminError::Registry(_)) => return Err(error.into()),
+                _ => {}
+            }
+        }
         estate.read_moves(admin, &mut findings).await?;
         Ok((estate, findings))
     }
@@ -52,6 +61,11 @@ impl Estate {
     /// A cluster's entry, where it can be read.
     pub(super) fn cluster(&self, name: &str) -> Option<&ClusterMeta> {
         self.clusters.get(name)?.as_ref().ok()?.as_ref()
+    }
+
+    /// A cluster's entry, unless connecting would be a downgrade to plaintext, which the settings check reports.
+    pub(super) fn connectable_cluster(&self, name: &str) -> Option<&ClusterMeta> {
+        self.cluster(name).filter(|_| !self.downgraded.contains(name))
     }
 
     /// A topic's entry, where it can be read.

@@ -117,7 +117,8 @@ async fn former_cluster(
     cluster: ClusterName,
     topics: Vec<FormerTopic>,
 ) -> Result<Vec<Finding>, Failure> {
-    let client = context.cluster_admin(&cluster, &context.admin().await?.cluster(&cluster).await?)?;
+    let client =
+        context.cluster_admin(&cluster, &context.admin().await?.connectable_cluster(&cluster).await?)?;
     let timeout = context.wait();
     ask(move || {
         let mut findings = Vec::new();

@@ -42,8 +42,11 @@ pub(super) struct Facts {
 
 /// Asks the clusters in scope, all at the same time. Also returns those that responded with the expected id.
 pub(super) async fn check(estate: &Estate, limit: Duration) -> (Vec<Finding>, Vec<ClusterName>) {
-    let asked =
-        estate.scope.clusters.iter().filter_map(|name| Some(question(name, estate.cluster(name)?, estate)));
+    let asked = estate
+        .scope
+        .clusters
+        .iter()
+        .filter_map(|name| Some(question(name, estate.connectable_cluster(name)?, estate)));
     let asked: Vec<_> =
         asked.map(|question| tokio::task::spawn_blocking(move || question.ask(limit))).collect();
     let mut checked = Vec::new();

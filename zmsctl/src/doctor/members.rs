@@ -124,7 +124,8 @@ impl Comparison<'_> {
         cluster: &ClusterName,
         send: impl FnOnce(&dyn ClusterAdmin) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, Failure> {
-        let known = self.clusters.get(cluster.as_str()).zip(self.estate.cluster(cluster.as_str()));
+        let known =
+            self.clusters.get(cluster.as_str()).zip(self.estate.connectable_cluster(cluster.as_str()));
         let (connection, entry) =
             known.ok_or_else(|| Failure::Missing(format!("cluster {cluster} has no usable entry")))?;
         let mut connection = connection.lock().await;

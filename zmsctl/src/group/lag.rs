@@ -33,7 +33,7 @@ pub(super) async fn run(
 ) -> Result<View, Failure> {
     let group = admin.group(&name).await?;
     let cluster = cluster.unwrap_or_else(|| group.cluster.clone());
-    let client = open_cluster(&cluster, &admin.cluster(&cluster).await?)?;
+    let client = open_cluster(&cluster, &admin.connectable_cluster(&cluster).await?)?;
     if group.broadcast {
         note(&no_position(&name));
     }

@@ -119,7 +119,7 @@ impl ResetArgs {
             return Err(Failure::Refused(format!("{} {reason}", self.name)));
         }
         let cluster = self.cluster.clone().unwrap_or(group.cluster);
-        let client = open_cluster(&cluster, &admin.cluster(&cluster).await?)?;
+        let client = open_cluster(&cluster, &admin.connectable_cluster(&cluster).await?)?;
         let work = Work { client, group: self.name, topic: group.topic, cluster, limit };
         ask(move || work.reset(self.to, &self.partitions, self.dry_run)).await
     }

@@ -144,7 +144,7 @@ impl Brokers {
 
     /// Opened anew when the cluster's entry has changed.
     async fn client(&self, cluster: &ClusterName) -> Result<Arc<dyn ClusterAdmin>, Failure> {
-        let meta = self.admin.cluster(cluster).await?;
+        let meta = self.admin.connectable_cluster(cluster).await?;
         let mut clients = self.clients.lock().await;
         if let Some((_, client)) = clients.get(cluster).filter(|(known, _)| *known == meta) {
             return Ok(Arc::clone(client));

@@ -156,7 +156,7 @@ async fn owed(
     since: i64,
     limit: Duration,
 ) -> Result<BTreeMap<i32, i64>, Failure> {
-    let client = open_cluster(&cluster, &admin.cluster(&cluster).await?)?;
+    let client = open_cluster(&cluster, &admin.connectable_cluster(&cluster).await?)?;
     ask(move || {
         let first = client.offsets_for_times(&topic, since, limit);
         let found = first.and_then(|first| Ok((first, client.log_ranges(&topic, limit)?)));

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 use zms_sdk::{
     ClusterName, TopicName,
-    admin::{Admin, AdminError, EntryName},
+    admin::{Admin, AdminError, EntryName, Format},
     engine::port::{ClusterAdmin, EngineError, FailureKind, NewTopic},
 };
 
@@ -59,10 +59,14 @@ impl CreateArgs {
             Err(error) => return Err(error.into()),
         };
         let cluster = self.cluster(registered.as_ref())?;
-        self.create(&admin, &cluster, context.wait()).await?;
         if self.register && registered.is_none() {
-            self.register(&admin, &cluster).await?;
+            let format = self.new.format(&admin, Some(&cluster)).await?;
+            admin.check_format(format, &cluster).await?;
+            self.create(&admin, &cluster, context.wait()).await?;
+            self.register(&admin, &cluster, format).await?;
             java_entries::warn(&admin, [EntryName::Topic(self.name.clone())]).await;
+        } else {
+            self.create(&admin, &cluster, context.wait()).await?;
         }
         let registered = registered.or_else(|| self.register.then(|| cluster.clone()));
         Ok(View::One(json!({
@@ -93,7 +97,7 @@ impl CreateArgs {
     }
 
     async fn create(&self, admin: &Admin, cluster: &ClusterName, limit: Duration) -> Result<(), Failure> {
-        let client = open_cluster(cluster, &admin.cluster(cluster).await?)?;
+        let client = open_cluster(cluster, &admin.connectable_cluster(cluster).await?)?;
         let topic = NewTopic {
             topic: self.name.clone(),
             partitions: self.partitions,
@@ -104,12 +108,9 @@ impl CreateArgs {
         ask(move || create_new(&client, &topic, &cluster, limit)).await
     }
 
-    async fn register(&self, admin: &Admin, cluster: &ClusterName) -> Result<(), Failure> {
+    async fn register(&self, admin: &Admin, cluster: &ClusterName, format: Format) -> Result<(), Failure> {
         let name = &self.name;
-        let add = async {
-            admin.add_topic(name, self.new.format(admin, Some(cluster)).await?, cluster, |_| ()).await
-        };
-        match add.await {
+        match admin.add_topic(name, format, cluster, |_| ()).await {
             Ok(_) | Err(AdminError::Exists { .. }) => Ok(()),
             Err(error) => Err(Failure::Other(format!(
                 "topic {name} was created on cluster {cluster}, but not registered: {error}; when that is mended, \

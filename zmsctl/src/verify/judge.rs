@@ -82,7 +82,7 @@ impl<'a> Judge<'a> {
             return Ok(Arc::clone(client));
         }
         let name = ClusterName::new(cluster).map_err(|error| Failure::Usage(error.to_string()))?;
-        let client = open_cluster(&name, &self.admin.cluster(&name).await?)?;
+        let client = open_cluster(&name, &self.admin.connectable_cluster(&name).await?)?;
         self.clients.insert(cluster.to_owned(), Arc::clone(&client));
         Ok(client)
     }

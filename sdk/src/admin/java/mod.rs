@@ -176,12 +176,7 @@ impl Admin {
             }
             None => {
                 for cluster in after.clusters() {
-                    if let Some(check) = self.check_cluster_format(cluster).await? {
-                        checks.push(block_if(
-                            self.any_cluster(ClusterMeta::expects_java_clients).await?,
-                            check,
-                        ));
-                    }
+                    checks.extend(self.check_new_entry_on(cluster).await?);
                 }
             }
         }
@@ -193,6 +188,26 @@ impl Admin {
             tracing::warn!(%entry, remedy, "{detail}");
         }
         Ok(())
+    }
+
+    /// Checks, without writing, that a new topic or group on `cluster` may have `format`.
+    ///
+    /// # Errors
+    /// [`AdminError::BreaksJava`], [`AdminError::Registry`].
+    pub async fn check_format(&self, format: Format, cluster: &ClusterName) -> Result<(), AdminError> {
+        if format == Format::Properties
+            && let Some(Check { status: CheckStatus::Block, detail, remedy, .. }) =
+                self.check_new_entry_on(cluster).await?
+        {
+            return Err(AdminError::BreaksJava { reason: detail, remedy: remedy.unwrap_or_default() });
+        }
+        Ok(())
+    }
+
+    /// Checks the cluster of a new `.properties` entry.
+    async fn check_new_entry_on(&self, cluster: &ClusterName) -> Result<Option<Check>, AdminError> {
+        let Some(check) = self.check_cluster_format(cluster).await? else { return Ok(None) };
+        Ok(Some(block_if(self.any_cluster(ClusterMeta::expects_java_clients).await?, check)))
     }
 
     async fn check_cluster_format(&self, name: &ClusterName) -> Result<Option<Check>, AdminError> {

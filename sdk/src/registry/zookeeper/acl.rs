@@ -78,9 +78,13 @@ pub(super) async fn anonymous_rights(
     client: &Client,
     path: &str,
 ) -> Result<Option<AnonymousRights>, RegistryError> {
+    Ok(read(client, path).await?.map(|acl| rights_in(&acl)))
+}
+
+async fn read(client: &Client, path: &str) -> Result<Option<Vec<Acl>>, RegistryError> {
     check_path(path)?;
     match client.get_acl(path).await {
-        Ok((acl, _)) => Ok(Some(rights_in(&acl))),
+        Ok((acl, _)) => Ok(Some(acl)),
         Err(Error::NoNode) => Ok(None),
         Err(error) => Err(translate(path, error)),
     }
@@ -118,6 +122,44 @@ pub(super) async fn grant_anonymous(
     }
     others.push(Acl::new(after, AuthId::anyone()));
     client.set_acl(path, &others, Some(stat.aversion)).await.map(drop).map_err(|error| translate(path, error))
+}
+
+/// Uses `default` if there is no node at `model`.
+pub(super) async fn restrict_like(
+    client: &Client,
+    path: &str,
+    model: &str,
+    default: &NodeAcl,
+) -> Result<(), RegistryError> {
+    let Some(current) = read(client, path).await? else { return Ok(()) };
+    let wanted = read(client, model).await?.unwrap_or_else(|| default.entries.to_vec());
+    if !grants_more(&current, &wanted) {
+        return Ok(());
+    }
+    if is_masked(&wanted) {
+        return Err(RegistryError::Denied { path: path.to_owned() });
+    }
+    match client.set_acl(path, &wanted, None).await {
+        Ok(_) | Err(Error::NoNode) => Ok(()),
+        Err(error) => Err(translate(path, error)),
+    }
+}
+
+/// Whether `acl` gives an identity access to a node's data that `limit` does not. CREATE and DELETE concern only children.
+fn grants_more(acl: &[Acl], limit: &[Acl]) -> bool {
+    [Permission::READ, Permission::WRITE, Permission::ADMIN].into_iter().any(|permission| {
+        let has = |entry: &&Acl| entry.permission().has(permission);
+        acl.iter().filter(has).any(|entry| {
+            let covers =
+                |it: &Acl| it.scheme() == "world" || (it.scheme(), it.id()) == (entry.scheme(), entry.id());
+            !limit.iter().filter(has).any(covers)
+        })
+    })
+}
+
+/// The server masks password hashes for a client without the ADMIN permission. Such an ACL would match no identity.
+pub(super) fn is_masked(acl: &[Acl]) -> bool {
+    acl.iter().any(|entry| entry.scheme() == "digest" && entry.id().ends_with(":x"))
 }
 
 impl FromStr for NodeAcl {

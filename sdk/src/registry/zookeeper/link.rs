@@ -94,8 +94,7 @@ impl Link {
             Err(Error::NoNode) => return self.create(path, &[]).await,
             Err(error) => return Err(translate(model, error)),
         };
-        // The server masks password hashes for a client without the ADMIN permission. Such an ACL would match no identity.
-        if acl.iter().any(|entry| entry.scheme() == "digest" && entry.id().ends_with(":x")) {
+        if super::acl::is_masked(&acl) {
             return Err(RegistryError::Denied { path: path.to_owned() });
         }
         let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
@@ -104,6 +103,10 @@ impl Link {
             .await
             .map(drop)
             .map_err(|error| translate_creation(path, error))
+    }
+
+    pub(super) async fn restrict_like(&self, path: &str, model: &str) -> Result<(), RegistryError> {
+        super::acl::restrict_like(&self.client, path, model, &self.acl).await
     }
 
     pub(super) async fn created(&self, path: &str) -> Result<Option<ChangeId>, RegistryError> {

@@ -185,6 +185,14 @@ impl Registry for ZooKeeper {
         Box::pin(async move { self.within(self.link()?.create_like(path, model)).await })
     }
 
+    fn restrict_like<'a>(
+        &'a self,
+        path: &'a str,
+        model: &'a str,
+    ) -> BoxFuture<'a, Result<(), RegistryError>> {
+        Box::pin(async move { self.within(self.link()?.restrict_like(path, model)).await })
+    }
+
     fn created<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
         Box::pin(async move { self.within(self.link()?.created(path)).await })
     }

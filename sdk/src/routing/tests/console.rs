@@ -6,7 +6,7 @@ use zms_core::name::ClusterName;
 
 use super::support::{LIMIT, Operator, Sink, Spoilt, config, group, settle, topic};
 use crate::{
-    admin::{Admin, BackupState, ClusterMeta, Format, Safety, StatisticsLogger},
+    admin::{Admin, AdminError, BackupState, ClusterMeta, EntryName, Format, Safety, StatisticsLogger},
     registry::port::{Registry, RegistryError},
     routing::{ResolveError, Router, RoutingConfig, TopicLease},
 };
@@ -271,6 +271,15 @@ async fn a_secured_cluster_that_the_console_adds_again_needs_an_explicit_protoco
         operator.put(CLUSTER, data).await;
     }
     assert_eq!(running.security().await, "SSL, refusing");
+    let admin = operator.admin();
+    for result in [
+        admin.set_cluster(&name(), |it| it.kafka_id = Some("id".to_owned())).await.map(drop),
+        admin.convert(&EntryName::Cluster(name()), Format::Json, Safety::Forced).await,
+        admin.connectable_cluster(&name()).await.map(drop),
+    ] {
+        assert!(matches!(result, Err(AdminError::Downgraded { .. })), "{result:?}");
+    }
+    assert!(admin.cluster(&name()).await.unwrap().properties.is_empty());
     let error = Service::start(&operator.client(), config()).await.err().unwrap();
     assert!(error.to_string().contains("security.protocol=PLAINTEXT"), "{error}");
     assert_eq!(operator.states().await, [BackupState::Downgraded]);
@@ -309,4 +318,20 @@ async fn a_backup_is_never_combined_with_an_older_state_of_its_entry() {
     operator.edit(Writer::Current, |cluster| cluster.bootstrap = "new:9092".to_owned()).await;
     let restored = crate::settings::restore(&operator.0, CLUSTER, older).await.unwrap();
     assert_eq!(Some(restored.node), operator.0.read(CLUSTER).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_malformed_backup_is_ignored_only_if_it_was_created_after_the_last_write() {
+    let operator = Operator::secured_by(Writer::Released).await;
+    operator.put(BACKUP, "{").await;
+    assert_eq!(operator.service().await.security().await, "SSL");
+    assert!(matches!(operator.states().await[..], [BackupState::Unreadable(_)]));
+    assert!(operator.sync().await);
+
+    operator.put(CLUSTER, REWRITTEN).await;
+    operator.put(BACKUP, "{").await;
+    assert!(matches!(
+        Service::start(&operator.client(), config()).await,
+        Err(ResolveError::Unreadable { .. })
+    ));
 }

@@ -1,6 +1,6 @@
 //! Settings that must survive a rewrite by the ZMS console.
 
-use std::{path::Path, time::Duration};
+use std::{io::ErrorKind, net::TcpListener, path::Path, time::Duration};
 
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -80,20 +80,47 @@ fn credentials(route: &Route) -> Vec<String> {
 /// Appends `lines` to a node without a backup, as version 0.1.0 does, and returns its data.
 fn append(route: &Route, path: &str, lines: &str) -> String {
     let path = path.replace("$T", &route.topic);
-    Runtime::new().unwrap().block_on(async {
-        let registry = ZooKeeper::connect(ZooKeeperOptions::new(&route.operator.registry)).await.unwrap();
+    anonymously(route, async |registry| {
         let node = registry.read(&path).await.unwrap().unwrap();
         let data = format!("{}{lines}", str::from_utf8(&node.data).unwrap());
         if !lines.is_empty() {
             registry.set(&path, data.clone().into(), node.version).await.unwrap();
         }
-        registry.close().await;
         data
     })
 }
 
 fn stored(route: &Route, path: &str) -> String {
     append(route, path, "")
+}
+
+/// Runs `action` on a connection without an identity.
+fn anonymously<T>(route: &Route, action: impl AsyncFnOnce(&ZooKeeper) -> T) -> T {
+    Runtime::new().unwrap().block_on(async {
+        let registry = ZooKeeper::connect(ZooKeeperOptions::new(&route.operator.registry)).await.unwrap();
+        let result = action(&registry).await;
+        registry.close().await;
+        result
+    })
+}
+
+/// Deletes an entry and leaves its backup, as the console does.
+fn delete(route: &Route, path: &str) {
+    anonymously(route, async |registry| {
+        let version = registry.read(path).await.unwrap().unwrap().version;
+        registry.delete(path, version).await.unwrap();
+    });
+}
+
+fn create(route: &Route, path: &str, data: &'static str) {
+    let path = path.replace("$T", &route.topic);
+    anonymously(route, async |registry| registry.create(&path, data.into()).await.unwrap());
+}
+
+#[track_caller]
+fn assert_private(route: &Route, path: &str) {
+    let error = anonymously(route, async |registry| registry.read(path).await).unwrap_err();
+    assert!(error.to_string().contains("no permission"), "{error}");
 }
 
 fn doctor(route: &Route) -> Value {
@@ -230,11 +257,7 @@ fn a_backup_has_the_acl_of_its_entry_and_an_edit_needs_no_right_on_it() {
 
     route.done(&format!("cluster add private {add} {ops} --acl auth::cdrwa"));
     route.done(&format!("cluster set private --kafka-id one {ops} --acl open"));
-    Runtime::new().unwrap().block_on(async {
-        let registry = ZooKeeper::connect(ZooKeeperOptions::new(&route.operator.registry)).await.unwrap();
-        let error = registry.read("/zms/settings/cluster/private").await.unwrap_err();
-        assert!(error.to_string().contains("no permission"), "{error}");
-    });
+    assert_private(&route, "/zms/settings/cluster/private");
 
     // Other identities may edit this entry, but not create nodes.
     let route = Route::empty();
@@ -242,4 +265,117 @@ fn a_backup_has_the_acl_of_its_entry_and_an_edit_needs_no_right_on_it() {
     assert!(route.run("cluster set a --kafka-id one").expect(0).stderr.contains("zmsctl settings sync"));
     route.run("settings sync").expect(5);
     assert!(route.done(&format!("settings sync {ops}")).contains("saved"));
+}
+
+#[test]
+fn settings_are_not_copied_to_a_less_protected_backup() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let (route, ops) = (Route::empty(), "--zk-auth ops:password");
+    let add = |name: &str, options: &str| {
+        route
+            .run(&format!("cluster add {name} --bootstrap {} {options}", Shared::get().a().bootstrap()))
+            .expect(0)
+    };
+    let strict = format!("{ops} --acl auth::cdrwa");
+    add("again", "--kafka-id one");
+    delete(&route, "/zms/cluster/again");
+    add("again", &format!("--kafka-id two {strict}"));
+    assert_private(&route, "/zms/settings/cluster/again");
+
+    add("edited", &format!("--no-kafka-id {strict}"));
+    create(&route, "/zms/settings/cluster/edited", "");
+    route.done(&format!("cluster set edited --kafka-id two {ops}"));
+    assert_private(&route, "/zms/settings/cluster/edited");
+    assert_eq!(route.done(&format!("settings sync -o json {ops}")).trim(), "[]");
+
+    // No identity may change the ACL of this backup.
+    add("fixed", "--kafka-id one --acl world:anyone:rw");
+    delete(&route, "/zms/cluster/fixed");
+    assert!(add("fixed", &format!("--kafka-id two {strict}")).stderr.contains("or its ACL"));
+    route.run(&format!("settings sync {ops}")).expect(5);
+    assert!(!stored(&route, "/zms/settings/cluster/fixed").contains("two"));
+}
+
+#[test]
+fn a_secured_cluster_that_the_console_adds_again_gets_no_plaintext_connection() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let (route, broker) = (Route::empty(), TcpListener::bind("127.0.0.1:0").unwrap());
+    broker.set_nonblocking(true).unwrap();
+    let bootstrap = broker.local_addr().unwrap().to_string();
+    route.done(&format!(
+        "cluster add a --bootstrap {bootstrap} --no-kafka-id --property security.protocol=SSL"
+    ));
+    route.done("topic add $T --cluster a");
+    route.done("group add $T --topic $T");
+    delete(&route, "/zms/cluster/a");
+    ZmsConsole::new(&route.operator.registry).save_cluster("a", &bootstrap);
+
+    let remedy = "cluster set a --property security.protocol=PLAINTEXT";
+    for command in [
+        "cluster set a --kafka-id one",
+        "topic create $T --partitions 1",
+        "group lag $T",
+        "group reset-offsets $T --to earliest",
+    ] {
+        let error = route.run(command).expect(5).stderr;
+        assert!(error.contains(remedy), "{command}: {error}");
+    }
+    for command in ["doctor", "top --once", "watch --once --every 1s --rule lag($T)>0", "produce $T m"] {
+        let ended = route.run(command);
+        let output = ended.stdout + &ended.stderr;
+        assert!(output.contains("replaces a secured cluster"), "{command}: {output}");
+    }
+    for command in ["cluster show a", "cluster list"] {
+        assert!(route.done(command).contains(&bootstrap));
+    }
+    assert_eq!(broker.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+
+    route.done(remedy);
+    route.done(&format!("cluster set a --bootstrap {}", Shared::get().a().bootstrap()));
+    route.create(Shared::get().a(), "");
+}
+
+#[test]
+fn a_migration_does_not_activate_a_backup_that_is_newer_than_its_entry() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    for backup in
+        [r#"{"schema":1,"producer":{"linger":"7ms"},"consumer":{"session.timeout.ms":"20000"}}"#, "{"]
+    {
+        let route = Route::empty();
+        for (name, cluster) in [("a", Shared::get().a()), ("b", Shared::get().b())] {
+            route
+                .done(&format!("cluster add {name} --format properties --bootstrap {}", cluster.bootstrap()));
+        }
+        route.create(Shared::get().a(), "--cluster a");
+        let console = ZmsConsole::new(&route.operator.registry);
+        console.save_topic(&route.topic, "a");
+        console.save_group(&route.topic, &route.topic, "a");
+        create(&route, "/zms/settings/topic/$T", backup);
+        create(&route, "/zms/settings/consumergroup/$T", backup);
+        let _service = Service::start(&route);
+        route.migrate("").expect(0);
+        assert!(!route.done("topic show $T").contains("linger"));
+        assert!(!route.done("group show $T").contains("session.timeout.ms"));
+    }
+}
+
+#[test]
+fn a_refused_entry_format_creates_no_kafka_topic() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let (route, cluster) = (Route::empty(), Shared::get().a());
+    ZmsConsole::new(&route.operator.registry).save_cluster("java", &cluster.bootstrap());
+    route.done(&format!("cluster add a --format json --bootstrap {}", cluster.bootstrap()));
+    let options = "--cluster a --register --format properties";
+    let error = route.run(&format!("topic create $T --partitions 2 {options}")).expect(5).stderr;
+    route.done(error.split('`').nth(1).unwrap().strip_prefix("zmsctl ").unwrap());
+    // This fails if the topic exists.
+    route.create(cluster, options);
 }
