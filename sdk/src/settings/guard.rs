@@ -68,6 +68,16 @@ impl SecurityGuard {
             {
                 tracing::warn!(cluster = name(path), from, to, "the cluster's security.protocol has changed");
             }
+            if entry.is_secured()
+                && entry.may_be_rewritten()
+                && !matches!(restored.backup, Backup::Valid { .. })
+            {
+                tracing::warn!(
+                    cluster = name(path),
+                    "the cluster's security settings have no backup, and the ZMS console can erase them; \
+                     run `zmsctl settings sync`"
+                );
+            }
             let (stored, in_use) = (restored.stored.clone(), restored.node.clone());
             clusters
                 .insert(path.to_owned(), KnownCluster { stored, in_use, is_retained: retained.is_some() });
