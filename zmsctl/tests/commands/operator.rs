@@ -163,7 +163,10 @@ pub(crate) fn end_within(child: Child, timeout: Duration) -> Ended {
     std::thread::spawn(move || ended.send(child.wait_with_output()));
     let Ok(output) = answer.recv_timeout(timeout) else {
         let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
-        panic!("the command did not end within {timeout:?}");
+        panic!(
+            "the command did not end within {timeout:?}: {:?}",
+            answer.recv_timeout(Duration::from_secs(5))
+        );
     };
     let Output { status, stdout, stderr } = output.unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
