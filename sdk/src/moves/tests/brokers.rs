@@ -35,6 +35,7 @@ pub(super) struct Topic {
     /// The offset that the next message of each partition gets.
     pub(super) ends: Vec<i64>,
     pub(super) is_closed: bool,
+    pub(super) is_down: bool,
     pub(super) commits: BTreeMap<GroupName, Vec<Option<Commit>>>,
     pub(super) acls: Vec<Acl>,
     /// Members that no move knows of.
@@ -82,6 +83,9 @@ struct Cluster {
 impl MoveClient for Cluster {
     fn answer(&self, topic: &TopicName, fact: &Fact, _limit: Duration) -> Result<Answer, EngineError> {
         let found = self.brokers.topic(&self.name, topic);
+        if found.as_ref().is_some_and(|topic| topic.is_down) {
+            return Err(EngineError { kind: FailureKind::Unreachable, reason: "no response".to_owned() });
+        }
         match fact {
             Fact::Identity { .. } => return Ok(Answer::Identity(format!("kafka-{}", self.name))),
             Fact::Topic { .. } => return Ok(Answer::Topic(found.as_ref().map(facts))),

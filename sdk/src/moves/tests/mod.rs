@@ -7,6 +7,7 @@ mod clients;
 mod cluster;
 mod failing;
 mod groups;
+mod java;
 mod mortal;
 mod notice;
 mod recovery;

@@ -1,7 +1,7 @@
 //! Finds records that reached the source after the migration's last reading of its end offsets.
 
 use zms_core::{
-    migration::{Answer, Check, Fact, GroupState, Risk},
+    migration::{Answer, Check, Fact, GroupKind, GroupState, Risk},
     name::GroupName,
 };
 
@@ -16,7 +16,7 @@ pub(super) async fn check(migration: &Migration<'_>, group: &GroupName) -> Optio
     if rejects_all
         || marks.id != record.id
         || marks.final_to.is_empty()
-        || !world.is_java_group(group)
+        || migration.part(group)?.value.kind == GroupKind::Broadcast
         || migration.part(group)?.value.state == GroupState::Skipped
     {
         return None;

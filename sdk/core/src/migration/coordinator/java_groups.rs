@@ -14,7 +14,7 @@ use super::{
     without,
 };
 use crate::{
-    migration::{GroupPart, GroupState, WriteOp},
+    migration::{GroupKind, GroupPart, GroupState, WriteOp},
     name::{ClusterName, GroupName},
     path,
 };
@@ -90,7 +90,13 @@ impl Scene<'_> {
     /// Points a Java group at the source again if it has unread records below the final end offsets.
     pub(super) fn return_for_unread(&self) -> Decision<Option<Step>> {
         let Some(marks) = self.marks().filter(|_| !without(Fix::JavaGroupReturns)) else { return Ok(None) };
-        for group in self.movers().filter(|group| self.world.is_java_group(group.name)) {
+        // A Java consumer whose session has expired still follows its entry, but does not register again.
+        let is_java = |group: &Mover<'_>| {
+            self.world.is_java_group(group.name)
+                || (group.part.value.kind == GroupKind::Java
+                    && self.world.members_of(group.name).next().is_none())
+        };
+        for group in self.movers().filter(is_java) {
             if group.node.value.cluster != *self.to || group.part.value.state == GroupState::Skipped {
                 continue;
             }
@@ -125,12 +131,23 @@ impl Scene<'_> {
     /// Switches a group again that is back on the source, by a return or by ZMS's console. It waits only for the stored
     /// offsets, so that a producer that stays on the source cannot keep the group from the target.
     pub(super) fn switch_again(&self, memory: &mut Memory) -> Decision<Option<Step>> {
+        if self.topic_elsewhere(self.to).is_some() {
+            return Ok(None);
+        }
         let offsets = self.marks().map(|marks| &marks.final_to[..]).unwrap_or_default();
         for group in self.movers().filter(|group| group.node.value.cluster == *self.from) {
             let is_ready = match group.part.value.state {
                 GroupState::Draining => continue,
                 GroupState::Skipped => Ok(()),
-                GroupState::Moved => self.handled(group.name, self.from, offsets),
+                GroupState::Moved => match self.handled(group.name, self.from, offsets) {
+                    // The source has failed again. The group returns once more when it is back.
+                    Err(Step::Wait(found))
+                        if self.is_forced() && matches!(found[..], [Obstacle::NoAnswer { .. }]) =>
+                    {
+                        Ok(())
+                    }
+                    handled => handled,
+                },
             };
             match is_ready.and_then(|()| self.starts_committed(group, memory)) {
                 Ok(()) => return self.goes_late(group).map(Some),

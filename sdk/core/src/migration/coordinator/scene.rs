@@ -264,12 +264,11 @@ impl<'a> Scene<'a> {
     }
 
     /// Whether the entry was saved again with the same route, as ZMS's console does on every edit. Two writes can hide a
-    /// switch to the target and back, whose records are safe only once the start offsets are stored.
+    /// switch to the target and back, which reorders records.
     fn is_rewrite(&self, node: &Versioned<TopicMeta>) -> bool {
-        let writes = node.version - self.move_().topic_version;
         node.value.cluster == *self.from
             && node.value.gate.is_none()
-            && (writes == 1 || (writes > 1 && self.marks().is_some()))
+            && node.version == self.move_().topic_version + 1
             && !super::without(super::Fix::TolerateRewrite)
     }
 
