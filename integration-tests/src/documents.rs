@@ -14,20 +14,26 @@ pub struct Line {
     pub is_mention: bool,
 }
 
-const DOCUMENTS: [&str; 13] = [
+const DOCUMENTS: [&str; 19] = [
     "README.md",
     "CHANGELOG.md",
     "benchmarks/RESULTS.md",
     "docs/compatibility.md",
     "docs/copy-history.md",
     "docs/design.md",
+    "docs/java-migration.md",
     "docs/kafka-acls.md",
+    "docs/mixed-groups.md",
+    "docs/monitoring.md",
     "docs/operations.md",
     "docs/preflight.md",
+    "docs/registry-entries.md",
     "docs/target-topic.md",
     "docs/testing.md",
     "docs/tuning.md",
     "docs/write-fence.md",
+    "docs/zms-console.md",
+    "docs/zookeeper.md",
 ];
 
 /// What stands between the commands of one line, or between one and its file.
