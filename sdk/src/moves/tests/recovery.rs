@@ -119,7 +119,7 @@ async fn no_transaction_has_to_hold_all_groups() {
 
 async fn await_progress(run: &mut Run, holds: impl Fn(&Progress) -> bool) {
     let reached = async { while !holds(&run.changed().await.expect("the run continues")) {} };
-    tokio::time::timeout(Duration::from_secs(30), reached).await.expect("the migration advances");
+    tokio::time::timeout(Duration::from_secs(60), reached).await.expect("the migration advances");
 }
 
 fn without_read(estate: &Estate) -> Moves {

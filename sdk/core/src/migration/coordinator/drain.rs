@@ -83,6 +83,10 @@ impl<'a> Scene<'a> {
         // While the driver's standby member is in the group, no other coordinator can commit these offsets.
         if self.world.is_java_group(group.name) {
             self.starts_committed(group, memory)?;
+            // The wait for the source runs while the group consumes its backlog, not during its pause.
+            if !self.permits.accept_stragglers && !super::without(super::Fix::FinalEndBeforeMove) {
+                self.switch_offsets(group.name, memory)?;
+            }
         }
         self.handled(group.name, self.from, &marks.drain_to)?;
         if self.has_parties(group.name) {
