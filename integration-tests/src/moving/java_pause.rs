@@ -18,7 +18,7 @@ use crate::wait::eventually;
 pub enum Switch {
     /// A migration with default settings.
     Migration(Mode),
-    /// ZMS's console changes the topic's entry, then the group's.
+    /// ZMS's console changes the entries of the topic and the group at the same time.
     Console,
 }
 
@@ -66,8 +66,11 @@ pub async fn java_pause(estate: &Estate, switch: Switch, rate: u32) -> JavaPause
         }
         Switch::Console => block_in_place(|| {
             let console = ZmsConsole::new(connect);
-            console.move_topic(topic.as_str(), "b");
-            console.move_group(group.as_str(), "b");
+            // In sequence, the start of the second JVM would count as a pause.
+            std::thread::scope(|scope| {
+                scope.spawn(|| console.move_topic(topic.as_str(), "b"));
+                console.move_group(group.as_str(), "b");
+            });
         }),
     }
     eventually("both consumers read the target", || all_read("b")).await;
