@@ -24,6 +24,12 @@ impl Command {
     pub(crate) async fn run(self, context: &Context) -> Result<View, Failure> {
         let Self::Sync = self;
         let admin = &context.admin().await?;
+        if admin.clusters().await?.is_empty() {
+            return Err(Failure::Found {
+                what: "the registry has no clusters; check --zk and its chroot".to_owned(),
+                code: 3,
+            });
+        }
         let synced = stream::iter(admin.unsynced_settings().await?)
             .map(|entry| async move { (admin.sync_settings(&entry).await, entry) });
         let (mut rows, mut failure) = (Vec::new(), None);

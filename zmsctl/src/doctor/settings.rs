@@ -20,14 +20,17 @@ pub(super) async fn check(admin: &Admin, estate: &Estate) -> Result<Vec<Finding>
     };
     let mut clusters = estate.clusters.values().flatten().flatten();
     let may_have_console = clusters.any(|cluster| cluster.format() == Format::Properties);
-    findings
-        .extend(entries.iter().flatten().filter(is_checked).map(|entry| finding(entry, may_have_console)));
+    findings.extend(
+        entries.iter().flatten().filter(is_checked).map(|entry| finding(entry, estate, may_have_console)),
+    );
     Ok(findings)
 }
 
-fn finding(entry: &UnsyncedEntry, may_have_console: bool) -> Finding {
+fn finding(entry: &UnsyncedEntry, estate: &Estate, may_have_console: bool) -> Finding {
     let UnsyncedEntry { kind, name, state, keys, .. } = entry;
-    let affects_security = keys.iter().any(|key| key == "properties.security.protocol");
+    let protocol = estate.cluster(name).and_then(|cluster| cluster.properties.get("security.protocol"));
+    let is_plaintext = protocol.is_some_and(|protocol| protocol.eq_ignore_ascii_case("plaintext"));
+    let affects_security = !is_plaintext && keys.iter().any(|key| key == "properties.security.protocol");
     let (subject, keys) = (format!("{kind} {name}"), keys.join(", "));
     let at_risk = if may_have_console || affects_security { Finding::warning } else { Finding::note };
     let finding = match state {

@@ -208,7 +208,10 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
             format!("zmsctl group set {} --suspend false", shell_quoted(group))
         }
         Obstacle::GroupBehind { group, cluster, .. } => {
-            format!("zmsctl group lag {} --cluster {cluster}", shell_quoted(group))
+            format!(
+                "restart its consumers if this shows no member: zmsctl group lag {} --cluster {cluster}",
+                shell_quoted(group)
+            )
         }
         Obstacle::ForeignMembers { .. } | Obstacle::GroupBusy { .. } => "stop those consumers".to_owned(),
         _ => return None,

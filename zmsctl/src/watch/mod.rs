@@ -233,7 +233,8 @@ impl Guard {
             Change::Resolved => "resolved",
         };
         let from = source.map(|source| format!(", source: {source}")).unwrap_or_default();
-        let text = || format!("{state}: {} (now {value}{from})", self.rule);
+        let rounded = (value * 1000.0).round() / 1000.0;
+        let text = || format!("{state}: {} (now {rounded}{from})", self.rule);
         let object = || json!({ "state": state, "rule": self.rule.to_string(), "name": self.rule.of, "value": value, "source": source });
         if let Err(gone) = print::line(self.output, text, object) {
             gone.outcome()?;

@@ -8,8 +8,11 @@ use zms_core::{
 
 use super::Context;
 use crate::{
-    admin::membership::describe,
-    engine::{inspect::ReadAccess, port::EngineError},
+    admin::membership::{absent_consumers, describe},
+    engine::{
+        inspect::ReadAccess,
+        port::{EngineError, GroupMember},
+    },
     moves::{inventory::first_few, write_fence::java_producers},
 };
 
@@ -21,6 +24,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     for (group, members) in &context.world.members {
         if members.values().any(Option::is_none) {
             checks.push(consumers(context, group).await);
+            checks.extend(dead_consumers(context, group).await);
         }
     }
     checks
@@ -105,6 +109,29 @@ async fn consumers(context: &Context<'_>, group: &GroupName) -> Check {
     }
 }
 
+/// Finds consumers that died in an earlier restart. The `consumers` check reports a group that cannot be read.
+async fn dead_consumers(context: &Context<'_>, group: &GroupName) -> Option<Check> {
+    if context.is_forced() || context.is_broadcast(group) {
+        return None;
+    }
+    let source = context.source;
+    let members = context.clusters.group(source, group.as_str()).await.ok()?.members.into_iter();
+    let members: Vec<_> = members
+        .map(|it| GroupMember {
+            id: String::new(),
+            client_id: it.client_id,
+            host: it.host,
+            partitions: Vec::new(),
+        })
+        .collect();
+    let registered: Vec<_> = context.world.members.get(group)?.keys().map(String::as_str).collect();
+    let absent = absent_consumers(&registered, &members)?;
+    let detail = format!(
+        "group {group} has registered consumers that are not members on {source}; the migration cannot succeed without them"
+    );
+    Some(Check::warn(GROUPS, detail, format!("restart {absent}")))
+}
+
 fn short_pause(context: &Context<'_>, group: &GroupName) -> String {
     let source = context.source;
     let (seconds, condition) = match context.fence.get() {
@@ -114,7 +141,7 @@ fn short_pause(context: &Context<'_>, group: &GroupName) -> String {
     };
     format!(
         "group {group} will pause for about {seconds} s: its Java consumers restart once {source} {condition} and the \
-         leaders confirm that no record awaits replication"
+         leaders confirm that no record awaits replication. If one dies in its restart, the final verification names it"
     )
 }
 

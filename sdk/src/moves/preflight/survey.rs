@@ -117,7 +117,7 @@ fn from_warning(warning: &Warning) -> Check {
         }
         Warning::LegacyClient { .. } => Check::warn(CLIENTS, detail, "update the client, if order matters"),
         Warning::NobodyAtGroup { .. } => {
-            Check::warn(CLIENTS, detail, "start the group's consumers if it has unread messages")
+            Check::warn(CLIENTS, detail, "make sure that its consumers run if it has unread messages")
         }
         Warning::Suspended { group } => {
             Check::warn(CLIENTS, detail, format!("zmsctl group set {} --suspend false", shell_quoted(group)))

@@ -379,3 +379,15 @@ fn a_refused_entry_format_creates_no_kafka_topic() {
     // This fails if the topic exists.
     route.create(cluster, options);
 }
+
+#[test]
+fn sync_needs_a_cluster_and_erased_plaintext_is_only_a_warning() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let (route, bootstrap) = (Route::empty(), Shared::get().a().bootstrap());
+    route.run("settings sync").expect(3);
+    route.done(&format!("cluster add a --bootstrap {bootstrap} --property security.protocol=PLAINTEXT"));
+    ZmsConsole::new(&route.operator.registry).save_cluster("a", &bootstrap);
+    assert!(route.done("doctor").contains("the ZMS console erased"));
+}

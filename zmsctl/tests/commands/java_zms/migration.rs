@@ -189,6 +189,8 @@ fn assert_dead_consumer_is_named(route: &Route, name: &str) {
         let doctor = route.run("doctor --topic $T --wait 2s");
         doctor.code != 0 && doctor.stdout.contains(&format!("not members on cluster b: {name}"))
     });
+    let plan = route.run("topic migrate $T --to a --legacy --plan").stdout;
+    assert!(plan.contains(&format!("do: restart {name}")), "{plan}");
     dying.stop();
     let _restarted = consumer(route).start();
     route.done("migrate verify $T");

@@ -613,7 +613,7 @@ impl fmt::Display for Warning {
                 write!(f, "the topic will be created on {cluster} with {partitions} partitions")
             }
             Self::LegacyClient { path, client } => {
-                write!(f, "{client} at {path} does not take part in migrations: order is not promised for what it sends")
+                write!(f, "{client} at {path} does not take part in migrations: the order of its messages is not guaranteed")
             }
             Self::NobodyAtGroup { group } => write!(
                 f,
