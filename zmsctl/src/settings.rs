@@ -25,10 +25,9 @@ impl Command {
         let Self::Sync = self;
         let admin = &context.admin().await?;
         if admin.clusters().await?.is_empty() {
-            return Err(Failure::Found {
-                what: "the registry has no clusters; check --zk and its chroot".to_owned(),
-                code: 3,
-            });
+            return Err(Failure::Missing(
+                "the registry has no clusters; check --zk and its chroot".to_owned(),
+            ));
         }
         let synced = stream::iter(admin.unsynced_settings().await?)
             .map(|entry| async move { (admin.sync_settings(&entry).await, entry) });
