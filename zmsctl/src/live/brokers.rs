@@ -142,7 +142,7 @@ impl Brokers {
         readings
     }
 
-    /// Opened anew when the cluster's entry has changed.
+    /// Reopened when the cluster's entry has changed.
     async fn client(&self, cluster: &ClusterName) -> Result<Arc<dyn ClusterAdmin>, Failure> {
         let meta = self.admin.connectable_cluster(cluster).await?;
         let mut clients = self.clients.lock().await;
