@@ -119,8 +119,14 @@ async fn what_a_close_gives_up_gives_one_result_and_returns_its_room() {
     let zms = sandbox.builder().producer(options()).connect().await.unwrap();
     let producer = zms.producer("orders").await.unwrap();
     sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
-    let sends: Vec<_> = (0..300).map(|_| send(&zms, "orders", 50)).collect();
-    until("all are with the client", || producer.in_flight() == 300).await;
+    // A spawned send counts as in flight just before the client has it, and could lose the race with the close.
+    let mut sends = Vec::new();
+    for _ in 0..300 {
+        let (report, result) = tokio::sync::oneshot::channel::<Outcome>();
+        producer.send_with(Message::new(vec![7; 50]), move |outcome| drop(report.send(outcome))).await;
+        sends.push(result);
+    }
+    assert_eq!(producer.in_flight(), 300);
     let given_up = within("the close", zms.close(Duration::from_secs(1))).await.unwrap_err();
     // Some may have failed by themselves just before.
     assert!(given_up.to_string().contains("messages given up"), "{given_up}");
