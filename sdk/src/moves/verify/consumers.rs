@@ -1,6 +1,9 @@
 //! Checks that a group's consumers are members on the target, and that none is left on the source.
 
+use std::time::Duration;
+
 use futures_util::future::join;
+use tokio::time::{Instant, sleep};
 use zms_core::{
     assignor::MIGRATION_CLIENT_ID,
     migration::{Answer, Check, Client, Commit, Fact, GroupKind, GroupState, ObservedConsumers, Risk},
@@ -8,7 +11,7 @@ use zms_core::{
     registration::RegistrationName,
 };
 
-use super::Migration;
+use super::{Migration, POLL_INTERVAL};
 use crate::{
     admin::{
         absent_consumers,
@@ -18,6 +21,9 @@ use crate::{
 };
 
 pub(super) const NAME: &str = "consumers";
+
+/// How long a Java consumer that commits nothing must keep its partitions.
+const STABLE_FOR: Duration = Duration::from_secs(5);
 
 pub(super) async fn checks(migration: &Migration<'_>, group: &GroupName) -> Vec<Check> {
     let Migration { source, target, .. } = *migration;
@@ -123,6 +129,8 @@ impl<'a> Group<'a> {
             "none is assigned a partition of the topic"
         } else if self.is_stalled(members).await {
             "a Java consumer has committed none of the records there"
+        } else if !self.stays_stable(members).await {
+            "they keep changing"
         } else {
             return Check::pass(
                 NAME,
@@ -204,6 +212,35 @@ impl<'a> Group<'a> {
             }
         }
         false
+    }
+
+    /// Waits until every Java consumer has committed under this assignment, or has kept it for [`STABLE_FOR`]. The
+    /// commits so far may be those of a partition's previous owner.
+    async fn stays_stable(&self, members: &[GroupMember]) -> bool {
+        let java =
+            members.iter().filter(|member| java_address(member).is_some() && !member.partitions.is_empty());
+        let java: Vec<_> = java.collect();
+        if java.is_empty() || members.len() == 1 {
+            return true;
+        }
+        let (before, deadline) = (self.commits().await, Instant::now() + STABLE_FOR);
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let after = self.commits().await;
+            let current = self.migration.members(self.migration.target, self.name).await;
+            let current = current.ok().flatten().unwrap_or_default();
+            if !members.iter().all(|member| current.contains(member)) {
+                return false;
+            }
+            let has_committed = |member: &&GroupMember| {
+                let mut partitions = member.partitions.iter().filter_map(|it| usize::try_from(*it).ok());
+                let (Some(before), Some(after)) = (&before, &after) else { return false };
+                partitions.any(|partition| before.get(partition) != after.get(partition))
+            };
+            if java.iter().all(has_committed) || Instant::now() >= deadline {
+                return true;
+            }
+        }
     }
 
     /// Returns `false` only if the target confirms that no record follows the committed offsets.

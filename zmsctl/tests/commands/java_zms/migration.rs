@@ -179,7 +179,7 @@ fn a_java_group_leaves_a_replicated_topic_early_on_kafka_4_1() {
 fn assert_dead_consumer_is_named(route: &Route, name: &str) {
     let _producer = producer(route);
     let dying = consumer(route).dies_at_restart().start();
-    let ended = route.migrate("--legacy --verify-timeout 10s").expect(33);
+    let ended = route.migrate("--legacy --verify-timeout 15s").expect(33);
     assert!(
         ended.stderr.contains("do: restart") && ended.stderr.contains("DEFAULT_CONSUMER at "),
         "{ended:?}"
