@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use futures_util::future::join;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use zms_core::{
     assignor::MIGRATION_CLIENT_ID,
     migration::{Answer, Check, Client, Commit, Fact, GroupKind, GroupState, ObservedConsumers, Risk},
     name::{ClusterName, GroupName},
+    path,
     registration::RegistrationName,
 };
 
-use super::{Migration, POLL_INTERVAL};
+use super::Migration;
 use crate::{
     admin::{
         absent_consumers,
@@ -22,7 +23,9 @@ use crate::{
 
 pub(super) const NAME: &str = "consumers";
 
-/// How long a Java consumer that commits nothing must keep its partitions.
+/// The instance name of every ZMS consumer.
+const JAVA_INSTANCE: &str = "DEFAULT_CONSUMER";
+/// Longer than ZMS's restart delay (1 s) plus the heartbeat interval (3 s), after which a rebalance completes.
 const STABLE_FOR: Duration = Duration::from_secs(5);
 
 pub(super) async fn checks(migration: &Migration<'_>, group: &GroupName) -> Vec<Check> {
@@ -214,33 +217,21 @@ impl<'a> Group<'a> {
         false
     }
 
-    /// Waits until every Java consumer has committed under this assignment, or has kept it for [`STABLE_FOR`]. The
-    /// commits so far may be those of a partition's previous owner.
+    /// Returns `false` if a group with Java consumers changes within [`STABLE_FOR`]. A single reading misses a consumer that
+    /// is still restarting, and credits one that is about to die with the commits of its partitions' previous owner.
     async fn stays_stable(&self, members: &[GroupMember]) -> bool {
-        let java =
-            members.iter().filter(|member| java_address(member).is_some() && !member.partitions.is_empty());
-        let java: Vec<_> = java.collect();
-        if java.is_empty() || members.len() == 1 {
+        let Migration { shared, target, world, .. } = *self.migration;
+        let mut observed = self.observed.iter().flat_map(|observed| &observed.names);
+        if self.java.is_empty() && !observed.any(|name| name.starts_with(JAVA_INSTANCE)) {
             return true;
         }
-        let (before, deadline) = (self.commits().await, Instant::now() + STABLE_FOR);
-        loop {
-            sleep(POLL_INTERVAL).await;
-            let after = self.commits().await;
-            let current = self.migration.members(self.migration.target, self.name).await;
-            let current = current.ok().flatten().unwrap_or_default();
-            if !members.iter().all(|member| current.contains(member)) {
-                return false;
-            }
-            let has_committed = |member: &&GroupMember| {
-                let mut partitions = member.partitions.iter().filter_map(|it| usize::try_from(*it).ok());
-                let (Some(before), Some(after)) = (&before, &after) else { return false };
-                partitions.any(|partition| before.get(partition) != after.get(partition))
-            };
-            if java.iter().all(has_committed) || Instant::now() >= deadline {
-                return true;
-            }
-        }
+        sleep(STABLE_FOR).await;
+        let is_known =
+            |node: &String| world.members.get(self.name).is_some_and(|known| known.contains_key(node));
+        let registrations = shared.registry.children(&path::group(self.name)).await;
+        let current = self.migration.members(target, self.name).await.ok().flatten().unwrap_or_default();
+        registrations.is_ok_and(|nodes| nodes.iter().flatten().all(is_known))
+            && members.iter().all(|member| current.contains(member))
     }
 
     /// Returns `false` only if the target confirms that no record follows the committed offsets.
