@@ -48,6 +48,9 @@ impl Registry for Mortal {
         if ops.len() > self.max_ops {
             return Box::pin(async { Err(RegistryError::Invalid { reason: "too large".to_owned() }) });
         }
+        if ops.iter().all(|op| matches!(op, Op::Check { .. })) {
+            return self.inner.commit(ops);
+        }
         let lives = |left: usize| left.checked_sub(1);
         if self.writes_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, lives).is_ok() {
             return self.inner.commit(ops);
