@@ -219,14 +219,16 @@ fn a_migration_writes_erased_settings_back() {
     assert!(stored(&route, "/zms/topic/$T").contains("producer.linger=7ms"));
     assert!(stored(&route, "/zms/consumergroup/$T").contains("consumer.session.timeout.ms=20000"));
 
+    let revocations = || service.subscription.inspect().counts.revocations;
+    await_that("the consumer has left the source", || revocations() > 0);
+
     // The runbook: the console repeats the move to update its database.
     service.round_trip();
-    let revocations = service.subscription.inspect().counts.revocations;
     console.move_topic(&route.topic, "b");
     console.move_group(&route.topic, "b");
     assert_eq!(route.done("settings sync").matches("restored").count(), 2);
     service.round_trip();
-    assert_eq!(service.subscription.inspect().counts.revocations, revocations);
+    assert_eq!(revocations(), 1);
 }
 
 #[test]
