@@ -34,6 +34,7 @@ impl Command {
         let (mut rows, mut failure) = (Vec::new(), None);
         for (result, entry) in synced.buffered(PIPELINED).collect::<Vec<_>>().await {
             let action = match entry.state {
+                _ if matches!(result, Err(AdminError::Moving { .. })) => "skipped",
                 _ if result.is_err() => "failed",
                 BackupState::Erased => "restored",
                 BackupState::Orphaned => "discarded",

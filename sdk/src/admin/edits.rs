@@ -15,7 +15,7 @@ use zms_core::{
 use super::{
     Admin, AdminError, Entry, Safety,
     java::JavaRoute,
-    store::{ATTEMPTS, Found, Kind, Properties, contended, replacement},
+    store::{ATTEMPTS, Found, Kind, Properties, contended, moving, replacement},
     topic::{check, refuse_unfit},
 };
 use crate::registry::port::{Op, RegistryError};
@@ -45,9 +45,9 @@ impl Admin {
     ///
     /// # Errors
     /// [`AdminError::Missing`] without the topic or its new cluster; [`AdminError::Moving`] if it would change the
-    /// cluster or the gate during a move; [`AdminError::InUse`] if it would change the cluster of a topic with groups
-    /// or producers, unless forced; [`AdminError::Invalid`], also for producer settings with which no producer could be
-    /// opened on the cluster.
+    /// cluster or the gate during a migration, or be the second write to the entry before the cutover;
+    /// [`AdminError::InUse`] if it would change the cluster of a topic with groups or producers, unless forced;
+    /// [`AdminError::Invalid`], also for producer settings with which no producer could be opened on the cluster.
     pub async fn set_topic(
         &self,
         name: &TopicName,
@@ -174,7 +174,8 @@ impl Admin {
         if safety == Safety::Checked && before.cluster != after.cluster {
             self.refuse_if_topic_used(name, &estate.groups).await?;
         }
-        let (clusters, mut ops) = if (&before.cluster, &before.gate) == (&after.cluster, &after.gate) {
+        let keeps_route = (&before.cluster, &before.gate) == (&after.cluster, &after.gate);
+        let (clusters, mut ops) = if keeps_route {
             // Whether they must be there is judged elsewhere.
             (estate.known(before), Vec::new())
         } else {
@@ -184,10 +185,14 @@ impl Admin {
             (clusters, guards)
         };
         refuse_unfit(Some((before, &estate.known(before))), after, &clusters)?;
-        match replacement(name.as_str(), found, after)? {
-            Some(write) => ops.push(write),
-            None => ops.clear(),
+        let Some(write) = replacement(name.as_str(), found, after)? else { return Ok(Vec::new()) };
+        if keeps_route
+            && let Some(record) = self.store.abortable_migration(name).await?
+            && found.version > record.topic_version
+        {
+            return Err(moving(name, &record));
         }
+        ops.push(write);
         Ok(ops)
     }
 

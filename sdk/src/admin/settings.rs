@@ -1,11 +1,14 @@
 //! Finds and fixes entries whose settings differ from their backup.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use zms_core::meta::{ClusterMeta, GroupMeta, TopicMeta, settings::EntrySettings};
+use zms_core::{
+    meta::{ClusterMeta, GroupMeta, TopicMeta, settings::EntrySettings},
+    name::TopicName,
+};
 
 use super::{
     Admin, AdminError,
-    store::{ATTEMPTS, Kind, PIPELINED},
+    store::{ATTEMPTS, Kind, PIPELINED, moving},
 };
 use crate::{
     registry::port::{Op, RegistryError},
@@ -61,7 +64,8 @@ impl Admin {
     ///
     /// # Errors
     /// [`AdminError::Unreadable`] if erased settings cannot be recovered; [`AdminError::Invalid`] for
-    /// [`BackupState::Downgraded`], and if the backup cannot be written.
+    /// [`BackupState::Downgraded`], and if the backup cannot be written; [`AdminError::Moving`] for a topic whose
+    /// migration has not reached the cutover, because the write could abort it.
     pub async fn sync_settings(&self, entry: &UnsyncedEntry) -> Result<(), AdminError> {
         let UnsyncedEntry { kind, name, path, .. } = entry;
         let registry = self.store.registry();
@@ -75,6 +79,12 @@ impl Admin {
                     return Err(refused("it replaces a secured cluster; set its security.protocol first"));
                 }
                 Some(_) => {}
+            }
+            if *kind == TopicMeta::WHAT
+                && let Ok(topic) = TopicName::new(name)
+                && let Some(record) = self.store.abortable_migration(&topic).await?
+            {
+                return Err(moving(&topic, &record));
             }
             let version = node.version;
             let data = settings::restore(registry, path, node).await?.node.data;

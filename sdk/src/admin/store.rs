@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use zms_core::{
     meta::{ClusterMeta, Gate, GroupMeta, MetaError, TopicMeta, settings::EntrySettings},
-    migration::MigrationRecord,
+    migration::{MigrationRecord, Phase},
     name::{ClusterName, TopicName},
     path,
 };
@@ -211,11 +211,24 @@ impl Store {
             return Ok(Op::Create { path, data: IDLE_RECORD.into() });
         };
         match MigrationRecord::parse(&path, &node.data)? {
-            Some(record) if record.is_running() => Err(AdminError::Moving {
-                topic: topic.to_string(),
-                state: format!("move {}, phase {}", record.id, record.phase),
-            }),
+            Some(record) if record.is_running() => Err(moving(topic, &record)),
             _ => Ok(Op::Check { path, version: node.version }),
+        }
+    }
+
+    /// Returns the topic's migration if it is in a phase in which a second write to the topic's entry aborts it.
+    ///
+    /// Call it after reading the entry. If a migration starts later, a write at that version is then only its first.
+    pub(super) async fn abortable_migration(
+        &self,
+        topic: &TopicName,
+    ) -> Result<Option<MigrationRecord>, AdminError> {
+        match self.record(topic).await {
+            // Editing settings requires no access to the record, and an abort loses no data.
+            Err(AdminError::Unreadable(_) | AdminError::Registry(RegistryError::Denied { .. })) => Ok(None),
+            record => {
+                Ok(record?.filter(|it| matches!(it.phase, Phase::Init | Phase::Prepare | Phase::Fence)))
+            }
         }
     }
 
@@ -265,6 +278,13 @@ pub(super) fn replacement<K: Kind>(name: &str, found: &Found<K>, meta: &K) -> Re
 
 fn with(guards: &[Op], write: Op) -> Vec<Op> {
     guards.iter().cloned().chain([write]).collect()
+}
+
+pub(super) fn moving(topic: &TopicName, record: &MigrationRecord) -> AdminError {
+    AdminError::Moving {
+        topic: topic.to_string(),
+        state: format!("move {}, phase {}", record.id, record.phase),
+    }
 }
 
 pub(super) fn contended<K: Kind>(name: &str, attempts: usize) -> AdminError {
