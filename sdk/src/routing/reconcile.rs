@@ -226,7 +226,9 @@ impl Router {
     fn failed(&self, entry: &Entry, error: &RegistryError) -> bool {
         let mut is_first = false;
         entry.update(|progress| is_first = progress.silence.replace(error.to_string()).is_none());
-        let connected = self.session.borrow().state == SessionState::Connected;
+        // A registry that is closing stays connected until its session has ended.
+        let connected =
+            self.session.borrow().state == SessionState::Connected && !matches!(error, RegistryError::Closed);
         if connected {
             self.counters.failed_reads.add();
             if is_first {

@@ -69,11 +69,13 @@ impl Supervisor {
                 () = stopped(&mut stop) => true,
                 () = connection.lost() => false,
             };
-            self.withdraw();
+            self.shared.link.store(None);
             if is_stopped {
+                // `Disconnected` would report an outage. `Closed` follows once the session has ended.
                 connection.end_session(self.options.request_timeout).await;
                 break;
             }
+            self.shared.session.send_modify(|session| session.state = SessionState::Disconnected);
             warn!(servers = %self.options.connect, "connection to ZooKeeper lost, connecting again");
             self.session = Some(connection.give_up().await);
             self.pace.connection_ended(since.elapsed());
@@ -122,11 +124,6 @@ impl Supervisor {
             session.connection += 1;
         });
         info!(servers = %self.options.connect, epoch = self.epoch, "connected to ZooKeeper");
-    }
-
-    fn withdraw(&self) {
-        self.shared.link.store(None);
-        self.shared.session.send_modify(|session| session.state = SessionState::Disconnected);
     }
 }
 
