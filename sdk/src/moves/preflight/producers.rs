@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use zms_core::{
+    meta::Format,
     migration::{Check, Mode, Risk},
     path,
     statistics::is_internal,
@@ -64,7 +65,9 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
                     remedy,
                 )
             } else {
-                Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedProducers)
+                let hint =
+                    if has_zms_format(context) { "; if it is ZMS's Java producer, use --legacy" } else { "" };
+                Check::block(NAME, detail, remedy + hint).unless_accepted(Risk::StrandedProducers)
             }
         }
     }]
@@ -72,8 +75,14 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 
 /// ZMS's Java producer does not register again after a session expiry, and only at its next send after a route change.
 fn may_have_java_producers(context: &Context<'_>) -> bool {
-    let has_changed = context.world.topic.as_ref().is_some_and(|entry| entry.version > 0);
-    context.options.accepts_legacy || (context.options.mode == Mode::Strict && has_changed)
+    // A new entry has version 1 if it was created empty and then filled: by ZMS's console, or on ZooKeeper 3.4.
+    let has_changed = context.world.topic.as_ref().is_some_and(|entry| entry.version > 1);
+    context.options.accepts_legacy
+        || (context.options.mode == Mode::Strict && has_changed && has_zms_format(context))
+}
+
+fn has_zms_format(context: &Context<'_>) -> bool {
+    context.world.topic.as_ref().is_some_and(|entry| entry.value.format() == Format::Properties)
 }
 
 /// Watches the log end offsets until they advance or the last record is older than [`SILENCE`].
