@@ -23,7 +23,7 @@ use super::{
     facts::look_up,
     following::Following,
     holds::HoldTimer,
-    preflight::Gate,
+    preflight::{Gate, recheck_java_entries},
     progress::{begins_fence, warnings},
     reader::Reader,
     refusals::action_ended,
@@ -275,7 +275,8 @@ impl Driver {
         if self.is_abort() || self.coordinator.permits().source_is_dead {
             return Ok(());
         }
-        target::recheck(&self.shared.clusters, &self.topic, world).await
+        target::recheck(&self.shared.clusters, &self.topic, world).await?;
+        recheck_java_entries(&self.shared, &self.topic, world).await
     }
 
     /// Senders go on with the next phase: another topic's may hold.
@@ -346,10 +347,14 @@ impl Driver {
         if let Some(warnings) = warnings(world, world.current().map(|record| &record.value)) {
             self.warnings = warnings;
         }
-        let progress = Progress {
-            warnings: [&self.warnings, of_copy].concat(),
-            ..Progress::new(&self.topic, world, step)
-        };
+        let mut progress = Progress::new(&self.topic, world, step);
+        if let Task::Move(wanted) = self.coordinator.task()
+            && progress.phase == Phase::Idle
+            && !matches!(step, Step::Done(_))
+        {
+            progress = progress.before_start(wanted, world);
+        }
+        progress.warnings = [&self.warnings, of_copy].concat();
         self.progress.send_if_modified(|known| {
             let is_news = *known != progress;
             *known = progress;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use zms_core::{
     migration::{
-        self, AckPhase, Client, Fact, GroupState, Mode, Obstacle, Phase, Record, Round, Step, Versioned,
-        Warning, World,
+        self, AckPhase, Client, Fact, GroupState, Mode, Move, Obstacle, Phase, Record, Round, Step,
+        Versioned, Warning, World,
     },
     name::{ClusterName, GroupName, TopicName},
     registration::RegistrationData,
@@ -21,7 +21,7 @@ pub struct Progress {
     /// The topic.
     #[serde(serialize_with = "shown::text")]
     pub topic: TopicName,
-    /// The move's id; empty before the first one has begun.
+    /// The move's id; empty before it has begun.
     pub id: String,
     /// Its phase; [`Phase::Idle`] before it has begun and once it has ended.
     #[serde(serialize_with = "shown::text")]
@@ -158,6 +158,19 @@ impl Progress {
             groups: groups(world, record),
             clients: clients(world, record),
             ..Self::of(topic, record)
+        }
+    }
+
+    /// Describes the requested migration in place of the previous one, which the record holds until this one starts.
+    pub(super) fn before_start(self, wanted: &Move, world: &World) -> Self {
+        Self {
+            mode: wanted.mode.clone(),
+            from: world.topic.as_ref().map(|entry| entry.value.cluster.clone()),
+            to: Some(wanted.to.clone()),
+            waits_for: self.waits_for,
+            groups: groups(world, None),
+            clients: self.clients,
+            ..Self::of(&self.topic, None)
         }
     }
 

@@ -27,6 +27,7 @@ use zms_core::{
 };
 
 use self::context::Context;
+pub(super) use self::java_entries::recheck_java_entries;
 use super::{MoveError, MoveOptions, Shared, inventory::ScanCache};
 
 /// Runs every check that queries the brokers, concurrently. The results keep this order.

@@ -5,6 +5,7 @@ mod access;
 mod brokers;
 mod clients;
 mod cluster;
+mod edits;
 mod failing;
 mod groups;
 mod java;
@@ -286,4 +287,15 @@ async fn a_move_ends_at_once_when_late_messages_are_given_up() {
     let report = estate.moves().resume(&topic("orders"), permits).end().await.unwrap();
     assert_eq!(report.ending, Ending::Moved(cluster("b")));
     assert!(report.took < Settings::default().linger, "{report}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_cooldown_shows_the_requested_migration() {
+    let (estate, orders) = (Estate::new().await, topic("orders"));
+    estate.billing_handles_all();
+    estate.moves().start(&orders, to_b()).end().await.unwrap();
+    let mut run = estate.moves().start(&orders, MoveOptions::to(cluster("a")).mode(Mode::Fast));
+    let Progress { id, from, to, mode, waits_for, .. } = run.changed().await.unwrap();
+    assert!(matches!(waits_for[..], [Obstacle::TooSoon { .. }]), "{waits_for:?}");
+    assert_eq!((from, to, mode, &*id), (Some(cluster("b")), Some(cluster("a")), Mode::Fast, ""));
 }
