@@ -1,9 +1,36 @@
 //! Commands on `ZooKeeper` 3.4.
 
-use zms_integration_tests::services::{Shared, ZooKeeperServer, ZooKeeperVersion, require_services};
-use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions, port::Registry};
+use std::time::Duration;
 
-use crate::operator::{Ended, Operator};
+use rdkafka::producer::{BaseRecord, DefaultProducerContext, ThreadedProducer};
+use zms_integration_tests::{
+    java::ZmsConsole,
+    services::{Shared, ZooKeeperServer, ZooKeeperVersion, require_services, require_services_and_jdk},
+    wait::await_that,
+};
+use zms_sdk::registry::{
+    ZooKeeper, ZooKeeperOptions,
+    port::{Registry, SessionState},
+};
+
+use crate::{
+    migration_safety::{
+        preflight::Repeating,
+        route::{QUICK, Route, check, client},
+    },
+    operator::{Ended, Operator},
+};
+
+/// Adds the clusters in ZMS's format and creates the topic, without an entry.
+fn route_on(server: &ZooKeeperServer) -> Route {
+    let route =
+        Route { operator: Operator { registry: server.connect_string() }, topic: Shared::unique("route") };
+    for (name, cluster) in [("a", Shared::get().a()), ("b", Shared::get().b())] {
+        route.done(&format!("cluster add {name} --bootstrap {} --format properties", cluster.bootstrap()));
+    }
+    route.create(Shared::get().a(), "--cluster a");
+    route
+}
 
 fn run(operator: &Operator, line: &str) -> Ended {
     operator.run(&line.split(' ').collect::<Vec<_>>())
@@ -76,4 +103,81 @@ fn sasl_works_and_a_wrong_password_is_named_as_a_possible_cause() {
 
     let refused = run(&operator, "--zk-sasl ops:mistaken --wait 3s topic list").expect(6);
     assert!(refused.stderr.contains("SASL password") && !refused.stderr.contains("mistaken"), "{refused:?}");
+}
+
+#[test]
+fn an_unregistered_producer_blocks_strict_mode_unless_java_may_have_restarted() {
+    if !require_services() {
+        return;
+    }
+    let server = ZooKeeperServer::builder().version(ZooKeeperVersion::V3_4).start().unwrap();
+    let route = route_on(&server);
+    let producer: ThreadedProducer<DefaultProducerContext> = client(Shared::get().a()).create().unwrap();
+    let topic = route.topic.clone();
+    let _producer = Repeating::every(Duration::from_millis(50), move || {
+        producer.send(BaseRecord::<(), _>::to(&topic).payload("value")).unwrap();
+    });
+    let expect = |status: &str, flags: &str| {
+        await_that("the plan reports the producer", || {
+            let plan = route.run(&format!("topic migrate $T --to b --mode strict --plan -o json {flags}"));
+            let is_reported = plan.stdout.contains("records are arriving");
+            if is_reported {
+                check(&plan.json(&[]), status, "records are arriving");
+            }
+            is_reported
+        });
+    };
+    route.done("topic add $T --cluster a");
+    expect("block", "");
+    expect("warn", "--legacy");
+    route.done("topic set $T --statistics disk");
+    expect("warn", "");
+    route.done("topic convert $T --format json");
+    expect("block", "");
+}
+
+#[test]
+fn a_migration_survives_a_settings_sync_and_rechecks_the_target_format() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let server = ZooKeeperServer::builder().version(ZooKeeperVersion::V3_4).start().unwrap();
+    let route = route_on(&server);
+    route.done("topic add $T --cluster a --producer linger=7ms");
+    route.done("group add $T --topic $T --consumer sessionTimeout=10s");
+    route.while_blocked(|| {
+        let _migration = route.start("");
+        route.await_status(|status| status["phase"] == "prepare");
+    });
+    let console = ZmsConsole::new(&route.operator.registry);
+    console.save_topic(&route.topic, "a");
+    console.save_group(&route.topic, &route.topic, "a");
+    let rows = route.run("settings sync -o json").expect(5).json(&[]);
+    assert_eq!([&rows[0]["kind"], &rows[0]["action"]], ["topic", "skipped"]);
+    assert_eq!([&rows[1]["kind"], &rows[1]["action"]], ["group", "restored"]);
+
+    route.done("cluster convert b --format json");
+    let refusal = route.run("migrate resume $T").expect(5).stderr;
+    let commands: Vec<_> = refusal.split('`').filter_map(|it| it.strip_prefix("zmsctl ")).collect();
+    let [fix, resume] = commands[..] else { panic!("{refusal}") };
+    route.done(fix);
+    route.done(&format!("{resume} {QUICK}"));
+    let entry = route.run("topic show $T -o json").json(&[]);
+    assert!(entry["cluster"] == "b" && entry["producer"]["linger"].is_string(), "{entry}");
+    assert_eq!(route.done("settings sync -o json").trim(), "[]");
+}
+
+#[test]
+fn closing_the_registry_reports_no_outage() {
+    if !require_services() {
+        return;
+    }
+    let server = ZooKeeperServer::builder().version(ZooKeeperVersion::V3_4).start().unwrap();
+    // On one thread, the receiver sees every state that lasts across an await.
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+        let registry = ZooKeeper::connect(ZooKeeperOptions::new(server.connect_string())).await.unwrap();
+        let mut session = registry.session();
+        let next = async { session.wait_for(|it| it.state != SessionState::Connected).await.unwrap().state };
+        assert_eq!(tokio::join!(next, registry.close()).0, SessionState::Closed);
+    });
 }
