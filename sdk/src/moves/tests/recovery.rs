@@ -131,8 +131,6 @@ fn without_read(estate: &Estate) -> Moves {
 async fn a_lagging_group_with_members_is_awaited_without_read_on_the_source() {
     for is_registered in [true, false] {
         let estate = Estate::new().await;
-        let mut run = without_read(&estate).start(&topic("orders"), to_b().accept_legacy());
-        await_progress(&mut run, |progress| progress.phase != Phase::Idle).await;
         if is_registered {
             let path = "/zms/consumergroup/billing/10.0.0.1||java||1||t||2";
             estate.registry.shared().register(path, bytes::Bytes::new()).await.unwrap();
@@ -141,6 +139,7 @@ async fn a_lagging_group_with_members_is_awaited_without_read_on_the_source() {
                 source.members.insert((group("billing"), "java".to_owned()));
             });
         }
+        let mut run = without_read(&estate).start(&topic("orders"), to_b().accept_legacy());
         await_progress(&mut run, |progress| {
             matches!(&progress.waits_for[..], [cause, Obstacle::GroupBehind { .. }] if cause.to_string().contains("injected"))
         })
