@@ -145,9 +145,14 @@ fn a_migration_survives_a_settings_sync_and_rechecks_the_target_format() {
     let route = route_on(&server);
     route.done("topic add $T --cluster a --producer linger=7ms");
     route.done("group add $T --topic $T --consumer sessionTimeout=10s");
-    route.while_blocked(|| {
-        let _migration = route.start("");
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let registry = ZooKeeper::connect(ZooKeeperOptions::new(server.connect_string())).await.unwrap();
+        let unready = format!("/zms/topic/{}/unready", route.topic);
+        registry.register(&unready, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
+        let migration = route.start("");
         route.await_status(|status| status["phase"] == "prepare");
+        drop(migration);
+        registry.unregister(&unready).await.unwrap();
     });
     let console = ZmsConsole::new(&route.operator.registry);
     console.save_topic(&route.topic, "a");
