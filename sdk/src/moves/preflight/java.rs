@@ -88,8 +88,10 @@ async fn consumers(context: &Context<'_>, group: &GroupName) -> Check {
         return Check::pass(GROUPS, detail);
     }
     if context.is_forced() {
-        let detail =
-            format!("group {group} switches at once, and returns for its backlog when {source} is back");
+        let detail = format!(
+            "group {group} switches at once, and returns for its backlog when {source} is back, provided that the \
+             migration has Read on topic {topic} there"
+        );
         return Check::pass(GROUPS, detail);
     }
     let lag = context.shared.settings.lag.as_secs();

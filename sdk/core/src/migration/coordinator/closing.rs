@@ -89,6 +89,7 @@ impl Scene<'_> {
         }
         let late = self.movers().find(|group| group.node.value.cluster == *self.from);
         let Some(group) = late else { return Ok(None) };
+        self.await_topic_on_target()?;
         self.starts_committed(group, memory)?;
         self.goes_late(group).map(Some)
     }

@@ -109,6 +109,10 @@ impl<'a> Scene<'a> {
     }
 
     fn group_goes(&self, group: Mover<'_>, state: GroupState) -> Decision {
+        // SDK consumers keep reading the source after the switch.
+        if self.world.parties_of(group.name).next().is_none() {
+            self.await_topic_on_target()?;
+        }
         let moves = crate::migration::member::GroupMoves { record: self.record, part: group.part, state };
         let write = crate::migration::member::group_moves(group.name, group.node, moves);
         write.map(Step::Commit).ok_or_else(|| Step::Wait(Vec::new()))

@@ -61,6 +61,14 @@ pub(crate) enum Fix {
     JavaFlush,
     /// It returns to the source for records that it has missed.
     JavaGroupReturns,
+    /// It also returns if its consumers have lost their registrations.
+    UnregisteredGroupReturns,
+    /// Consumers that were unregistered at the start as well are recognised by their client id.
+    JavaClientId,
+    /// A returned group leaves a source that has failed again.
+    StalledGroupLeaves,
+    /// No Java group switches while the topic's entry points at the source.
+    GroupStaysWithTopic,
     /// A rewrite of the topic's entry that keeps its cluster is no conflict.
     TolerateRewrite,
     /// Strict mode opens the target with the cut.

@@ -33,6 +33,8 @@ impl Scene<'_> {
         let mut others = Vec::new();
         if self.move_().phase.is_before_the_flip() {
             others.push(self.set_topic()?);
+        } else if !staying.is_empty() {
+            self.await_topic_on_target()?;
         }
         for group in staying {
             others.extend(self.goes_at_once(group));

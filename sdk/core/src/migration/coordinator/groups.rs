@@ -51,6 +51,16 @@ impl Scene<'_> {
         if behind.is_empty() { Ok(()) } else { Err(Step::Wait(behind)) }
     }
 
+    /// Whether the obstacles from [`handled`](Self::handled) show an unread record, and not just ranges that cannot be read.
+    pub(super) fn confirms_backlog(&self, obstacles: &[Obstacle]) -> bool {
+        obstacles.iter().any(|obstacle| match obstacle {
+            Obstacle::GroupBehind { group, cluster, partition, position, mark, .. } => {
+                matches!(self.is_past(group, cluster, (*partition, *position, *mark)), Ok(false))
+            }
+            _ => false,
+        })
+    }
+
     /// Registered Java consumers use only the group's current cluster. Unregistered ones are known only to the brokers.
     fn may_have_members(&self, group: &GroupName, cluster: &ClusterName) -> Decision<bool> {
         let is_current = self.world.groups.get(group).is_some_and(|node| node.value.cluster == *cluster);

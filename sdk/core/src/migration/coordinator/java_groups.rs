@@ -4,10 +4,10 @@
 //! it has consumed every record. `closing` still waits for the final end offsets, and returns the group for any record
 //! that it has missed.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use super::{
-    Coordinator, Fact, Fix, Obstacle, Step, World,
+    Commit, Coordinator, Fact, Fix, Obstacle, Step, World,
     drain::Mover,
     memory::Memory,
     scene::{Decision, Scene, wait},
@@ -21,6 +21,19 @@ use crate::{
 
 /// ZMS's producer deletes its registration, and then flushes for at most this long.
 const JAVA_FLUSH: Duration = Duration::from_secs(3);
+
+/// How long a returned group stays on the source without visible progress or a confirmed backlog. It outlasts a leader
+/// election, and the restart during which a Java consumer would miss a change of its entry.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A period in which a returned group's backlog could not be checked and its offsets did not change.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct Stall {
+    entry_version: i32,
+    /// `None` if the offsets cannot be read either.
+    commits: Option<Vec<Option<Commit>>>,
+    since: Duration,
+}
 
 /// Asks whether every partition leader's log ends at the high watermark. If so, no record awaits replication.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -43,6 +56,12 @@ impl Coordinator {
     pub fn replication_answered(&mut self, is_replicated: bool) {
         let inputs = &mut self.memory.fence_inputs;
         (inputs.replication_query, inputs.is_replicated) = (None, Some(is_replicated));
+    }
+
+    /// The time at which the first stalled group leaves the source.
+    #[cfg(all(test, not(loom)))]
+    pub(crate) fn stall_deadline(&self) -> Option<Duration> {
+        self.memory.stalls.values().map(|stall| stall.since + STALL_TIMEOUT).min()
     }
 }
 
@@ -90,27 +109,49 @@ impl Scene<'_> {
     /// Points a Java group at the source again if it has unread records below the final end offsets.
     pub(super) fn return_for_unread(&self) -> Decision<Option<Step>> {
         let Some(marks) = self.marks().filter(|_| !without(Fix::JavaGroupReturns)) else { return Ok(None) };
-        // A Java consumer whose session has expired still follows its entry, but does not register again.
-        let is_java = |group: &Mover<'_>| {
+        let may_be_java = |group: &Mover<'_>| {
             self.world.is_java_group(group.name)
-                || (group.part.value.kind == GroupKind::Java
-                    && self.world.members_of(group.name).next().is_none())
+                || (self.world.members_of(group.name).next().is_none()
+                    && !self.is_broadcast(group.name)
+                    && !without(Fix::UnregisteredGroupReturns))
         };
-        for group in self.movers().filter(is_java) {
+        let mut queries = Vec::new();
+        for group in self.movers().filter(may_be_java) {
             if group.node.value.cluster != *self.to || group.part.value.state == GroupState::Skipped {
                 continue;
             }
-            let has_unread = match self.handled(group.name, self.from, &marks.final_to) {
-                Ok(()) => false,
-                Err(Step::Wait(obstacles)) => matches!(obstacles[..], [Obstacle::GroupBehind { .. }, ..]),
-                Err(step) => return Err(step),
+            let returns = match self.handled(group.name, self.from, &marks.final_to) {
+                // A Java consumer does not watch its entry while it restarts, so it has to arrive first.
+                Err(Step::Wait(found)) if self.confirms_backlog(&found) => {
+                    self.has_java_member_on_target(group)
+                }
+                Ok(()) | Err(Step::Wait(_)) => Ok(false),
+                Err(step) => Err(step),
             };
-            // A Java consumer does not watch its entry while it restarts, so it has to arrive first.
-            if has_unread && self.world.live_members(self.to, group.name)?.count > 0 {
-                return Ok(Some(self.return_to_source(group)));
+            match returns {
+                Ok(true) => return Ok(Some(self.return_to_source(group))),
+                Ok(false) => {}
+                Err(Step::Look(facts)) => queries.extend(facts),
+                Err(step) => return Err(step),
             }
         }
-        Ok(None)
+        self.world.ask(queries).map(|()| None)
+    }
+
+    /// A Java consumer whose session has expired still follows its entry, but registers again only when it restarts.
+    /// Third-party consumers are unregistered too, and do not follow the entry.
+    fn has_java_member_on_target(&self, group: Mover<'_>) -> Decision<bool> {
+        let members = self.world.live_members(self.to, group.name);
+        if self.world.is_java_group(group.name) || group.part.value.kind == GroupKind::Java {
+            return Ok(members?.count > 0);
+        }
+        match members {
+            Err(look @ Step::Look(_)) => Err(look),
+            Ok(members) if !without(Fix::JavaClientId) => {
+                Ok(members.names.iter().any(|name| has_java_client_id(name, group.name)))
+            }
+            _ => Ok(false),
+        }
     }
 
     fn return_to_source(&self, group: Mover<'_>) -> Step {
@@ -131,23 +172,15 @@ impl Scene<'_> {
     /// Switches a group again that is back on the source, by a return or by ZMS's console. It waits only for the stored
     /// offsets, so that a producer that stays on the source cannot keep the group from the target.
     pub(super) fn switch_again(&self, memory: &mut Memory) -> Decision<Option<Step>> {
-        if self.topic_elsewhere(self.to).is_some() {
+        if self.await_topic_on_target().is_err() {
+            memory.stalls.clear();
             return Ok(None);
         }
-        let offsets = self.marks().map(|marks| &marks.final_to[..]).unwrap_or_default();
         for group in self.movers().filter(|group| group.node.value.cluster == *self.from) {
             let is_ready = match group.part.value.state {
                 GroupState::Draining => continue,
                 GroupState::Skipped => Ok(()),
-                GroupState::Moved => match self.handled(group.name, self.from, offsets) {
-                    // The source has failed again. The group returns once more when it is back.
-                    Err(Step::Wait(found))
-                        if self.is_forced() && matches!(found[..], [Obstacle::NoAnswer { .. }]) =>
-                    {
-                        Ok(())
-                    }
-                    handled => handled,
-                },
+                GroupState::Moved => self.await_backlog(group, memory),
             };
             match is_ready.and_then(|()| self.starts_committed(group, memory)) {
                 Ok(()) => return self.goes_late(group).map(Some),
@@ -157,4 +190,45 @@ impl Scene<'_> {
         }
         Ok(None)
     }
+
+    /// Waits until the group has consumed the source or has stalled: on a source that has failed again, or before an
+    /// unreadable range that may hold only transaction markers. A stalled group returns once a backlog is confirmed.
+    fn await_backlog(&self, group: Mover<'_>, memory: &mut Memory) -> Decision<()> {
+        let offsets = self.marks().map(|marks| &marks.final_to[..]).unwrap_or_default();
+        let handled = self.handled(group.name, self.from, offsets);
+        let is_unchecked = match &handled {
+            Ok(()) => false,
+            Err(Step::Wait(obstacles)) => match obstacles[..] {
+                [Obstacle::NoAnswer { .. }] => self.is_forced(),
+                [Obstacle::BacklogUnchecked { .. }, ..] => !self.confirms_backlog(obstacles),
+                _ => false,
+            },
+            Err(_) => return handled,
+        };
+        let previous = memory.stalls.remove(group.name);
+        if !is_unchecked || without(Fix::StalledGroupLeaves) {
+            return handled;
+        }
+        let (now, entry_version) = (self.now.monotonic, group.node.version);
+        let commits = self.world.committed(self.from, group.name).ok().map(<[_]>::to_vec);
+        let since = previous
+            .filter(|stall| stall.entry_version == entry_version && stall.commits == commits)
+            .map_or(now, |stall| stall.since);
+        memory.stalls.insert(group.name.clone(), Stall { entry_version, commits, since });
+        if now.saturating_sub(since) >= STALL_TIMEOUT { Ok(()) } else { handled }
+    }
+
+    /// Java producers follow the topic's entry, so no Java group may switch while ZMS's console points it elsewhere.
+    pub(super) fn await_topic_on_target(&self) -> Decision<()> {
+        let conflict = self.topic_elsewhere(self.to).filter(|_| !without(Fix::GroupStaysWithTopic));
+        conflict.map_or(Ok(()), |conflict| Err(wait(conflict)))
+    }
+}
+
+/// Whether a member's name begins with the `client.id` of ZMS's Java consumer, `<group>--<address>--<number>`.
+fn has_java_client_id(member: &str, group: &GroupName) -> bool {
+    let suffix = member.strip_prefix(group.as_str()).and_then(|rest| rest.strip_prefix("--"));
+    suffix
+        .and_then(|suffix| suffix.split(' ').next()?.split_once("--"))
+        .is_some_and(|(address, number)| address.parse::<IpAddr>().is_ok() && number.parse::<u32>().is_ok())
 }

@@ -1,9 +1,9 @@
 //! What a coordinator remembers: since when something has been so. Losing it costs time, and nothing else.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use super::{BrokerAction, Obstacle, recovery::Recovery};
-use crate::migration::Round;
+use super::{BrokerAction, Obstacle, java_groups::Stall, recovery::Recovery};
+use crate::{migration::Round, name::GroupName};
 
 /// What the purpose of a reading of a final end begins with.
 pub(super) const FINAL_END: &str = "final end of";
@@ -29,6 +29,7 @@ pub(super) struct Memory {
     resting: Option<Duration>,
     /// When no Java producer was registered on the source any more.
     pub(super) java_producers_left: Option<Duration>,
+    pub(super) stalls: BTreeMap<GroupName, Stall>,
     /// Why it had the move abort by itself.
     pub(super) conflict: Option<Obstacle>,
     pub(super) recovery: Recovery,

@@ -228,6 +228,6 @@ pub struct Commit {
 pub struct Members {
     /// Their number. A member with a static id that died counts until its session there has ended.
     pub count: usize,
-    /// Who they are, in words for people.
+    /// Their names, as `<client.id> at <host>`. The coordinator recognises unregistered Java consumers by the client id.
     pub names: Vec<String>,
 }

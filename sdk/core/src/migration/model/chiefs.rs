@@ -304,6 +304,7 @@ impl Scenario {
         let passes = Duration::from_secs(u64::from(self.acks_one && caught_up));
         let passes = if self.confirms_replication { state.time_unchanged() } else { passes };
         let monotonic = machine.final_end_since().map_or(Duration::ZERO, |since| since + passes);
+        let monotonic = machine.stall_deadline().filter(|_| state.down).unwrap_or(monotonic);
         Now { monotonic: monotonic.max(state.outage.clock), unix_ms: 0 }
     }
 
@@ -345,8 +346,10 @@ impl Scenario {
                 Answer::Committed(broker.commits.iter().map(|known| known.clone().map(commit)).collect())
             }
             Fact::Members { .. } => {
-                let count = state.members.iter().filter(|member| member.joined[at].is_some()).count();
-                Answer::Members(Members { count, names: Vec::new() })
+                let members = state.members.iter().filter(|member| member.joined[at].is_some());
+                let java = members.clone().filter(|member| member.java);
+                let names = java.map(|_| "g--10.0.0.1--1 at /10.0.0.1".to_owned()).collect();
+                Answer::Members(Members { count: members.count(), names })
             }
             Fact::Remainder { partition, from, to, .. } => {
                 Answer::Remainder(broker.remains(*partition, *from, *to))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    scenario::Scenario,
+    scenario::{Action, Scenario},
     state::{A, Budgets, State},
     tests::{fails, holds, tell},
 };
@@ -12,6 +12,25 @@ use crate::migration::{FenceKind, Fix, Mode, Phase, Step, WriteOp};
 pub(super) const REPLICA_LAG: Duration = Duration::from_secs(35);
 const LEFT_EARLY: &str = "a Java group left the source before its last record";
 const ABORTED: &str = "a rewrite that kept the cluster aborted the migration";
+const LEFT_TOPIC: &str = "a Java group switched while its topic pointed at the source";
+
+/// A switch to the source by ZMS's console after the cutover, which the operator reverses later.
+#[derive(Clone, Debug)]
+pub(super) struct SwitchBack {
+    phase: Phase,
+    includes_group: bool,
+}
+
+impl SwitchBack {
+    pub(super) fn action(&self, state: &State) -> Option<Action> {
+        if state.budgets.foreign == 0 {
+            return (state.topic_on() == A).then_some(Action::RestoreTopic);
+        }
+        // A switch to a fenced source fails every send, whatever the coordinator does.
+        (state.is_in(&self.phase) && !state.brokers[A].closed)
+            .then(|| Action::SwitchBack(if self.includes_group { A } else { state.group_on() }))
+    }
+}
 
 impl State {
     /// The time for which end offsets have been unchanged. The replica lag passes only in `closing`, so a migration can end
@@ -40,6 +59,11 @@ impl Scenario {
         }
         let sets_group =
             |op: &WriteOp| matches!(op, WriteOp::Set { path, .. } if path.starts_with(crate::path::GROUPS));
+        let is_switched_back =
+            self.switch_back.is_some() && state.budgets.foreign == 0 && state.topic_on() == A;
+        if is_switched_back && write.ops.iter().any(sets_group) {
+            state.blame(LEFT_TOPIC);
+        }
         if self.confirms_replication && state.is_in(&Phase::Drain) && write.ops.iter().any(sets_group) {
             let has_unread = state.brokers[A].messages(0, 0, i64::MAX).any(|it| state.handled >> it & 1 == 0);
             if has_unread || state.is_java_flushing() {
@@ -59,6 +83,23 @@ fn java_only(fence: FenceKind) -> Scenario {
         checks_order: false,
         ..Scenario::default()
     }
+}
+
+fn forced(fence: FenceKind, budgets: Budgets) -> Scenario {
+    Scenario { mode: Mode::Forced, down: true, budgets, ..java_only(fence) }
+}
+
+fn one_migration() -> Budgets {
+    Budgets { moves: 1, ..Budgets::default() }
+}
+
+/// Checks that the scenario holds, and that it can get stuck without `fix`.
+fn ends_only_with(name: &str, fix: Fix, scenario: Scenario) {
+    holds(name, scenario.clone());
+    assert!(
+        tell(name, Scenario { without: Some(fix), ..scenario }, false).is_some(),
+        "{name} ends without {fix:?}"
+    );
 }
 
 #[test]
@@ -83,16 +124,13 @@ fn a_group_stays_on_an_unfenced_source_while_producers_flush() {
 #[test]
 fn a_group_returns_for_a_late_record() {
     let scenario = Scenario { java_producers: 0, offline_producers: 1, ..java_only(FenceKind::Unfenced) };
-    holds("late record", scenario.clone());
-    assert!(
-        tell("no return", Scenario { without: Some(Fix::JavaGroupReturns), ..scenario }, false).is_some()
-    );
+    ends_only_with("late record", Fix::JavaGroupReturns, scenario);
 }
 
 #[test]
 fn a_group_returns_for_its_backlog_after_a_forced_migration() {
     for fence in [FenceKind::Config, FenceKind::Unfenced] {
-        holds("forced", Scenario { mode: Mode::Forced, down: true, ..java_only(fence) });
+        holds("forced", forced(fence, one_migration()));
     }
 }
 
@@ -102,4 +140,40 @@ fn a_rewrite_in_any_phase_does_not_abort_the_migration() {
     let scenario = Scenario { budgets, ..java_only(FenceKind::Config) };
     holds("rewrite", scenario.clone());
     fails("rewrite", (Fix::TolerateRewrite, ABORTED), scenario);
+}
+
+#[test]
+fn a_group_returns_after_losing_its_registration() {
+    let losing = |member_losses| forced(FenceKind::Config, Budgets { member_losses, ..one_migration() });
+    ends_only_with("one expiry", Fix::UnregisteredGroupReturns, losing(1));
+    // After an expiry before the migration, the restart at the switch registers the consumer again.
+    holds("one expiry, no client id", Scenario { without: Some(Fix::JavaClientId), ..losing(1) });
+    ends_only_with("two expiries", Fix::JavaClientId, losing(2));
+}
+
+#[test]
+fn a_returned_group_leaves_a_source_that_fails_permanently() {
+    let scenario = forced(FenceKind::Config, Budgets { deaths: 1, ..one_migration() });
+    // The model has no timeout for a Java producer that sends to a dead cluster.
+    let scenario = Scenario { for_good: true, java_producers: 0, ..scenario };
+    ends_only_with("second failure", Fix::StalledGroupLeaves, scenario);
+}
+
+#[test]
+fn a_group_stays_on_the_source_while_the_console_points_its_topic_there() {
+    let budgets = Budgets { foreign: 1, ..one_migration() };
+    let returned = forced(FenceKind::Unfenced, budgets.clone());
+    let dead_source = Scenario { for_good: true, producers: 0, ..returned.clone() };
+    let finishing =
+        Scenario { accepts_stragglers: true, producers: 0, budgets, ..java_only(FenceKind::Unfenced) };
+    for (name, phase, includes_group, scenario) in [
+        ("returned group", Phase::Closing, false, returned),
+        ("dead source", Phase::Closing, true, dead_source),
+        ("stragglers in closing", Phase::Closing, true, finishing.clone()),
+        ("stragglers in drain", Phase::Drain, false, finishing),
+    ] {
+        let scenario = Scenario { switch_back: Some(SwitchBack { phase, includes_group }), ..scenario };
+        holds(name, scenario.clone());
+        fails(name, (Fix::GroupStaysWithTopic, LEFT_TOPIC), scenario);
+    }
 }

@@ -56,7 +56,7 @@ impl Member {
     }
 
     pub(super) fn has_session(&self) -> bool {
-        matches!(self.status, Status::Registered | Status::Running)
+        matches!(self.status, Status::Registered | Status::Running) && self.registered.is_some()
     }
 
     fn runs(&self) -> bool {
@@ -123,7 +123,7 @@ impl Scenario {
         if member.pending.is_some() {
             may(Does::Writes);
         }
-        if state.budgets.member_losses > 0 && !member.java {
+        if state.budgets.member_losses > 0 && member.has_session() {
             may(Does::LosesSession);
         }
         if state.budgets.member_crashes > 0 {
@@ -204,7 +204,9 @@ impl Scenario {
             Does::LosesSession => {
                 state.budgets.member_losses -= 1;
                 let member = &mut state.members[who];
-                (member.status, member.registered) = (Status::Lost, None);
+                // A Java consumer keeps watching its entry.
+                member.status = if member.java { Status::Running } else { Status::Lost };
+                member.registered = None;
                 (member.half_read, member.pending) = (None, None);
             }
             Does::Crashes => {
@@ -262,6 +264,9 @@ impl Scenario {
         let other = 1 - on;
         if state.members[who].joined[other].is_some() {
             self.release(state, who, (other, true));
+            // Every restart registers the consumer again.
+            let member = &mut state.members[who];
+            member.registered = Some(member.part.data(member.session));
         }
         if state.members[who].joined[on].is_none() {
             state.members[who].joined[on] = Some(Joined { handled: true, start: None, marks: None });

@@ -6,6 +6,7 @@ use super::{
     chiefs,
     copy::{CopyScenario, Transactions},
     graph::Recorder,
+    java::SwitchBack,
     members,
     members::Member,
     nodes::{GROUP, TOPIC},
@@ -56,8 +57,10 @@ pub(super) struct Scenario {
     pub(super) copy: CopyScenario,
     /// Cluster A is dead when the story begins, and until it comes back; the operator says so.
     pub(super) down: bool,
-    /// Once dead it does not come back.
+    /// It does not come back after its last failure.
     pub(super) for_good: bool,
+    /// Replaces the console's switch before the cutover.
+    pub(super) switch_back: Option<SwitchBack>,
     pub(super) acks_one: bool,
     /// The leaders tell whether records await replication.
     pub(super) confirms_replication: bool,
@@ -117,6 +120,7 @@ impl Default for Scenario {
             copy: CopyScenario::Off,
             down: false,
             for_good: false,
+            switch_back: None,
             acks_one: false,
             confirms_replication: false,
             lost_stop: false,
@@ -157,6 +161,10 @@ pub(super) enum Action {
     SourceDies,
     /// Somebody else puts the topic and its group on the other cluster, blindly.
     Console,
+    /// The console points the topic at the source after the cutover, and the group at this cluster.
+    SwitchBack(usize),
+    /// The operator points the topic at the target again.
+    RestoreTopic,
     Rewrite,
     RequestsFail(Requests),
 }
@@ -180,9 +188,10 @@ impl Action {
             Self::GhostArrives(_)
             | Self::SourceDies
             | Self::Console
+            | Self::SwitchBack(_)
             | Self::Rewrite
             | Self::RequestsFail(_) => true,
-            Self::GhostVanishes(_) | Self::Replicates(..) | Self::SourceReturns => false,
+            Self::GhostVanishes(_) | Self::Replicates(..) | Self::SourceReturns | Self::RestoreTopic => false,
         }
     }
 }
@@ -354,7 +363,7 @@ impl Model for Scenario {
             actions.extend(behind.map(|partition| Action::Replicates(at, partition)));
         }
         self.outages_may(state, actions);
-        if state.down && !self.for_good {
+        if state.down && (!self.for_good || state.budgets.deaths > 0) {
             actions.push(Action::SourceReturns);
         }
         if state.budgets.deaths > 0 && state.running().is_some() {
@@ -363,7 +372,9 @@ impl Model for Scenario {
         if state.budgets.rewrites > 0 {
             actions.push(Action::Rewrite);
         }
-        if state.budgets.foreign > 0 && state.is_unmoved() {
+        if let Some(switch) = &self.switch_back {
+            actions.extend(switch.action(state));
+        } else if state.budgets.foreign > 0 && state.is_unmoved() {
             actions.push(Action::Console);
         }
     }
@@ -393,6 +404,11 @@ impl Model for Scenario {
                 next.source_dies();
             }
             Action::Console => next.console(),
+            Action::SwitchBack(group_on) => {
+                next.budgets.foreign -= 1;
+                next.save_entries(A, *group_on);
+            }
+            Action::RestoreTopic => next.save_entries(B, state.group_on()),
             Action::Rewrite => {
                 next.budgets.rewrites -= 1;
                 next.save_entries(state.topic_on(), state.group_on());
