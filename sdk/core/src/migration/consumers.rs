@@ -7,6 +7,8 @@ use crate::json::{Value, object};
 
 /// The field of a group's part for its [`ObservedConsumers`].
 const CONSUMERS: &str = "consumers";
+const AWAITED_JAVA: &str = "awaitedJava";
+const RESUME_AT: &str = "resumeAt";
 /// The names are for people, and every consumer of the group reads the node.
 const MAX_NAMES: usize = 5;
 
@@ -40,5 +42,28 @@ impl GroupPart {
     pub fn set_consumers(&mut self, consumers: ObservedConsumers) {
         self.others
             .set(CONSUMERS, Some(object!({ "names": consumers.names, "reached": consumers.reached_target })));
+    }
+
+    /// Returns the number of Java consumers before the group's switch, or 0 once all of them have joined the target.
+    pub fn awaited_java_consumers(&self) -> usize {
+        self.others.get(AWAITED_JAVA).and_then(|count| count.as_u64()?.try_into().ok()).unwrap_or(0)
+    }
+
+    /// Stores [`awaited_java_consumers`](Self::awaited_java_consumers).
+    pub fn set_awaited_java_consumers(&mut self, count: usize) {
+        self.others.set(AWAITED_JAVA, u64::try_from(count).ok().filter(|count| *count > 0).map(Value::from));
+    }
+
+    /// Returns the group's offsets on the target at its latest switch: `start_at`, unless it has returned to the source.
+    pub fn resume_offsets(&self) -> Vec<i64> {
+        let stored = self.others.get(RESUME_AT);
+        stored
+            .and_then(|offsets| offsets.as_array()?.iter().map(Value::as_i64).collect())
+            .unwrap_or_else(|| self.start_at.clone())
+    }
+
+    /// Stores [`resume_offsets`](Self::resume_offsets).
+    pub fn set_resume_offsets(&mut self, offsets: Vec<i64>) {
+        self.others.set(RESUME_AT, Some(offsets.into()));
     }
 }

@@ -2,6 +2,7 @@
 //! half a minute takes no time.
 
 mod access;
+mod admin;
 mod brokers;
 mod clients;
 mod cluster;
@@ -13,6 +14,7 @@ mod mortal;
 mod notice;
 mod recovery;
 mod resumption;
+mod verification;
 
 use zms_core::name::{ClusterName, GroupName, TopicName};
 

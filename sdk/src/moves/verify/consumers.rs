@@ -22,6 +22,7 @@ use crate::{
 };
 
 pub(super) const NAME: &str = "consumers";
+pub(super) const JAVA_RESTARTS: &str = "java-restarts";
 
 /// The instance name of every ZMS consumer.
 const JAVA_INSTANCE: &str = "DEFAULT_CONSUMER";
@@ -49,7 +50,7 @@ pub(super) async fn checks(migration: &Migration<'_>, group: &GroupName) -> Vec<
         Ok(on_source) => group.stranded(&on_source.unwrap_or_default(), &members),
         Err(error) => Some(group.unreadable(source, &error, false)),
     };
-    [group.on_target(&members).await].into_iter().chain(stranded).collect()
+    [group.on_target(&members).await].into_iter().chain(stranded).chain(group.shortfall(&members)).collect()
 }
 
 impl Migration<'_> {
@@ -58,6 +59,17 @@ impl Migration<'_> {
         let is_broadcast = self.world.groups.get(group).is_some_and(|entry| entry.value.broadcast);
         let clients = self.world.members.get(group).into_iter().flatten();
         clients.filter(move |(_, client)| client.as_ref().is_none_or(|data| !data.broadcast && !is_broadcast))
+    }
+
+    pub(super) fn java_registrations(&self, group: &GroupName) -> impl Iterator<Item = &str> {
+        self.registrations(group).filter(|(_, client)| client.is_none()).map(|(node, _)| node.as_str())
+    }
+
+    /// Returns the group's committed offsets on the target, or `None` if they cannot be read.
+    pub(super) async fn commits(&self, group: &GroupName) -> Option<Vec<Option<Commit>>> {
+        let fact = Fact::Committed { cluster: self.target.clone(), group: group.clone() };
+        let Answer::Committed(commits) = self.ask(fact).await else { return None };
+        Some(commits)
     }
 
     /// Returns `None` if the engine does not report members.
@@ -98,18 +110,22 @@ impl<'a> Group<'a> {
             (part?.kind == GroupKind::Java)
                 .then(|| ObservedConsumers::new(vec!["its Java consumers".to_owned()]))
         };
-        let java = migration.registrations(name).filter(|(_, client)| client.is_none());
         Self {
             migration,
             name,
             registered: migration.registrations(name).map(|(node, _)| node.as_str()).collect(),
-            java: java.map(|(node, _)| node.as_str()).collect(),
+            java: migration.java_registrations(name).collect(),
             observed: part.and_then(zms_core::migration::GroupPart::consumers).or_else(by_kind),
         }
     }
 
     fn had_consumers(&self) -> bool {
         self.observed.is_some() || !self.registered.is_empty()
+    }
+
+    /// A Java consumer whose registry session has expired is recognized by its `client.id`.
+    fn has_java(&self, members: &[GroupMember]) -> bool {
+        !self.java.is_empty() || members.iter().any(|member| java_address(member).is_some())
     }
 
     async fn on_target(&self, members: &[GroupMember]) -> Check {
@@ -120,7 +136,7 @@ impl<'a> Group<'a> {
             let check = Check::block(NAME, detail, format!("restart {absent}"));
             return if self.java.is_empty() { check } else { check.unless_accepted(Risk::StrandedConsumers) };
         }
-        if members.is_empty() || !self.had_consumers() {
+        if members.is_empty() || !(self.had_consumers() || self.has_java(members)) {
             return self.without_members().await;
         }
         let names = if self.java.is_empty() {
@@ -128,9 +144,14 @@ impl<'a> Group<'a> {
         } else {
             self.java.iter().map(|node| describe_registration(node)).collect::<Vec<_>>().join(", ")
         };
+        let Some(is_stalled) = self.is_stalled(members).await else {
+            let detail = format!("the committed offsets of group {group} on {target} cannot be read");
+            return Check::block(NAME, detail, format!("zmsctl doctor --cluster {target}"))
+                .unless_accepted(Risk::StrandedConsumers);
+        };
         let problem = if members.iter().all(|member| member.partitions.is_empty()) {
             "none is assigned a partition of the topic"
-        } else if self.is_stalled(members).await {
+        } else if is_stalled {
             "a Java consumer has committed none of the records there"
         } else if !self.stays_stable(members).await {
             "they keep changing"
@@ -159,7 +180,7 @@ impl<'a> Group<'a> {
         let Some(observed) = &self.observed else {
             return Check::pass(NAME, format!("group {group} had no members"));
         };
-        let commits = self.commits().await;
+        let commits = self.migration.commits(group).await;
         let has_joined = observed.reached_target
             || commits.as_ref().is_some_and(|commits| self.has_advanced(commits, |_| true));
         let detail = match commits {
@@ -196,25 +217,42 @@ impl<'a> Group<'a> {
         (!names.is_empty()).then(|| check.unless_accepted(Risk::StrandedConsumers))
     }
 
-    /// A Java consumer that lost its workers in the restart stays a member until its first record arrives.
-    async fn is_stalled(&self, members: &[GroupMember]) -> bool {
+    /// A Java consumer has no registration while it restarts, so a slow restart looks like a scale-down.
+    fn shortfall(&self, members: &[GroupMember]) -> Option<Check> {
+        let awaited = self.migration.part(self.name)?.value.awaited_java_consumers();
+        let present = members.iter().filter_map(java_address).count().max(self.java.len());
+        (present < awaited).then(|| {
+            Check::warn(
+                JAVA_RESTARTS,
+                format!(
+                    "only {present} of the {awaited} Java consumers of group {} are back after its switch",
+                    self.name
+                ),
+                "restart the others, unless they were stopped on purpose",
+            )
+        })
+    }
+
+    /// A Java consumer that lost its workers in the restart stays a member until its first record arrives. Returns `None`
+    /// if the committed offsets cannot be read.
+    async fn is_stalled(&self, members: &[GroupMember]) -> Option<bool> {
         let migration = self.migration;
-        if self.java.is_empty()
+        if !self.has_java(members)
             || migration.world.groups.get(self.name).is_some_and(|entry| entry.value.suspend)
         {
-            return false;
+            return Some(false);
         }
-        let Some(commits) = self.commits().await else { return false };
+        let commits = migration.commits(self.name).await?;
         if !self.has_advanced(&commits, |_| true) {
-            return self.may_have_unread(&commits, |_| true).await;
+            return Some(self.may_have_unread(&commits, |_| true).await);
         }
         for member in members.iter().filter(|member| java_address(member).is_some()) {
             let owns = |partition| member.partitions.iter().any(|own| usize::try_from(*own) == Ok(partition));
             if !self.has_advanced(&commits, owns) && self.may_have_unread(&commits, owns).await {
-                return true;
+                return Some(true);
             }
         }
-        false
+        Some(false)
     }
 
     /// Returns `false` if a group with Java consumers changes within [`STABLE_FOR`]. A single reading misses a consumer that
@@ -222,7 +260,7 @@ impl<'a> Group<'a> {
     async fn stays_stable(&self, members: &[GroupMember]) -> bool {
         let Migration { shared, target, world, .. } = *self.migration;
         let mut observed = self.observed.iter().flat_map(|observed| &observed.names);
-        if self.java.is_empty() && !observed.any(|name| name.starts_with(JAVA_INSTANCE)) {
+        if !self.has_java(members) && !observed.any(|name| name.starts_with(JAVA_INSTANCE)) {
             return true;
         }
         sleep(STABLE_FOR).await;
@@ -250,15 +288,10 @@ impl<'a> Group<'a> {
         false
     }
 
-    async fn commits(&self) -> Option<Vec<Option<Commit>>> {
-        let fact = Fact::Committed { cluster: self.migration.target.clone(), group: self.name.clone() };
-        let Answer::Committed(commits) = self.migration.ask(fact).await else { return None };
-        Some(commits)
-    }
-
-    /// Whether a consumer has committed beyond the start offsets, which carry a migration's tag.
+    /// Whether a consumer has committed since the group's latest switch. The start offsets carry a migration's tag.
     fn has_advanced(&self, commits: &[Option<Commit>], includes: impl Fn(usize) -> bool) -> bool {
-        let starts = self.migration.part(self.name).map(|part| &part.value.start_at[..]).unwrap_or_default();
+        let starts =
+            self.migration.part(self.name).map(|part| part.value.resume_offsets()).unwrap_or_default();
         commits.iter().enumerate().filter(|(partition, _)| includes(*partition)).any(|(partition, commit)| {
             commit
                 .as_ref()

@@ -29,6 +29,7 @@ use crate::registry::port::RegistryError;
 /// Longer than Kafka's default session timeout, after which the brokers drop a crashed consumer.
 pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const TOPIC_ENTRY: &str = "topic-entry";
 
 impl Moves {
     /// Sets how long a run, and [`verify`](Self::verify), wait for the target to accept writes and for consumers to join
@@ -45,7 +46,7 @@ impl Moves {
     /// # Errors
     /// [`MoveError::Registry`].
     pub async fn verify(&self, topic: &TopicName) -> Result<Option<Vec<Check>>, MoveError> {
-        let verification = poll(&self.shared, topic, self.verify_timeout, |_| ()).await?;
+        let verification = poll(&self.shared, topic, self.verify_timeout, false, |_| ()).await?;
         Ok(verification.map(|mut verification| {
             verification.require_complete_history();
             verification.require_strict_order();
@@ -66,15 +67,29 @@ impl Moves {
         let show = |verification: &Verification| {
             let waits_for = verification
                 .with(CheckStatus::Block)
+                .chain(verification.pending_restarts())
                 .map(|check| Obstacle::Unverified { reason: check.detail });
             progress.send_modify(|progress| progress.waits_for = waits_for.collect());
         };
-        let Some(mut verification) = poll(&self.shared, &report.topic, self.verify_timeout, show).await?
+        let has_just_ended = report.ending != Ending::NothingToDo;
+        let Some(mut verification) =
+            poll(&self.shared, &report.topic, self.verify_timeout, has_just_ended, show).await?
         else {
+            if has_just_ended {
+                let check = Check::unknown(
+                    TOPIC_ENTRY,
+                    "another migration of the topic began before this one was verified",
+                    format!("zmsctl migrate status {}", report.topic),
+                );
+                progress.send_modify(|progress| {
+                    progress.waits_for.clear();
+                    progress.warnings.push(Warning::Check(Box::new(check)));
+                });
+            }
             return Ok(report);
         };
         // No later action can change these results, so resuming a finished migration does not fail on them.
-        if report.ending != Ending::NothingToDo {
+        if has_just_ended {
             verification.require_strict_order();
             verification.require_complete_history();
         }
@@ -106,7 +121,9 @@ impl Moves {
         {
             let report =
                 Report::new(topic, migration::Ending::NothingToDo, &self.reader().read(topic).await?);
-            if let Some(mut verification) = poll(&self.shared, topic, self.verify_timeout, |_| ()).await? {
+            if let Some(mut verification) =
+                poll(&self.shared, topic, self.verify_timeout, false, |_| ()).await?
+            {
                 if !options.accepts(Risk::HistoryLoss) {
                     verification.require_complete_history();
                 }
@@ -117,25 +134,43 @@ impl Moves {
     }
 }
 
+/// Returns `None` if the topic's latest migration is running or was aborted. Unless the migration `has_just_ended`, it also
+/// does so for a topic that left the target before the call, and does not wait for unregistered Java consumers.
 async fn poll(
     shared: &Shared,
     topic: &TopicName,
     timeout: Duration,
+    has_just_ended: bool,
     show: impl Fn(&Verification),
 ) -> Result<Option<Verification>, MoveError> {
     let started = Instant::now();
     let mut observer = ConsumerObserver::default();
+    let mut was_on_target = has_just_ended;
+    let mut result = None;
     loop {
         match Reader::new(&shared.registry, &shared.groups, None).read(topic).await {
             Ok(mut world) => {
-                if !Migration::new(shared, topic, &world).is_some_and(|migration| migration.is_complete()) {
-                    return Ok(None);
+                let Some(migration) = Migration::new(shared, topic, &world).filter(Migration::has_moved)
+                else {
+                    return Ok(result);
+                };
+                if let Some(failure) = migration.left_target() {
+                    return Ok(was_on_target.then_some(failure));
                 }
+                if result.is_some() {
+                    return Ok(result);
+                }
+                was_on_target = true;
                 observer.update(shared, topic, &mut world).await;
                 let Some(migration) = Migration::new(shared, topic, &world) else { return Ok(None) };
                 let verification = migration.verify().await;
-                if verification.with(CheckStatus::Block).next().is_none() || started.elapsed() >= timeout {
-                    return Ok(Some(verification));
+                let awaits_restarts = has_just_ended && !migration.record.accepts(Risk::StrandedConsumers);
+                let is_pending = verification.with(CheckStatus::Block).next().is_some()
+                    || (awaits_restarts && verification.pending_restarts().next().is_some());
+                if !is_pending || started.elapsed() >= timeout {
+                    // A round can take seconds, so the topic's entry is read once more.
+                    result = Some(verification);
+                    continue;
                 }
                 show(&verification);
             }
@@ -158,6 +193,10 @@ struct Verification {
 impl Verification {
     fn with(&self, status: CheckStatus) -> impl Iterator<Item = Check> {
         self.checks.iter().filter(move |check| check.status == status).cloned()
+    }
+
+    fn pending_restarts(&self) -> impl Iterator<Item = Check> {
+        self.with(CheckStatus::Warn).filter(|check| check.name == consumers::JAVA_RESTARTS)
     }
 
     fn require_complete_history(&mut self) {
@@ -210,14 +249,27 @@ impl<'a> Migration<'a> {
         })
     }
 
-    /// Whether it has ended with the topic on the target, and the topic is still there.
-    fn is_complete(&self) -> bool {
-        let has_moved = self
-            .record
-            .past
-            .iter()
-            .any(|past| past.id == self.record.id && past.outcome == PastOutcome::Moved);
-        has_moved && self.world.topic.as_ref().is_some_and(|entry| entry.value.cluster == *self.target)
+    /// Whether it has ended with the topic on the target.
+    fn has_moved(&self) -> bool {
+        self.record.past.iter().any(|past| past.id == self.record.id && past.outcome == PastOutcome::Moved)
+    }
+
+    /// Returns a failure if the topic's entry no longer names the target.
+    fn left_target(&self) -> Option<Verification> {
+        let target = self.target;
+        let detail = match self.world.topic.as_ref().map(|entry| &entry.value.cluster) {
+            Some(cluster) if cluster == target => return None,
+            Some(cluster) => format!("the topic's entry has since been changed to cluster {cluster}"),
+            None => "the topic's entry has since become missing or unreadable".to_owned(),
+        };
+        let remedy =
+            format!("set the entry to cluster {target} with the tool that changed it, such as ZMS's console");
+        Some(Verification {
+            target: target.clone(),
+            checks: vec![Check::block(TOPIC_ENTRY, detail, remedy)],
+            missing: self.world.groups.keys().cloned().collect(),
+            is_downgraded: self.record.is_downgraded(),
+        })
     }
 
     fn is_forced(&self) -> bool {

@@ -1,15 +1,16 @@
 //! Stores which groups have consumers before the cutover, and which of them reach the target.
 
-use dashmap::DashSet;
+use dashmap::{DashMap, DashSet};
 use futures_util::future::join_all;
+use tokio::time::Instant;
 use zms_core::{
-    migration::{Found, GroupPart, ObservedConsumers, Phase, Versioned, World},
+    migration::{Found, GroupPart, GroupState, ObservedConsumers, Phase, Versioned, World},
     name::{GroupName, TopicName},
     path,
 };
 
 use super::{
-    Migration,
+    Migration, POLL_INTERVAL,
     consumers::{describe_member, describe_registration},
 };
 use crate::moves::Shared;
@@ -19,6 +20,8 @@ use crate::moves::Shared;
 pub(in crate::moves) struct ConsumerObserver {
     /// The groups for which the source has reported no members.
     empty: DashSet<GroupName>,
+    /// When each group's resume offsets last changed.
+    offsets_changed: DashMap<GroupName, Instant>,
     source_is_dead: bool,
 }
 
@@ -59,23 +62,47 @@ impl ConsumerObserver {
         migration: &Migration<'_>,
         group: &GroupName,
     ) -> Option<Versioned<GroupPart>> {
-        let part = migration.part(group)?;
-        let stored = part.value.consumers();
-        let mut consumers = match stored.clone() {
-            Some(consumers) => consumers,
-            None => ObservedConsumers::new(self.on_source(migration, group).await?),
-        };
-        // SDK consumers join the target earlier, but stay paused there until the group's entry changes.
-        let has_switched = migration.world.groups.get(group)?.value.cluster == *migration.target;
-        if !consumers.reached_target && has_switched {
-            let members = migration.members(migration.target, group).await;
-            consumers.reached_target = matches!(members, Ok(Some(members)) if !members.is_empty());
+        let stored = migration.part(group)?;
+        let mut part = stored.value.clone();
+        if part.consumers().is_none()
+            && let Some(names) = self.on_source(migration, group).await
+        {
+            part.set_consumers(ObservedConsumers::new(names));
         }
-        (stored.as_ref() != Some(&consumers)).then(|| {
-            let mut part = part.clone();
-            part.value.set_consumers(consumers);
-            part
-        })
+        // SDK consumers join the target earlier, but stay paused there until the group's entry changes.
+        if migration.world.groups.get(group)?.value.cluster == *migration.target {
+            observe_arrivals(migration, group, &mut part).await;
+        } else if migration.record.phase != Phase::Idle {
+            let mut java = migration.java_registrations(group).count();
+            if part.state != GroupState::Draining {
+                // The return to the source restarts the consumers too, so some may be unregistered.
+                java = java.max(part.awaited_java_consumers());
+                self.observe_offsets(migration, group, &mut part).await;
+            }
+            if java != part.awaited_java_consumers() {
+                part.set_awaited_java_consumers(java);
+            }
+        }
+        let has_admin =
+            migration.shared.clusters.query(migration.target, |client, _| Ok(client.admin().is_some()));
+        (part != stored.value && has_admin.await.ok()?).then(|| Versioned::new(part, stored.version))
+    }
+
+    /// Notes how far a group that is back on the source has consumed the target.
+    async fn observe_offsets(&self, migration: &Migration<'_>, group: &GroupName, part: &mut GroupPart) {
+        // Each write wakes the coordinator, which would spin while a consumer still commits on the target.
+        if self.offsets_changed.get(group).is_some_and(|changed| changed.elapsed() < POLL_INTERVAL) {
+            return;
+        }
+        let Some(commits) = migration.commits(group).await else { return };
+        let mut offsets = part.resume_offsets();
+        for (offset, commit) in offsets.iter_mut().zip(commits) {
+            *offset = commit.map_or(*offset, |commit| commit.offset);
+        }
+        if offsets != part.resume_offsets() {
+            part.set_resume_offsets(offsets);
+            self.offsets_changed.insert(group.clone(), Instant::now());
+        }
     }
 
     /// Names the group's consumers; `None` if it has none, or after the cutover.
@@ -92,8 +119,24 @@ impl ConsumerObserver {
                 self.empty.insert(group.clone());
             }
         }
-        let has_admin =
-            migration.shared.clusters.query(migration.target, |client, _| Ok(client.admin().is_some()));
-        (!names.is_empty() && has_admin.await.ok()?).then_some(names)
+        (!names.is_empty()).then_some(names)
+    }
+}
+
+/// Notes when the first consumer, and when the last Java consumer, has joined the target.
+async fn observe_arrivals(migration: &Migration<'_>, group: &GroupName, part: &mut GroupPart) {
+    let pending = part.consumers().filter(|consumers| !consumers.reached_target);
+    let awaited = part.awaited_java_consumers();
+    let are_registered = awaited > 0 && migration.java_registrations(group).count() >= awaited;
+    if pending.is_none() && !are_registered {
+        return;
+    }
+    let Ok(Some(members)) = migration.members(migration.target, group).await else { return };
+    if let Some(mut consumers) = pending.filter(|_| !members.is_empty()) {
+        consumers.reached_target = true;
+        part.set_consumers(consumers);
+    }
+    if are_registered && members.len() >= migration.registrations(group).count() {
+        part.set_awaited_java_consumers(0);
     }
 }
