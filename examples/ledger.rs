@@ -13,7 +13,7 @@ use tokio::{
     sync::Notify,
     time::{Instant, MissedTickBehavior, interval},
 };
-use zms_core::sequence::{Checker, Position, Stream, read_stamp, stamp};
+use zms_core::verify::{Checker, Position, Stream, read_stamp, stamp};
 use zms_sdk::{Delivery, Message, Producer, Receipt, SendError};
 
 /// Different keys that messages have.

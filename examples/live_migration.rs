@@ -12,7 +12,7 @@ use ledger::{Ledger, send_steadily};
 use zms_sdk::{
     ClusterName, Delivery, Subscription, TopicName, Zms,
     admin::Admin,
-    moves::{MoveOptions, Moves},
+    migration::{MigrationOptions, Migrator},
     registry::{ZooKeeper, ZooKeeperOptions},
 };
 
@@ -32,7 +32,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let operator = Arc::new(ZooKeeper::connect(ZooKeeperOptions::new(&registry)).await?);
     let home = Admin::new(operator.clone()).topic(&TopicName::new("orders")?).await?.cluster;
     let other = if home.as_str() == "a" { "b" } else { "a" };
-    let moves = Moves::new(operator);
+    let moves = Migrator::new(operator);
     for cluster in [other, home.as_str()] {
         migrate(&moves, cluster, &ledger).await?;
     }
@@ -64,8 +64,8 @@ async fn join(
 }
 
 /// Moves the topic and tells each new phase with whom it waits for.
-async fn migrate(moves: &Moves, cluster: &str, ledger: &Ledger) -> Result<(), Box<dyn Error>> {
-    let mut run = moves.start(&TopicName::new("orders")?, MoveOptions::to(ClusterName::new(cluster)?));
+async fn migrate(moves: &Migrator, cluster: &str, ledger: &Ledger) -> Result<(), Box<dyn Error>> {
+    let mut run = moves.start(&TopicName::new("orders")?, MigrationOptions::to(ClusterName::new(cluster)?));
     let mut phase = None;
     while let Some(progress) = run.changed().await {
         if phase.replace(progress.phase.clone()) != Some(progress.phase.clone()) {

@@ -19,7 +19,7 @@ use rdkafka::{
 use zms_integration_tests::services::KafkaCluster;
 use zms_sdk::{
     TopicName,
-    moves::{MoveOptions, Moves, Phase, Settings},
+    migration::{MigrationOptions, Migrator, Phase, Settings},
     registry::{ZooKeeper, ZooKeeperOptions},
 };
 
@@ -114,8 +114,8 @@ pub(crate) fn run(arguments: &CopyArgs) -> Result<(), Failure> {
 async fn migrate(registry: &Registry, topic: &str) -> Result<Duration, Failure> {
     let registry = ZooKeeper::connect(ZooKeeperOptions::new(registry.connect_string())).await?;
     let settings = Settings { lag: Duration::ZERO, linger: Duration::ZERO, ..Settings::default() };
-    let options = MoveOptions::to(cluster_name(1)?).copy_history();
-    let mut run = Moves::with(Arc::new(registry), settings).start(&TopicName::new(topic)?, options);
+    let options = MigrationOptions::to(cluster_name(1)?).copy_history();
+    let mut run = Migrator::with(Arc::new(registry), settings).start(&TopicName::new(topic)?, options);
     let (mut started, mut took) = (None, None);
     while let Some(progress) = run.changed().await {
         if progress.phase == Phase::Prepare {

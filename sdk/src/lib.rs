@@ -64,45 +64,50 @@
 //! # }
 //! ```
 
-mod address;
 pub mod admin;
+mod client;
 pub mod config;
 pub mod consumer;
+#[doc(hidden)]
 pub mod engine;
-mod headers;
 pub mod kafka;
-mod limit;
 mod message;
-mod metrics;
-pub mod moves;
-mod panics;
+pub mod migration;
 pub mod producer;
 pub mod registry;
+#[doc(hidden)]
 pub mod routing;
-mod secret;
-mod sentences;
-mod serial;
 mod settings;
-mod spares;
-mod statistics;
+pub mod spi;
+pub mod status;
+mod telemetry;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod trace;
-mod user_file;
-mod zms;
+mod util;
 
-pub use consumer::{
-    Delivery, Health, NotReady, Outcome, RetryPolicy, ShutdownError, SubscribeError, Subscriber, Subscription,
+#[doc(inline)]
+pub use zms_core::metadata::name::{ClusterName, GroupName, NameError, TopicName};
+
+#[doc(inline)]
+pub use crate::{
+    client::{CloseError, ConnectError, Zms, ZmsBuilder},
+    consumer::{
+        Delivery, NotReady, Outcome, RetryPolicy, ShutdownError, SubscribeError, Subscriber, Subscription,
+    },
+    message::{
+        Header, Message, Receipt,
+        headers::{HeaderRef, Headers, HeadersIter},
+    },
+    producer::{Producer, SendError, Sending},
+    routing::ResolveError,
 };
-pub use headers::{HeaderRef, Headers, HeadersIter};
-pub use message::{Header, Message, Receipt};
-pub use producer::{Producer, SendError, Sending};
-pub use routing::ResolveError;
-pub use zms::{
-    CloseError, ConnectError, StaleTopic, Status, SubscriptionHealth, UnusableTopic, Zms, ZmsBuilder,
-    ZmsHealth,
+// Paths of version 0.1.0.
+#[doc(hidden)]
+pub use crate::{
+    migration as moves,
+    status::{Health, Status, SubscriptionHealth, UnusableTopic, ZmsHealth},
 };
-pub use zms_core::name::{ClusterName, GroupName, NameError, TopicName};
 
 /// The code in the documents compiles.
 #[cfg(doctest)]

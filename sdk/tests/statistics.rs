@@ -12,9 +12,8 @@ use serde_json::Value;
 use tokio::sync::mpsc;
 use tracing::Level;
 use zms_core::{
-    meta::StatisticsLogger,
-    path,
-    statistics::{CONSUMERS, PRODUCERS},
+    metadata::{StatisticsLogger, path},
+    stats::statistics::{CONSUMERS, PRODUCERS},
 };
 use zms_sdk::{
     ClusterName, Delivery, Message, Subscription, TopicName, Zms, admin::Format, testing::Sandbox,
@@ -121,7 +120,7 @@ async fn a_topic_whose_entry_says_disk_is_reported_about_in_the_log() {
     let sandbox = sandbox(&[PRODUCERS]).await;
     sandbox.cluster("a").unwrap().create_topic("audited", 1).unwrap();
     let (topic, cluster) = (TopicName::new("audited").unwrap(), ClusterName::new("a").unwrap());
-    let disk = |meta: &mut zms_core::meta::TopicMeta| meta.statistics = StatisticsLogger::Disk;
+    let disk = |meta: &mut zms_core::metadata::TopicMeta| meta.statistics = StatisticsLogger::Disk;
     sandbox.admin().add_topic(&topic, Format::Json, &cluster, disk).await.unwrap();
     let log = Log::at(Level::INFO);
     let zms = sandbox.builder().statistics_every(SECOND).connect().await.unwrap();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use zms_sdk::{
     ClusterName,
-    admin::{Admin, AdminError, Format, Gate, Safety},
+    admin::{Admin, AdminError, Format, GrayRelease, Safety},
 };
 
 use crate::print::note;
@@ -75,9 +75,9 @@ pub(crate) struct GateArgs {
 }
 
 impl GateArgs {
-    pub(crate) fn apply(&self, gate: &mut Option<Gate>) {
+    pub(crate) fn apply(&self, gate: &mut Option<GrayRelease>) {
         if let Some(cluster) = &self.gate_cluster {
-            *gate = Some(Gate { addresses: self.gate_addresses.clone(), cluster: cluster.clone() });
+            *gate = Some(GrayRelease { addresses: self.gate_addresses.clone(), cluster: cluster.clone() });
         }
     }
 }
@@ -92,7 +92,7 @@ pub(crate) struct GateChangeArgs {
 }
 
 impl GateChangeArgs {
-    pub(crate) fn apply(&self, gate: &mut Option<Gate>) {
+    pub(crate) fn apply(&self, gate: &mut Option<GrayRelease>) {
         if self.no_gate {
             *gate = None;
         }
@@ -120,12 +120,12 @@ pub(crate) fn assignment(text: &str) -> Result<(String, String), String> {
 /// Parses `name=value` for a registry entry, and rewrites the value in the form that all client versions read.
 pub(crate) fn setting(text: &str) -> Result<(String, String), String> {
     let (name, value) = assignment(text)?;
-    let value = zms_core::input::registry_value(&name, &value);
+    let value = zms_core::metadata::input::registry_value(&name, &value);
     Ok((name, value))
 }
 
 /// A gate for programs and people.
-pub(crate) fn gate_json(gate: Option<&Gate>) -> serde_json::Value {
+pub(crate) fn gate_json(gate: Option<&GrayRelease>) -> serde_json::Value {
     gate.map_or(
         serde_json::Value::Null,
         |gate| serde_json::json!({ "addresses": gate.addresses, "cluster": gate.cluster.as_str() }),

@@ -11,10 +11,10 @@ use tokio::{
     sync::Notify,
     time::{Instant, interval, sleep_until},
 };
-use zms_core::name::shell_quoted;
+use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{
     Delivery, GroupName, Outcome, RetryPolicy, Subscription, Zms,
-    consumer::{Inspection, LastingKind, State},
+    status::{Inspection, PersistentFailureKind, State},
 };
 
 use crate::{
@@ -128,7 +128,7 @@ impl ConsumeArgs {
                 }
                 Some(failure) = failures.next() => {
                     // The SDK replaces a failed client, and a topic may yet be created. The rest needs an operator.
-                    if failure.kind != LastingKind::Fatal && failure.kind != LastingKind::UnknownTopic {
+                    if failure.kind != PersistentFailureKind::Fatal && failure.kind != PersistentFailureKind::UnknownTopic {
                         let (group, cluster, reason) = (&self.group, failure.cluster, failure.reason);
                         return Err(Failure::Refused(format!("group {group} on cluster {cluster}: {reason}")));
                     }

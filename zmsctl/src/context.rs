@@ -3,14 +3,14 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use tokio::sync::OnceCell;
-use zms_core::{resolve::cluster_spec, route::ChangeId};
+use zms_core::{metadata::ChangeId, routing::resolve::cluster_spec};
 use zms_sdk::{
     ClusterName, Zms, ZmsBuilder,
     admin::{Admin, AdminError, ClusterMeta},
-    engine::port::{ClusterAdmin, Engine},
     kafka::KafkaEngine,
-    moves::{Moves, Settings},
-    registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls, port::SharedRegistry},
+    migration::{Migrator, Settings},
+    registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
+    spi::{ClusterAdmin, Engine, SharedRegistry},
 };
 
 use crate::{command::RegistryArgs, failure::Failure, view::Output};
@@ -30,7 +30,7 @@ pub(crate) struct Context {
 enum Source {
     ZooKeeper(RegistryArgs),
     #[cfg(test)]
-    Memory(zms_sdk::registry::MemoryRegistry),
+    Memory(zms_sdk::testing::MemoryRegistry),
 }
 
 impl Context {
@@ -40,7 +40,7 @@ impl Context {
     }
 
     #[cfg(test)]
-    pub(crate) fn memory(registry: &zms_sdk::registry::MemoryRegistry, output: Output) -> Self {
+    pub(crate) fn memory(registry: &zms_sdk::testing::MemoryRegistry, output: Output) -> Self {
         let source = Source::Memory(registry.clone());
         Self { source, wait: Duration::from_secs(5), output, registry: OnceCell::new() }
     }
@@ -75,8 +75,8 @@ impl Context {
     }
 
     /// What runs moves, with these times to wait.
-    pub(crate) async fn moves(&self, settings: Settings) -> Result<Moves, Failure> {
-        Ok(Moves::with(self.registry().await?, settings))
+    pub(crate) async fn moves(&self, settings: Settings) -> Result<Migrator, Failure> {
+        Ok(Migrator::with(self.registry().await?, settings))
     }
 
     /// A handle as a service has it, with a session of its own. No snapshot: an operator wants to see the registry as

@@ -6,9 +6,9 @@ use serde_json::json;
 use zms_sdk::{
     ClusterName, ConnectError, NotReady, ResolveError, SubscribeError,
     admin::AdminError,
-    engine::port::{EngineError, FailureKind},
-    moves::MoveError,
-    registry::port::RegistryError,
+    migration::MigrationError,
+    producer::FailureKind,
+    spi::{EngineError, RegistryError},
 };
 
 use crate::view::Output;
@@ -115,12 +115,12 @@ impl Failure {
     }
 }
 
-impl From<MoveError> for Failure {
-    fn from(error: MoveError) -> Self {
+impl From<MigrationError> for Failure {
+    fn from(error: MigrationError) -> Self {
         match error {
-            MoveError::Refused(_) => Self::Refused(error.to_string()),
-            MoveError::Registry(error) => AdminError::from(error).into(),
-            MoveError::Unreadable(error) => AdminError::from(error).into(),
+            MigrationError::Refused(_) => Self::Refused(error.to_string()),
+            MigrationError::Registry(error) => AdminError::from(error).into(),
+            MigrationError::Unreadable(error) => AdminError::from(error).into(),
             error => Self::Other(error.to_string()),
         }
     }

@@ -8,7 +8,8 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, ConsumeFrom, EntryName, GroupMeta},
+    admin::{Admin, EntryName, GroupMeta},
+    consumer::ConsumeFrom,
 };
 
 use crate::{

@@ -35,7 +35,7 @@ fn hex(bytes: &[u8]) -> String {
 /// Parses a duration of the command line.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     const LONGEST: Duration = Duration::from_secs(7 * 24 * 3600);
-    match zms_core::input::duration(text) {
+    match zms_core::metadata::input::duration(text) {
         None => Err("expected a number with its unit, such as 500ms, 30s, 5m or 1h".to_owned()),
         Some(duration) if duration.is_zero() => Err("expected more than nothing".to_owned()),
         Some(duration) if duration > LONGEST => Err("expected a week (168h) at most".to_owned()),

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use zms_sdk::admin::ConsumeFrom;
+use zms_sdk::consumer::ConsumeFrom;
 
 /// The last millisecond of the year 9999.
 const LATEST_MS: u64 = 253_402_300_799_999;

@@ -8,11 +8,15 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::join_all, stream};
-use zms_core::{migration::History, name::shell_quoted, path};
+use zms_core::{
+    metadata::{name::shell_quoted, path},
+    migration::History,
+};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{AdminError, ClusterMeta, Gate, GroupMeta, TopicMeta},
-    engine::port::{ClusterAdmin, EngineError, FailureKind},
+    admin::{AdminError, ClusterMeta, GrayRelease, GroupMeta, TopicMeta},
+    producer::FailureKind,
+    spi::{ClusterAdmin, EngineError},
 };
 
 use crate::{
@@ -46,7 +50,7 @@ pub(crate) struct Report {
 }
 
 /// The clusters that a route names.
-pub(crate) fn clusters_of(cluster: &ClusterName, gate: Option<&Gate>) -> BTreeSet<ClusterName> {
+pub(crate) fn clusters_of(cluster: &ClusterName, gate: Option<&GrayRelease>) -> BTreeSet<ClusterName> {
     std::iter::once(cluster).chain(gate.map(|gate| &gate.cluster)).cloned().collect()
 }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, hint::black_box};
 
-use zms_core::tracker::{Completed, Delivered, Epoch, Tracker};
+use zms_core::consumer::tracker::{Completed, Delivered, Epoch, Tracker};
 
 use super::{Metric, Stage, Standard, Work, payload};
 use crate::{

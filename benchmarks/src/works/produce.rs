@@ -10,7 +10,7 @@ use rdkafka::{
         Producer as _, ProducerContext, ThreadedProducer,
     },
 };
-use zms_sdk::{Producer, Receipt, SendError, producer::Sending};
+use zms_sdk::{Producer, Receipt, SendError, Sending};
 
 use super::{Incumbent, Metric, Stage, Standard, Work, java, tally::Tally};
 use crate::{

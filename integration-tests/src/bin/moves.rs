@@ -13,7 +13,7 @@ use zms_integration_tests::fleet::{Order, Standstill};
 use zms_integration_tests::moving::{Kind, Load, Plan, Switch, attack, drain, java_pause, there_and_back};
 use zms_integration_tests::services::{KafkaCluster, KafkaVersion, Shared};
 use zms_sdk::admin::Format;
-use zms_sdk::moves::{Mode, Settings};
+use zms_sdk::migration::{Mode, Settings};
 
 type Outcome = Result<(), Box<dyn Error>>;
 

@@ -10,7 +10,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaResult;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use zms_core::progress::Progress;
+use zms_core::consumer::commit_metadata::CommitMetadata;
 
 const PAUSE: Duration = Duration::from_millis(100);
 const ONE_ANSWER: Duration = Duration::from_secs(2);
@@ -36,7 +36,7 @@ pub struct Committed {
 }
 
 fn done_beside(position: i64, text: &str) -> Vec<i64> {
-    let progress = Progress::decode(position, text).unwrap_or_default();
+    let progress = CommitMetadata::decode(position, text).unwrap_or_default();
     progress.done.ranges().iter().cloned().flatten().collect()
 }
 

@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
-use zms_core::sequence::Position;
+use zms_core::verify::Position;
 
 use super::{Estate, Handled, Trial};
 use crate::guarantees::{Guarantees, Handling, Record};

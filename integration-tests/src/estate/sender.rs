@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
-use zms_core::sequence::{Position, Stream, stamp};
+use zms_core::verify::{Position, Stream, stamp};
 use zms_sdk::{Message, Producer, Receipt, SendError};
 
 use crate::guarantees::{Guarantees, Record};

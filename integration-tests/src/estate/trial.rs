@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use zms_core::sequence::Position;
+use zms_core::verify::Position;
 use zms_sdk::{Delivery, GroupName, Outcome, Subscriber, Subscription, TopicName, Zms};
 
 use super::positions::{Committed, Place, Watch};

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use zms_core::sequence::Checker;
+use zms_core::verify::Checker;
 
 use super::findings::{Findings, GroupFindings};
 use super::journal::{Entry, Tail};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use zms_sdk::moves::{Mode, MoveOptions, Moves, Permits, Run, Settings};
+use zms_sdk::migration::{MigrationOptions, Migrator, Mode, Run, SafetyOverrides, Settings};
 use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
 use zms_sdk::{ClusterName, TopicName};
 
@@ -56,24 +56,24 @@ impl Errand {
     /// Does it. Dropping what runs when `end` comes is as good as a kill: the move stays as it is.
     pub(super) async fn run(&self, order: &Order, end: oneshot::Receiver<()>) -> Result<(), Box<dyn Error>> {
         let registry = ZooKeeper::connect(ZooKeeperOptions::new(&order.connect)).await?;
-        let moves = Moves::with(std::sync::Arc::new(registry), settings(&order.name));
+        let moves = Migrator::with(std::sync::Arc::new(registry), settings(&order.name));
         let run = self.begin(&moves, &TopicName::new(&order.topic)?)?;
         tell(READY);
         follow(run, end).await;
         Ok(())
     }
 
-    fn begin(&self, moves: &Moves, topic: &TopicName) -> Result<Run, Box<dyn Error>> {
+    fn begin(&self, moves: &Migrator, topic: &TopicName) -> Result<Run, Box<dyn Error>> {
         Ok(match self {
             Self::To { cluster, mode, legacy } => {
                 let mode = [Mode::Ordered, Mode::Strict, Mode::Fast, Mode::Forced]
                     .into_iter()
                     .find(|known| known.to_string() == *mode)
                     .ok_or("no such mode")?;
-                let wanted = MoveOptions::to(ClusterName::new(cluster)?).mode(mode);
+                let wanted = MigrationOptions::to(ClusterName::new(cluster)?).mode(mode);
                 moves.start(topic, if *legacy { wanted.accept_legacy() } else { wanted })
             }
-            Self::Resume => moves.resume(topic, Permits::default()),
+            Self::Resume => moves.resume(topic, SafetyOverrides::default()),
             Self::Abort => moves.abort(topic),
         })
     }

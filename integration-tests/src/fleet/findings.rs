@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use zms_core::sequence::Report;
+use zms_core::verify::Report;
 
 use super::journal::{Entry, Span};
 

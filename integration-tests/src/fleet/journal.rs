@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
-use zms_core::sequence::{Position, Stream};
+use zms_core::verify::{Position, Stream};
 
 use crate::guarantees::Record;
 

@@ -4,10 +4,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
+use zms_core::metadata::path;
 use zms_core::migration::{Phase, Record};
-use zms_core::path;
 use zms_sdk::TopicName;
-use zms_sdk::registry::port::SharedRegistry;
+use zms_sdk::spi::SharedRegistry;
 
 use super::journal::{Entry, Journal, now};
 use crate::estate::{Estate, Place, Watch};

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use zms_core::metadata::path;
 use zms_core::migration::{Phase, Record};
-use zms_core::path;
-use zms_sdk::registry::port::SharedRegistry;
+use zms_sdk::spi::SharedRegistry;
 use zms_sdk::{GroupName, TopicName};
 
 use books::{Books, Scribe};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use zms_core::sequence::{Position, Stream, stamp};
+use zms_core::verify::{Position, Stream, stamp};
 use zms_sdk::producer::{ProducerOptions, SendOutcome};
 use zms_sdk::registry::ZooKeeperOptions;
 use zms_sdk::{Delivery, Message, Outcome, Producer, Receipt, SendError, Zms};

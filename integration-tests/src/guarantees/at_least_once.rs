@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zms_core::sequence::NumberSet;
+use zms_core::verify::NumberSet;
 
 use super::{Guarantee, Record, Violations};
 

@@ -38,7 +38,7 @@ use order::OrderOf;
 
 pub use record::Record;
 pub use violations::Violations;
-pub use zms_core::sequence::{Position, Stream};
+pub use zms_core::verify::{Position, Stream};
 
 /// A promise about one group's deliveries, as a listener to what happens.
 ///

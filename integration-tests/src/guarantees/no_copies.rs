@@ -1,6 +1,6 @@
 //! Half of G4: what holds for an idempotent sender even where deliveries may repeat.
 
-use zms_core::sequence::Checker;
+use zms_core::verify::Checker;
 
 use super::{Guarantee, Record};
 

@@ -1,6 +1,6 @@
 //! G4.
 
-use zms_core::sequence::Checker;
+use zms_core::verify::Checker;
 
 use super::{Guarantee, Record};
 

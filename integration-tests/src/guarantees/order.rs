@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zms_core::sequence::Order;
+use zms_core::verify::Order;
 
 use super::{Guarantee, Record, Violations};
 

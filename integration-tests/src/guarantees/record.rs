@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use zms_core::sequence::{Position, Stream, read_stamp};
+use zms_core::verify::{Position, Stream, read_stamp};
 
 /// A numbered message: who sent it, and where it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// Reads a delivered message whose payload is a [`stamp`](zms_core::sequence::stamp); `None` for any other.
+    /// Reads a delivered message whose payload is a [`stamp`](zms_core::verify::stamp); `None` for any other.
     pub fn read(payload: &[u8], key: Option<&[u8]>, at: Position) -> Option<Self> {
         let (producer, number) = read_stamp(payload)?;
         let key = String::from_utf8_lossy(key.unwrap_or_default()).into_owned();

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
-use zms_sdk::moves::{DrainOptions, Ending, MoveOptions, Moves, Settings, TopicDrain, TopicState};
+use zms_sdk::migration::{
+    DrainOptions, MigrationOptions, MigrationOutcome, Migrator, Settings, TopicDrain, TopicState,
+};
 use zms_sdk::{ClusterName, Subscription, Zms};
 
 use crate::estate::{CLOSE_LIMIT, Estate, Sender, Sent, Trial};
@@ -76,14 +78,14 @@ async fn begin(estate: &Estate, [senders, members]: &[Zms; 2], number: usize) ->
 }
 
 async fn empty(estate: &Estate, from: &ClusterName, to: &ClusterName, settings: Settings) -> Vec<TopicDrain> {
-    let moves = Moves::with(Arc::clone(estate.registry()), settings);
-    let drain = moves.drain_cluster(from, DrainOptions::new(MoveOptions::to(to.clone())));
+    let moves = Migrator::with(Arc::clone(estate.registry()), settings);
+    let drain = moves.drain_cluster(from, DrainOptions::new(MigrationOptions::to(to.clone())));
     drain.end().await.expect("the cluster's topics can be listed").topics
 }
 
 fn left(topics: &[TopicDrain], to: &ClusterName) -> Vec<String> {
     let why = |topic: &TopicDrain| match &topic.state {
-        TopicState::Ended(report) if report.ending == Ending::Moved(to.clone()) => None,
+        TopicState::Ended(report) if report.ending == MigrationOutcome::Moved(to.clone()) => None,
         TopicState::Ended(report) => Some(report.to_string()),
         state => Some(format!("{}: {state:?}", topic.topic)),
     };

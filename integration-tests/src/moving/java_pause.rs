@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::task::block_in_place;
 use zms_sdk::ClusterName;
-use zms_sdk::moves::{Mode, MoveOptions, Moves, Risk};
+use zms_sdk::migration::{MigrationOptions, Migrator, Mode, Risk};
 
 use crate::estate::Estate;
 use crate::fleet::journal;
@@ -54,11 +54,11 @@ pub async fn java_pause(estate: &Estate, switch: Switch, rate: u32) -> JavaPause
     let started = journal::now();
     match switch {
         Switch::Migration(mode) => {
-            let options = MoveOptions::to(ClusterName::new("b").expect("a valid name"))
+            let options = MigrationOptions::to(ClusterName::new("b").expect("a valid name"))
                 .mode(mode)
                 .accept_legacy()
                 .accept(Risk::FewerReplicas);
-            Moves::new(estate.registry().clone())
+            Migrator::new(estate.registry().clone())
                 .start(&topic, options)
                 .end()
                 .await

@@ -5,18 +5,18 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use zms_core::{resolve::cluster_spec, route::ChangeId};
+use zms_core::{metadata::ChangeId, routing::resolve::cluster_spec};
 use zms_integration_tests::{
     estate::{CLOSE_LIMIT, Estate},
     services::require_services,
     wait::eventually,
 };
 use zms_sdk::{
-    Delivery, Health, Message, Outcome,
+    Delivery, Message, Outcome,
     admin::{GroupMeta, Safety},
-    consumer::Cause,
-    engine::port::Engine,
     kafka::KafkaEngine,
+    spi::Engine,
+    status::{Cause, Health},
 };
 
 fn only(name: &str, value: &str) -> impl FnMut(&mut GroupMeta) {

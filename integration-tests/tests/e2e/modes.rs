@@ -8,9 +8,12 @@ use tokio::time::timeout;
 use zms_integration_tests::estate::{CLOSE_LIMIT, Estate};
 use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::{LIMIT, eventually};
-use zms_sdk::admin::{ConsumeFrom, Safety};
-use zms_sdk::consumer::{AssignmentStrategy, Fault, SeekTo};
 use zms_sdk::{Delivery, GroupName, Message, Outcome, Subscriber, Subscription, TopicName, Zms};
+use zms_sdk::{admin::Safety, consumer::ConsumeFrom};
+use zms_sdk::{
+    consumer::{AssignmentStrategy, SeekTo},
+    status::Fault,
+};
 
 use crate::timestamps::YESTERDAY_MS;
 

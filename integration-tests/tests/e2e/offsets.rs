@@ -13,8 +13,8 @@ use tokio::task::block_in_place;
 use zms_integration_tests::estate::{CLOSE_LIMIT, Estate};
 use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
 use zms_integration_tests::wait::eventually;
-use zms_sdk::consumer::{ConsumeFrom, Subscriber};
 use zms_sdk::{Delivery, GroupName, Subscription, TopicName, Zms};
+use zms_sdk::{Subscriber, consumer::ConsumeFrom};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -7,15 +7,15 @@ use zms_integration_tests::estate::{CLOSE_LIMIT, Estate};
 use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::admin::Format;
-use zms_sdk::consumer::{IntoOutcome, State};
-use zms_sdk::engine::port::FailureKind;
+use zms_sdk::producer::FailureKind;
 use zms_sdk::producer::{ProducerOptions, SendOutcome};
-use zms_sdk::registry::port::Registry as _;
 use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
+use zms_sdk::spi::Registry as _;
 use zms_sdk::{
     ClusterName, Delivery, GroupName, Message, Outcome, ResolveError, SendError, SubscribeError,
     Subscription, TopicName, Zms,
 };
+use zms_sdk::{consumer::IntoOutcome, status::State};
 
 /// How long a name that leads nowhere is waited for, and one that leads somewhere at most.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);

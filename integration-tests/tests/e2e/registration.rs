@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zms_core::registration::RegistrationName;
+use zms_core::migration::registration::RegistrationName;
 use zms_integration_tests::estate::{CLOSE_LIMIT, Estate, Trial};
 use zms_integration_tests::guarantees::Kept;
 use zms_integration_tests::proxy::Proxy;
@@ -10,7 +10,7 @@ use zms_integration_tests::services::{Shared, require_services};
 use zms_integration_tests::wait::LIMIT;
 use zms_sdk::admin::LiveClient;
 use zms_sdk::registry::ZooKeeperOptions;
-use zms_sdk::registry::port::SessionState;
+use zms_sdk::spi::SessionState;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_is_listed_while_it_lives_and_again_after_its_session_expired() {

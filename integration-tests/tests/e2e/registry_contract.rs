@@ -7,9 +7,10 @@ use std::sync::{
 
 use futures_util::{FutureExt, future::join_all};
 use zms_integration_tests::services::{ZooKeeperServer, ZooKeeperVersion, require_services};
-use zms_sdk::registry::{
-    MemoryRegistry, ZooKeeper, ZooKeeperOptions,
-    port::{Op, RegistryError, SessionState, SharedRegistry},
+use zms_sdk::{
+    registry::{ZooKeeper, ZooKeeperOptions},
+    spi::{Op, RegistryError, SessionState, SharedRegistry},
+    testing::MemoryRegistry,
 };
 
 use crate::registry_support::Recorder;

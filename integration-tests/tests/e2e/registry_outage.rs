@@ -7,7 +7,7 @@ use zms_integration_tests::guarantees::Kept;
 use zms_integration_tests::proxy::Proxy;
 use zms_integration_tests::services::{Shared, ZooKeeperServer, require_services};
 use zms_integration_tests::wait::eventually;
-use zms_sdk::registry::port::SessionState;
+use zms_sdk::spi::SessionState;
 use zms_sdk::{Zms, ZmsBuilder};
 
 /// Longer than any session, so that all of them expire.

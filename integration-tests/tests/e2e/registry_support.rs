@@ -11,7 +11,7 @@ use std::{
 
 use spawns_core::{Spawn, Task};
 use tokio::{sync::watch, time::timeout};
-use zms_sdk::registry::port::{ChangeListener, Registry, Session, SharedRegistry};
+use zms_sdk::spi::{ChangeListener, Registry, Session, SharedRegistry};
 use zookeeper_client::{Acls, Client, CreateMode};
 
 /// Generous: reached only by a test that fails.

@@ -10,9 +10,9 @@ use zms_integration_tests::{
     proxy::Proxy,
     services::{ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion, require_services},
 };
-use zms_sdk::registry::{
-    NodeAcl, ZooKeeper, ZooKeeperOptions,
-    port::{ChangeListener, Op, Registry, RegistryError, Session, SessionState, SharedRegistry},
+use zms_sdk::{
+    registry::{NodeAcl, ZooKeeper, ZooKeeperOptions},
+    spi::{ChangeListener, Op, Registry, RegistryError, Session, SessionState, SharedRegistry},
 };
 
 use crate::registry_support::{LIMIT, Recorder, create_protected, session};

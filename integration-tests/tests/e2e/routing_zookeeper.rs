@@ -4,22 +4,18 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use tokio::time::{sleep, timeout};
 use zms_core::{
-    name::{GroupName, TopicName},
-    route::{Source, TopicRoute},
+    metadata::name::{GroupName, TopicName},
+    routing::route::{Source, TopicRoute},
 };
 use zms_integration_tests::{
     proxy::Proxy,
     services::{ZooKeeperServer, require_services},
 };
 use zms_sdk::{
-    registry::{
-        ZooKeeper, ZooKeeperOptions,
-        port::{Registry, RegistryError, SharedRegistry},
-    },
-    routing::{
-        ResolveError,
-        probe::{Probe, ProbedTopic},
-    },
+    ResolveError,
+    registry::{ZooKeeper, ZooKeeperOptions},
+    routing::probe::{Probe, ProbedTopic},
+    spi::{Registry, RegistryError, SharedRegistry},
 };
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -235,7 +231,7 @@ async fn a_start_without_zookeeper_uses_the_snapshot_and_catches_up() {
     .expect("the operator is connected again");
     let route = comes_to(&mut topic, "b").await;
     assert_eq!(route.source, Source::Registry);
-    let registry = |route: &Arc<zms_core::route::GroupRoute>| route.source == Source::Registry;
+    let registry = |route: &Arc<zms_core::routing::route::GroupRoute>| route.source == Source::Registry;
     timeout(LIMIT, member.routes.wait_for(registry)).await.expect("the group catches up").unwrap();
     estate.registered_since(0).await;
 }

@@ -14,12 +14,13 @@ use zms_integration_tests::{
     wait::eventually,
 };
 use zms_sdk::{
-    ClusterName, Delivery, GroupName, Health, Message, Outcome, TopicName, Zms,
+    ClusterName, Delivery, GroupName, Message, Outcome, TopicName, Zms,
     admin::{Admin, Format},
-    consumer::Cause,
     kafka::{KafkaEngine, Token},
     producer::ProducerOptions,
-    registry::{ZooKeeper, ZooKeeperOptions, port::Registry},
+    registry::{ZooKeeper, ZooKeeperOptions},
+    spi::Registry,
+    status::{Cause, Health},
 };
 
 use crate::{LIMIT, SECRET, certificates::Authority, logged};

@@ -6,10 +6,8 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 use zms_integration_tests::services::{ZooKeeperServer, require_services};
 use zms_sdk::{
     Zms, ZmsBuilder,
-    registry::{
-        NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls,
-        port::{RegistryError, SessionState, SharedRegistry},
-    },
+    registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
+    spi::{RegistryError, SessionState, SharedRegistry},
 };
 
 use crate::{

@@ -22,8 +22,8 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use zms_core::{
-    name::ClusterName,
-    pool::{Answer, Charge, Percent, Pool, Shares, TopicKey},
+    metadata::name::ClusterName,
+    producer::pool::{Answer, Charge, Percent, Pool, Shares, TopicKey},
 };
 
 /// Waiters note the turn in which they began to wait.

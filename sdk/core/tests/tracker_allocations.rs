@@ -4,7 +4,7 @@
 use std::alloc::System;
 
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
-use zms_core::tracker::{Completed, Delivered, Epoch, Tracker};
+use zms_core::consumer::tracker::{Completed, Delivered, Epoch, Tracker};
 
 #[global_allocator]
 static COUNTING: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;

@@ -1,6 +1,6 @@
 //! Clients that are connected now, by what they registered.
 
-use zms_core::registration::{RegistrationData, RegistrationName};
+use zms_core::migration::registration::{RegistrationData, RegistrationName};
 
 /// A client that is registered below a topic (a producer) or a group (a consumer).
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use zms_core::{
-    meta::{ClusterMeta, Format, Gate, GroupMeta, TopicMeta},
+use zms_core::metadata::{
+    ClusterMeta, Format, GrayRelease, GroupMeta, TopicMeta,
     name::ClusterName,
     property::{self, Scope, combination::check_cluster},
 };
@@ -13,7 +13,7 @@ use super::{
     group::refused_settings,
     store::{ATTEMPTS, Kind, contended},
 };
-use crate::address;
+use crate::config::address;
 
 impl Admin {
     /// Adds a cluster, as `fill` completes it: at least its `bootstrap`.
@@ -182,7 +182,7 @@ pub(super) fn refuse_used<K: Kind>(
 }
 
 /// Refuses a gate that would read back as another one, or as none.
-pub(super) fn check_gate(gate: Option<&Gate>) -> Result<(), AdminError> {
+pub(super) fn check_gate(gate: Option<&GrayRelease>) -> Result<(), AdminError> {
     let is_address = |entry: &String| address::is_host(entry);
     let Some(gate) = gate.filter(|gate| gate.addresses.is_empty() || !gate.addresses.iter().all(is_address))
     else {
@@ -197,7 +197,7 @@ pub(super) fn check_gate(gate: Option<&Gate>) -> Result<(), AdminError> {
 pub(super) fn may_use<M>(
     entry: &Entry<M>,
     name: &ClusterName,
-    on: impl Fn(&M) -> (&ClusterName, Option<&Gate>),
+    on: impl Fn(&M) -> (&ClusterName, Option<&GrayRelease>),
 ) -> bool {
     match &entry.meta {
         Ok(None) => false,

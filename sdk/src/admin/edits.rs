@@ -7,8 +7,8 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::join_all, stream};
-use zms_core::{
-    meta::{ClusterMeta, GroupMeta, TopicMeta},
+use zms_core::metadata::{
+    ClusterMeta, GroupMeta, TopicMeta,
     name::{ClusterName, TopicName},
 };
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use zms_core::{
+use zms_core::metadata::{
     name::{ClusterName, GroupName, TopicName, shell_quoted},
     path,
 };

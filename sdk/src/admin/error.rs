@@ -1,6 +1,6 @@
 //! Why an edit of the registry was not made.
 
-use zms_core::{meta::MetaError, property::Dropped};
+use zms_core::metadata::{MetaError, property::Dropped};
 
 use crate::registry::port::RegistryError;
 
@@ -27,7 +27,7 @@ pub enum AdminError {
     /// An entry to add is there already.
     #[error(
         "{what} {name} exists already; change it with `zmsctl {what} set {}`",
-        zms_core::name::shell_quoted(name)
+        zms_core::metadata::name::shell_quoted(name)
     )]
     Exists {
         /// `cluster`, `topic` or `group`.
@@ -108,7 +108,7 @@ pub enum AdminError {
     #[error(
         "cluster {cluster} replaces a secured cluster and has no security.protocol; set its properties again, or allow \
          plaintext with `zmsctl cluster set {} --property security.protocol=PLAINTEXT`",
-        zms_core::name::shell_quoted(cluster)
+        zms_core::metadata::name::shell_quoted(cluster)
     )]
     #[non_exhaustive]
     Downgraded {

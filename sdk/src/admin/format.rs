@@ -1,8 +1,8 @@
 //! Chooses and changes the format of entries.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use zms_core::{
-    meta::{ClusterMeta, Format, GroupMeta, MetaError, TopicMeta},
+use zms_core::metadata::{
+    ClusterMeta, Format, GroupMeta, MetaError, TopicMeta,
     name::{ClusterName, GroupName, TopicName},
 };
 

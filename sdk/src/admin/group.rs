@@ -1,7 +1,7 @@
 //! Consumer groups: `/zms/consumergroup/<group>`.
 
-use zms_core::{
-    meta::{ClusterMeta, Format, GroupMeta, PLACEHOLDER_NAMES, TopicMeta},
+use zms_core::metadata::{
+    ClusterMeta, Format, GroupMeta, PLACEHOLDER_NAMES, TopicMeta,
     name::{GroupName, TopicName},
     property::{self, Dropped, Scope},
 };

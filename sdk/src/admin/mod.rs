@@ -44,20 +44,26 @@ mod topic;
 use std::sync::Arc;
 
 pub use client::LiveClient;
+#[doc(hidden)]
 pub use cluster::shown_properties;
 pub use entry_name::EntryName;
 pub use error::AdminError;
 pub use membership::absent_consumers;
 pub use settings::{BackupState, UnsyncedEntry};
-pub use zms_core::{
-    meta::{
-        BrokerKind, ClusterMeta, Format, Gate, GroupMeta, JavaFault, MetaError, StatisticsLogger, TopicMeta,
-    },
-    route::ConsumeFrom,
+pub use zms_core::metadata::{
+    BrokerKind, ClusterMeta, Format, GrayRelease, GroupMeta, JavaFault, MetaError, StatisticsLogger,
+    TopicMeta,
 };
+// Documented in `consumer`.
+#[doc(hidden)]
+pub use zms_core::metadata::ConsumeFrom;
 
 use self::store::Store;
 use crate::registry::port::SharedRegistry;
+
+// Names of version 0.1.0.
+#[doc(hidden)]
+pub use self::GrayRelease as Gate;
 
 /// Edits a registry. Clones share its connection.
 ///

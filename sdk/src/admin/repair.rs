@@ -1,6 +1,6 @@
 //! Lets an edit replace the invalid values of an entry.
 
-use zms_core::meta::Repairable;
+use zms_core::metadata::Repairable;
 
 use super::{
     Admin, AdminError,

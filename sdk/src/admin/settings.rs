@@ -1,10 +1,7 @@
 //! Finds and fixes entries whose settings differ from their backup.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use zms_core::{
-    meta::{ClusterMeta, GroupMeta, TopicMeta, settings::EntrySettings},
-    name::TopicName,
-};
+use zms_core::metadata::{ClusterMeta, GroupMeta, TopicMeta, name::TopicName, settings::EntrySettings};
 
 use super::{
     Admin, AdminError,

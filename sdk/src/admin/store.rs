@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use zms_core::{
-    meta::{ClusterMeta, Gate, GroupMeta, MetaError, TopicMeta, settings::EntrySettings},
+    metadata::{
+        ClusterMeta, GrayRelease, GroupMeta, MetaError, TopicMeta,
+        name::{ClusterName, TopicName},
+        path,
+        settings::EntrySettings,
+    },
     migration::{MigrationRecord, Phase},
-    name::{ClusterName, TopicName},
-    path,
 };
 
 use super::{AdminError, Entry, LiveClient};
@@ -184,7 +187,7 @@ impl Store {
     pub(super) async fn clusters(
         &self,
         cluster: &ClusterName,
-        gate: Option<&Gate>,
+        gate: Option<&GrayRelease>,
     ) -> Result<(Vec<Properties>, Vec<Op>), AdminError> {
         let (mut clusters, mut checks) = (Vec::new(), Vec::new());
         let gated = gate.map(|gate| &gate.cluster).filter(|gated| *gated != cluster);

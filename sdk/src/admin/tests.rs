@@ -1,4 +1,4 @@
-use zms_core::name::{ClusterName, GroupName, TopicName};
+use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
 
 use super::*;
 use crate::registry::{
@@ -174,7 +174,7 @@ async fn a_running_move_is_left_alone_even_by_force() {
     estate.record("prepare").await;
     let admin = &estate.admin;
     let (orders, billing) = (topic("orders"), group("billing"));
-    let gate = Gate { addresses: vec!["h".to_owned()], cluster: cluster("b") };
+    let gate = GrayRelease { addresses: vec!["h".to_owned()], cluster: cluster("b") };
     let refused = [
         admin.set_topic(&orders, Safety::Forced, |topic| topic.cluster = cluster("b")).await.map(drop),
         admin.set_topic(&orders, Safety::Forced, |topic| topic.gate = Some(gate.clone())).await.map(drop),
@@ -241,7 +241,7 @@ async fn settings_that_could_not_work_are_refused() {
     let plain = set("sasl.password", "hunter2").await.unwrap_err();
     assert!(matches!(plain, AdminError::Secret { .. }) && !plain.to_string().contains("hunter2"), "{plain}");
     set("sasl.password", "${env:KAFKA_PW}").await.unwrap();
-    let gate = Gate { addresses: vec!["10.0.0.1 10.0.0.2".to_owned()], cluster: cluster("b") };
+    let gate = GrayRelease { addresses: vec!["10.0.0.1 10.0.0.2".to_owned()], cluster: cluster("b") };
     let two_in_one =
         admin.set_topic(&topic("orders"), Safety::Checked, |topic| topic.gate = Some(gate.clone())).await;
     assert!(
@@ -280,7 +280,7 @@ async fn producer_settings_are_checked_over_the_properties_of_each_cluster_that_
     refused(admin.add_topic(&topic("late"), Format::Json, &cluster("b"), batch).await);
     admin.set_topic(&orders, Safety::Checked, batch).await.unwrap();
     refused(admin.set_topic(&orders, Safety::Forced, |topic| topic.cluster = cluster("b")).await);
-    let gate = Gate { addresses: vec!["10.0.0.1".to_owned()], cluster: cluster("b") };
+    let gate = GrayRelease { addresses: vec!["10.0.0.1".to_owned()], cluster: cluster("b") };
     refused(admin.set_topic(&orders, Safety::Checked, |topic| topic.gate = Some(gate.clone())).await);
 }
 

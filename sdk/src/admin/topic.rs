@@ -1,10 +1,12 @@
 //! Topics: `/zms/topic/<topic>`.
 
 use zms_core::{
-    meta::{Format, GroupMeta, TopicMeta},
+    metadata::{
+        Format, GroupMeta, TopicMeta,
+        name::{ClusterName, TopicName},
+        property::{self, Scope},
+    },
     migration::MigrationRecord,
-    name::{ClusterName, TopicName},
-    property::{self, Scope},
 };
 
 use super::{

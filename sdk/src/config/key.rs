@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zms_core::input;
+use zms_core::metadata::input;
 
 /// A setting of a `T`, as files and the environment name it.
 pub(crate) struct Key<T> {

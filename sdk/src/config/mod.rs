@@ -5,10 +5,13 @@
 //! settings as `Key`s beside its options; this module reads them and gathers all that is wrong. A setting `max_block`
 //! of the section `producer` is `ZMS_PRODUCER_MAX_BLOCK` in the environment.
 
+pub(crate) mod address;
 mod error;
 mod file;
 mod key;
+pub(crate) mod secret;
 mod sheet;
+pub(crate) mod user_file;
 
 pub use error::{ConfigError, ConfigFault};
 pub(crate) use key::{Feature, Key};

@@ -2,13 +2,13 @@
 
 use std::{ffi::OsString, path::Path};
 
-use zms_core::{input, property::nearest};
+use zms_core::metadata::{input, property::nearest};
 
 use super::{
     ConfigError, ConfigFault, Key,
     file::{self, Entry},
 };
-use crate::user_file;
+use crate::config::user_file;
 
 const MAX_FILE_BYTES: u64 = 1 << 20;
 

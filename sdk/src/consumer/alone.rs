@@ -2,18 +2,15 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration, time::Instant};
 
-use zms_core::name::TopicName;
+use zms_core::metadata::name::TopicName;
 
 use super::{
     ledger::{Kept, KeptListener, Ledger},
     pace::Timer,
 };
 use crate::engine::{
-    controlled::Controlled,
-    port::{
-        AssignmentListener, ConsumerClient, ConsumerSpec, Engine, EngineError, FailureKind, OpenError,
-        Position, Records, TopicId,
-    },
+    AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, Engine, EngineError, FailureKind,
+    OpenError, Records, TopicId, controlled::Controlled,
 };
 
 /// Between two looks for partitions that are new. Clients learn of them in about as long from librdkafka's metadata.
@@ -102,7 +99,7 @@ impl ConsumerClient for AloneClient {
         taken
     }
 
-    fn begin_commit(&mut self, positions: &[Position]) -> Result<(), EngineError> {
+    fn begin_commit(&mut self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
         let Some(ledger) = &self.ledger else { return self.client.begin_commit(positions) };
         ledger.keep(positions.iter().cloned());
         self.kept = true;
@@ -155,7 +152,7 @@ mod tests {
     use std::sync::Mutex;
 
     use super::*;
-    use crate::engine::port::{ConsumerControl, LogRange, Start};
+    use crate::engine::{ConsumerControl, LogRange, Start};
 
     /// A cluster whose topic has this many partitions, and what was taken of it.
     #[derive(Default)]
@@ -173,10 +170,10 @@ mod tests {
         fn seek(&self, _: i32, _: Start, _: Duration) -> Result<(), EngineError> {
             unreachable!("not asked")
         }
-        fn commit(&self, _: &[Position]) -> Result<(), EngineError> {
+        fn commit(&self, _: &[CommittedOffset]) -> Result<(), EngineError> {
             unreachable!("nothing is kept at the broker")
         }
-        fn committed(&self, _: &[i32], _: Duration) -> Result<Vec<Position>, EngineError> {
+        fn committed(&self, _: &[i32], _: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
             unreachable!("nothing is kept at the broker")
         }
         fn log_ranges(&self, _: &[i32], _: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
@@ -196,7 +193,7 @@ mod tests {
         fn poll(&mut self, _: Duration, _: usize, _: &mut Vec<Records>) -> Result<(), EngineError> {
             Ok(())
         }
-        fn begin_commit(&mut self, _: &[Position]) -> Result<(), EngineError> {
+        fn begin_commit(&mut self, _: &[CommittedOffset]) -> Result<(), EngineError> {
             unreachable!("nothing is kept at the broker")
         }
         fn poll_commit(&mut self) -> Option<Result<(), EngineError>> {
@@ -273,7 +270,7 @@ mod tests {
     fn commits_to_the_ledger_are_answered_once_and_found_again() {
         let (mut alone, _) = alone(1, None);
         assert!(alone.poll_commit().is_none());
-        let position = Position { partition: 0, offset: 7, metadata: String::new() };
+        let position = CommittedOffset { partition: 0, offset: 7, metadata: String::new() };
         alone.begin_commit(std::slice::from_ref(&position)).unwrap();
         assert!(matches!(alone.poll_commit(), Some(Ok(()))));
         assert!(alone.poll_commit().is_none());

@@ -10,9 +10,11 @@ use std::{
 };
 
 use zms_core::{
-    flow::Load,
-    gate::TopicGate,
-    tracker::{Completed, Epoch, Tracker},
+    consumer::{
+        backpressure::Load,
+        tracker::{Completed, Epoch, Tracker},
+    },
+    producer::gate::TopicGate,
 };
 
 use super::{delivery::Origin, stats::Gauge};
@@ -39,7 +41,7 @@ pub(super) struct Assignment {
 
 pub(super) struct Book {
     pub(super) tracker: Tracker,
-    pub(super) trouble: Option<Trouble>,
+    pub(super) trouble: Option<FailingRecord>,
     /// Messages that have used up their attempts and are tried on.
     pub(super) blocked: BTreeSet<i64>,
 }
@@ -48,7 +50,7 @@ pub(super) struct Book {
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
-pub struct Trouble {
+pub struct FailingRecord {
     /// Its offset.
     pub offset: i64,
     /// Failed attempts so far.
@@ -113,7 +115,7 @@ impl Assignment {
         self.runs.in_flight()
     }
 
-    pub(super) fn note_trouble(&self, trouble: Trouble) {
+    pub(super) fn note_trouble(&self, trouble: FailingRecord) {
         self.book().trouble = Some(trouble);
     }
 

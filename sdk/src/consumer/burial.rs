@@ -6,20 +6,20 @@ use std::{
 };
 
 use tracing::warn;
-use zms_core::name::{GroupName, TopicName};
+use zms_core::metadata::name::{GroupName, TopicName};
 
 use super::{
-    Delivery, RetryPolicy, Trouble,
-    dead_letter::{Buried, BuryError, DeadLetters, Letter},
+    Delivery, FailingRecord, RetryPolicy,
+    dead_letter::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
     retry::DEAD_LETTER_PREFIX,
     stats::Stats,
     throttle::Throttle,
 };
-use crate::panics::words_of;
+use crate::util::panic::words_of;
 
 /// Sends a subscription's dead letters, counts and logs them.
 pub(super) struct Burials {
-    sink: Option<Arc<dyn DeadLetters>>,
+    sink: Option<Arc<dyn DeadLetterSink>>,
     grave: Grave,
     stats: Arc<Stats>,
     buried: Throttle,
@@ -69,7 +69,7 @@ impl Grave {
 
 impl Burials {
     pub(super) fn new(
-        sink: Option<Arc<dyn DeadLetters>>,
+        sink: Option<Arc<dyn DeadLetterSink>>,
         policy: &RetryPolicy,
         group: &GroupName,
         stats: Arc<Stats>,
@@ -93,21 +93,21 @@ impl Burials {
     pub(super) fn bury(
         &self,
         burial: &Burial<'_>,
-        done: impl FnOnce(Result<(), BuryError>) + Send + 'static,
+        done: impl FnOnce(Result<(), DeadLetterError>) + Send + 'static,
     ) {
         let done = self.booked(burial, done);
         let topic = match self.grave.topic(burial.delivery.topic()) {
             Ok(topic) => topic.clone(),
-            Err(reason) => return done(Err(BuryError::new(reason))),
+            Err(reason) => return done(Err(DeadLetterError::new(reason))),
         };
-        let Some(sink) = &self.sink else { return done(Err(BuryError::new(NO_SINK))) };
+        let Some(sink) = &self.sink else { return done(Err(DeadLetterError::new(NO_SINK))) };
         if burial.failures == 0
             && let Some(not_logged) = self.buried.pass()
         {
             let reason = burial.reason;
             log_of!(warn, burial.delivery, to = %topic, reason, not_logged, "message goes to the dead-letter topic");
         }
-        let letter = Letter::new(topic, burial.delivery, burial.reason);
+        let letter = DeadLetter::new(topic, burial.delivery, burial.reason);
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| sink.bury(letter, done))) {
             // Its callback went with it, and has reported the failure.
             warn!(group = %burial.delivery.group(), panic = words_of(panic), "the sender of dead letters panicked");
@@ -118,11 +118,11 @@ impl Burials {
     fn booked(
         &self,
         burial: &Burial<'_>,
-        done: impl FnOnce(Result<(), BuryError>) + Send + 'static,
-    ) -> Buried {
+        done: impl FnOnce(Result<(), DeadLetterError>) + Send + 'static,
+    ) -> DeadLetterCallback {
         let (stats, throttle) = (Arc::clone(&self.stats), Arc::clone(&self.failed));
         let (delivery, first) = (burial.delivery.clone(), burial.failures == 0);
-        let once = Once(Some(Box::new(move |result: Result<(), BuryError>| {
+        let once = Once(Some(Box::new(move |result: Result<(), DeadLetterError>| {
             match &result {
                 Ok(()) => stats.dead_lettered.one(),
                 Err(reason) => {
@@ -146,20 +146,20 @@ const NO_SINK: &str = "dead letters have no way out: this subscription was made 
                        give it a sender with Subscriber::dead_letters, or let messages block or be skipped";
 
 /// What an inspection shows of a message whose letter did not go out.
-pub(super) fn trouble_of(burial: &Burial<'_>, failure: &BuryError) -> Trouble {
+pub(super) fn trouble_of(burial: &Burial<'_>, failure: &DeadLetterError) -> FailingRecord {
     let Burial { delivery, reason, failures } = burial;
     let reason = format!(
         "not dead-lettered ({} attempts): {failure}. The handler's failure: {reason}",
         failures.saturating_add(1)
     );
-    Trouble { offset: delivery.offset(), attempts: delivery.attempt(), reason }
+    FailingRecord { offset: delivery.offset(), attempts: delivery.attempt(), reason }
 }
 
 /// A callback that is called when it is dropped, if it was not before.
-struct Once(Option<Buried>);
+struct Once(Option<DeadLetterCallback>);
 
 impl Once {
-    fn call(mut self, result: Result<(), BuryError>) {
+    fn call(mut self, result: Result<(), DeadLetterError>) {
         if let Some(done) = self.0.take() {
             done(result);
         }
@@ -169,7 +169,7 @@ impl Once {
 impl Drop for Once {
     fn drop(&mut self) {
         if let Some(done) = self.0.take() {
-            done(Err(BuryError::new(
+            done(Err(DeadLetterError::new(
                 "the sender of dead letters gave no result; the letter may have been sent",
             )));
         }

@@ -8,7 +8,7 @@ use std::{
 use crossbeam_channel::{Receiver, TryRecvError, bounded};
 use tracing::warn;
 
-use crate::engine::port::ConsumerClient;
+use crate::engine::ConsumerClient;
 
 /// Clients that are being closed, each on a thread of its own: with its cluster down a client takes many seconds.
 #[derive(Default)]

@@ -9,10 +9,10 @@ use std::{
 };
 
 use tracing::{debug, warn};
-use zms_core::{progress::CommitContext, tracker::Mark};
+use zms_core::consumer::{commit_metadata::CommitContext, tracker::Mark};
 
 use super::{assignment::Assignment, holdings::Holdings, pace::Timer, stats::Stats};
-use crate::engine::port::{ConsumerClient, ConsumerControl, EngineError, FailureKind, Position};
+use crate::engine::{CommittedOffset, ConsumerClient, ConsumerControl, EngineError, FailureKind};
 
 /// The text beside a position takes at most this many bytes. Brokers take 4,096 unless told otherwise.
 const METADATA_LIMIT: usize = 4000;
@@ -94,9 +94,9 @@ impl Committer {
         Round { marks: assignments.iter().filter_map(mark).collect(), is_refresh }
     }
 
-    fn positions(&self, round: &Round) -> Vec<Position> {
+    fn positions(&self, round: &Round) -> Vec<CommittedOffset> {
         let context = if self.plain.load(Relaxed) { CommitContext::default() } else { *self.context() };
-        let position = |(assignment, mark): &(Arc<Assignment>, Mark)| Position {
+        let position = |(assignment, mark): &(Arc<Assignment>, Mark)| CommittedOffset {
             partition: assignment.partition,
             offset: mark.offset,
             metadata: context.append_to(mark.offset, &mark.metadata),

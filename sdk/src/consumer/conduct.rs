@@ -7,10 +7,10 @@ use std::{
     time::Duration,
 };
 
-use zms_core::tracker::Completed;
+use zms_core::consumer::tracker::Completed;
 
 use super::{
-    BuryError, Outcome, RetryPolicy, Trouble,
+    DeadLetterError, FailingRecord, Outcome, RetryPolicy,
     assignment::Run,
     burial::{Burial, Burials, trouble_of},
     pool::{Governor, Queued},
@@ -18,7 +18,7 @@ use super::{
     stats::Stats,
     throttle::Throttle,
 };
-use crate::panics::words_of;
+use crate::util::panic::words_of;
 
 /// What a handler said about a message, and in words why it failed.
 pub(super) type Said = (Outcome, Option<String>);
@@ -116,7 +116,7 @@ impl Conduct {
         message: Queued<'_>,
         run: &Run,
         burial: &Burial<'_>,
-        buried: Result<(), BuryError>,
+        buried: Result<(), DeadLetterError>,
     ) -> Option<Duration> {
         let Err(failure) = buried else {
             self.complete(message, run, 0);
@@ -166,7 +166,7 @@ impl Conduct {
                 );
             }
         }
-        let trouble = Trouble { offset: message.offset(), attempts: message.attempt, reason };
+        let trouble = FailingRecord { offset: message.offset(), attempts: message.attempt, reason };
         message.assignment().note_trouble(trouble);
     }
 }

@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use zms_core::input::keyword;
+use zms_core::metadata::input::keyword;
 
 use super::{Exhausted, Ordering, options::Options};
 use crate::{
     config::{Key, Sheet},
-    engine::port::Engine,
+    engine::Engine,
 };
 
 const MILLISECOND: Duration = Duration::from_millis(1);

@@ -12,15 +12,15 @@ use std::{
 
 use tokio::sync::watch;
 use zms_core::{
-    name::{ClusterName, GroupName, TopicName},
-    route::GroupRoute,
+    metadata::name::{ClusterName, GroupName, TopicName},
+    routing::route::GroupRoute,
 };
 
 use super::{
     control::Orders,
     enrolment::RegistryProbe,
     error::Fault,
-    health::LastingKind,
+    health::PersistentFailureKind,
     holdings::{Books, Holdings},
     pool::Crew,
     stop::Stop,
@@ -137,7 +137,7 @@ impl Context {
     pub(super) fn fail(&self, fault: Fault) {
         let cluster = self.view().cluster.clone();
         let reason = fault.to_string();
-        self.supervision.fail(LastingKind::Ended, &cluster, &reason, Instant::now());
+        self.supervision.fail(PersistentFailureKind::Ended, &cluster, &reason, Instant::now());
         self.view().failure = Some(reason);
         // The first one is the cause.
         let _ = self.fault.set(fault);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use tokio::sync::{mpsc, oneshot};
-use zms_core::name::GroupName;
+use zms_core::metadata::name::GroupName;
 
 use super::{Subscription, inspect::PauseReason};
 

@@ -1,27 +1,27 @@
 //! What becomes of messages that are given up: a letter to a topic that people look at.
 
 use bytes::Bytes;
-use zms_core::name::TopicName;
+use zms_core::metadata::name::TopicName;
 
 use super::Delivery;
 use crate::message::{Header, Message};
 
 /// Sends dead letters. Subscriptions of a [`Zms`](crate::Zms) handle send them through the handle itself;
 /// [`Subscriber::dead_letters`](super::Subscriber::dead_letters) puts another sender in its place, in tests for instance.
-pub trait DeadLetters: Send + Sync {
+pub trait DeadLetterSink: Send + Sync {
     /// Sends a letter and calls back with the result, exactly once, on any thread, possibly before it returns. Must not
     /// block. `Ok` means that the letter is as safe as a message can be: its original is given up for good then.
-    fn bury(&self, letter: Letter, done: Buried);
+    fn bury(&self, letter: DeadLetter, done: DeadLetterCallback);
 }
 
 /// Learns how the sending of a letter ended. Dropped uncalled, it takes that for a failure. Must not be kept for ever: the
 /// message waits for it.
-pub type Buried = Box<dyn FnOnce(Result<(), BuryError>) + Send>;
+pub type DeadLetterCallback = Box<dyn FnOnce(Result<(), DeadLetterError>) + Send>;
 
 /// A message that is given up, on its way to a dead-letter topic.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct Letter {
+pub struct DeadLetter {
     /// The topic to send it to.
     pub topic: TopicName,
     /// Key, payload and headers of the original, and headers that tell what happened.
@@ -31,11 +31,11 @@ pub struct Letter {
 /// Why a letter was not sent, or not known to be. It is sent again, which may duplicate it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
-pub struct BuryError {
+pub struct DeadLetterError {
     reason: String,
 }
 
-impl BuryError {
+impl DeadLetterError {
     /// With the reason in words, and what to do about it: they are what the subscription shows and logs.
     pub fn new(reason: impl Into<String>) -> Self {
         Self { reason: reason.into() }
@@ -47,7 +47,7 @@ const PREFIX: &str = "__zms.dlq.";
 /// Bytes of the error kept in a letter.
 const ERROR_LIMIT: usize = 1024;
 
-impl Letter {
+impl DeadLetter {
     /// The letter about a delivery. Its own headers of an earlier burial are replaced, so that a message that is replayed and
     /// fails again does not grow; all others are kept in order.
     ///
@@ -106,14 +106,14 @@ mod tests {
     use std::sync::Arc;
 
     use zms_core::{
-        flow::Load,
-        name::{ClusterName, GroupName},
+        consumer::backpressure::Load,
+        metadata::name::{ClusterName, GroupName},
     };
 
     use super::*;
     use crate::{
         consumer::delivery::{Origin, Parcel},
-        engine::port::RecordsBuilder,
+        engine::RecordsBuilder,
     };
 
     fn delivery(message: &Message) -> Delivery {
@@ -131,7 +131,7 @@ mod tests {
     }
 
     fn letter(message: &Message, error: &str) -> Message {
-        Letter::new(TopicName::new("dlq.billing").unwrap(), &delivery(message), error).message
+        DeadLetter::new(TopicName::new("dlq.billing").unwrap(), &delivery(message), error).message
     }
 
     fn own(message: &Message, name: &str) -> Option<String> {

@@ -3,9 +3,9 @@
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
-use zms_core::name::{ClusterName, GroupName, TopicName};
+use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
 
-use crate::{engine::port::Records, headers::Headers};
+use crate::{engine::Records, message::headers::Headers};
 
 /// A message given to a handler. Clones are cheap and share it.
 ///

@@ -18,7 +18,7 @@ use std::{
 
 use tokio::sync::watch;
 use tracing::warn;
-use zms_core::{migration::Guest, name::ClusterName, route::GroupRoute};
+use zms_core::{metadata::name::ClusterName, migration::ClusterPlacement, routing::route::GroupRoute};
 
 use self::{
     assignor::{AssignorCheck, AssignorHints},
@@ -41,7 +41,7 @@ use super::{
     switch::Departure,
 };
 use crate::{
-    engine::port::{Engine, EngineError, FailureKind},
+    engine::{Engine, EngineError, FailureKind},
     routing::PeerReader,
 };
 
@@ -259,7 +259,7 @@ impl Driver {
         }
     }
 
-    fn wish(&self, place: &Guest) -> Wish {
+    fn wish(&self, place: &ClusterPlacement) -> Wish {
         let hold = match () {
             () if !place.handled => Some(PauseReason::Ahead),
             () if self.latest.suspended => Some(PauseReason::Suspended),

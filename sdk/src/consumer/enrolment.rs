@@ -7,15 +7,15 @@ use std::{
 };
 
 use tokio::sync::watch;
-use zms_core::{name::GroupName, route::GroupRoute, statistics::Totals};
+use zms_core::{metadata::name::GroupName, routing::route::GroupRoute, stats::statistics::Totals};
 
 use super::{
-    Answering, DeadLetters, Dropped, Fault, Health, Inspection, ShutdownError, SubscribeError,
+    Answering, DeadLetterSink, Dropped, Fault, Health, Inspection, ShutdownError, SubscribeError,
     context::{Context, Phase},
     mode::ModeOptions,
     stop::Deadline,
 };
-use crate::{engine::port::Engine, registry::port::BoxFuture, routing::PeerReader};
+use crate::{engine::Engine, registry::port::BoxFuture, routing::PeerReader};
 
 /// What a subscription begins with.
 pub(crate) struct Enrolment {
@@ -28,7 +28,7 @@ pub(crate) struct Enrolment {
     /// How moves of the topic are answered; `None` where routes are only told.
     pub(crate) answering: Option<Answering>,
     /// What sends dead letters, where there is something.
-    pub(crate) dead_letters: Option<Arc<dyn DeadLetters>>,
+    pub(crate) dead_letters: Option<Arc<dyn DeadLetterSink>>,
     /// `None` without a registry.
     pub(crate) registry: Option<RegistryProbe>,
     /// Reads the group's registrations; `None` without a registry or a group.
@@ -84,7 +84,7 @@ impl fmt::Debug for Pending {
 
 /// What a member of a group has handled.
 #[derive(Debug)]
-pub(crate) struct GroupFigures {
+pub(crate) struct GroupMetrics {
     pub(crate) group: GroupName,
     /// When counting began.
     pub(crate) began: Instant,
@@ -115,9 +115,9 @@ impl Ending {
     }
 
     /// What it has handled.
-    pub(crate) fn figures(&self) -> GroupFigures {
+    pub(crate) fn figures(&self) -> GroupMetrics {
         let books = &self.0.books;
-        GroupFigures { group: self.0.group.clone(), began: books.began, totals: books.stats.totals() }
+        GroupMetrics { group: self.0.group.clone(), began: books.began, totals: books.stats.totals() }
     }
 
     /// Why it has ended by itself, if it has.

@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use zms_core::name::{GroupName, NameError};
+use zms_core::metadata::name::{GroupName, NameError};
 
 use crate::routing::ResolveError;
 

@@ -5,13 +5,12 @@ use std::{sync::Arc, thread, time::Duration};
 use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 use tracing::{debug, warn};
 use zms_core::{
-    assignor::{Assignor, GroupFacts},
-    meta::Format,
-    route::ClusterSpec,
+    consumer::assignor::{Assignor, GroupFacts},
+    metadata::{ClusterSpec, Format},
 };
 
 use crate::{
-    engine::port::{ConsumerSpec, Engine, GroupDescription},
+    engine::{ConsumerSpec, Engine, GroupDescription},
     routing::PeerReader,
 };
 

@@ -3,10 +3,10 @@
 use std::time::SystemTime;
 
 use serde::Serialize;
-use zms_core::name::ClusterName;
+use zms_core::metadata::name::ClusterName;
 
 use super::Fault;
-use crate::serial;
+use crate::util::serialize;
 
 /// Whether a subscription works.
 ///
@@ -36,7 +36,7 @@ pub enum Health {
     /// It is being shut down, or has ended.
     Stopped {
         /// Why, if it has ended by itself.
-        #[serde(serialize_with = "serial::some_text")]
+        #[serde(serialize_with = "serialize::some_text")]
         fault: Option<Fault>,
     },
 }
@@ -64,7 +64,7 @@ pub enum Cause {
         /// The last one, in words.
         reason: String,
         /// When the first of them came; as JSON `sinceMs`, since the Unix epoch.
-        #[serde(rename = "sinceMs", serialize_with = "serial::time")]
+        #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
         since: SystemTime,
     },
     /// Partitions in which a message has used up its attempts, or its dead letter is not taken; what is behind it in order
@@ -77,7 +77,7 @@ pub enum Cause {
     /// waits.
     Move {
         /// The other cluster.
-        #[serde(serialize_with = "serial::text")]
+        #[serde(serialize_with = "serialize::text")]
         cluster: ClusterName,
         /// What the client there reports.
         reason: String,
@@ -85,19 +85,19 @@ pub enum Cause {
     /// It holds no assignment now: its client is being opened anew, or the group is forming.
     Joining {
         /// Since when.
-        #[serde(rename = "sinceMs", serialize_with = "serial::time")]
+        #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
         since: SystemTime,
     },
     /// The registry is away. Messages flow; changes of the route are not seen.
     RegistryAway {
         /// Since when.
-        #[serde(rename = "sinceMs", serialize_with = "serial::time")]
+        #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
         since: SystemTime,
     },
     /// The thread that polls has not come round for long: a call to the client does not return.
     Stalled {
         /// When it was last seen.
-        #[serde(rename = "sinceMs", serialize_with = "serial::time")]
+        #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
         since: SystemTime,
     },
     /// A handler call has not returned within [`stuck_after`](super::Subscriber::stuck_after).
@@ -105,7 +105,7 @@ pub enum Cause {
         /// The partitions of all such calls, in order.
         partitions: Vec<i32>,
         /// When the oldest of the calls started.
-        #[serde(rename = "sinceMs", serialize_with = "serial::time")]
+        #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
         since: SystemTime,
     },
     /// Settings in the registry do not work. The subscription keeps its previous settings, or runs without the refused ones.
@@ -130,14 +130,14 @@ pub struct Failure {
     /// receiver.
     pub number: u64,
     /// What kind.
-    pub kind: LastingKind,
+    pub kind: PersistentFailureKind,
     /// The cluster.
-    #[serde(serialize_with = "serial::text")]
+    #[serde(serialize_with = "serialize::text")]
     pub cluster: ClusterName,
     /// What the client reports.
     pub reason: String,
     /// When it came first; as JSON `sinceMs`, since the Unix epoch.
-    #[serde(rename = "sinceMs", serialize_with = "serial::time")]
+    #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
     pub since: SystemTime,
 }
 
@@ -145,7 +145,7 @@ pub struct Failure {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
-pub enum LastingKind {
+pub enum PersistentFailureKind {
     /// No client can be opened: a property is refused, a secret cannot be read, or the cluster is another one than the
     /// registry states. It is tried again with growing pauses.
     Refused,

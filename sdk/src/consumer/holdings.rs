@@ -12,11 +12,13 @@ use std::{
 
 use tracing::warn;
 use zms_core::{
-    flow::Valve,
+    consumer::{
+        backpressure::Backpressure,
+        commit_metadata::{StartTag, TopicId},
+        start_offset::StartOffset,
+        tracker::{Epoch, Tracker},
+    },
     migration::StartRule,
-    progress::{StartTag, TopicId},
-    start_offset::StartOffset,
-    tracker::{Epoch, Tracker},
 };
 
 use super::{
@@ -31,7 +33,7 @@ use super::{
     stats::{Gauge, Stats},
     tags::Tags,
 };
-use crate::engine::port::{AssignmentListener, ConsumerControl, EngineError, FailureKind, Start};
+use crate::engine::{AssignmentListener, ConsumerControl, EngineError, FailureKind, Start};
 
 /// What all memberships of a subscription share.
 pub(super) struct Books {
@@ -82,7 +84,7 @@ pub(super) struct Holdings {
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
-pub struct Behind {
+pub struct DrainLag {
     /// Its number.
     pub partition: i32,
     /// The offset of the next message to handle.
@@ -104,9 +106,9 @@ pub(super) struct Slot {
     pub(super) seek: bool,
     /// The log start offset that the client last reported.
     pub(super) log_start: i64,
-    pub(super) valve: Valve,
+    pub(super) valve: Backpressure,
     /// Closes when the work is too far ahead of the position.
-    pub(super) ahead: Valve,
+    pub(super) ahead: Backpressure,
     /// As the client was last told. It lets flow what it assigns, unless told otherwise within the assignment.
     pub(super) paused: Option<PauseReason>,
 }
@@ -119,8 +121,8 @@ impl Slot {
             fresh: true,
             seek: false,
             log_start: 0,
-            valve: Valve::default(),
-            ahead: Valve::default(),
+            valve: Backpressure::default(),
+            ahead: Backpressure::default(),
             paused,
         }
     }
@@ -196,12 +198,12 @@ impl Holdings {
     }
 
     /// The partitions that are not handled up to these marks.
-    pub(super) fn behind(&self, marks: &[i64]) -> Vec<Behind> {
+    pub(super) fn behind(&self, marks: &[i64]) -> Vec<DrainLag> {
         let behind = |(&partition, slot): (&i32, &Slot)| {
             let (mark, assignment) = (mark_of(marks, partition)?, slot.assignment.as_ref()?);
             let tracker = &assignment.book().tracker;
             let (position, is_in_work) = (tracker.position(), tracker.span() > 0);
-            (position < mark).then_some(Behind { partition, position, mark, is_in_work })
+            (position < mark).then_some(DrainLag { partition, position, mark, is_in_work })
         };
         self.slots().iter().filter_map(behind).collect()
     }

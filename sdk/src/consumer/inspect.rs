@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use serde::Serialize;
-use zms_core::name::{ClusterName, TopicName};
+use zms_core::metadata::name::{ClusterName, TopicName};
 
-use super::{Counts, Trouble, holdings::Behind};
-use crate::serial;
+use super::{Counts, FailingRecord, holdings::DrainLag};
+use crate::util::serialize;
 
 /// What a subscription is doing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -38,13 +38,13 @@ pub struct Inspection {
     /// What it is doing.
     pub state: State,
     /// The cluster that is handled now.
-    #[serde(serialize_with = "serial::text")]
+    #[serde(serialize_with = "serialize::text")]
     pub cluster: ClusterName,
     /// The cluster that the group's route names; another one while switching.
-    #[serde(serialize_with = "serial::text")]
+    #[serde(serialize_with = "serialize::text")]
     pub route: ClusterName,
     /// The topic that is handled now.
-    #[serde(serialize_with = "serial::text")]
+    #[serde(serialize_with = "serialize::text")]
     pub topic: TopicName,
     /// The present failure of opening or polling, in words; `None` when all is well.
     pub failure: Option<String>,
@@ -58,36 +58,36 @@ pub struct Inspection {
     /// Partitions held, in order.
     pub partitions: Vec<PartitionView>,
     /// The move of the topic that is under way, if one is.
-    pub moving: Option<MoveView>,
+    pub moving: Option<MigrationView>,
 }
 
 /// A planned move of the topic, as a subscription sees it.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
-pub struct MoveView {
+pub struct MigrationView {
     /// Its id in the registry.
     pub id: String,
     /// How far it is, such as `prepare` or `drain`.
     pub phase: String,
     /// The cluster that the topic leaves.
-    #[serde(serialize_with = "serial::text")]
+    #[serde(serialize_with = "serialize::text")]
     pub from: ClusterName,
     /// The cluster that it goes to.
-    #[serde(serialize_with = "serial::text")]
+    #[serde(serialize_with = "serialize::text")]
     pub to: ClusterName,
     /// What the move waits for here.
-    pub waits_for: MoveWait,
+    pub waits_for: MigrationWait,
     /// The other cluster that the subscription is on for the move; [`Inspection::partitions`] are those of
     /// [`Inspection::cluster`].
-    pub beside: Option<BesideView>,
+    pub beside: Option<SecondaryView>,
 }
 
 /// What a move waits for in one subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "camelCase")]
 #[non_exhaustive]
-pub enum MoveWait {
+pub enum MigrationWait {
     /// Nothing. If the move does not go on, it is for others.
     Nothing,
     /// The cluster that the topic goes to is to be joined.
@@ -95,7 +95,7 @@ pub enum MoveWait {
     /// Messages on the cluster that is left are to be handled.
     Messages {
         /// The partitions that have some.
-        partitions: Vec<Behind>,
+        partitions: Vec<DrainLag>,
     },
 }
 
@@ -103,9 +103,9 @@ pub enum MoveWait {
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
-pub struct BesideView {
+pub struct SecondaryView {
     /// The cluster.
-    #[serde(serialize_with = "serial::text")]
+    #[serde(serialize_with = "serialize::text")]
     pub cluster: ClusterName,
     /// The present failure of opening or polling, in words.
     pub failure: Option<String>,
@@ -137,7 +137,7 @@ pub struct PartitionView {
     /// The message that holds the position.
     pub oldest: Option<OldestView>,
     /// The last failure, while its message is not done.
-    pub trouble: Option<Trouble>,
+    pub trouble: Option<FailingRecord>,
 }
 
 impl PartitionView {
@@ -155,13 +155,13 @@ pub struct OldestView {
     /// Its offset.
     pub offset: i64,
     /// How long ago it was fetched; as JSON `ageMs`, in milliseconds.
-    #[serde(rename = "ageMs", serialize_with = "serial::millis")]
+    #[serde(rename = "ageMs", serialize_with = "serialize::millis")]
     pub age: Duration,
     /// Which attempt at it runs, or failed last; `None` when there was none.
     pub attempt: Option<u32>,
     /// Where messages are ordered by key: the hash of its partition and key, while it runs. The same in one subscription
     /// on one cluster for the same key, another one in each process. As JSON a text of 16 hexadecimal digits.
-    #[serde(serialize_with = "serial::some_hash")]
+    #[serde(serialize_with = "serialize::some_hash")]
     pub key_hash: Option<u64>,
     /// The worker that handles it, counted from 0; `None` while it waits.
     pub worker: Option<usize>,

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use zms_core::route::{ClusterSpec, GroupRoute};
+use zms_core::{metadata::ClusterSpec, routing::route::GroupRoute};
 
 use super::moving::{begins_anew, place_on};
 
@@ -157,8 +157,11 @@ fn remove_cluster(visits: &mut VecDeque<Visit>, route: &GroupRoute) {
 #[cfg(test)]
 pub(super) mod tests {
     use zms_core::{
-        name::{ClusterName, GroupName, TopicName},
-        route::{ChangeId, ConsumeFrom, Source},
+        metadata::{
+            ChangeId, ConsumeFrom,
+            name::{ClusterName, GroupName, TopicName},
+        },
+        routing::route::Source,
     };
 
     use super::*;
@@ -173,7 +176,7 @@ pub(super) mod tests {
             bootstrap: bootstrap.to_owned(),
             kafka_id: kafka_id.map(str::to_owned),
             properties: std::collections::BTreeMap::new(),
-            secrets: zms_core::route::SecretsMark::default(),
+            secrets: zms_core::metadata::SecretsMark::default(),
             changed: ChangeId(1),
         };
         Arc::new(GroupRoute {

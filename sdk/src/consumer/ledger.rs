@@ -6,15 +6,15 @@ use std::{
     time::Duration,
 };
 
-use zms_core::name::ClusterName;
+use zms_core::metadata::name::ClusterName;
 
-use crate::engine::port::{
-    AssignmentListener, ConsumerControl, EngineError, LogRange, Position, Start, TopicMetadata,
+use crate::engine::{
+    AssignmentListener, CommittedOffset, ConsumerControl, EngineError, LogRange, Start, TopicMetadata,
 };
 
 /// The positions of one cluster. They outlive its clients, so that one that is replaced goes on where the last one was.
 #[derive(Debug, Default)]
-pub(super) struct Ledger(Mutex<BTreeMap<i32, Position>>);
+pub(super) struct Ledger(Mutex<BTreeMap<i32, CommittedOffset>>);
 
 /// The ledgers of a subscription. A topic's offsets are another matter on each cluster.
 #[derive(Debug, Default)]
@@ -33,17 +33,17 @@ impl Ledgers {
 }
 
 impl Ledger {
-    pub(super) fn keep(&self, positions: impl IntoIterator<Item = Position>) {
+    pub(super) fn keep(&self, positions: impl IntoIterator<Item = CommittedOffset>) {
         self.lock().extend(positions.into_iter().map(|position| (position.partition, position)));
     }
 
-    fn known(&self, partitions: &[i32]) -> Vec<Position> {
+    fn known(&self, partitions: &[i32]) -> Vec<CommittedOffset> {
         let kept = self.lock();
         partitions.iter().filter_map(|partition| kept.get(partition).cloned()).collect()
     }
 
     // Short: positions are copied in and out.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<i32, Position>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<i32, CommittedOffset>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -67,7 +67,7 @@ impl ConsumerControl for Kept<'_> {
         self.control.seek(partition, start, limit)
     }
 
-    fn commit(&self, positions: &[Position]) -> Result<(), EngineError> {
+    fn commit(&self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
         match self.ledger {
             Some(ledger) => {
                 ledger.keep(positions.iter().cloned());
@@ -77,7 +77,7 @@ impl ConsumerControl for Kept<'_> {
         }
     }
 
-    fn committed(&self, partitions: &[i32], limit: Duration) -> Result<Vec<Position>, EngineError> {
+    fn committed(&self, partitions: &[i32], limit: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
         match self.ledger {
             Some(ledger) => Ok(ledger.known(partitions)),
             None => self.control.committed(partitions, limit),

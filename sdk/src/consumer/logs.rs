@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::engine::port::{ConsumerControl, EngineError, LogRange};
+use crate::engine::{ConsumerControl, EngineError, LogRange};
 
 /// One partition without a leader must not use up the time of all others. Where there is much time, each gets a share.
 const ONE_LIMIT: Duration = Duration::from_secs(2);

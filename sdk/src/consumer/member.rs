@@ -13,9 +13,9 @@ use std::{
 
 use tracing::{debug, info, warn};
 use zms_core::{
-    flow::{Load, Marks},
-    migration::Guest,
-    route::GroupRoute,
+    consumer::backpressure::{Load, Marks},
+    migration::ClusterPlacement,
+    routing::route::GroupRoute,
 };
 
 use super::{
@@ -28,7 +28,7 @@ use super::{
     pool::Pool,
     search::{Inquirer, Search},
 };
-use crate::engine::port::{ConsumerClient, ConsumerControl, EngineError, FailureKind, Records};
+use crate::engine::{ConsumerClient, ConsumerControl, EngineError, FailureKind, Records};
 
 /// How long a poll waits when there is nothing to wait for but messages.
 const IDLE_POLL: Duration = Duration::from_millis(100);
@@ -64,7 +64,7 @@ pub(super) struct Limits {
 pub(super) struct Member {
     pub(super) route: Arc<GroupRoute>,
     /// What it has to do on its cluster.
-    pub(super) place: Guest,
+    pub(super) place: ClusterPlacement,
     /// It came from another cluster.
     pub(super) moved: bool,
     pub(super) holdings: Arc<Holdings>,

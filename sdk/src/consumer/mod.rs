@@ -72,29 +72,47 @@ mod switch;
 mod tags;
 mod throttle;
 
-pub use answer::{UnknownAnswer, ZmsAnswer};
-pub use assignment::Trouble;
-pub use batch::{Batch, IntoOutcomes, Outcomes};
 pub(crate) use configured::Configured;
-pub use control::{SeekError, SeekTo};
-pub use dead_letter::{Buried, BuryError, DeadLetters, Letter};
-pub use delivery::Delivery;
-pub(crate) use enrolment::{Ending, Enrolment, GroupFigures, Membership, Pending, RegistryProbe};
-pub use error::{Fault, NotReady, ShutdownError, SubscribeError};
-pub use health::{Cause, Failure, Health, LastingKind};
-pub use holdings::Behind;
-pub use inspect::{
-    BesideView, Inspection, MoveView, MoveWait, OldestView, PartitionView, PauseReason, State,
-};
-pub use modes::AssignmentStrategy;
+pub(crate) use enrolment::{Ending, Enrolment, GroupMetrics, Membership, Pending, RegistryProbe};
 pub(crate) use moving::Answering;
-pub use outcome::{IntoOutcome, Outcome};
-pub use overrides::{check_overrides, check_overrides_on};
-pub use pool::{Ordering, ResizeError};
-pub use retry::{Exhausted, RetryPolicy};
-pub use stats::Counts;
-pub use subscriber::Subscriber;
 pub(crate) use subscription::Dropped;
-pub use subscription::Subscription;
-pub use supervision::Failures;
-pub use zms_core::route::ConsumeFrom;
+pub use zms_core::metadata::ConsumeFrom;
+
+pub use self::{
+    answer::{UnknownAnswer, ZmsAnswer},
+    batch::{Batch, IntoOutcomes, Outcomes},
+    control::{SeekError, SeekTo},
+    dead_letter::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
+    modes::AssignmentStrategy,
+    outcome::IntoOutcome,
+    pool::{Ordering, ResizeError},
+    retry::Exhausted,
+};
+// Documented at the crate root or in `status`.
+#[doc(hidden)]
+pub use self::{
+    assignment::FailingRecord,
+    delivery::Delivery,
+    error::{Fault, NotReady, ShutdownError, SubscribeError},
+    health::{Cause, Failure, Health, PersistentFailureKind},
+    holdings::DrainLag,
+    inspect::{
+        Inspection, MigrationView, MigrationWait, OldestView, PartitionView, PauseReason, SecondaryView,
+        State,
+    },
+    outcome::Outcome,
+    overrides::{check_overrides, check_overrides_on},
+    retry::RetryPolicy,
+    stats::Counts,
+    subscriber::Subscriber,
+    subscription::Subscription,
+    supervision::Failures,
+};
+
+// Names of version 0.1.0.
+#[doc(hidden)]
+pub use self::{
+    DeadLetter as Letter, DeadLetterCallback as Buried, DeadLetterError as BuryError,
+    DeadLetterSink as DeadLetters, DrainLag as Behind, FailingRecord as Trouble, MigrationView as MoveView,
+    MigrationWait as MoveWait, PersistentFailureKind as LastingKind, SecondaryView as BesideView,
+};

@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zms_core::{
-    name::{ClusterName, GroupName},
-    route::{ConsumeFrom, GroupRoute},
+    metadata::{
+        ConsumeFrom,
+        name::{ClusterName, GroupName},
+    },
+    routing::route::GroupRoute,
 };
 
 use super::{ledger::Ledgers, tags::Tags};
-use crate::engine::port::{Membership, Position};
+use crate::engine::{CommittedOffset, Membership};
 
 /// What a subscription was told about it; the setters with their documentation are on
 /// [`Subscriber`](super::Subscriber).
@@ -122,7 +125,8 @@ impl ModeOptions {
         let ledgers = Ledgers::default();
         for (cluster, offsets) in &self.start_at {
             let cluster = ClusterName::new(cluster).map_err(|error| format!("start_at: {error}"))?;
-            let position = |(&partition, &offset)| Position { partition, offset, metadata: String::new() };
+            let position =
+                |(&partition, &offset)| CommittedOffset { partition, offset, metadata: String::new() };
             ledgers.of(&cluster).keep(offsets.iter().map(position));
         }
         Ok(ledgers)

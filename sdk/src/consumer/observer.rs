@@ -7,8 +7,8 @@ use std::{
 };
 
 use zms_core::{
-    name::{GroupName, TopicName},
-    route::GroupRoute,
+    metadata::name::{GroupName, TopicName},
+    routing::route::GroupRoute,
 };
 
 use super::{
@@ -16,7 +16,7 @@ use super::{
     mode::{Mode, ModeOptions},
     switch::Reading,
 };
-use crate::engine::port::{ClusterAdmin, Engine, EngineError, FailureKind};
+use crate::engine::{ClusterAdmin, Engine, EngineError, FailureKind};
 
 /// Asks about a group's positions and its topic's ends, on connections of its own: on those of a member a question
 /// waits behind a fetch or, while the group is being rebalanced, behind the join that the broker holds open. That wait

@@ -8,10 +8,10 @@ use std::{
 
 use tracing::warn;
 use zms_core::{
-    assignor::{ASSIGNOR_PROPERTY, Negotiation},
     backoff::Backoff,
-    property::{Scope, screen},
-    route::GroupRoute,
+    consumer::assignor::{ASSIGNOR_PROPERTY, Negotiation},
+    metadata::property::{Scope, screen},
+    routing::route::GroupRoute,
 };
 
 use super::{
@@ -28,7 +28,7 @@ use super::{
     search::Inquirer,
     start::StartOffsetPolicy,
 };
-use crate::engine::port::{ConsumerClient, ConsumerSpec, Engine, Membership};
+use crate::engine::{ConsumerClient, ConsumerSpec, Engine, Membership};
 
 /// Between attempts to open a client.
 pub(super) const AGAIN: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));

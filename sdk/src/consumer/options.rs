@@ -8,9 +8,11 @@ use std::{
     time::Duration,
 };
 
-use zms_core::{flow::Load, rate::Rate};
+use zms_core::consumer::{backpressure::Load, rate::Rate};
 
-use super::{DeadLetters, Ordering, RetryPolicy, member::Limits, mode::ModeOptions, switch::DepartureLimits};
+use super::{
+    DeadLetterSink, Ordering, RetryPolicy, member::Limits, mode::ModeOptions, switch::DepartureLimits,
+};
 
 /// librdkafka's default of `max.poll.interval.ms`.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
@@ -47,7 +49,7 @@ pub(super) struct Options {
     pub(super) rate: Option<(u32, u32)>,
     pub(super) retry: RetryPolicy,
     /// In place of the handle's.
-    pub(super) dead_letters: Option<Arc<dyn DeadLetters>>,
+    pub(super) dead_letters: Option<Arc<dyn DeadLetterSink>>,
     pub(super) buffer: Load,
     pub(super) ahead: usize,
     pub(super) batch: usize,

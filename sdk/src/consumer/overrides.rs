@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use zms_core::{
-    property::{
+    metadata::property::{
         Dropped, Scope, check, combination::check_fetch_size, drop_refused, parse_duration, screen, value,
     },
-    route::GroupRoute,
+    routing::route::GroupRoute,
 };
 
 /// The SDK's own names of durations in a group's node, and the properties that they stand for.

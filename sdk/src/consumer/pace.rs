@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use zms_core::backoff::Backoff;
 
-use crate::engine::port::EngineError;
+use crate::engine::EngineError;
 
 /// After failures; keeps a dead broker from holding the poll thread all the time.
 const AGAIN: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
@@ -96,7 +96,7 @@ impl Streak {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::port::FailureKind;
+    use crate::engine::FailureKind;
 
     fn error(kind: FailureKind) -> EngineError {
         EngineError { kind, reason: format!("{kind:?}") }

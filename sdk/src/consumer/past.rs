@@ -7,8 +7,8 @@ use std::{
 };
 
 use zms_core::{
-    name::{ClusterName, TopicName},
-    progress::TopicId,
+    consumer::commit_metadata::TopicId,
+    metadata::name::{ClusterName, TopicName},
 };
 
 use super::delivery::Origin;

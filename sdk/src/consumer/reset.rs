@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use tracing::{debug, warn};
-use zms_core::{
-    progress::{CommitContext, TopicId},
+use zms_core::consumer::{
+    commit_metadata::{CommitContext, TopicId},
     start_offset::{StartNotice, StartOffset, StartQuery},
 };
 
@@ -12,7 +12,7 @@ use super::{
     delivery::Origin,
     holdings::{Holdings, Slot},
 };
-use crate::engine::port::{ConsumerControl, Position};
+use crate::engine::{CommittedOffset, ConsumerControl};
 
 impl Holdings {
     /// Logs and counts the notices of these starts.
@@ -111,7 +111,7 @@ impl Holdings {
         for assignment in self.assignments() {
             let tracker = &assignment.book().tracker;
             records += assignment.known_end().unwrap_or(0).max(tracker.next()).abs_diff(tracker.position());
-            offsets.push(Position {
+            offsets.push(CommittedOffset {
                 partition: assignment.partition,
                 offset: 0,
                 metadata: context.append_to(0, ""),

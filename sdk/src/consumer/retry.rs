@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use zms_core::{
     backoff::Backoff,
-    name::{GroupName, NameError, TopicName},
+    metadata::name::{GroupName, NameError, TopicName},
 };
 
 use super::Outcome;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle};
-use zms_core::route::GroupRoute;
+use zms_core::routing::route::GroupRoute;
 
 use super::itinerary::{is_migrating, same_cluster};
 

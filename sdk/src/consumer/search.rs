@@ -9,10 +9,10 @@ use std::{
 };
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
-use zms_core::start_offset::StartOffset;
+use zms_core::consumer::start_offset::StartOffset;
 
 use super::{alone::AloneClient, holdings::Holdings, ledger::Ledger, pace::Timer};
-use crate::engine::port::{
+use crate::engine::{
     AssignmentListener, ConsumerClient, ConsumerControl, ConsumerSpec, Engine, EngineError, FailureKind,
     Start,
 };

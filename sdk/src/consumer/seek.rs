@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tracing::{info, warn};
-use zms_core::start_offset::StartOffset;
+use zms_core::consumer::start_offset::StartOffset;
 
 use super::{
     control::{SeekError, SeekOrder, SeekTo},
@@ -11,7 +11,7 @@ use super::{
     logs::log_ranges,
     member::{Member, Wish},
 };
-use crate::engine::port::{ConsumerControl, EngineError, FailureKind, LogRange};
+use crate::engine::{ConsumerControl, EngineError, FailureKind, LogRange};
 
 /// Limit on asking the broker where to go on.
 const LIMIT: Duration = Duration::from_secs(2);

@@ -6,14 +6,16 @@ use std::{
 };
 
 use zms_core::{
+    consumer::{
+        commit_metadata::{CommitContext, GroupStart, TopicId},
+        start_offset::{GroupHistory, ObservedCommit, StartOffset, StartQuery},
+    },
+    metadata::ConsumeFrom,
     migration::StartRule,
-    progress::{CommitContext, GroupStart, TopicId},
-    route::ConsumeFrom,
-    start_offset::{CommittedOffset, GroupHistory, StartOffset, StartQuery},
 };
 
 use super::{holdings::Holdings, logs::log_ranges, past::FirstAssignment};
-use crate::engine::port::{ConsumerControl, EngineError, Position};
+use crate::engine::{CommittedOffset, ConsumerControl, EngineError};
 
 /// The inputs that come from the route and the subscription's options.
 #[derive(Debug, Clone, Default)]
@@ -99,7 +101,7 @@ impl Holdings {
                 self.group_history(others, first, topic_id, partition_count)
             }
         };
-        let commits: BTreeMap<i32, &Position> =
+        let commits: BTreeMap<i32, &CommittedOffset> =
             commits.iter().map(|commit| (commit.partition, commit)).collect();
         let (logs, failure) = log_ranges(control, partitions, remaining());
         self.keep_error(failure);
@@ -107,7 +109,7 @@ impl Holdings {
             partition,
             log: log.low..log.high,
             topic_id,
-            committed: commits.get(&partition).map(|commit| CommittedOffset {
+            committed: commits.get(&partition).map(|commit| ObservedCommit {
                 offset: commit.offset,
                 metadata: &commit.metadata,
                 is_explicit: policy.explicit.get(&partition) == Some(&commit.offset),
@@ -128,7 +130,7 @@ impl Holdings {
     /// Derives the history from the group's commits, and passes the group's start on to this client's commits.
     fn group_history<'a>(
         &self,
-        commits: impl Iterator<Item = &'a Position>,
+        commits: impl Iterator<Item = &'a CommittedOffset>,
         first: FirstAssignment,
         topic_id: Option<TopicId>,
         partition_count: Option<i32>,

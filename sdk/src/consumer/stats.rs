@@ -2,7 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-use zms_core::{flow::Load, histogram::Histogram, statistics::Totals};
+use zms_core::{
+    consumer::backpressure::Load,
+    stats::{histogram::Histogram, statistics::Totals},
+};
 
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident),* $(,)?) => {

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::limit::bounded;
+use crate::util::timeout::bounded;
 
 /// A latch with a deadline.
 #[derive(Debug, Default)]

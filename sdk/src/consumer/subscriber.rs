@@ -10,10 +10,10 @@ use std::{
 };
 
 use tokio::sync::watch;
-use zms_core::{name::GroupName, route::GroupRoute};
+use zms_core::{metadata::name::GroupName, routing::route::GroupRoute};
 
 use super::{
-    Batch, DeadLetters, Delivery, IntoOutcome, IntoOutcomes, Ordering, RetryPolicy, SubscribeError,
+    Batch, DeadLetterSink, Delivery, IntoOutcome, IntoOutcomes, Ordering, RetryPolicy, SubscribeError,
     Subscription,
     burial::Burials,
     conduct::Conduct,
@@ -29,7 +29,7 @@ use super::{
     pool::{Batches, Crew, Each, Governor, Plan, Portion, Runner, Tasks, Threads},
     stats::{Gauge, Stats},
 };
-use crate::{engine::port::Engine, limit::bounded};
+use crate::{engine::Engine, util::timeout::bounded};
 
 /// A subscription in the making: options, then a handler.
 #[derive(Debug)]
@@ -133,7 +133,7 @@ impl Subscriber {
     /// What sends dead letters. Default: the [`Zms`](crate::Zms) handle that the subscription was made with, by topic
     /// name as for any message; a subscription made without one has none.
     #[must_use]
-    pub fn dead_letters(mut self, sender: Arc<dyn DeadLetters>) -> Self {
+    pub fn dead_letters(mut self, sender: Arc<dyn DeadLetterSink>) -> Self {
         self.options.dead_letters = Some(sender);
         self
     }

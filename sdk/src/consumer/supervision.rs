@@ -7,10 +7,10 @@ use std::{
 };
 
 use tokio::sync::watch;
-use zms_core::name::ClusterName;
+use zms_core::metadata::name::ClusterName;
 
-use super::health::{Failure, LastingKind};
-use crate::engine::port::{EngineError, FailureKind};
+use super::health::{Failure, PersistentFailureKind};
+use crate::engine::{EngineError, FailureKind};
 
 /// Failures that are kept for receivers.
 const KEPT: usize = 16;
@@ -65,7 +65,13 @@ impl Supervision {
     }
 
     /// Nothing works, for this reason.
-    pub(super) fn fail(&self, kind: LastingKind, cluster: &ClusterName, reason: &str, now: Instant) {
+    pub(super) fn fail(
+        &self,
+        kind: PersistentFailureKind,
+        cluster: &ClusterName,
+        reason: &str,
+        now: Instant,
+    ) {
         let news = self.lock().fail((kind, cluster, reason), now);
         let Some(failure) = news else { return };
         self.told.send_modify(|told| {
@@ -95,19 +101,19 @@ impl Supervision {
     }
 }
 
-fn lasting(kind: FailureKind, lasts: Duration) -> Option<LastingKind> {
+fn lasting(kind: FailureKind, lasts: Duration) -> Option<PersistentFailureKind> {
     match kind {
-        FailureKind::Denied => Some(LastingKind::Denied),
-        FailureKind::Unsuited => Some(LastingKind::Unsuited),
-        FailureKind::Undecodable => Some(LastingKind::Undecodable),
-        FailureKind::UnknownTopic if lasts >= UNKNOWN => Some(LastingKind::UnknownTopic),
+        FailureKind::Denied => Some(PersistentFailureKind::Denied),
+        FailureKind::Unsuited => Some(PersistentFailureKind::Unsuited),
+        FailureKind::Undecodable => Some(PersistentFailureKind::Undecodable),
+        FailureKind::UnknownTopic if lasts >= UNKNOWN => Some(PersistentFailureKind::UnknownTopic),
         _ => None,
     }
 }
 
 impl Present {
     /// Takes a failure in; the failure, when it is to be told.
-    fn fail(&mut self, what: (LastingKind, &ClusterName, &str), now: Instant) -> Option<Failure> {
+    fn fail(&mut self, what: (PersistentFailureKind, &ClusterName, &str), now: Instant) -> Option<Failure> {
         if self.failure.as_ref().is_some_and(|present| is_same(present, what)) {
             return None;
         }
@@ -148,7 +154,7 @@ impl Present {
 }
 
 /// Numbers aside: ports, broker numbers and times in a client's words differ from one report to the next.
-fn is_same(known: &Failure, (kind, cluster, reason): (LastingKind, &ClusterName, &str)) -> bool {
+fn is_same(known: &Failure, (kind, cluster, reason): (PersistentFailureKind, &ClusterName, &str)) -> bool {
     let words = |text: &'_ str| text.chars().filter(|c| !c.is_ascii_digit()).collect::<String>();
     known.kind == kind
         && known.cluster == *cluster
@@ -207,7 +213,7 @@ mod tests {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let fail = |reason: &str, seconds| {
-            supervision.fail(LastingKind::Fatal, &cluster(), reason, at(seconds));
+            supervision.fail(PersistentFailureKind::Fatal, &cluster(), reason, at(seconds));
         };
         fail("broken (after 5ms)", 0);
         fail("broken (after 17ms)", 1);
@@ -239,8 +245,8 @@ mod tests {
         };
         assert_eq!(report(FailureKind::Unreachable, 0), (None, Some("Unreachable".to_owned())));
         assert_eq!(report(FailureKind::UnknownTopic, 5), (None, Some("UnknownTopic".to_owned())));
-        assert_eq!(report(FailureKind::UnknownTopic, 31), (Some(LastingKind::UnknownTopic), None));
-        assert_eq!(report(FailureKind::Denied, 32), (Some(LastingKind::Denied), None));
+        assert_eq!(report(FailureKind::UnknownTopic, 31), (Some(PersistentFailureKind::UnknownTopic), None));
+        assert_eq!(report(FailureKind::Denied, 32), (Some(PersistentFailureKind::Denied), None));
         assert_eq!(told(&mut failures), ["UnknownTopic", "Denied"]);
         supervision.watch(&cluster(), None, start);
         assert_eq!((supervision.present().failure, supervision.present().error), (None, None));
@@ -250,7 +256,7 @@ mod tests {
     fn a_slow_receiver_misses_the_oldest_and_sees_by_the_number_how_many() {
         let supervision = Supervision::default();
         for letter in ('a'..).take(20) {
-            supervision.fail(LastingKind::Refused, &cluster(), &letter.to_string(), Instant::now());
+            supervision.fail(PersistentFailureKind::Refused, &cluster(), &letter.to_string(), Instant::now());
         }
         supervision.end();
         let mut late = supervision.failures();

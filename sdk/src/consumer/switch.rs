@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::engine::port::EngineError;
+use crate::engine::EngineError;
 
 /// Watches the old cluster after the route has changed. Every member watches the positions of the whole group there,
 /// so that none starts on the new cluster while another still handles the old one.
@@ -178,7 +178,7 @@ impl Reading {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::port::FailureKind;
+    use crate::engine::FailureKind;
 
     const LIMITS: DepartureLimits =
         DepartureLimits { stalled: Duration::from_secs(60), unreachable: Duration::from_secs(10) };

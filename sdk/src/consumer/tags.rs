@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{headers::Headers, message::TAG_HEADER};
+use crate::message::{TAG_HEADER, headers::Headers};
 
 /// The tags wanted; never none.
 #[derive(Debug, Clone)]
@@ -25,10 +25,10 @@ impl Tags {
 
 #[cfg(test)]
 mod tests {
-    use zms_core::flow::Load;
+    use zms_core::consumer::backpressure::Load;
 
     use super::*;
-    use crate::engine::port::{Records, RecordsBuilder};
+    use crate::engine::{Records, RecordsBuilder};
 
     fn tagged(tags: &[Option<&str>]) -> Records {
         let mut records = RecordsBuilder::with_capacity(0, Load::default());

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::port::{ConsumerControl, EngineError, LogRange, Position, Start, TopicMetadata};
+use super::{CommittedOffset, ConsumerControl, EngineError, LogRange, Start, TopicMetadata};
 
 /// A client whose questions and orders all go through another control, made for the call.
 pub(crate) trait Controlled {
@@ -28,11 +28,11 @@ impl<T: Controlled> ConsumerControl for T {
         self.control().seek(partition, start, limit)
     }
 
-    fn commit(&self, positions: &[Position]) -> Result<(), EngineError> {
+    fn commit(&self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
         self.control().commit(positions)
     }
 
-    fn committed(&self, partitions: &[i32], limit: Duration) -> Result<Vec<Position>, EngineError> {
+    fn committed(&self, partitions: &[i32], limit: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
         self.control().committed(partitions, limit)
     }
 

@@ -5,9 +5,9 @@ use std::{
     time::Duration,
 };
 
-use zms_core::{migration::Acl, name::TopicName};
+use zms_core::{metadata::name::TopicName, migration::Acl};
 
-use super::port::EngineError;
+use super::EngineError;
 
 /// Inspects a cluster. Every call blocks for up to about its timeout, and changes nothing.
 pub trait Inspector {
@@ -84,7 +84,7 @@ pub struct BrokerGroup {
     /// Assignments may be missing during a rebalance.
     pub is_rebalancing: bool,
     /// By topic and partition.
-    pub offsets: BTreeMap<String, BTreeMap<i32, CommittedOffset>>,
+    pub offsets: BTreeMap<String, BTreeMap<i32, GroupOffset>>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -96,7 +96,7 @@ pub struct BrokerMember {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CommittedOffset {
+pub struct GroupOffset {
     pub offset: i64,
     pub committer: Committer,
 }

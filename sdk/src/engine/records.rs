@@ -3,9 +3,9 @@
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use zms_core::flow::Load;
+use zms_core::consumer::backpressure::Load;
 
-use crate::headers::{HeaderTable, Headers};
+use crate::message::headers::{HeaderTable, Headers};
 
 /// Records of one partition that follow one another in its log, in one piece of memory: a record costs no allocation of
 /// its own.

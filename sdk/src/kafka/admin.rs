@@ -14,9 +14,11 @@ use rdkafka::{
     client::{Client, DefaultClientContext},
 };
 use zms_core::{
+    metadata::{
+        ClusterSpec,
+        name::{GroupName, TopicName},
+    },
     migration::Access,
-    name::{GroupName, TopicName},
-    route::ClusterSpec,
 };
 
 use super::{
@@ -25,17 +27,17 @@ use super::{
     control,
     end_offsets::end_offsets,
     error::{coded, deadline, failure, reported},
-    log_range::log_ranges,
-    moving::has_messages,
-    native::{
+    ffi::{
         self, AdminClient, ConfigEntry, Consumer, ErrorCode, PartitionMetadata, Resource, describe_configs,
         group_positions, may_describe_cluster, set_group_positions, topic_acls,
     },
+    log_range::log_ranges,
+    migration::has_messages,
     tokens::{Tokens, Wallet, are_wanted},
 };
-use crate::engine::port::{
-    BrokerSettings, ClusterAdmin, EngineError, FailureKind, GroupDescription, GroupMember, LogRange,
-    NewTopic, OpenError, Position, TopicInfo,
+use crate::engine::{
+    BrokerSettings, ClusterAdmin, CommittedOffset, EngineError, FailureKind, GroupDescription, GroupMember,
+    LogRange, NewTopic, OpenError, TopicInfo,
 };
 
 /// The timeout of the first attempt at a group request.
@@ -184,7 +186,7 @@ impl KafkaAdmin {
 impl ClusterAdmin for KafkaAdmin {
     fn cluster_id(&self, limit: Duration) -> Result<String, EngineError> {
         self.request(limit, |client, left| {
-            native::cluster_id(client, left).ok_or_else(|| {
+            ffi::cluster_id(client, left).ok_or_else(|| {
                 let reason = format!("cluster {} did not tell its id in time", self.cluster.name);
                 failure(FailureKind::Unreachable, reason)
             })
@@ -200,7 +202,7 @@ impl ClusterAdmin for KafkaAdmin {
         let left = || deadline.saturating_duration_since(Instant::now());
         let create = |topic: &NewTopic| {
             self.request(left(), |client, left| {
-                native::create_topic(client, topic, false, left).map_err(|error| {
+                ffi::create_topic(client, topic, false, left).map_err(|error| {
                     let error = reported(&error);
                     failure(error.kind, format!("topic {}: {error}", topic.topic))
                 })
@@ -238,7 +240,7 @@ impl ClusterAdmin for KafkaAdmin {
 
     fn broker_settings(&self, limit: Duration) -> Result<Vec<BrokerSettings>, EngineError> {
         let deadline = deadline(limit);
-        let brokers = self.request(limit, |client, left| native::broker_ids(client, left).map_err(coded))?;
+        let brokers = self.request(limit, |client, left| ffi::broker_ids(client, left).map_err(coded))?;
         // All are asked before the first is waited for: each answers for itself.
         let left = deadline.saturating_duration_since(Instant::now());
         let ask = |id| (id, describe_configs(self.client(), Resource::Broker(id), None, left));
@@ -291,7 +293,7 @@ impl ClusterAdmin for KafkaAdmin {
         group: &GroupName,
         topic: &TopicName,
         limit: Duration,
-    ) -> Result<Vec<Position>, EngineError> {
+    ) -> Result<Vec<CommittedOffset>, EngineError> {
         let deadline = deadline(limit);
         let partitions = self.known(topic, limit)?.partitions;
         let mut list = TopicPartitionList::new();
@@ -319,7 +321,7 @@ impl ClusterAdmin for KafkaAdmin {
         &self,
         group: &GroupName,
         topic: &TopicName,
-        positions: &[Position],
+        positions: &[CommittedOffset],
         limit: Duration,
     ) -> Result<(), EngineError> {
         let list = control::positions_list(topic.as_str(), positions)?;
@@ -334,7 +336,7 @@ impl ClusterAdmin for KafkaAdmin {
         timeout: Duration,
     ) -> Result<Option<GroupDescription>, EngineError> {
         self.group_request(timeout, |client, left| {
-            native::describe_protocol(client, group.as_str(), left).map(Some).map_err(coded)
+            ffi::describe_protocol(client, group.as_str(), left).map(Some).map_err(coded)
         })
     }
 
@@ -345,7 +347,7 @@ impl ClusterAdmin for KafkaAdmin {
         limit: Duration,
     ) -> Result<Vec<GroupMember>, EngineError> {
         self.group_request(limit, |client, left| {
-            native::describe_group(client, group.as_str(), Some(topic.as_str()), left).map_err(coded)
+            ffi::describe_group(client, group.as_str(), Some(topic.as_str()), left).map_err(coded)
         })
     }
 }
@@ -369,7 +371,7 @@ pub(super) fn topic_info<C: ClientContext>(
     topic: &str,
     limit: Duration,
 ) -> Result<Option<TopicInfo>, EngineError> {
-    match native::topic_partitions(client, topic, limit) {
+    match ffi::topic_partitions(client, topic, limit) {
         Ok(partitions) => Ok(Some(info(&partitions))),
         Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC) => Ok(None),
         Err(code) => Err(EngineError { reason: format!("topic {topic}: {code}"), ..coded(code) }),

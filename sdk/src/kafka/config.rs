@@ -8,12 +8,12 @@ use rdkafka::{
     config::{FromClientConfigAndContext, RDKafkaLogLevel},
     error::KafkaError,
 };
-use zms_core::{property::combination::FETCH_OVERHEAD, route::ClusterSpec};
+use zms_core::metadata::{ClusterSpec, property::combination::FETCH_OVERHEAD};
 
 use super::{connection::ConnectionMonitor, features};
 use crate::{
-    engine::port::{ConsumerSpec, OpenError, ProducerSpec},
-    secret,
+    config::secret,
+    engine::{ConsumerSpec, OpenError, ProducerSpec},
 };
 
 /// How long a fetcher rests that finds its queue full. librdkafka's default of 1 s makes it stand still with every

@@ -12,9 +12,9 @@ use rdkafka::client::{Client, ClientContext};
 
 use super::{
     error::{deadline, failure},
-    native::{self, ClientError, ErrorCode},
+    ffi::{self, ClientError, ErrorCode},
 };
-use crate::engine::port::{EngineError, FailureKind};
+use crate::engine::{EngineError, FailureKind};
 
 /// Time for the client to try the other bootstrap servers after one has rejected it.
 const GRACE: Duration = Duration::from_secs(1);
@@ -68,7 +68,7 @@ impl ConnectionMonitor {
     /// The reason to fail requests early: a broker rejects the client, and none has ever accepted it.
     pub(super) fn rejection<C: ClientContext>(&self, client: &Client<C>) -> Option<EngineError> {
         self.errors().first_rejected.filter(|first| first.elapsed() >= GRACE)?;
-        if native::cluster_id(client, Duration::ZERO).is_some() {
+        if ffi::cluster_id(client, Duration::ZERO).is_some() {
             return None;
         }
         recent(self.errors().rejection.as_ref()).map(|reason| failure(FailureKind::Denied, reason))
@@ -83,7 +83,7 @@ impl ConnectionMonitor {
         poll: impl Fn(),
     ) -> Result<Duration, EngineError> {
         let deadline = deadline(timeout);
-        while self.has_handshake && native::cluster_id(client, Duration::ZERO).is_none() {
+        while self.has_handshake && ffi::cluster_id(client, Duration::ZERO).is_none() {
             poll();
             if let Some(rejection) = self.rejection(client) {
                 return Err(rejection);

@@ -21,20 +21,17 @@ use super::{
     control::{Control, offset_of},
     error::{coded, deadline, fatal, reported},
     fetch_error::FetchError,
+    ffi::{self, ClientError, Consumer, ErrorCode, Rebalance, RebalanceHandler, WatchedQueue},
     intake::{Doorbell, Intake},
     leaving::leave,
     logging::ClientLog,
-    native::{self, ClientError, Consumer, ErrorCode, Rebalance, RebalanceHandler, WatchedQueue},
     record::next_records,
     tokens::{Tokens, Wallet},
     topic_id::{TopicIdLookup, TopicIdMonitor},
 };
 use crate::engine::{
-    controlled::Controlled,
-    port::{
-        self, AssignmentListener, ConsumerClient, ConsumerSpec, EngineError, FailureKind, OpenError,
-        Position, Records, Start, TopicId,
-    },
+    self, AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError, FailureKind,
+    OpenError, Records, Start, TopicId, controlled::Controlled,
 };
 
 /// A subscribed consumer.
@@ -71,7 +68,7 @@ impl KafkaConsumer {
             topic_ids: TopicIdLookup::default(),
             rebalanced,
             closing: AtomicBool::new(false),
-            says_goodbye: spec.membership == port::Membership::Group
+            says_goodbye: spec.membership == engine::Membership::Group
                 && !spec.properties.iter().any(|(name, value)| {
                     name == "group.instance.id"
                         || name == "group.protocol" && value.eq_ignore_ascii_case("consumer")
@@ -81,7 +78,7 @@ impl KafkaConsumer {
         let native: Consumer<Membership> = settings.open(membership)?;
         let events = WatchedQueue::of_events(native.client(), bell)
             .ok_or_else(|| settings.unusable("the client has no group"))?;
-        if spec.membership == port::Membership::Group {
+        if spec.membership == engine::Membership::Group {
             native
                 .subscribe(&topic)
                 .map_err(|code| settings.unusable(&format!("cannot subscribe: {code}")))?;
@@ -117,7 +114,7 @@ impl KafkaConsumer {
     fn told(&self, error: &ClientError) -> EngineError {
         self.native.context().log.error(error);
         let told = self.monitor.record(error).unwrap_or_else(|| reported(error));
-        let cause = native::fatal_error(self.native.client()).filter(|_| told.kind == FailureKind::Fatal);
+        let cause = ffi::fatal_error(self.native.client()).filter(|_| told.kind == FailureKind::Fatal);
         cause.map_or(told, |(code, words)| fatal(code, &words))
     }
 
@@ -200,15 +197,15 @@ impl ConsumerClient for KafkaConsumer {
 
     fn refresh_partitions(&mut self, timeout: Duration) -> Result<(), EngineError> {
         // librdkafka checks the subscription only against a response that lists all topics, as this one does.
-        native::broker_ids(self.native.client(), timeout).map(drop).map_err(coded)
+        ffi::broker_ids(self.native.client(), timeout).map(drop).map_err(coded)
     }
 
     fn known_end(&self, partition: i32) -> Option<i64> {
-        native::known_log_end(self.native.client(), &self.topic, partition)
+        ffi::known_log_end(self.native.client(), &self.topic, partition)
     }
 
     fn known_start(&self, partition: i32) -> Option<i64> {
-        native::known_log_start(self.native.client(), &self.topic, partition)
+        ffi::known_log_start(self.native.client(), &self.topic, partition)
     }
 
     fn known_topic_id(&self) -> Option<TopicId> {
@@ -221,12 +218,10 @@ impl ConsumerClient for KafkaConsumer {
         if !self.native.context().intake.is_drained(partition) {
             return None;
         }
-        native::position(self.native.client(), &self.topic, partition)
-            .max(start)
-            .filter(|offset| *offset <= end)
+        ffi::position(self.native.client(), &self.topic, partition).max(start).filter(|offset| *offset <= end)
     }
 
-    fn begin_commit(&mut self, positions: &[Position]) -> Result<(), EngineError> {
+    fn begin_commit(&mut self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
         self.control().begin_commit(positions)
     }
 
@@ -310,7 +305,7 @@ impl ClientContext for Membership {
 
 impl RebalanceHandler for Membership {
     fn rebalance(&self, consumer: &Consumer<Self>, event: Rebalance, list: &mut TopicPartitionList) {
-        let partitions: Vec<i32> = native::entries(list).iter().map(|entry| entry.partition).collect();
+        let partitions: Vec<i32> = ffi::entries(list).iter().map(|entry| entry.partition).collect();
         let done = if event == Rebalance::Assign {
             self.assign(consumer, list, &partitions)
         } else {

@@ -7,12 +7,12 @@ use rdkafka::{Offset, TopicPartitionList};
 use super::{
     consumer::Membership,
     error::{coded, failure, translated},
+    ffi::{Consumer, ErrorCode, ListEntry, RebalanceHandler},
     intake::Unparked,
     log_range::known_log_ranges,
-    native::{Consumer, ErrorCode, ListEntry, RebalanceHandler},
 };
-use crate::engine::port::{
-    ConsumerControl, EngineError, FailureKind, LogRange, Position, Start, TopicMetadata,
+use crate::engine::{
+    CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, Start, TopicMetadata,
 };
 
 /// How long a commit waits for the broker's answer. It may still succeed after that. Short, as the client is not polled
@@ -88,7 +88,7 @@ impl<'a> Control<'a> {
         list
     }
 
-    pub(super) fn begin_commit(&self, positions: &[Position]) -> Result<(), EngineError> {
+    pub(super) fn begin_commit(&self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
         self.consumer.commits().begin(self.consumer.client(), positions_list(self.topic, positions)?);
         Ok(())
     }
@@ -121,7 +121,7 @@ impl ConsumerControl for Control<'_> {
         Ok(())
     }
 
-    fn commit(&self, positions: &[Position]) -> Result<(), EngineError> {
+    fn commit(&self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
         if positions.is_empty() {
             return Ok(());
         }
@@ -129,7 +129,7 @@ impl ConsumerControl for Control<'_> {
         ended(self.topic, self.consumer.commits().commit(self.consumer.client(), &offsets, COMMIT_LIMIT))
     }
 
-    fn committed(&self, partitions: &[i32], limit: Duration) -> Result<Vec<Position>, EngineError> {
+    fn committed(&self, partitions: &[i32], limit: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
         committed(self.consumer.committed(&mut self.list(partitions), limit).map_err(coded)?)
     }
 
@@ -168,7 +168,10 @@ pub(super) fn offset_of(start: Start) -> Offset {
 }
 
 /// Positions of a topic as the library wants them.
-pub(super) fn positions_list(topic: &str, positions: &[Position]) -> Result<TopicPartitionList, EngineError> {
+pub(super) fn positions_list(
+    topic: &str,
+    positions: &[CommittedOffset],
+) -> Result<TopicPartitionList, EngineError> {
     let mut list = TopicPartitionList::with_capacity(positions.len());
     for position in positions {
         let mut entry = list.add_partition(topic, position.partition);
@@ -214,14 +217,14 @@ pub(super) fn offsets_for_times<C: RebalanceHandler>(
 }
 
 /// Committed positions, as they were answered; partitions without one are left out.
-pub(super) fn committed(entries: Vec<ListEntry>) -> Result<Vec<Position>, EngineError> {
+pub(super) fn committed(entries: Vec<ListEntry>) -> Result<Vec<CommittedOffset>, EngineError> {
     let mut positions = Vec::with_capacity(entries.len());
     for entry in entries {
         if entry.error != ErrorCode::NO_ERROR {
             return Err(coded(entry.error));
         }
         if entry.offset >= 0 {
-            positions.push(Position {
+            positions.push(CommittedOffset {
                 partition: entry.partition,
                 offset: entry.offset,
                 metadata: entry.metadata,

@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use rdkafka::{TopicPartitionList, client::Client};
-use zms_core::name::TopicName;
+use zms_core::metadata::name::TopicName;
 
 use super::{
     error::{coded, failure},
-    native::{self, End, ErrorCode},
+    ffi::{self, End, ErrorCode},
 };
-use crate::engine::port::{EngineError, FailureKind};
+use crate::engine::{EngineError, FailureKind};
 
 /// Partitions per `ListOffsets` call. librdkafka merges the responses in quadratic time.
 const BATCH: usize = 1000;
@@ -35,7 +35,7 @@ pub(super) fn end_offsets(
         for (topic, partition) in batch {
             list.add_partition(topic, *partition);
         }
-        match native::ask_log_ends(client, list, End::High, timeout).and_then(native::LogEnds::by_topic) {
+        match ffi::ask_log_ends(client, list, End::High, timeout).and_then(ffi::LogEnds::by_topic) {
             Ok(entries) => found.extend(entries.into_iter().map(|(topic, it)| ((topic, it.partition), it))),
             // No partition of this batch has a leader.
             Err(ErrorCode::NO_ENT) => {}
@@ -60,7 +60,7 @@ fn partition_counts<'a>(
     topics: &'a [TopicName],
     timeout: Duration,
 ) -> Result<BTreeMap<&'a str, Result<i32, EngineError>>, EngineError> {
-    let all = (topics.len() > BY_NAME).then(|| native::partition_counts(client, timeout));
+    let all = (topics.len() > BY_NAME).then(|| ffi::partition_counts(client, timeout));
     let all = all.transpose().map_err(coded)?;
     let mut counts = BTreeMap::new();
     for topic in topics.iter().map(TopicName::as_str) {
@@ -70,7 +70,7 @@ fn partition_counts<'a>(
                 let reason = format!("topic {topic} does not exist, or this identity lacks Describe on it");
                 Err(failure(FailureKind::UnknownTopic, reason))
             }
-            None => match native::topic_partitions(client, topic, timeout).map_err(coded) {
+            None => match ffi::topic_partitions(client, topic, timeout).map_err(coded) {
                 Err(error) if error.kind == FailureKind::Unreachable => return Err(error),
                 result => result.map(|partitions| i32::try_from(partitions.len()).unwrap_or(i32::MAX)),
             },

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
-use super::native::{ClientError, ErrorCode};
-use crate::engine::port::{EngineError, FailureKind};
+use super::ffi::{ClientError, ErrorCode};
+use crate::engine::{EngineError, FailureKind};
 
 /// The kind of a failure, as far as decisions depend on it.
 pub(super) fn kind_of(code: ErrorCode) -> FailureKind {

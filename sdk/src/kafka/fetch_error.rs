@@ -2,9 +2,9 @@
 
 use super::{
     error::{failure, kind_of},
-    native::{ErrorCode, MessageRef},
+    ffi::{ErrorCode, MessageRef},
 };
-use crate::engine::port::{EngineError, FailureKind};
+use crate::engine::{EngineError, FailureKind};
 
 pub(super) struct FetchError {
     pub(super) partition: i32,

@@ -8,12 +8,11 @@ use super::{
     admin::drop_in_background,
     config::Settings,
     error::{coded, deadline, failure, reported},
-    native::{self, Consumer, ErrorCode},
+    ffi::{self, Consumer, ErrorCode},
     tokens::Tokens,
 };
 use crate::engine::{
-    inspect::Committer,
-    port::{ConsumerSpec, EngineError, FailureKind, GroupDescription, OpenError},
+    ConsumerSpec, EngineError, FailureKind, GroupDescription, OpenError, inspect::Committer,
 };
 
 const CONNECT_POLL: Duration = Duration::from_millis(20);
@@ -42,14 +41,14 @@ fn request(
     let (client, deadline) = (consumer.client(), deadline(timeout));
     let left = || deadline.saturating_duration_since(Instant::now());
     // A subscription waits for this request before it opens the client that reports connection errors.
-    while left() > timeout / 2 && native::cluster_id(client, CONNECT_POLL).is_none() {
+    while left() > timeout / 2 && ffi::cluster_id(client, CONNECT_POLL).is_none() {
         if let Some(error) = consumer.errors().find(|error| error.code == ErrorCode::ALL_BROKERS_DOWN) {
             return Err(reported(&error));
         }
     }
-    let mut description = native::describe_protocol(client, group, left()).map_err(coded)?;
+    let mut description = ffi::describe_protocol(client, group, left()).map_err(coded)?;
     if description.consumers() == 0
-        && let Ok(group) = native::inspect_group(client, group, left())
+        && let Ok(group) = ffi::inspect_group(client, group, left())
     {
         let mut offsets = group.offsets.values().flat_map(|partitions| partitions.values());
         description.has_foreign_offsets =

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use zms_core::route::ClusterSpec;
+use zms_core::metadata::ClusterSpec;
 
 use super::{admin::KafkaAdmin, tokens::Tokens};
-use crate::engine::port::{ClusterAdmin, OpenError};
+use crate::engine::{ClusterAdmin, OpenError};
 
 /// How long a cluster is asked who it is.
 const LIMIT: Duration = Duration::from_secs(3);

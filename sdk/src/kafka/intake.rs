@@ -20,10 +20,10 @@ use rdkafka::client::{Client, ClientContext};
 
 use super::{
     fetch_error::FetchError,
-    native::{Messages, Wake, WatchedQueue},
+    ffi::{Messages, Wake, WatchedQueue},
     record::next_records,
 };
-use crate::engine::port::{Records, Start};
+use crate::engine::{Records, Start};
 
 /// How long a partition keeps what was fetched ahead although it must not flow. Longer than fast handlers need to make
 /// room, and short against the time in which slow ones use up what is fetched again.

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use super::{
     admin::topic_info,
     consumer::Membership,
-    native::{self, Consumer},
+    ffi::{self, Consumer},
 };
 
 /// How long the client is served before it is looked at again.
@@ -32,8 +32,8 @@ pub(super) fn leave(consumer: &Consumer<Membership>, topic: &str) {
     let begun = Instant::now();
     let mut has_asked = false;
     let mut next_look = begun + BRIEF;
-    while begun.elapsed() < LIMIT && native::fatal_error(consumer.client()).is_none() {
-        match (native::is_member(consumer.client()), has_asked) {
+    while begun.elapsed() < LIMIT && ffi::fatal_error(consumer.client()).is_none() {
+        match (ffi::is_member(consumer.client()), has_asked) {
             (true, false) => {
                 consumer.unsubscribe();
                 has_asked = true;

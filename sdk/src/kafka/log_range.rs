@@ -9,9 +9,9 @@ use rdkafka::{
 
 use super::{
     error::{coded, failure},
-    native::{self, End, ErrorCode, LogEnds},
+    ffi::{self, End, ErrorCode, LogEnds},
 };
-use crate::engine::port::{EngineError, FailureKind, LogRange};
+use crate::engine::{EngineError, FailureKind, LogRange};
 
 /// The logs of these partitions, in this order.
 pub(super) fn log_ranges<C: ClientContext>(
@@ -40,7 +40,7 @@ pub(super) fn log_ends<C: ClientContext, const N: usize>(
     (kinds, limit): ([End; N], Duration),
 ) -> Result<[Vec<i64>; N], EngineError> {
     // All are asked before the first is waited for.
-    let asked = kinds.map(|end| native::ask_log_ends(client, list_of(topic, partitions), end, limit));
+    let asked = kinds.map(|end| ffi::ask_log_ends(client, list_of(topic, partitions), end, limit));
     let mut found = [const { Vec::new() }; N];
     for (ends, asked) in found.iter_mut().zip(asked) {
         let mut failure = None;
@@ -63,7 +63,7 @@ pub(super) fn known_log_ranges<C: ClientContext>(
 ) -> Result<(BTreeMap<i32, LogRange>, Option<EngineError>), EngineError> {
     let ask = |end| {
         let list = list_of(topic, partitions);
-        native::ask_log_ends(client, list, end, limit).map_err(|code| named(topic, None, code))
+        ffi::ask_log_ends(client, list, end, limit).map_err(|code| named(topic, None, code))
     };
     let (low, high) = (ask(End::Low)?, ask(End::High)?);
     let (mut failure, mut ranges) = (None, BTreeMap::new());

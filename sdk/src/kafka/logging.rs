@@ -9,7 +9,7 @@ use std::{
 
 use rdkafka::config::RDKafkaLogLevel;
 
-use super::native::ClientError;
+use super::ffi::ClientError;
 
 const WINDOW: Duration = Duration::from_secs(60);
 /// Kinds are librdkafka's facilities and error codes, a few dozen; more than this share one entry.

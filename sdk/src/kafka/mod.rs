@@ -16,14 +16,14 @@ mod end_offsets;
 mod error;
 mod features;
 mod fetch_error;
+pub(crate) mod ffi;
 mod group;
 mod identity;
 mod intake;
 mod leaving;
 mod log_range;
 mod logging;
-mod moving;
-pub(crate) mod native;
+mod migration;
 mod probe;
 mod producer;
 mod record;
@@ -35,20 +35,18 @@ mod topic_id;
 
 use std::{error::Error, sync::Arc, time::Duration};
 
-use zms_core::{
+use zms_core::metadata::{
+    ClusterSpec,
     name::{ClusterName, TopicName},
-    route::ClusterSpec,
 };
 
 pub use self::tokens::Token;
 use self::tokens::Tokens;
 
 use crate::engine::{
-    moving::{HistoryCopier, MoveClient, MoveEngine},
-    port::{
-        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError,
-        GroupDescription, OpenError, ProducerClient, ProducerSpec,
-    },
+    AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, GroupDescription,
+    OpenError, ProducerClient, ProducerSpec,
+    migration::{HistoryCopier, MigrationClient, MigrationEngine},
 };
 
 /// Kafka through librdkafka. Clients opened by it are independent of one another.
@@ -134,18 +132,18 @@ impl Engine for KafkaEngine {
     }
 }
 
-impl MoveEngine for KafkaEngine {
+impl MigrationEngine for KafkaEngine {
     fn history_copier(
         &self,
         topic: &TopicName,
         source: &ClusterSpec,
         target: &ClusterSpec,
     ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
-        Ok(Some(Box::new(moving::KafkaCopier::new(topic, source, target, &self.tokens)?)))
+        Ok(Some(Box::new(migration::KafkaCopier::new(topic, source, target, &self.tokens)?)))
     }
 
-    fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MoveClient>, OpenError> {
-        Ok(Arc::new(moving::KafkaMoves::open(cluster, &self.tokens)?))
+    fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MigrationClient>, OpenError> {
+        Ok(Arc::new(migration::KafkaMoves::open(cluster, &self.tokens)?))
     }
 }
 

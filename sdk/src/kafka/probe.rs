@@ -9,10 +9,10 @@ use super::{
     config::Settings,
     control,
     error::{coded, deadline, failure},
-    native::{self, Consumer},
+    ffi::{self, Consumer},
     tokens::Tokens,
 };
-use crate::engine::port::{ConsumerSpec, EngineError, FailureKind, Membership, OpenError};
+use crate::engine::{ConsumerSpec, EngineError, FailureKind, Membership, OpenError};
 
 pub(super) fn consumer(spec: &ConsumerSpec, tokens: &Tokens, timeout: Duration) -> Result<(), EngineError> {
     let settings = Settings::consumer(spec).map_err(|error| refused(&error))?.without_logs();
@@ -37,7 +37,7 @@ fn check_cluster(
     let ConsumerSpec { cluster, topic, .. } = spec;
     let info = topic_info(consumer.client(), topic.as_str(), left())?;
     if let Some(stated) = cluster.kafka_id.clone()
-        && let Some(found) = native::cluster_id(consumer.client(), left()).filter(|found| *found != stated)
+        && let Some(found) = ffi::cluster_id(consumer.client(), left()).filter(|found| *found != stated)
     {
         return Err(refused(&OpenError::OtherCluster { cluster: cluster.name.to_string(), stated, found }));
     }

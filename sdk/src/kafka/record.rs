@@ -1,9 +1,9 @@
 //! Messages of librdkafka as records of the port.
 
-use zms_core::flow::Load;
+use zms_core::consumer::backpressure::Load;
 
-use super::native::MessageRef;
-use crate::engine::port::{Records, RecordsBuilder};
+use super::ffi::MessageRef;
+use crate::engine::{Records, RecordsBuilder};
 
 /// Copies the next of `messages`, all of one partition, out of librdkafka's memory, so that they can be released at
 /// once: a consumer cannot close while any of its messages lives.

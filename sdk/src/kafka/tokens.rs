@@ -10,9 +10,9 @@ use std::{
 };
 
 use rdkafka::client::{Client, ClientContext, OAuthToken};
-use zms_core::{name::ClusterName, route::ClusterSpec};
+use zms_core::metadata::{ClusterSpec, name::ClusterName};
 
-use super::native;
+use super::ffi;
 
 /// What a client shows a cluster whose `sasl.mechanism` is `OAUTHBEARER`. Its value is never shown in logs or errors.
 #[derive(Clone)]
@@ -123,7 +123,7 @@ impl Wallet {
 
     /// Gives a client a token that nobody polls for its wishes.
     pub(super) fn provide<C: ClientContext>(&self, client: &Client<C>) {
-        native::give_token(client, self.token());
+        ffi::give_token(client, self.token());
     }
 }
 

@@ -11,14 +11,14 @@ use std::{
 };
 
 use rdkafka::client::{Client, ClientContext};
-use zms_core::progress::TopicId;
+use zms_core::consumer::commit_metadata::TopicId;
 
 use super::{
     error::{self, coded},
+    ffi::{ErrorCode, TopicIdRequest, TopicOverview, known_log_end, topic_overview},
     intake::Intake,
-    native::{ErrorCode, TopicIdRequest, TopicOverview, known_log_end, topic_overview},
 };
-use crate::engine::port::{EngineError, TopicMetadata};
+use crate::engine::{EngineError, TopicMetadata};
 
 const REQUEST_INTERVAL: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

@@ -17,14 +17,14 @@ use tokio::{
     task::JoinHandle,
     time::{Instant, timeout_at},
 };
-use zms_core::{name::ClusterName, route::ClusterSpec};
+use zms_core::metadata::{ClusterSpec, name::ClusterName};
 
 use super::{
     hurry::{Impatient, Urgency},
     stats::{ClientStats, Counters},
     waits::{ClientMeter, WaitTimes},
 };
-use crate::engine::port::{Engine, OpenError, ProducerClient, ProducerSpec};
+use crate::engine::{Engine, OpenError, ProducerClient, ProducerSpec};
 
 /// What makes two topics share a client.
 #[derive(Clone)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zms_core::input::keyword;
+use zms_core::metadata::input::keyword;
 
 use super::ProducerOptions;
 use crate::config::Key;

@@ -3,12 +3,12 @@
 use std::{fmt, io, time::Duration};
 
 use zms_core::{
-    name::{ClusterName, TopicName},
-    pool::Cause as FullCause,
+    metadata::name::{ClusterName, TopicName},
+    producer::pool::Cause as FullCause,
 };
 
 use crate::{
-    engine::port::{EngineError, FailureKind},
+    engine::{EngineError, FailureKind},
     message::Message,
     routing::ResolveError,
 };

@@ -12,10 +12,11 @@ use std::{
 
 use tokio::time::Instant;
 use zms_core::{
-    histogram::{Histogram, Run},
-    meta::StatisticsLogger,
-    name::TopicName,
-    statistics::{Distribution, Scale, Sends, Totals},
+    metadata::{StatisticsLogger, name::TopicName},
+    stats::{
+        histogram::{Histogram, Run},
+        statistics::{Distribution, Scale, Sends, Totals},
+    },
 };
 
 use super::{topic::Topic, waits::micros};
@@ -23,7 +24,7 @@ use crate::message::Message;
 
 /// What a topic's sends have come to.
 #[derive(Debug)]
-pub(crate) struct TopicFigures {
+pub(crate) struct TopicMetrics {
     pub(crate) topic: TopicName,
     pub(crate) logger: StatisticsLogger,
     /// When counting began.
@@ -95,10 +96,10 @@ impl Figures {
 
 impl Topic {
     /// `None` where nothing was sent, and nowhere to.
-    pub(super) fn figures(&self) -> Option<TopicFigures> {
+    pub(super) fn figures(&self) -> Option<TopicMetrics> {
         let active = self.active.load();
         let route = &active.as_ref()?.route;
-        Some(TopicFigures {
+        Some(TopicMetrics {
             topic: self.name.clone(),
             logger: route.statistics.clone(),
             began: self.figures.began,

@@ -5,7 +5,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use tokio::time::Instant;
-use zms_core::hold::Held;
+use zms_core::producer::hold::Held;
 
 use super::{
     flush::CompletionGuard,

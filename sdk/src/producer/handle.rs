@@ -9,8 +9,8 @@ use std::{
 use bytes::Bytes;
 use tokio::sync::oneshot;
 use zms_core::{
-    name::{ClusterName, TopicName},
-    pool::{Bound, Level},
+    metadata::name::{ClusterName, TopicName},
+    producer::pool::{Bound, Level},
 };
 
 use super::{
@@ -24,7 +24,7 @@ use super::{
     topic::{Denied, Topic},
 };
 use crate::{
-    engine::port::{COPIED, FailureKind},
+    engine::{COPIED, FailureKind},
     message::{Message, Receipt},
     trace,
 };

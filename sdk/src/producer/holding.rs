@@ -8,8 +8,8 @@ use std::{
 
 use tokio::time::{Instant, sleep_until};
 use zms_core::{
-    hold::{Held, HoldQueue},
-    name::ClusterName,
+    metadata::name::ClusterName,
+    producer::hold::{Held, HoldQueue},
 };
 
 use super::{
@@ -22,7 +22,7 @@ use super::{
     topic::{Active, Topic},
     waits::micros,
 };
-use crate::{limit::bounded, message::Message};
+use crate::{message::Message, util::timeout::bounded};
 
 /// Sends held back, and why. The gate's hold bit changes under this lock only.
 pub(super) struct Holding {

@@ -15,7 +15,7 @@ use std::{
 
 use futures_util::FutureExt as _;
 use tokio::{runtime::Handle, time::sleep};
-use zms_core::pool::Cause;
+use zms_core::producer::pool::Cause;
 
 use super::{Producer, clients::Slot, waits::Wait};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zms_core::property::{Scope, screen, value};
+use zms_core::metadata::property::{Scope, screen, value};
 
 use super::{
     config_error::{ProducerConfigError, invalid},

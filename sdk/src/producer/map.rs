@@ -6,7 +6,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use zms_core::name::TopicName;
+use zms_core::metadata::name::TopicName;
 
 use super::topic::Topic;
 

@@ -187,7 +187,7 @@ impl io::Write for Writer<'_> {
 mod tests {
     use std::time::Duration;
 
-    use zms_core::pool::{Percent, Shares};
+    use zms_core::producer::pool::{Percent, Shares};
 
     use super::*;
     use crate::producer::room::Pool;

@@ -46,17 +46,27 @@ mod wish;
 mod written;
 
 pub(crate) use blocking::may_block;
-pub use config_error::ProducerConfigError;
 pub(crate) use configured::KEYS;
-pub use error::{Returned, SendError, SendOutcome};
-pub(crate) use figures::TopicFigures;
-pub use handle::Producer;
-pub use limits::{Limits, check_overrides, limits};
-pub use options::{ProducerConfig, ProducerOptions};
+pub(crate) use figures::TopicMetrics;
 pub(crate) use producers::Producers;
-pub use profile::Profile;
 pub(crate) use resolver::{Demand, Resolver};
-pub use sending::Sending;
-pub use stats::{ClientStats, ClusterUse, HeldTopic, PoolStats, ProducerStats};
-pub use waits::{SendWaits, WaitTimes};
-pub use zms_core::pool::Cause as FullCause;
+pub use zms_core::producer::pool::Cause as FullCause;
+
+pub use self::{
+    config_error::ProducerConfigError,
+    error::{Returned, SendOutcome},
+    options::{ProducerConfig, ProducerOptions},
+    profile::Profile,
+};
+// Documented at the crate root or in `status`.
+#[doc(hidden)]
+pub use self::{
+    error::SendError,
+    handle::Producer,
+    limits::{Limits, check_overrides, limits},
+    sending::Sending,
+    stats::{ClientStats, ClusterUse, HeldTopic, PoolStats, ProducerStats},
+    waits::{SendWaits, WaitTimes},
+};
+#[doc(inline)]
+pub use crate::engine::FailureKind;

@@ -1,4 +1,4 @@
-//! A topic's part in its moves: the machine decides ([`ProducerPart`]), this carries out what it says and tells it what
+//! A topic's part in its moves: the machine decides ([`ProducerParticipant`]), this carries out what it says and tells it what
 //! has come of that.
 
 use std::{
@@ -12,9 +12,9 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 use zms_core::{
-    migration::{Phase, ProducerEffect, ProducerPart, Round, TopicView, Write, Written},
-    name::ClusterName,
-    route::{ClusterSpec, TopicRoute},
+    metadata::{ClusterSpec, name::ClusterName},
+    migration::{Phase, ProducerEffect, ProducerParticipant, Round, TopicView, Write, Written},
+    routing::route::TopicRoute,
 };
 
 use super::{
@@ -25,12 +25,12 @@ use super::{
     switch::Turn,
     topic::{Link, Topic, own_completion},
 };
-use crate::{engine::port::Completion, routing::Voice};
+use crate::{engine::Completion, routing::MigrationWriter};
 
 /// A topic's part in its moves.
 pub(super) struct Moves {
-    part: ProducerPart,
-    voice: Option<Arc<dyn Voice>>,
+    part: ProducerParticipant,
+    voice: Option<Arc<dyn MigrationWriter>>,
     fence: Option<Fence>,
     /// What leaves a cluster, and says so.
     leaving: Option<Task>,
@@ -82,7 +82,7 @@ const WATCH: Duration = Duration::from_millis(500);
 const RECALL_PACE: Duration = Duration::from_millis(10);
 
 impl Moves {
-    pub(super) fn new(part: ProducerPart) -> Self {
+    pub(super) fn new(part: ProducerParticipant) -> Self {
         Self { part, voice: None, fence: None, leaving: None, target: None, writing: None, watching: None }
     }
 
@@ -93,7 +93,7 @@ impl Moves {
 
 impl Turn {
     /// How to answer in the registry; nobody does where routes are only told.
-    pub(super) fn voice(&self) -> Option<Arc<dyn Voice>> {
+    pub(super) fn voice(&self) -> Option<Arc<dyn MigrationWriter>> {
         self.moves.voice.clone()
     }
 }
@@ -104,7 +104,7 @@ impl Topic {
         self: &Arc<Self>,
         turn: &mut Turn,
         route: &TopicRoute,
-        voice: Option<Arc<dyn Voice>>,
+        voice: Option<Arc<dyn MigrationWriter>>,
     ) {
         turn.moves.voice = voice.or(turn.moves.voice.take());
         let id = running(route).map(|(id, _)| id);
@@ -379,7 +379,7 @@ async fn open_target(topic: Weak<Topic>, id: String, cluster: ClusterName) {
     }
 }
 
-async fn carry_write(topic: Weak<Topic>, voice: Arc<dyn Voice>, write: Write) {
+async fn carry_write(topic: Weak<Topic>, voice: Arc<dyn MigrationWriter>, write: Write) {
     let written = voice.commit(write).await;
     if written != Written::Done {
         sleep(RETRY).await;
@@ -390,7 +390,7 @@ async fn carry_write(topic: Weak<Topic>, voice: Arc<dyn Voice>, write: Write) {
     topic.carry_out(&mut turn, effects).await;
 }
 
-async fn read_again(topic: Weak<Topic>, voice: Arc<dyn Voice>) {
+async fn read_again(topic: Weak<Topic>, voice: Arc<dyn MigrationWriter>) {
     if !voice.look_again().await {
         return;
     }

@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use zms_core::pool::{Percent, Shares};
+use zms_core::producer::pool::{Percent, Shares};
 
 use super::{
     config_error::{ProducerConfigError, conflict, invalid},
     profile::Profile,
     wish::{Settings, Wish},
 };
-use crate::{engine::port::Engine, limit::bounded};
+use crate::{engine::Engine, util::timeout::bounded};
 
 /// Settings of all producers of one handle. Fixed once built, but for what topics override in the registry.
 ///

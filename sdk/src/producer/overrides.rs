@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use zms_core::{
-    property::{drop_refused, value},
-    route::TopicRoute,
+    metadata::property::{drop_refused, value},
+    routing::route::TopicRoute,
 };
 
 use super::{

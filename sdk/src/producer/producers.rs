@@ -13,17 +13,19 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
 use zms_core::{
-    histogram::Counted,
-    migration::PROTO,
-    name::{ClusterName, TopicName},
-    registration::{RegistrationData, Role},
-    route::TopicRoute,
+    metadata::name::{ClusterName, TopicName},
+    migration::{
+        PROTO,
+        registration::{RegistrationData, Role},
+    },
+    routing::route::TopicRoute,
+    stats::histogram::Counted,
 };
 
 use super::{
     clients::{Clients, OVERTIME},
     config_error::ProducerConfigError,
-    figures::TopicFigures,
+    figures::TopicMetrics,
     fit::check_largest,
     handle::Producer,
     holding::Why,
@@ -37,7 +39,7 @@ use super::{
     stats::{Counters, ProducerStats},
     topic::{Core, Topic},
 };
-use crate::{engine::port::Engine, registry::port::BoxFuture, routing::Voice};
+use crate::{engine::Engine, registry::port::BoxFuture, routing::MigrationWriter};
 
 /// The producers of one handle: topics by name, the clients that they share, the buffer in front of them.
 ///
@@ -137,7 +139,7 @@ impl Producers {
     }
 
     /// What the sends of each topic have come to, where there were any.
-    pub(crate) fn figures(&self) -> Vec<TopicFigures> {
+    pub(crate) fn figures(&self) -> Vec<TopicMetrics> {
         self.topics.all().iter().filter_map(|topic| topic.figures()).collect()
     }
 
@@ -251,7 +253,11 @@ impl Producers {
 }
 
 impl Producers {
-    fn follow(&self, route: Arc<TopicRoute>, voice: Option<Arc<dyn Voice>>) -> BoxFuture<'static, ()> {
+    fn follow(
+        &self,
+        route: Arc<TopicRoute>,
+        voice: Option<Arc<dyn MigrationWriter>>,
+    ) -> BoxFuture<'static, ()> {
         let topic = self.topic(&route.topic);
         // On a task of its own: a change half made must be finished, also when nobody waits for it any more.
         let (waits, waiting) = oneshot::channel();
@@ -284,7 +290,11 @@ impl TopicSink for Producers {
         self.follow(route, None)
     }
 
-    fn adopt_with(self: Arc<Self>, route: Arc<TopicRoute>, voice: Arc<dyn Voice>) -> BoxFuture<'static, ()> {
+    fn adopt_with(
+        self: Arc<Self>,
+        route: Arc<TopicRoute>,
+        voice: Arc<dyn MigrationWriter>,
+    ) -> BoxFuture<'static, ()> {
         self.follow(route, Some(voice))
     }
 

@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, OnceLock, Weak},
 };
 
-use zms_core::name::TopicName;
+use zms_core::metadata::name::TopicName;
 
 use super::{
     Producers,

@@ -14,7 +14,7 @@ use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep, timeout},
 };
-use zms_core::name::TopicName;
+use zms_core::metadata::name::TopicName;
 
 use super::{
     map::TopicMap,

@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, MutexGuard, PoisonError, atomic::Ordering};
 
-use zms_core::route::{ClusterSpec, TopicRoute};
+use zms_core::{metadata::ClusterSpec, routing::route::TopicRoute};
 
 use super::{
     clients::{ClientKey, Lease, NoClient},
     topic::{Active, Topic},
 };
-use crate::engine::port::FailureKind;
+use crate::engine::FailureKind;
 
 /// Why a topic cannot use the client that its route describes.
 #[derive(Clone)]

@@ -13,7 +13,7 @@ use std::{
 };
 
 use tokio::{sync::oneshot, time::Instant};
-use zms_core::name::ClusterName;
+use zms_core::metadata::name::ClusterName;
 
 use super::{
     error::SendError,
@@ -27,12 +27,10 @@ use super::{
     waits::{Knowledge, Reported},
 };
 use crate::{
-    engine::port::{Batch, Completion, EngineError, FailureKind, Outcome, PutOff},
-    kafka::native::prefetch,
+    engine::{Batch, Completion, DeferredWork, EngineError, FailureKind, Outcome},
     message::{Message, Receipt},
-    panics::words_of,
-    spares::Spares,
     trace,
+    util::{object_pool::ObjectPool, panic::words_of, prefetch::prefetch},
 };
 
 pub(super) type SendResult = Result<Receipt, SendError>;
@@ -60,7 +58,7 @@ impl<F: FnOnce(SendResult) + Send + 'static> Callback for Once<F> {
 }
 
 /// Boxes kept for the next callbacks, of all topics of a handle. A service mostly sends with one kind of them.
-pub(super) type Callbacks = Spares<Box<dyn Callback>>;
+pub(super) type Callbacks = ObjectPool<Box<dyn Callback>>;
 
 impl Reply {
     /// Calls back, by a used box if there is one that fits.
@@ -233,14 +231,14 @@ pub(super) struct Sent {
 pub(super) struct Slip(Option<Sent>);
 
 /// Slips kept for the next messages, of all topics of a handle.
-pub(super) type Slips = Spares<Box<Slip>>;
+pub(super) type Slips = ObjectPool<Box<Slip>>;
 
 /// As many as may be in flight at once by a buffer of some size. They are given back when nothing is.
 const SLIPS: usize = 1 << 16;
 
 impl Slip {
     pub(super) fn spares() -> (Slips, Callbacks) {
-        (Spares::new(SLIPS), Spares::new(SLIPS))
+        (ObjectPool::new(SLIPS), ObjectPool::new(SLIPS))
     }
 
     #[allow(clippy::unnecessary_box_returns, reason = "the box is what is used again")]
@@ -305,7 +303,7 @@ impl Drop for Reporting {
     }
 }
 
-impl PutOff for Ended {
+impl DeferredWork for Ended {
     fn settle(&mut self) {
         let _reporting = Reporting::begin();
         let _completing = self.guard_topics();

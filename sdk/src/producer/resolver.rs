@@ -16,7 +16,7 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::timeout,
 };
-use zms_core::{backoff::Backoff, name::TopicName};
+use zms_core::{backoff::Backoff, metadata::name::TopicName};
 
 use super::{
     Producer, Producers,

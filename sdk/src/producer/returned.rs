@@ -10,7 +10,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout};
-use zms_core::{hold::Held, name::ClusterName, route::TopicRoute};
+use zms_core::{metadata::name::ClusterName, producer::hold::Held, routing::route::TopicRoute};
 
 use super::{
     error::Returned,
@@ -21,7 +21,7 @@ use super::{
     topic::Topic,
 };
 use crate::{
-    engine::port::{EngineError, FailureKind},
+    engine::{EngineError, FailureKind},
     message::Message,
 };
 

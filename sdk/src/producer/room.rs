@@ -11,8 +11,8 @@ use std::{
 use bytes::BytesMut;
 use tokio::time::{Instant, timeout_at};
 use zms_core::{
-    name::ClusterName,
-    pool::{self, Answer, Bound, Cause, Charge, Shortage, TopicKey},
+    metadata::name::ClusterName,
+    producer::pool::{self, Answer, Bound, Cause, Charge, Shortage, TopicKey},
 };
 
 use super::memory::{Block, Blocks};
@@ -230,7 +230,7 @@ mod tests {
     use std::time::Duration;
 
     use tokio::task::JoinHandle;
-    use zms_core::pool::{Percent, Shares};
+    use zms_core::producer::pool::{Percent, Shares};
 
     use super::*;
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use zms_core::{
-    name::TopicName,
-    registration::{RegistrationData, Role},
-    route::TopicRoute,
+    metadata::name::TopicName,
+    migration::registration::{RegistrationData, Role},
+    routing::route::TopicRoute,
 };
 
-use crate::{registry::port::BoxFuture, routing::Voice};
+use crate::{registry::port::BoxFuture, routing::MigrationWriter};
 
 /// Takes a topic's route as adopted by its reconciler. The reconciler awaits it before it looks at the next change of
 /// this topic.
@@ -27,7 +27,11 @@ pub(crate) trait TopicSink: Send + Sync {
 
     /// The same for one who also answers in the registry what a move of the topic asks for. Of a route in a move that
     /// holds sends, the future ends when they are held.
-    fn adopt_with(self: Arc<Self>, route: Arc<TopicRoute>, _voice: Arc<dyn Voice>) -> BoxFuture<'static, ()> {
+    fn adopt_with(
+        self: Arc<Self>,
+        route: Arc<TopicRoute>,
+        _voice: Arc<dyn MigrationWriter>,
+    ) -> BoxFuture<'static, ()> {
         self.adopt(route)
     }
 

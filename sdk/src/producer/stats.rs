@@ -7,17 +7,17 @@ use std::{
 
 use serde::{Serialize, Serializer};
 use tokio::time::Instant;
-pub use zms_core::pool::ClusterUse;
+pub use zms_core::producer::pool::ClusterUse;
 use zms_core::{
-    name::{ClusterName, TopicName},
-    pool::Usage,
+    metadata::name::{ClusterName, TopicName},
+    producer::pool::Usage,
 };
 
 use super::{
     room::Pool,
     waits::{Meters, SendWaits, WaitTimes},
 };
-use crate::serial;
+use crate::util::serialize;
 
 /// Counted since the start; `*_now` and the bytes are gauges.
 #[derive(Debug, Default)]
@@ -97,7 +97,7 @@ pub struct ProducerStats {
     pub ended_rounds: u64,
     /// The longest time since the start that a send was held by a move of its topic; as JSON `longestStallMs`, in
     /// milliseconds.
-    #[serde(rename = "longestStallMs", serialize_with = "serial::millis")]
+    #[serde(rename = "longestStallMs", serialize_with = "serialize::millis")]
     pub longest_stall: Duration,
     /// Messages held now.
     pub held: usize,
@@ -123,14 +123,14 @@ pub struct ProducerStats {
 #[non_exhaustive]
 pub struct HeldTopic {
     /// The topic.
-    #[serde(serialize_with = "serial::text")]
+    #[serde(serialize_with = "serialize::text")]
     pub topic: TopicName,
     /// Why, in words.
     pub reason: String,
     /// How many it holds.
     pub messages: usize,
     /// How long ago the first of them was accepted; as JSON `oldestMs`, in milliseconds.
-    #[serde(rename = "oldestMs", serialize_with = "serial::millis")]
+    #[serde(rename = "oldestMs", serialize_with = "serialize::millis")]
     pub oldest: Duration,
 }
 
@@ -140,7 +140,7 @@ pub struct HeldTopic {
 #[non_exhaustive]
 pub struct ClientStats {
     /// Its cluster.
-    #[serde(serialize_with = "serial::text")]
+    #[serde(serialize_with = "serialize::text")]
     pub cluster: ClusterName,
     /// `acks` where it is set, to tell the clients of one cluster apart.
     pub acks: Option<String>,
@@ -153,10 +153,10 @@ pub struct ClientStats {
     pub reports: WaitTimes,
     /// For how long a topic of it has had messages in flight and no report, the longest of all its topics; as JSON
     /// `silentForMs`. Some linger and a round trip are usual; seconds say that the cluster does not answer.
-    #[serde(rename = "silentForMs", serialize_with = "serial::millis")]
+    #[serde(rename = "silentForMs", serialize_with = "serialize::millis")]
     pub silent_for: Duration,
     /// The longest such silence since the client was opened, this one included; as JSON `longestStallMs`.
-    #[serde(rename = "longestStallMs", serialize_with = "serial::millis")]
+    #[serde(rename = "longestStallMs", serialize_with = "serialize::millis")]
     pub longest_stall: Duration,
 }
 
@@ -175,7 +175,7 @@ pub struct PoolStats {
     pub waiting: usize,
     /// How long the one has waited that has waited longest, zero when none waits; as JSON `longestWaitMs`, in
     /// milliseconds.
-    #[serde(rename = "longestWaitMs", serialize_with = "serial::millis")]
+    #[serde(rename = "longestWaitMs", serialize_with = "serialize::millis")]
     pub longest_wait: Duration,
     /// Sends since the start for which there was no room at once.
     pub exhaustions: u64,

@@ -10,8 +10,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 use zms_core::{
-    migration::ProducerPart,
-    route::{TopicRoute, Traffic},
+    migration::ProducerParticipant,
+    routing::route::{TopicRoute, Traffic},
 };
 
 use super::{
@@ -23,8 +23,8 @@ use super::{
     topic::{Active, Link, Topic},
 };
 use crate::{
-    engine::port::{EngineError, FailureKind},
-    routing::Voice,
+    engine::{EngineError, FailureKind},
+    routing::MigrationWriter,
 };
 
 /// Extra time for the old client of a recreated topic to deliver what it can: twice librdkafka's longest retry backoff.
@@ -51,7 +51,7 @@ enum Leaving {
 }
 
 impl Turn {
-    pub(super) fn new(part: ProducerPart) -> Self {
+    pub(super) fn new(part: ProducerParticipant) -> Self {
         Self { wanted: None, left_behind: Vec::new(), moves: Moves::new(part), waits: None }
     }
 
@@ -67,7 +67,7 @@ impl Topic {
     pub(super) async fn adopt(
         self: Arc<Self>,
         route: Arc<TopicRoute>,
-        voice: Option<Arc<dyn Voice>>,
+        voice: Option<Arc<dyn MigrationWriter>>,
         waits: oneshot::Sender<()>,
     ) {
         self.route_arrived();

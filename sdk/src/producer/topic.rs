@@ -12,10 +12,10 @@ use std::{
 use arc_swap::ArcSwapOption;
 use tokio::{runtime::Handle, sync::Notify, time::Instant};
 use zms_core::{
-    gate::TopicGate,
-    migration::ProducerPart,
-    name::{ClusterName, TopicName},
-    route::TopicRoute,
+    metadata::name::{ClusterName, TopicName},
+    migration::ProducerParticipant,
+    producer::gate::TopicGate,
+    routing::route::TopicRoute,
 };
 
 use super::{
@@ -33,7 +33,7 @@ use super::{
     waits::{Knowledge, Pulse, Reported},
     wish::Bounds,
 };
-use crate::engine::port::{EngineError, FailureKind, Refused, Ticket};
+use crate::engine::{EngineError, FailureKind, Refused, Ticket};
 
 /// What all topics share.
 pub(super) struct Core {
@@ -148,7 +148,7 @@ pub(super) struct Denied {
 
 impl Topic {
     pub(super) fn new(name: TopicName, core: Arc<Core>) -> Self {
-        let part = ProducerPart::new(name.clone(), core.config.settings.bounds.delivery_timeout);
+        let part = ProducerParticipant::new(name.clone(), core.config.settings.bounds.delivery_timeout);
         Self {
             name,
             account: Account::open(&core.pool),

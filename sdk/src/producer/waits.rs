@@ -8,11 +8,11 @@ use std::{
 use serde::Serialize;
 use tokio::time::Instant;
 use zms_core::{
-    histogram::{Counted, Histogram, Run},
-    pool::Cause,
+    producer::pool::Cause,
+    stats::histogram::{Counted, Histogram, Run},
 };
 
-use crate::serial;
+use crate::util::serialize;
 
 /// What sends wait for, from the call to the result, each part by itself. `now` tells what is the matter at the moment,
 /// the times what it was since the start.
@@ -51,22 +51,22 @@ pub struct WaitTimes {
     /// How many have waited, and do not any more, whatever it ended with.
     pub ended: u64,
     /// The mean of these.
-    #[serde(rename = "meanUs", serialize_with = "serial::micros")]
+    #[serde(rename = "meanUs", serialize_with = "serialize::micros")]
     pub mean: Duration,
     /// The median.
-    #[serde(rename = "p50Us", serialize_with = "serial::micros")]
+    #[serde(rename = "p50Us", serialize_with = "serialize::micros")]
     pub p50: Duration,
     /// What one of ten exceeds.
-    #[serde(rename = "p90Us", serialize_with = "serial::micros")]
+    #[serde(rename = "p90Us", serialize_with = "serialize::micros")]
     pub p90: Duration,
     /// What one of a hundred exceeds.
-    #[serde(rename = "p99Us", serialize_with = "serial::micros")]
+    #[serde(rename = "p99Us", serialize_with = "serialize::micros")]
     pub p99: Duration,
     /// What one of a thousand exceeds.
-    #[serde(rename = "p999Us", serialize_with = "serial::micros")]
+    #[serde(rename = "p999Us", serialize_with = "serialize::micros")]
     pub p999: Duration,
     /// The longest, exactly.
-    #[serde(rename = "longestUs", serialize_with = "serial::micros")]
+    #[serde(rename = "longestUs", serialize_with = "serialize::micros")]
     pub longest: Duration,
 }
 

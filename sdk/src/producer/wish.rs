@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-use zms_core::property::{Scope, check, is_security, parse_duration};
+use zms_core::metadata::property::{Scope, check, is_security, parse_duration};
 
 use super::{
     config_error::{ProducerConfigError, invalid},

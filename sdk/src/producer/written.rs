@@ -13,7 +13,7 @@ use super::{
     report::SendResult,
     stats::Counters,
 };
-use crate::{engine::port::COPIED, message::Message};
+use crate::{engine::COPIED, message::Message};
 
 impl Producer {
     /// Sends a message whose payload `write` makes, straight into memory of the send buffer: no buffer of

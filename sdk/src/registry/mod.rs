@@ -3,11 +3,14 @@
 mod listeners;
 mod memory;
 mod path;
+#[doc(hidden)]
 pub mod port;
 mod rights;
 pub(crate) mod write;
 mod zookeeper;
 
+// Documented in `testing`.
+#[doc(hidden)]
 pub use memory::{Fault, MemoryRegistry};
 pub(crate) use zookeeper::KEYS as ZOOKEEPER_KEYS;
 pub use zookeeper::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls};

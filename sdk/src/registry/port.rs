@@ -4,7 +4,7 @@ use std::{fmt, future::Future, pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 use tokio::sync::watch;
-use zms_core::route::ChangeId;
+use zms_core::metadata::ChangeId;
 
 pub use super::rights::{AnonymousRights, Right};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use zms_core::{meta::Format, path::MIGRATIONS, route::ChangeId};
+use zms_core::metadata::{ChangeId, Format, path::MIGRATIONS};
 
 use super::{
     peers::group_format,

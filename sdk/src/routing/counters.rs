@@ -6,9 +6,9 @@ use std::{
 };
 
 use zms_core::{
+    metadata::name::{ClusterName, TopicName},
     migration::Phase,
-    name::{ClusterName, TopicName},
-    route::Source,
+    routing::route::Source,
 };
 
 /// One count that only grows.

@@ -9,11 +9,11 @@ use std::{
 };
 
 use tokio::sync::{Notify, watch};
-use zms_core::{registration::RegistrationData, route::Source};
+use zms_core::{migration::registration::RegistrationData, routing::route::Source};
 
 use super::{
     adoption::Adoption, interests::EntryId, refusal::Refusal, registration::Registration, route::Route,
-    subject::Subject, voice::Voice, work::Work,
+    subject::Subject, voice::MigrationWriter, work::Work,
 };
 
 /// Everything of one entry. Each lease has its own, so that leases of one name never get into each other's way.
@@ -21,7 +21,7 @@ pub(super) struct Entry {
     pub(super) id: EntryId,
     pub(super) subject: Subject,
     /// Handed on with its routes.
-    pub(super) voice: Arc<dyn Voice>,
+    pub(super) voice: Arc<dyn MigrationWriter>,
     /// Held across registry calls.
     pub(super) registration: tokio::sync::Mutex<Registration>,
     /// What its client states about itself, in which session. Short: a value is put in or taken out.
@@ -75,7 +75,7 @@ impl Entry {
     pub(super) fn new(
         id: EntryId,
         subject: Subject,
-        voice: Arc<dyn Voice>,
+        voice: Arc<dyn MigrationWriter>,
         registration: Registration,
     ) -> Self {
         Self {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zms_core::name::NameError;
+use zms_core::metadata::name::NameError;
 
 /// Why a topic or group could not be resolved to a cluster.
 #[derive(Clone, thiserror::Error)]
@@ -24,7 +24,7 @@ pub enum ResolveError {
     /// The registry has no such group.
     #[error(
         "group {group} is not in the registry (waited {waited:?}); add it with `zmsctl group add {} --topic <topic>`",
-        zms_core::name::shell_quoted(group)
+        zms_core::metadata::name::shell_quoted(group)
     )]
     UnknownGroup {
         /// The group asked for.

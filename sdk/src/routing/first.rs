@@ -5,8 +5,8 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use futures_util::{FutureExt, future::FusedFuture};
 use tokio::time::Instant;
 use zms_core::{
-    property::Dropped,
-    route::{ChangeId, Source},
+    metadata::{ChangeId, property::Dropped},
+    routing::route::Source,
 };
 
 use super::{

@@ -3,10 +3,10 @@
 use std::{fmt, sync::Arc};
 
 use tokio::sync::{oneshot, watch};
-use zms_core::route::GroupRoute;
+use zms_core::routing::route::GroupRoute;
 
 use super::{
-    chance::random, entry::Entry, peers::PeerReader, reconcile::RETRY, router::Router, voice::Voice,
+    chance::random, entry::Entry, peers::PeerReader, reconcile::RETRY, router::Router, voice::MigrationWriter,
 };
 use crate::registry::port::RegistryError;
 
@@ -34,7 +34,7 @@ pub(crate) struct GroupLease {
     /// The group's route, as a latest value.
     pub(crate) routes: watch::Receiver<Arc<GroupRoute>>,
     /// How the member answers what a move of the topic asks for.
-    pub(crate) voice: Arc<dyn Voice>,
+    pub(crate) voice: Arc<dyn MigrationWriter>,
     lease: Lease,
 }
 

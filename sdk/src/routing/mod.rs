@@ -38,4 +38,4 @@ pub(crate) use lease::{GroupLease, TopicLease};
 pub(crate) use peers::PeerReader;
 pub(crate) use router::Router;
 pub(crate) use secrets::Secrets;
-pub(crate) use voice::Voice;
+pub(crate) use voice::MigrationWriter;

@@ -9,9 +9,8 @@ use std::{
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::Mutex;
 use zms_core::{
-    assignor::Peer,
-    meta::{Format, GroupMeta},
-    path::GROUPS,
+    consumer::assignor::Peer,
+    metadata::{Format, GroupMeta, path::GROUPS},
 };
 
 use super::{entry::Entry, router::Router, snapshot::Nodes};

@@ -4,8 +4,8 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 use zms_core::{
-    name::{GroupName, TopicName},
-    route::{GroupRoute, TopicRoute},
+    metadata::name::{GroupName, TopicName},
+    routing::route::{GroupRoute, TopicRoute},
 };
 
 use super::{GroupLease, ResolveError, Router, RoutingConfig, TopicLease};

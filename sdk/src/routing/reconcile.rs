@@ -5,10 +5,8 @@ use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use zms_core::{
     backoff::Backoff,
-    meta::settings::backup_path,
-    name::TopicName,
-    property::Dropped,
-    route::{ChangeId, Source},
+    metadata::{ChangeId, name::TopicName, property::Dropped, settings::backup_path},
+    routing::route::Source,
 };
 
 use super::{

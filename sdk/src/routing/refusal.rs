@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use zms_core::route::ChangeId;
+use zms_core::metadata::ChangeId;
 
 use super::{ResolveError, subject::Subject};
 

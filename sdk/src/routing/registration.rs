@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use zms_core::{
-    registration::{RegistrationData, RegistrationName, StartedAt},
-    statistics::is_internal,
+    migration::registration::{RegistrationData, RegistrationName, StartedAt},
+    stats::statistics::is_internal,
 };
 
 use super::{RoutingConfig, chance::random, snapshot::now_ms, subject::Subject};
@@ -192,7 +192,7 @@ impl OwnNode {
 
 #[cfg(test)]
 mod tests {
-    use zms_core::{name::GroupName, registration::Role};
+    use zms_core::{metadata::name::GroupName, migration::registration::Role};
 
     use super::*;
     use crate::registry::MemoryRegistry;

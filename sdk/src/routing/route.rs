@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use zms_core::{
+    metadata::{
+        ChangeId, ClusterSpec,
+        name::{ClusterName, TopicName},
+    },
     migration::Phase,
-    name::{ClusterName, TopicName},
-    route::{ChangeId, ClusterSpec, GroupRoute, Source, TopicRoute},
+    routing::route::{GroupRoute, Source, TopicRoute},
 };
 
 use super::snapshot::Nodes;

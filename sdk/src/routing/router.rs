@@ -14,9 +14,11 @@ use tokio::{
     time::Instant,
 };
 use zms_core::{
-    name::{GroupName, TopicName},
-    registration::RegistrationData,
-    route::{ChangeId, ClusterSpec},
+    metadata::{
+        ChangeId, ClusterSpec,
+        name::{GroupName, TopicName},
+    },
+    migration::registration::RegistrationData,
 };
 
 use super::{
@@ -137,7 +139,7 @@ impl Router {
     /// Waits and may be dropped as [`Router::topic`].
     #[cfg(any(test, feature = "testing"))]
     pub(crate) async fn group(self: &Arc<Self>, group: &GroupName) -> Result<GroupLease, ResolveError> {
-        self.member(group, RegistrationData::new(zms_core::registration::Role::Member)).await
+        self.member(group, RegistrationData::new(zms_core::migration::registration::Role::Member)).await
     }
 
     /// As [`Router::group`], for one whose registration begins with what is given here, and who answers moves by the

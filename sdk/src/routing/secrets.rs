@@ -6,12 +6,9 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use zms_core::{
-    name::ClusterName,
-    route::{ClusterSpec, SecretsMark},
-};
+use zms_core::metadata::{ClusterSpec, SecretsMark, name::ClusterName};
 
-use crate::secret;
+use crate::config::secret;
 
 /// Marks what references lead to, without keeping it.
 #[derive(Debug, Default)]
@@ -50,7 +47,7 @@ impl Secrets {
 
 #[cfg(test)]
 mod tests {
-    use zms_core::route::ChangeId;
+    use zms_core::metadata::ChangeId;
 
     use super::*;
 

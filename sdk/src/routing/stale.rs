@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use zms_core::name::TopicName;
+use zms_core::metadata::name::TopicName;
 
 use super::{entry::Entry, router::Router, subject::Subject};
 

@@ -10,13 +10,16 @@ use std::{
 
 use tokio::sync::watch;
 use zms_core::{
-    name::{GroupName, TopicName},
-    path,
-    registration::{RegistrationData, Role},
-    route::{ConsumeFrom, GroupRoute, TopicRoute},
+    metadata::{
+        ConsumeFrom,
+        name::{GroupName, TopicName},
+        path,
+    },
+    migration::registration::{RegistrationData, Role},
+    routing::route::{GroupRoute, TopicRoute},
 };
 
-use super::{ResolveError, route::Route, voice::Voice};
+use super::{ResolveError, route::Route, voice::MigrationWriter};
 use crate::producer::sink::TopicSink;
 
 pub(super) enum Subject {
@@ -55,7 +58,7 @@ impl Subject {
     }
 
     /// Hands a route of this subject's kind over; ends when it is in force.
-    pub(super) async fn push(&self, route: &Route, voice: &Arc<dyn Voice>) {
+    pub(super) async fn push(&self, route: &Route, voice: &Arc<dyn MigrationWriter>) {
         match (self, route) {
             (Self::Topic { sink, .. }, Route::Topic(route)) => {
                 Arc::clone(sink).adopt_with(Arc::clone(route), Arc::clone(voice)).await;

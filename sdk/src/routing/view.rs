@@ -4,13 +4,17 @@
 use std::sync::Arc;
 
 use zms_core::{
-    meta::{ClusterMeta, GroupMeta, MetaError, TopicMeta},
-    migration::{GroupPart, History, Marks, Moving, Record, Versioned},
-    name::{ClusterName, GroupName, TopicName},
-    path,
-    property::Dropped,
-    resolve::{ClusterFault, Target, cluster_spec, group_target, topic_target},
-    route::{ChangeId, ClusterSpec, GroupRoute, Source, TopicRoute, Traffic},
+    metadata::{
+        ChangeId, ClusterMeta, ClusterSpec, GroupMeta, MetaError, TopicMeta,
+        name::{ClusterName, GroupName, TopicName},
+        path,
+        property::Dropped,
+    },
+    migration::{ActiveMigration, CutoverOffsets, GroupRecord, History, Record, Versioned},
+    routing::{
+        resolve::{ClusterFault, Target, cluster_spec, group_target, topic_target},
+        route::{GroupRoute, Source, TopicRoute, Traffic},
+    },
 };
 
 use super::{
@@ -177,7 +181,7 @@ impl Reading<'_> {
         let target = group_target(record_of(moving.as_ref()), &meta.value, self.viewer.addresses);
         let Target { cluster, traffic } = target;
         let cluster = self.cluster(cluster).await?;
-        let moving = moving.map(|moving| Moving { node: Some(meta.clone()), ..moving });
+        let moving = moving.map(|moving| ActiveMigration { node: Some(meta.clone()), ..moving });
         let moving = self.with_clusters(moving).await?;
         let meta = meta.value;
         Ok(Some(Route::Group(Arc::new(GroupRoute {
@@ -196,11 +200,17 @@ impl Reading<'_> {
     }
 
     /// The record of a topic's move, by itself.
-    async fn moving(&mut self, topic: &TopicName) -> Result<Option<Moving>, Stop> {
+    async fn moving(&mut self, topic: &TopicName) -> Result<Option<ActiveMigration>, Stop> {
         let record = self.versioned(&path::migration(topic), Record::parse).await?;
         self.moving = record.as_ref().is_some_and(|record| record.value.is_running());
-        let bare =
-            |record| Moving { record, marks: None, history: None, part: None, node: None, specs: Vec::new() };
+        let bare = |record| ActiveMigration {
+            record,
+            marks: None,
+            history: None,
+            part: None,
+            node: None,
+            specs: Vec::new(),
+        };
         Ok(record.map(bare))
     }
 
@@ -209,22 +219,25 @@ impl Reading<'_> {
         &mut self,
         topic: &TopicName,
         group: &GroupName,
-    ) -> Result<Option<Moving>, Stop> {
+    ) -> Result<Option<ActiveMigration>, Stop> {
         let Some(mut moving) = self.moving(topic).await? else { return Ok(None) };
         self.marks(topic, &mut moving).await?;
-        moving.part = self.lenient(&path::migration_group(topic, group), GroupPart::parse).await?;
+        moving.part = self.lenient(&path::migration_group(topic, group), GroupRecord::parse).await?;
         Ok(Some(moving))
     }
 
-    async fn marks(&mut self, topic: &TopicName, moving: &mut Moving) -> Result<(), Stop> {
-        let marks = self.lenient(&path::migration_offsets(topic), Marks::parse).await?;
+    async fn marks(&mut self, topic: &TopicName, moving: &mut ActiveMigration) -> Result<(), Stop> {
+        let marks = self.lenient(&path::migration_offsets(topic), CutoverOffsets::parse).await?;
         let history = self.lenient(&path::migration_history(topic), History::parse).await?;
         (moving.marks, moving.history) = (marks.map(|it| it.value), history.map(|it| it.value));
         Ok(())
     }
 
     /// The same with the clusters that a running move is about.
-    async fn with_clusters(&mut self, moving: Option<Moving>) -> Result<Option<Arc<Moving>>, Stop> {
+    async fn with_clusters(
+        &mut self,
+        moving: Option<ActiveMigration>,
+    ) -> Result<Option<Arc<ActiveMigration>>, Stop> {
         let Some(mut moving) = moving else { return Ok(None) };
         if moving.record.value.is_running() {
             let Record { from, to, tail, .. } = moving.record.value.clone();
@@ -238,7 +251,10 @@ impl Reading<'_> {
     }
 
     /// The same with the clusters that the topic has left: whoever comes late may have to read one of them first.
-    async fn with_past_clusters(&mut self, moving: Option<Arc<Moving>>) -> Result<Option<Arc<Moving>>, Stop> {
+    async fn with_past_clusters(
+        &mut self,
+        moving: Option<Arc<ActiveMigration>>,
+    ) -> Result<Option<Arc<ActiveMigration>>, Stop> {
         let Some(mut moving) = moving else { return Ok(None) };
         let past = moving.history.iter().flat_map(|history| &history.moves);
         for cluster in past.map(|past| past.from.clone()).collect::<Vec<_>>() {
@@ -341,7 +357,7 @@ impl Reading<'_> {
     }
 }
 
-fn record_of(moving: Option<&Moving>) -> Option<&Record> {
+fn record_of(moving: Option<&ActiveMigration>) -> Option<&Record> {
     moving.map(|moving| &moving.record.value)
 }
 

@@ -3,10 +3,7 @@
 
 use std::sync::{Arc, Weak};
 
-use zms_core::{
-    migration::{Write, Written},
-    registration::RegistrationData,
-};
+use zms_core::migration::{Write, Written, registration::RegistrationData};
 
 use super::{entry::Entry, router::Router};
 use crate::registry::{
@@ -15,7 +12,7 @@ use crate::registry::{
 };
 
 /// How whoever follows a route answers in the registry.
-pub(crate) trait Voice: Send + Sync {
+pub(crate) trait MigrationWriter: Send + Sync {
     /// Makes the client's own node say this, as long as `session` lasts; what it said before is replaced. Written in the
     /// background, again and again until it stands, after a reconnect too.
     ///
@@ -43,7 +40,7 @@ impl EntryVoice {
     }
 }
 
-impl Voice for EntryVoice {
+impl MigrationWriter for EntryVoice {
     fn acknowledge(&self, session: u64, data: RegistrationData) {
         let Some((router, entry)) = self.speaker() else { return };
         entry.state(session, data);

@@ -6,7 +6,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use zms_core::meta::{MetaError, settings::EntrySettings};
+use zms_core::metadata::{MetaError, settings::EntrySettings};
 
 use super::{
     Backup, ReadError, is_cluster,

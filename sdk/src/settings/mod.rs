@@ -1,4 +1,4 @@
-//! Keeps the settings of entries across rewrites by ZMS's console. [`zms_core::meta::settings`] describes the scheme.
+//! Keeps the settings of entries across rewrites by ZMS's console. [`zms_core::metadata::settings`] describes the scheme.
 //!
 //! Every reader of settings passes the entry's node through [`restore`], or through a [`SecurityGuard`] if it keeps
 //! connections. The result is the entry as it would be without the rewrite, so writing it back restores the settings.
@@ -14,5 +14,5 @@ pub(crate) use write::BackupWrites;
 
 /// Whether `path` is the entry of a cluster.
 pub(crate) fn is_cluster(path: &str) -> bool {
-    path.rsplit_once('/').is_some_and(|(parent, _)| parent == zms_core::path::CLUSTERS)
+    path.rsplit_once('/').is_some_and(|(parent, _)| parent == zms_core::metadata::path::CLUSTERS)
 }

@@ -1,11 +1,8 @@
 //! Applies the backup to an entry that the console has rewritten.
 
-use zms_core::{
-    meta::{
-        MetaError,
-        settings::{EntrySettings, backup_path},
-    },
-    route::ChangeId,
+use zms_core::metadata::{
+    ChangeId, MetaError,
+    settings::{EntrySettings, backup_path},
 };
 
 use super::is_cluster;

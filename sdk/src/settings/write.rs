@@ -1,12 +1,9 @@
 //! Extends a transaction on entries with the writes of their markers and backups.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use zms_core::{
-    meta::{
-        MAX_SIZE,
-        settings::{EntrySettings, backup_path},
-    },
-    path,
+use zms_core::metadata::{
+    MAX_SIZE, path,
+    settings::{EntrySettings, backup_path},
 };
 
 use super::is_cluster;

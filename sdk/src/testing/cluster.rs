@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use rdkafka::types::RDKafkaRespErr;
 
-use crate::kafka::native::{ErrorCode, MockHandle};
+use crate::kafka::ffi::{ErrorCode, MockHandle};
 
 /// Consumer properties under which groups of the classic protocol form at once on a [`MockCluster`], and change within
 /// seconds: for that it waits for a session but one second.

@@ -1,10 +1,13 @@
 //! For users' own tests: in-process Kafka clusters and an in-memory registry.
 
 mod cluster;
-mod moving;
+mod migration;
 mod sandbox;
 
 pub use cluster::{
     Api, BrokerError, FAST_CONSUMER_PROTOCOL_PROPERTIES, FAST_GROUP_PROPERTIES, MockCluster, MockClusterError,
 };
 pub use sandbox::{Sandbox, SandboxError};
+
+#[doc(inline)]
+pub use crate::registry::{Fault, MemoryRegistry};

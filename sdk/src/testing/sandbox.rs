@@ -7,16 +7,16 @@ use std::{
     time::Duration,
 };
 
-use zms_core::property::{Scope, check};
+use zms_core::metadata::property::{Scope, check};
 
 use super::{
     FAST_GROUP_PROPERTIES, MockCluster, MockClusterError,
-    moving::{self, SandboxEngine},
+    migration::{self, SandboxEngine},
 };
 use crate::{
     ClusterName, ConnectError, GroupName, NameError, TopicName, Zms, ZmsBuilder,
     admin::{Admin, AdminError, Format, Safety},
-    moves::{MoveError, MoveOptions, Moves, Report},
+    migration::{MigrationError, MigrationOptions, Migrator, Report},
     registry::MemoryRegistry,
 };
 
@@ -45,7 +45,7 @@ pub struct Sandbox {
     handles: Mutex<Vec<Handle>>,
     clusters: BTreeMap<String, MockCluster>,
     admin: Admin,
-    moves: Moves,
+    moves: Migrator,
 }
 
 type Handle = Box<dyn Fn() -> Option<MemoryRegistry> + Send + Sync>;
@@ -65,7 +65,7 @@ pub enum SandboxError {
     Registry(#[from] AdminError),
     /// A topic could not be moved.
     #[error(transparent)]
-    Move(#[from] MoveError),
+    Move(#[from] MigrationError),
     /// The sandbox has no such cluster.
     #[error("the sandbox has no cluster {name}; it was started with {known:?}")]
     NoCluster {
@@ -94,7 +94,7 @@ impl Sandbox {
             clusters.insert(name.to_owned(), cluster);
         }
         let engine = Arc::new(SandboxEngine::default());
-        let moves = Moves::on(store.connect().shared(), engine, moving::settings());
+        let moves = Migrator::on(store.connect().shared(), engine, migration::settings());
         Ok(Self { store, handles: Mutex::default(), clusters, admin, moves })
     }
 
@@ -138,12 +138,12 @@ impl Sandbox {
     /// [`SandboxError::Move`] when something stands in its way; [`SandboxError::NoCluster`].
     pub async fn migrate(&self, topic: &str, to: &str) -> Result<Report, SandboxError> {
         self.cluster(to)?;
-        let wanted = MoveOptions::to(ClusterName::new(to)?);
+        let wanted = MigrationOptions::to(ClusterName::new(to)?);
         Ok(self.moves.start(&TopicName::new(topic)?, wanted).end().await?)
     }
 
     /// What runs moves here: to begin, watch and abort them.
-    pub fn moves(&self) -> &Moves {
+    pub fn moves(&self) -> &Migrator {
         &self.moves
     }
 

@@ -3,8 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use zms_sdk::consumer::{
-    Batch, Buried, DeadLetters, Delivery, Exhausted, Letter, Ordering, Outcome, RetryPolicy, SubscribeError,
+use zms_sdk::{
+    Delivery, Outcome, RetryPolicy, SubscribeError,
+    consumer::{Batch, DeadLetter, DeadLetterCallback, DeadLetterSink, Exhausted, Ordering},
 };
 
 use crate::rig::{LIMIT, Rig, counts, now, partition, until};
@@ -178,8 +179,8 @@ async fn without_an_order_batches_run_beside_one_another() {
 /// Takes every letter.
 struct Drawer;
 
-impl DeadLetters for Drawer {
-    fn bury(&self, _: Letter, done: Buried) {
+impl DeadLetterSink for Drawer {
+    fn bury(&self, _: DeadLetter, done: DeadLetterCallback) {
         done(Ok(()));
     }
 }

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use zms_sdk::{
-    consumer::{PauseReason, SeekError, SeekTo, State, Subscription},
-    engine::port::FailureKind,
+    Subscription,
+    consumer::{SeekError, SeekTo},
+    producer::FailureKind,
+    status::{PauseReason, State},
 };
 
 use crate::{

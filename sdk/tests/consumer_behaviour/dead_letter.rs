@@ -9,13 +9,11 @@ use std::{
     time::Duration,
 };
 
-use zms_core::name::TopicName;
+use zms_core::metadata::name::TopicName;
 use zms_sdk::{
-    Message,
-    consumer::{
-        Buried, BuryError, DeadLetters, Delivery, Exhausted, Letter, Outcome, RetryPolicy, State as Stage,
-        Subscriber, Subscription,
-    },
+    Delivery, Message, Outcome, RetryPolicy, Subscriber, Subscription,
+    consumer::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink, Exhausted},
+    status::State as Stage,
 };
 
 use crate::{
@@ -35,19 +33,19 @@ struct Graves(Mutex<State>);
 #[derive(Default)]
 struct State {
     letters: Vec<(TopicName, Message)>,
-    open: VecDeque<Buried>,
+    open: VecDeque<DeadLetterCallback>,
     /// Given at once to the letters that come.
     answers: VecDeque<Answer>,
 }
 
 enum Answer {
-    Result(Result<(), BuryError>),
+    Result(Result<(), DeadLetterError>),
     Nothing,
     Panic,
 }
 
-impl DeadLetters for Graves {
-    fn bury(&self, letter: Letter, done: Buried) {
+impl DeadLetterSink for Graves {
+    fn bury(&self, letter: DeadLetter, done: DeadLetterCallback) {
         let mut state = self.0.lock().unwrap();
         state.letters.push((letter.topic, letter.message));
         let answer = state.answers.pop_front();
@@ -81,14 +79,14 @@ impl Graves {
         self.0.lock().unwrap().open.len()
     }
 
-    fn answer(&self, result: Result<(), BuryError>) {
+    fn answer(&self, result: Result<(), DeadLetterError>) {
         let done = self.0.lock().unwrap().open.pop_front().expect("a letter is on its way");
         done(result);
     }
 }
 
-fn full() -> Result<(), BuryError> {
-    Err(BuryError::new("no room in the graveyard"))
+fn full() -> Result<(), DeadLetterError> {
+    Err(DeadLetterError::new("no room in the graveyard"))
 }
 
 /// A handler that fails at offset 1 of partition 0, as a future or blocking, and records its calls.

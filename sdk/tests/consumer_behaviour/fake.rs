@@ -8,15 +8,18 @@ use std::{
 };
 
 use zms_core::{
-    flow::Load,
-    name::{GroupName, TopicName},
-    route::ClusterSpec,
+    consumer::backpressure::Load,
+    metadata::{
+        ClusterSpec,
+        name::{GroupName, TopicName},
+    },
 };
 use zms_sdk::{
     Message,
-    engine::port::{
-        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerControl, ConsumerSpec, Engine, EngineError,
-        FailureKind, LogRange, Membership, NewTopic, OpenError, Position, ProducerClient, ProducerSpec,
+    producer::FailureKind,
+    spi::{
+        AssignmentListener, ClusterAdmin, CommittedOffset, ConsumerClient, ConsumerControl, ConsumerSpec,
+        Engine, EngineError, LogRange, Membership, NewTopic, OpenError, ProducerClient, ProducerSpec,
         Records, RecordsBuilder, Start, TopicId, TopicInfo, TopicMetadata,
     },
 };
@@ -100,7 +103,12 @@ impl ClusterAdmin for FakeAdmin {
         Ok(logs.into_iter().map(|(_, log)| log).collect())
     }
 
-    fn committed(&self, _: &GroupName, _: &TopicName, limit: Duration) -> Result<Vec<Position>, EngineError> {
+    fn committed(
+        &self,
+        _: &GroupName,
+        _: &TopicName,
+        limit: Duration,
+    ) -> Result<Vec<CommittedOffset>, EngineError> {
         self.0.committed(&self.all()?, limit)
     }
 
@@ -117,7 +125,7 @@ impl ClusterAdmin for FakeAdmin {
         &self,
         _: &GroupName,
         _: &TopicName,
-        _: &[Position],
+        _: &[CommittedOffset],
         _: Duration,
     ) -> Result<(), EngineError> {
         unreachable!("members commit for themselves")
@@ -393,7 +401,7 @@ impl State {
         }
     }
 
-    fn commit(&mut self, positions: &[Position]) -> Result<(), EngineError> {
+    fn commit(&mut self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
         if let Some(error) = self.commit_errors.pop_front() {
             return Err(error);
         }
@@ -476,16 +484,16 @@ impl ConsumerControl for FakeControl {
         })
     }
 
-    fn commit(&self, positions: &[Position]) -> Result<(), EngineError> {
+    fn commit(&self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
         self.answer(|state| state.commit(positions))
     }
 
-    fn committed(&self, partitions: &[i32], _: Duration) -> Result<Vec<Position>, EngineError> {
+    fn committed(&self, partitions: &[i32], _: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
         self.answer(|state| {
             let known = partitions.iter().filter_map(|p| Some((*p, *state.committed.get(p)?)));
             let text = |partition| state.texts.get(&partition).cloned().unwrap_or_default();
             Ok(known
-                .map(|(partition, offset)| Position { partition, offset, metadata: text(partition) })
+                .map(|(partition, offset)| CommittedOffset { partition, offset, metadata: text(partition) })
                 .collect())
         })
     }
@@ -528,7 +536,7 @@ struct FakeClient {
     control: FakeControl,
     listener: Arc<dyn AssignmentListener>,
     /// The commit between polls, answered from that moment on.
-    commit: Option<(Instant, Vec<Position>)>,
+    commit: Option<(Instant, Vec<CommittedOffset>)>,
 }
 
 impl FakeClient {
@@ -579,10 +587,10 @@ impl ConsumerControl for FakeClient {
     fn seek(&self, partition: i32, start: Start, limit: Duration) -> Result<(), EngineError> {
         self.control.seek(partition, start, limit)
     }
-    fn commit(&self, positions: &[Position]) -> Result<(), EngineError> {
+    fn commit(&self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
         self.control.commit(positions)
     }
-    fn committed(&self, partitions: &[i32], limit: Duration) -> Result<Vec<Position>, EngineError> {
+    fn committed(&self, partitions: &[i32], limit: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
         self.control.committed(partitions, limit)
     }
     fn log_ranges(&self, partitions: &[i32], limit: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
@@ -661,7 +669,7 @@ impl ConsumerClient for FakeClient {
         Some(self.control.cluster.state().logs[usize::try_from(partition).unwrap()].low)
     }
 
-    fn begin_commit(&mut self, positions: &[Position]) -> Result<(), EngineError> {
+    fn begin_commit(&mut self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
         let mut state = self.control.cluster.state();
         state.begun_commits += 1;
         let slow = if state.down { state.slow } else { Duration::ZERO };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zms_sdk::consumer::{Ordering, PauseReason};
+use zms_sdk::{consumer::Ordering, status::PauseReason};
 
 use crate::{
     fake::Event,

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use zms_sdk::{
-    consumer::{Cause, Delivery, Failure, Failures, Fault, Health, LastingKind, RetryPolicy, Subscription},
-    engine::port::{EngineError, FailureKind},
+    Delivery, RetryPolicy, Subscription,
+    producer::FailureKind,
+    spi::EngineError,
+    status::{Cause, Failure, Failures, Fault, Health, PersistentFailureKind},
 };
 
 use crate::{
@@ -99,7 +101,7 @@ async fn a_refusal_is_told_once_while_the_client_goes_on_polling() {
         cluster.tell(0, Event::Fail(failure(kind)));
     }
     let first = next(&mut failures).await;
-    assert_eq!((first.number, first.kind, first.cluster.as_str()), (1, LastingKind::Denied, "a"));
+    assert_eq!((first.number, first.kind, first.cluster.as_str()), (1, PersistentFailureKind::Denied, "a"));
     until("all are counted", || counts(&sub).poll_errors == 3).await;
     assert_eq!(present(&sub).as_ref(), Some(&first), "what follows from it does not hide it");
     assert!(!sub.health().is_ready() && sub.health().is_alive());
@@ -123,7 +125,7 @@ async fn commits_that_are_refused_show_although_polling_works() {
     let refusals = (0..4).map(|_| failure(FailureKind::Denied));
     cluster.state().commit_errors.extend(refusals);
     cluster.fill(0, 1);
-    assert_eq!(next(&mut failures).await.kind, LastingKind::Denied);
+    assert_eq!(next(&mut failures).await.kind, PersistentFailureKind::Denied);
     until("it is committed in the end", || cluster.committed(0) == Some(1)).await;
     until("it is well again", || sub.health() == Health::Healthy).await;
     assert_eq!(told(&mut failures), None);
@@ -144,7 +146,7 @@ async fn a_client_that_dies_again_and_again_is_rebuilt_ever_more_slowly_and_told
     }
     until("the last one works", || sub.health() == Health::Healthy).await;
     let first = next(&mut failures).await;
-    assert_eq!((first.number, first.kind), (1, LastingKind::Fatal));
+    assert_eq!((first.number, first.kind), (1, PersistentFailureKind::Fatal));
     assert_eq!(told(&mut failures), None, "the same each time");
     cluster.fill(0, 1);
     until("it works", || cluster.committed(0) == Some(1)).await;
@@ -160,7 +162,7 @@ async fn a_client_that_cannot_be_opened_is_told_once_and_recovery_seen() {
     let mut failures = sub.failures();
     assert!(matches!(sub.health(), Health::Starting { .. } | Health::Failed { .. }));
     let refused = next(&mut failures).await;
-    assert_eq!(refused.kind, LastingKind::Refused);
+    assert_eq!(refused.kind, PersistentFailureKind::Refused);
     assert!(refused.reason.contains("no such property"));
     until("it is opened", || sub.health() == Health::Healthy).await;
     assert_eq!((counts(&sub).open_failures, told(&mut failures)), (3, None));
@@ -178,7 +180,7 @@ async fn whose_place_is_taken_is_told_and_is_no_longer_alive() {
     assert!(matches!(sub.ended().await, Err(Fault::Fenced { .. })));
     assert!(matches!(sub.health(), Health::Stopped { fault: Some(Fault::Fenced { .. }) }));
     assert!(!sub.health().is_alive());
-    assert_eq!(next(&mut failures).await.kind, LastingKind::Ended);
+    assert_eq!(next(&mut failures).await.kind, PersistentFailureKind::Ended);
     assert_eq!(failures.next().await, None);
 }
 
@@ -192,7 +194,7 @@ async fn a_panic_of_the_client_is_the_end_and_told() {
     cluster.tell(0, Event::Panic);
     assert!(matches!(sub.ended().await, Err(Fault::Panicked { .. })));
     assert!(!sub.health().is_alive());
-    assert_eq!(next(&mut failures).await.kind, LastingKind::Ended);
+    assert_eq!(next(&mut failures).await.kind, PersistentFailureKind::Ended);
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use zms_sdk::consumer::{Counts, Health};
+use zms_sdk::status::{Counts, Health};
 
 use crate::{
     fake::Event,

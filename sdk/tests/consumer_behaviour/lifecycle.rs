@@ -9,8 +9,9 @@ use std::{
 };
 
 use zms_sdk::{
-    consumer::{Delivery, Fault, NotReady, ShutdownError, State, SubscribeError, Subscription},
-    engine::port::FailureKind,
+    Delivery, NotReady, ShutdownError, SubscribeError, Subscription,
+    producer::FailureKind,
+    status::{Fault, State},
 };
 
 use crate::{

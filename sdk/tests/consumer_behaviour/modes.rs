@@ -3,8 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use zms_sdk::{
-    consumer::{AssignmentStrategy, ConsumeFrom, Fault, NotReady, State, Subscription},
-    engine::port::FailureKind,
+    NotReady, Subscription,
+    consumer::{AssignmentStrategy, ConsumeFrom},
+    producer::FailureKind,
+    status::{Fault, State},
 };
 
 use crate::{

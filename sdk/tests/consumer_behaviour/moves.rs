@@ -1,19 +1,19 @@
 //! Moves that a record plans, as routes tell them.
 
-use zms_core::migration::Marks;
-use zms_sdk::consumer::{SeekTo, State};
+use zms_core::migration::CutoverOffsets;
+use zms_sdk::{consumer::SeekTo, status::State};
 
 use crate::{
     fake::Event,
     rig::{LIMIT, Rig, Script, until},
 };
 
-fn marks(drain_to: &[i64], base_start: &[i64]) -> Marks {
-    Marks {
+fn marks(drain_to: &[i64], base_start: &[i64]) -> CutoverOffsets {
+    CutoverOffsets {
         id: "m1".to_owned(),
         drain_to: drain_to.to_vec(),
         base_start: base_start.to_vec(),
-        ..Marks::default()
+        ..CutoverOffsets::default()
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use zms_core::{progress::Progress, route::ConsumeFrom};
-use zms_sdk::{consumer::PauseReason, engine::port::FailureKind};
+use zms_core::{consumer::commit_metadata::CommitMetadata, metadata::ConsumeFrom};
+use zms_sdk::{producer::FailureKind, status::PauseReason};
 
 use crate::{
     fake::{Event, FakeCluster, failure},
@@ -205,7 +205,7 @@ async fn the_view_names_the_oldest_unfinished_message() {
 
 /// Commits `position` of partition 0, with what is done above it.
 fn commit(cluster: &FakeCluster, position: i64, done: impl IntoIterator<Item = i64>) {
-    let progress = Progress { start: None, done: done.into_iter().collect() };
+    let progress = CommitMetadata { start: None, done: done.into_iter().collect() };
     let mut state = cluster.state();
     state.committed.insert(0, position);
     state.texts.insert(0, progress.encode(position, 4000));
@@ -252,7 +252,8 @@ async fn what_was_done_before_one_crash_is_not_handled_after_the_next() {
 
 #[tokio::test]
 async fn texts_of_others_beside_a_position_change_nothing() {
-    let of_another_position = Progress { start: None, done: [4, 5].into_iter().collect() }.encode(3, 4000);
+    let of_another_position =
+        CommitMetadata { start: None, done: [4, 5].into_iter().collect() }.encode(3, 4000);
     for text in ["", "{\"host\":\"a\"}", "zms2 done:AAAA", "zms1 done:AAAAAAAAAAAA", &of_another_position] {
         let (rig, cluster) = Rig::new(1);
         cluster.fill(0, 6);

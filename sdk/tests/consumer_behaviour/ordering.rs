@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use zms_sdk::consumer::{Delivery, Ordering, Outcome, RetryPolicy, Subscription};
+use zms_sdk::{Delivery, Outcome, RetryPolicy, Subscription, consumer::Ordering};
 
 use crate::{
     fake::Event,

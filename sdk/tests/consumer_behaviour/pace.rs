@@ -8,7 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_sdk::consumer::{Batch, Delivery, Ordering, ResizeError, SubscribeError};
+use zms_sdk::{
+    Delivery, SubscribeError,
+    consumer::{Batch, Ordering, ResizeError},
+};
 
 use crate::rig::{LIMIT, Rig, counts, now, until};
 

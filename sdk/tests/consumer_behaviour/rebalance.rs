@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use zms_core::route::ConsumeFrom;
-use zms_sdk::engine::port::FailureKind;
+use zms_core::metadata::ConsumeFrom;
+use zms_sdk::producer::FailureKind;
 
 use crate::{
     fake::{Event, failure},

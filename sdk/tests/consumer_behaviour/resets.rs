@@ -1,7 +1,7 @@
 //! Start offsets, offset resets and the records that they pass over.
 
-use zms_core::{name::TopicName, route::ConsumeFrom};
-use zms_sdk::{consumer::SeekTo, engine::port::TopicId};
+use zms_core::metadata::{ConsumeFrom, name::TopicName};
+use zms_sdk::{consumer::SeekTo, spi::TopicId};
 
 use crate::{
     fake::Event,

@@ -5,7 +5,10 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering::SeqCst},
 };
 
-use zms_sdk::consumer::{Delivery, Ordering, ResizeError, Subscription};
+use zms_sdk::{
+    Delivery, Subscription,
+    consumer::{Ordering, ResizeError},
+};
 
 use crate::rig::{LIMIT, Rig, Script, counts, now, until};
 

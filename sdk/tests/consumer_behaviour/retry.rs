@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use zms_sdk::consumer::{Delivery, Exhausted, Outcome, RetryPolicy};
+use zms_sdk::{Delivery, Outcome, RetryPolicy, consumer::Exhausted};
 
 use crate::{
     fake::Event,

@@ -9,12 +9,17 @@ use std::{
 use futures_util::FutureExt;
 use tokio::sync::{Notify, watch};
 use zms_core::{
-    meta::GroupMeta,
-    migration::{GroupPart, Marks, Moving, Record, Versioned},
-    name::{ClusterName, GroupName, TopicName},
-    route::{ChangeId, ClusterSpec, ConsumeFrom, GroupRoute, Source},
+    metadata::{
+        ChangeId, ClusterSpec, ConsumeFrom, GroupMeta,
+        name::{ClusterName, GroupName, TopicName},
+    },
+    migration::{ActiveMigration, CutoverOffsets, GroupRecord, Record, Versioned},
+    routing::route::{GroupRoute, Source},
 };
-use zms_sdk::consumer::{Counts, Delivery, PartitionView, Subscriber, Subscription};
+use zms_sdk::{
+    Delivery, Subscriber, Subscription,
+    status::{Counts, PartitionView},
+};
 
 use crate::fake::{FakeCluster, FakeEngine};
 
@@ -30,7 +35,7 @@ pub(crate) fn route(cluster: &str) -> GroupRoute {
             bootstrap: format!("{cluster}:9092"),
             kafka_id: None,
             properties: BTreeMap::new(),
-            secrets: zms_core::route::SecretsMark::default(),
+            secrets: zms_core::metadata::SecretsMark::default(),
             changed: ChangeId(1),
         }),
         consume_from: ConsumeFrom::Earliest,
@@ -67,21 +72,21 @@ impl Rig {
     }
 
     /// A move of the topic from `a` to `b`, at this phase of its record and with the group's node as it is now.
-    pub(crate) fn planned(&self, phase: &str, marks: &Marks) {
+    pub(crate) fn planned(&self, phase: &str, marks: &CutoverOffsets) {
         let moving = self.moving(phase, marks);
         self.change(|route| route.moving = Some(Arc::new(moving)));
     }
 
     /// The same as one sees it who reads without a group, and whose route leads to `b` already.
-    pub(crate) fn planned_for_readers(&self, phase: &str, marks: &Marks) {
-        let moving = Moving { part: None, node: None, ..self.moving(phase, marks) };
+    pub(crate) fn planned_for_readers(&self, phase: &str, marks: &CutoverOffsets) {
+        let moving = ActiveMigration { part: None, node: None, ..self.moving(phase, marks) };
         self.change(|present| {
             present.cluster = route("b").cluster;
             present.moving = Some(Arc::new(moving));
         });
     }
 
-    fn moving(&self, phase: &str, marks: &Marks) -> Moving {
+    fn moving(&self, phase: &str, marks: &CutoverOffsets) -> ActiveMigration {
         let record = format!(
             r#"{{"schema":1,"id":"{}","phase":"{phase}","mode":"ordered","round":1,"from":"a","to":"b","tail":"a"}}"#,
             marks.id
@@ -92,11 +97,11 @@ impl Rig {
         );
         let cluster = self.route.borrow().cluster.name.clone();
         let node = format!(r#"{{"schema":1,"topic":"orders","cluster":"{cluster}"}}"#);
-        Moving {
+        ActiveMigration {
             record: Versioned::new(Record::parse("record", record.as_bytes()).unwrap().unwrap(), 1),
             marks: Some(marks.clone()),
             history: None,
-            part: Some(Versioned::new(GroupPart::parse("part", part.as_bytes()).unwrap().unwrap(), 1)),
+            part: Some(Versioned::new(GroupRecord::parse("part", part.as_bytes()).unwrap().unwrap(), 1)),
             node: Some(Versioned::new(GroupMeta::parse("node", node.as_bytes()).unwrap().unwrap(), 1)),
             specs: vec![route("a").cluster, route("b").cluster],
         }

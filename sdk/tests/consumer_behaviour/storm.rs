@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use zms_sdk::consumer::{Delivery, Ordering};
+use zms_sdk::{Delivery, consumer::Ordering};
 
 use crate::rig::{LIMIT, Rig, counts, now, until};
 

@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use zms_core::route::ConsumeFrom;
-use zms_sdk::consumer::State;
+use zms_core::metadata::ConsumeFrom;
+use zms_sdk::status::State;
 
 use crate::{
     fake::Event,
@@ -211,7 +211,7 @@ async fn a_client_that_fails_during_a_move_is_replaced_on_the_old_cluster_first(
     until("one message is stuck", || script.begun(0).len() == 3).await;
     rig.move_to("b");
     until("it is switching", || sub.inspect().state == State::Switching).await;
-    let fatal = zms_sdk::engine::port::FailureKind::Fatal;
+    let fatal = zms_sdk::producer::FailureKind::Fatal;
     old.tell(0, Event::Fail(crate::fake::failure(fatal)));
     until("another client is there", || old.state().members.len() == 2).await;
     script.release(0, 2);

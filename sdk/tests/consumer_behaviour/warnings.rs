@@ -5,10 +5,11 @@ use std::{error::Error, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 use tracing::Level;
 use zms_sdk::{
-    ClusterName, GroupName, Health, RetryPolicy, SubscribeError, TopicName, Zms,
+    ClusterName, GroupName, RetryPolicy, SubscribeError, TopicName, Zms,
     admin::{Admin, Format},
-    consumer::{Buried, DeadLetters, Exhausted, Letter},
-    registry::MemoryRegistry,
+    consumer::{DeadLetter, DeadLetterCallback, DeadLetterSink, Exhausted},
+    status::Health,
+    testing::MemoryRegistry,
 };
 
 use crate::{
@@ -96,10 +97,10 @@ async fn a_panic_of_the_poll_thread_fails_the_handles_probes() {
 #[error("decoding order")]
 struct DecodeError(#[source] std::num::ParseIntError);
 
-struct LetterChannel(mpsc::Sender<Letter>);
+struct LetterChannel(mpsc::Sender<DeadLetter>);
 
-impl DeadLetters for LetterChannel {
-    fn bury(&self, letter: Letter, done: Buried) {
+impl DeadLetterSink for LetterChannel {
+    fn bury(&self, letter: DeadLetter, done: DeadLetterCallback) {
         self.0.try_send(letter).unwrap();
         done(Ok(()));
     }

@@ -2,7 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use zms_sdk::consumer::{Batch, Cause, Delivery, Health, Outcome, Subscriber, Subscription};
+use zms_sdk::{
+    Delivery, Outcome, Subscriber, Subscription,
+    consumer::Batch,
+    status::{Cause, Health},
+};
 
 use crate::rig::{LIMIT, Rig, Script, counts, now, partition, until};
 

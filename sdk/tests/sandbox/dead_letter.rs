@@ -7,9 +7,8 @@ use std::{
 };
 
 use zms_sdk::{
-    ClusterName, Delivery, Message, RetryPolicy, SubscribeError, Subscription, Zms,
-    consumer::{Counts, Exhausted},
-    testing::Sandbox,
+    ClusterName, Delivery, Message, RetryPolicy, SubscribeError, Subscription, Zms, consumer::Exhausted,
+    status::Counts, testing::Sandbox,
 };
 
 const LIMIT: Duration = Duration::from_secs(300);

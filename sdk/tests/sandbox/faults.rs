@@ -9,15 +9,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::route::ClusterSpec;
+use zms_core::metadata::ClusterSpec;
 use zms_sdk::{
     Message, SendError, TopicName, Zms,
-    engine::port::{
-        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, FailureKind, OpenError,
-        ProducerClient, ProducerSpec,
-    },
     kafka::KafkaEngine,
-    producer::{FullCause, ProducerOptions, Profile},
+    producer::{FailureKind, FullCause, ProducerOptions, Profile},
+    spi::{
+        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, OpenError, ProducerClient,
+        ProducerSpec,
+    },
     testing::{Api, BrokerError},
 };
 

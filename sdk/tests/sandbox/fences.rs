@@ -12,18 +12,12 @@ use std::{
 
 use bytes::Bytes;
 use tokio::task::JoinHandle;
-use zms_core::{
-    migration::{Ack, AckPhase, Record, Round},
-    registration::RegistrationData,
-};
+use zms_core::migration::{Ack, AckPhase, Record, Round, registration::RegistrationData};
 use zms_sdk::{
     ClusterName, Delivery, Message, Receipt, SendError, TopicName, Zms,
     admin::Safety,
-    registry::{
-        MemoryRegistry,
-        port::{Op, Registry},
-    },
-    testing::{Api, BrokerError, Sandbox},
+    spi::{Op, Registry},
+    testing::{Api, BrokerError, MemoryRegistry, Sandbox},
 };
 
 /// Generous: reached only when a test fails.

@@ -8,7 +8,7 @@ use std::{
 use zms_sdk::{
     ClusterName, Delivery, GroupName, Message, Subscriber, Subscription, TopicName, Zms,
     admin::{GroupMeta, Safety},
-    moves::{Ending, Mode, MoveOptions},
+    migration::{MigrationOptions, MigrationOutcome, Mode},
     testing::Sandbox,
 };
 
@@ -70,10 +70,10 @@ async fn each_mode_goes_there_and_back_with_all_messages_once_and_in_order() {
             let payload = sent.len().to_string();
             sent.push((send(&zms, &payload).await, payload));
         }
-        let wanted = MoveOptions::to(ClusterName::new(to).unwrap()).mode(mode);
+        let wanted = MigrationOptions::to(ClusterName::new(to).unwrap()).mode(mode);
         let run = sandbox.moves().start(&TopicName::new("orders").unwrap(), wanted);
         let report = tokio::time::timeout(LIMIT, run.end()).await.expect("it ends").unwrap();
-        assert_eq!(report.ending, Ending::Moved(ClusterName::new(to).unwrap()));
+        assert_eq!(report.ending, MigrationOutcome::Moved(ClusterName::new(to).unwrap()));
         let payload = sent.len().to_string();
         let cluster = send(&zms, &payload).await;
         assert_eq!(cluster, to);

@@ -9,7 +9,8 @@ use std::{
 };
 
 use zms_sdk::{
-    Delivery, Health, Message, Outcome, ResolveError, SendError, SubscribeError, Zms, consumer::Cause,
+    Delivery, Message, Outcome, ResolveError, SendError, SubscribeError, Zms,
+    status::{Cause, Health},
     testing::Sandbox,
 };
 

@@ -7,9 +7,9 @@ use tokio::task::JoinHandle;
 use zms_sdk::{
     ClusterName, Delivery, Message, Outcome, Receipt, SendError, Subscription, TopicName, Zms,
     admin::Safety,
-    consumer::{Cause, Health},
-    registry::{Fault, MemoryRegistry, port::Registry},
-    testing::Sandbox,
+    spi::Registry,
+    status::{Cause, Health},
+    testing::{Fault, MemoryRegistry, Sandbox},
 };
 
 /// Generous: reached only when a test fails.

@@ -6,10 +6,10 @@ use std::{
 };
 
 use zms_sdk::{
-    ClusterName, Delivery, GroupName, Health, Message, Outcome, Subscription, Zms,
+    ClusterName, Delivery, GroupName, Message, Outcome, Subscription, Zms,
     admin::{AdminError, ClusterMeta, GroupMeta, Safety, TopicMeta},
-    consumer::Cause,
-    registry::port::{Op, Registry},
+    spi::{Op, Registry},
+    status::{Cause, Health},
     testing::Sandbox,
 };
 

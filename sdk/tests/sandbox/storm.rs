@@ -11,8 +11,8 @@ use std::{
 
 use bytes::Bytes;
 use zms_sdk::{
-    ClusterName, Message, SendError, TopicName, Zms, admin::Safety, producer::ProducerOptions,
-    registry::port::Registry, testing::Sandbox,
+    ClusterName, Message, SendError, TopicName, Zms, admin::Safety, producer::ProducerOptions, spi::Registry,
+    testing::Sandbox,
 };
 
 const LIMIT: Duration = Duration::from_secs(60);

@@ -1,6 +1,6 @@
 //! Reports consumers that a group's assignor locks out.
 
-use zms_core::assignor::{ASSIGNOR_PROPERTY, Assignor, GroupDescription, Peer};
+use zms_core::consumer::assignor::{ASSIGNOR_PROPERTY, Assignor, GroupDescription, Peer};
 use zms_sdk::{
     GroupName,
     admin::{GroupMeta, LiveClient},

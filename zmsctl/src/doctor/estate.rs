@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zms_core::{migration::MigrationRecord, path};
+use zms_core::{metadata::path, migration::MigrationRecord};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError, ClusterMeta, Entry, GroupMeta, MetaError, TopicMeta},
-    registry::port::RegistryError,
+    spi::RegistryError,
 };
 
 use super::{DoctorArgs, finding::Finding};

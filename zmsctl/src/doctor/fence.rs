@@ -4,14 +4,15 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
 use zms_core::{
+    metadata::path,
     migration::{ConfigFence, History, Record},
-    path,
 };
 use zms_sdk::{
     ClusterName, TopicName,
     admin::AdminError,
-    engine::port::{ClusterAdmin, EngineError, FailureKind},
-    moves::Settings,
+    migration::Settings,
+    producer::FailureKind,
+    spi::{ClusterAdmin, EngineError},
 };
 
 use super::{

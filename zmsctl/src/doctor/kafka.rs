@@ -6,12 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::{resolve::cluster_spec, route::ChangeId};
+use zms_core::{metadata::ChangeId, routing::resolve::cluster_spec};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::ClusterMeta,
-    engine::port::{BrokerSettings, ClusterAdmin, EngineError, FailureKind, TopicInfo},
-    producer,
+    producer::{self, FailureKind},
+    spi::{BrokerSettings, ClusterAdmin, EngineError, TopicInfo},
 };
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zms_sdk::{engine::port::BrokerSettings, producer::Limits};
+use zms_sdk::{producer::Limits, spi::BrokerSettings};
 
 use super::finding::Finding;
 

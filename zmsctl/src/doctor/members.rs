@@ -7,11 +7,12 @@ use tokio::{
     sync::Mutex,
     time::{Instant, sleep},
 };
-use zms_core::assignor::ASSIGNOR_PROPERTY;
+use zms_core::consumer::assignor::ASSIGNOR_PROPERTY;
 use zms_sdk::{
     ClusterName, GroupName,
     admin::{Admin, GroupMeta, LiveClient, absent_consumers},
-    engine::port::{ClusterAdmin, EngineError, FailureKind},
+    producer::FailureKind,
+    spi::{ClusterAdmin, EngineError},
 };
 
 use super::{assignor, estate::Estate, finding::Finding};

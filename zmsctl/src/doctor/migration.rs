@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use zms_sdk::{
     ClusterName,
-    moves::{Check, CheckStatus, Inventory, MoveOptions, Moves, Settings},
+    migration::{Check, CheckStatus, Inventory, MigrationOptions, Migrator, Settings},
 };
 
 use super::{DoctorArgs, estate::Estate, finding::Finding};
@@ -89,12 +89,12 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &DoctorArgs) 
 }
 
 async fn preflight(
-    moves: &Moves,
+    moves: &Migrator,
     args: &DoctorArgs,
     clusters: &[ClusterName],
     target: &ClusterName,
 ) -> Result<Vec<Finding>, Failure> {
-    let options = MoveOptions::to(target.clone());
+    let options = MigrationOptions::to(target.clone());
     let mut results = Vec::new();
     if let Some(topic) = &args.topic {
         results.push((topic.clone(), moves.preflight(topic, &options).await?));

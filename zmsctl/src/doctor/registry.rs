@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use zms_core::{
+    metadata::{
+        ChangeId,
+        name::shell_quoted,
+        property::{self, Scope as Settings},
+    },
     migration::MigrationRecord,
-    name::shell_quoted,
-    property::{self, Scope as Settings},
-    resolve::cluster_spec,
-    route::ChangeId,
+    routing::resolve::cluster_spec,
 };
 use zms_sdk::{
     ClusterName, GroupName, NameError, TopicName,
-    admin::{ClusterMeta, Gate, GroupMeta, MetaError, TopicMeta},
+    admin::{ClusterMeta, GrayRelease, GroupMeta, MetaError, TopicMeta},
     consumer, producer,
 };
 
@@ -239,7 +241,7 @@ fn missing_cluster(subject: &str, does: &str, cluster: &ClusterName, estate: &Es
     )
 }
 
-fn missing_gate(subject: &str, what: &str, gate: Option<&Gate>, estate: &Estate) -> Option<Finding> {
+fn missing_gate(subject: &str, what: &str, gate: Option<&GrayRelease>, estate: &Estate) -> Option<Finding> {
     let cluster = &gate?.cluster;
     if estate.clusters.contains_key(cluster.as_str()) {
         return None;

@@ -10,7 +10,8 @@ use crate::failure::Failure;
 
 pub(super) async fn check(admin: &Admin, estate: &Estate) -> Result<Vec<Finding>, Failure> {
     let mut findings = Vec::new();
-    let entries = answered(zms_core::path::SETTINGS, admin.unsynced_settings().await, &mut findings)?;
+    let entries =
+        answered(zms_core::metadata::path::SETTINGS, admin.unsynced_settings().await, &mut findings)?;
     let scope = &estate.scope;
     // Unreadable entries already have a finding.
     let is_checked = |UnsyncedEntry { kind, name, .. }: &&UnsyncedEntry| match *kind {

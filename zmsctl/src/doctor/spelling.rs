@@ -1,6 +1,6 @@
 //! Misspelled keys and encoding mistakes in entries.
 
-use zms_core::meta::{ClusterMeta, GroupMeta, MetaWarning, TopicMeta};
+use zms_core::metadata::{ClusterMeta, GroupMeta, MetaWarning, TopicMeta};
 
 use super::{estate::Estate, finding::Finding};
 

@@ -127,7 +127,7 @@ fn numbers(partitions: &[i32]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use zms_sdk::{admin::Format, engine::port::TopicInfo};
+    use zms_sdk::{admin::Format, spi::TopicInfo};
 
     use super::{super::finding::Severity, *};
 

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zms_core::meta::BrokerKind;
+use zms_core::metadata::BrokerKind;
 use zms_sdk::{
     ClusterName, GroupName,
-    admin::{Admin, AdminError, ConsumeFrom, Format, Gate, GroupMeta, LiveClient, TopicMeta},
+    admin::{Admin, AdminError, Format, GrayRelease, GroupMeta, LiveClient, TopicMeta},
+    consumer::ConsumeFrom,
 };
 
 use crate::{print::note, text::first_few};
@@ -72,7 +73,7 @@ pub(crate) fn of_topic(topic: &TopicMeta, clients: &[LiveClient]) -> Vec<Differe
 fn differences(
     role: &str,
     mut ignored: Vec<Difference>,
-    gate: Option<&Gate>,
+    gate: Option<&GrayRelease>,
     clients: &[LiveClient],
 ) -> Vec<Difference> {
     let java = clients.iter().filter(|client| client.proto.is_none());

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::Admin,
-    engine::port::{ClusterAdmin, EngineError, FailureKind, GroupMember, LogRange, Position},
+    producer::FailureKind,
+    spi::{ClusterAdmin, CommittedOffset, EngineError, GroupMember, LogRange},
 };
 
 use crate::{
@@ -74,7 +75,8 @@ impl Standing {
     ) -> Result<Self, EngineError> {
         let committed = patiently(limit, || client.committed(group, topic, limit))?;
         let logs = client.log_ranges(topic, limit)?;
-        let committed = committed.into_iter().map(|Position { partition, offset, .. }| (partition, offset));
+        let committed =
+            committed.into_iter().map(|CommittedOffset { partition, offset, .. }| (partition, offset));
         Ok(Self { committed: committed.collect(), logs })
     }
 

@@ -6,8 +6,10 @@ use clap::Args;
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, ConsumeFrom},
-    engine::port::{ClusterAdmin, EngineError, FailureKind, GroupMember, LogRange, Position},
+    admin::Admin,
+    consumer::ConsumeFrom,
+    producer::FailureKind,
+    spi::{ClusterAdmin, CommittedOffset, EngineError, GroupMember, LogRange},
 };
 
 use super::lag::patiently;
@@ -201,9 +203,9 @@ impl Work {
 
     /// The cluster refuses it too when a member has joined since.
     fn commit(&self, plan: &[(i32, i64, LogRange)]) -> Result<(), Failure> {
-        let positions: Vec<Position> = plan
+        let positions: Vec<CommittedOffset> = plan
             .iter()
-            .map(|(partition, offset, _)| Position {
+            .map(|(partition, offset, _)| CommittedOffset {
                 partition: *partition,
                 offset: *offset,
                 metadata: String::new(),

@@ -14,7 +14,8 @@ use tokio::{sync::Mutex, time::Instant};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::{Admin, ClusterMeta},
-    engine::port::{ClusterAdmin, EngineError, FailureKind},
+    producer::FailureKind,
+    spi::{ClusterAdmin, EngineError},
 };
 
 use super::{

@@ -7,11 +7,12 @@ use std::{
 };
 
 use tokio::time::{Instant, timeout};
-use zms_core::statistics;
+use zms_core::stats::statistics;
 use zms_sdk::{
-    Delivery, Health, Outcome, Subscription, TopicName, Zms,
-    admin::{Admin, AdminError, ConsumeFrom},
-    consumer::Cause,
+    Delivery, Outcome, Subscription, TopicName, Zms,
+    admin::{Admin, AdminError},
+    consumer::ConsumeFrom,
+    status::{Cause, Health},
 };
 
 use super::{

@@ -6,7 +6,7 @@ use std::{
 };
 
 use tokio::{sync::Notify, time::Instant};
-use zms_core::statistics::CLIENT_HEADER;
+use zms_core::stats::statistics::CLIENT_HEADER;
 use zms_sdk::Delivery;
 
 use super::{Board, Kind, board::GONE};

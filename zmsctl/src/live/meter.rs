@@ -9,7 +9,7 @@ use std::{
 
 use clap::Args;
 use tokio::time::Instant;
-use zms_sdk::{ClusterName, TopicName, engine::port::LogRange};
+use zms_sdk::{ClusterName, TopicName, spi::LogRange};
 
 use crate::{group::lag::Standing, text::duration};
 

@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::join_all;
-use zms_core::path;
+use zms_core::metadata::path;
 use zms_sdk::{
     ClusterName,
     admin::{Admin, AdminError, LiveClient},
-    registry::port::SharedRegistry,
+    spi::SharedRegistry,
 };
 
 use super::{

@@ -5,7 +5,7 @@ use zms_core::migration::Record;
 use zms_sdk::{
     TopicName,
     admin::AdminError,
-    moves::{Moves, Permits, Phase, Preflight, Run},
+    migration::{Migrator, Phase, Preflight, Run, SafetyOverrides},
 };
 
 use super::{
@@ -73,7 +73,7 @@ impl MigrateArgs {
                 record.phase
             ));
         }
-        Ok(moves.resume(&self.name, Permits::default()))
+        Ok(moves.resume(&self.name, SafetyOverrides::default()))
     }
 
     /// Returns the topic's unfinished migration if it has the requested target and mode.
@@ -99,7 +99,7 @@ impl MigrateArgs {
     }
 
     /// For a target that the registry knows.
-    async fn moves(&self, context: &Context) -> Result<Moves, Failure> {
+    async fn moves(&self, context: &Context) -> Result<Migrator, Failure> {
         context.admin().await?.cluster(&self.how.to).await?;
         Ok(self.patience.moves(context).await?.copy_rate(self.how.copy_rate))
     }

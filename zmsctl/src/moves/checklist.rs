@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
-    moves::{Check, CheckStatus, Obstacle, Preflight},
+    migration::{Blocker, Check, CheckStatus, Preflight},
 };
 
 use super::{options::override_flag, words};
@@ -16,7 +16,7 @@ impl Checklist {
     pub(crate) fn new(topic: &TopicName, preflight: &Preflight) -> Self {
         let mut checks = preflight.checks.clone();
         // The coordinator's refusals get the same commands as in the output of a running migration.
-        for refusal in preflight.survey.refusals.iter().filter(|it| !matches!(it, Obstacle::Check(_))) {
+        for refusal in preflight.survey.refusals.iter().filter(|it| !matches!(it, Blocker::Check(_))) {
             let detail = refusal.to_string();
             if let Some(check) = checks.iter_mut().find(|check| check.detail == detail) {
                 check.remedy = words::remedy(topic, refusal).or(check.remedy.take());

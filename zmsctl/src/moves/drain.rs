@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use zms_sdk::{
     ClusterName,
-    moves::{
-        ClusterDrain, DrainOptions, DrainProgress, Ending, Inventory, Mode, MoveError, Moves, Preflight,
-        TopicDrain, TopicPlan, TopicState,
+    migration::{
+        ClusterDrain, DrainOptions, DrainProgress, Inventory, MigrationError, MigrationOutcome, Migrator,
+        Mode, Preflight, TopicDrain, TopicPlan, TopicState,
     },
 };
 
@@ -77,7 +77,7 @@ impl DrainArgs {
     }
 
     /// Forced mode does not query the source.
-    async fn inventory(&self, moves: &Moves) -> Result<Option<Inventory>, Failure> {
+    async fn inventory(&self, moves: &Migrator) -> Result<Option<Inventory>, Failure> {
         Ok(if self.how.mode() == Mode::Forced { None } else { Some(moves.inventory(&self.name).await?) })
     }
 
@@ -111,14 +111,14 @@ impl DrainArgs {
     }
 
     /// For clusters that the registry knows.
-    async fn moves(&self, context: &Context) -> Result<Moves, Failure> {
+    async fn moves(&self, context: &Context) -> Result<Migrator, Failure> {
         for cluster in [&self.name, &self.how.to] {
             context.admin().await?.cluster(cluster).await?;
         }
         Ok(self.patience.moves(context).await?.copy_rate(self.how.copy_rate))
     }
 
-    async fn plans(&self, moves: &Moves, output: Output) -> Result<View, Failure> {
+    async fn plans(&self, moves: &Migrator, output: Output) -> Result<View, Failure> {
         let plans = moves.preflight_drain(&self.name, &self.how.options()).await?;
         let plans: Vec<Plan> =
             plans.into_iter().map(|(plan, preflight)| self.plan(plan, preflight)).collect();
@@ -254,10 +254,10 @@ fn row(topic: &TopicDrain) -> Value {
             ("stopped", format!("in phase {}; zmsctl migrate resume {}", progress.phase, topic.topic))
         }
         TopicState::Ended(report) => match report.ending {
-            Ending::Moved(_) => ("moved", format!("{report}")),
+            MigrationOutcome::Moved(_) => ("moved", format!("{report}")),
             _ => ("stayed", report::summary(report)),
         },
-        TopicState::Failed(error @ MoveError::Unverified { .. }) => {
+        TopicState::Failed(error @ MigrationError::Unverified { .. }) => {
             ("unverified", visible(&error.to_string()))
         }
         TopicState::Failed(error) => ("failed", visible(&error.to_string())),

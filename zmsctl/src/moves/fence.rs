@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use zms_sdk::{
     TopicName,
-    moves::{DrainProgress, Ending, FenceKind, TopicState},
+    migration::{DrainProgress, FenceKind, MigrationOutcome, TopicState},
 };
 
 use crate::{context::Context, view::View};
@@ -26,7 +26,7 @@ pub(super) async fn add_to_drain_report(context: &Context, drain: &DrainProgress
     let View::Report { value, text, .. } = &mut view else { return view };
     for (row, drained) in value["topics"].as_array_mut().into_iter().flatten().zip(&drain.topics) {
         let TopicState::Ended(report) = &drained.state else { continue };
-        let (topic, Ending::Moved(_)) = (&report.topic, &report.ending) else { continue };
+        let (topic, MigrationOutcome::Moved(_)) = (&report.topic, &report.ending) else { continue };
         let kind = source_fence(context, topic).await;
         row["fence"] = name(kind).into();
         if matches!(kind, None | Some(FenceKind::Unfenced)) {

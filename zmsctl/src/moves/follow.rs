@@ -5,7 +5,7 @@ use std::{future::Future, time::Duration};
 use tokio::time::timeout;
 use zms_sdk::{
     TopicName,
-    moves::{Ending, MoveError, Obstacle, Phase, Progress, Run},
+    migration::{Blocker, MigrationError, MigrationOutcome, Phase, Progress, Run},
 };
 
 use super::{
@@ -91,16 +91,16 @@ pub(super) async fn follow(
     }
     drop(screen);
     let report = match run.end().await {
-        Err(MoveError::Unverified { report, failures, .. }) => {
+        Err(MigrationError::Unverified { report, failures, .. }) => {
             return Ok(super::verify::unverified(&report, failures));
         }
         ended => ended.map_err(|error| refused(topic, error))?,
     };
     let is_wished = match report.ending {
-        Ending::Moved(_) => wish != Wish::Stays,
-        Ending::Aborted(None) => wish != Wish::Moves,
-        Ending::Aborted(Some(_)) => wish == Wish::Stays,
-        Ending::NothingToDo => true,
+        MigrationOutcome::Moved(_) => wish != Wish::Stays,
+        MigrationOutcome::Aborted(None) => wish != Wish::Moves,
+        MigrationOutcome::Aborted(Some(_)) => wish == Wish::Stays,
+        MigrationOutcome::NothingToDo => true,
     };
     Ok(report::view(&report, is_wished))
 }
@@ -133,9 +133,9 @@ fn not_begun(topic: &TopicName) -> Failure {
 }
 
 /// Why a move did not begin or go on, with what to do.
-fn refused(topic: &TopicName, error: MoveError) -> Failure {
-    let MoveError::Refused(obstacles) = error else { return error.into() };
-    if let [Obstacle::Stopped(stopped)] = &obstacles[..] {
+fn refused(topic: &TopicName, error: MigrationError) -> Failure {
+    let MigrationError::Refused(obstacles) = error else { return error.into() };
+    if let [Blocker::Stopped(stopped)] = &obstacles[..] {
         let lines: Vec<_> = stopped.lines().iter().map(|line| visible(line)).collect();
         return Failure::Refused(format!("{topic}: {}", lines.join("\n  ")));
     }

@@ -1,6 +1,6 @@
 //! Moving topics between clusters: `topic migrate`, `cluster drain` and `migrate`.
 //!
-//! The protocol and whoever runs it are in the SDK ([`zms_sdk::moves`]). Here is what the operator says and sees:
+//! The protocol and whoever runs it are in the SDK ([`zms_sdk::migration`]). Here is what the operator says and sees:
 //! [`options`] from the command line, [`mod@follow`] a run on a [`screen`] that shows a [`picture`] of it, [`report`] at
 //! the end. [`words`] has what phases mean and what to do about obstacles.
 
@@ -24,7 +24,7 @@ mod words;
 use clap::{Args, Subcommand};
 use zms_sdk::{
     GroupName, TopicName,
-    moves::{Moves, Permits},
+    migration::{Migrator, SafetyOverrides},
 };
 
 use self::{
@@ -155,7 +155,7 @@ impl Command {
 
 impl RunArgs {
     /// For a topic that the registry knows, or knew when its move began: a misspelt one has no move, which would look well.
-    async fn moves(&self, context: &Context) -> Result<Moves, Failure> {
+    async fn moves(&self, context: &Context) -> Result<Migrator, Failure> {
         let moves = self.patience.moves(context).await?.copy_rate(self.copy_rate);
         let entry = context.admin().await?.topic(&self.topic).await;
         match entry {
@@ -171,7 +171,7 @@ impl RunArgs {
         accept_stragglers: bool,
     ) -> Result<View, Failure> {
         let OverrideArgs { source_is_dead, skip_group: skip, without_offsets } = overrides;
-        let permits = Permits { source_is_dead, accept_stragglers, skip };
+        let permits = SafetyOverrides { source_is_dead, accept_stragglers, skip };
         let run = async {
             let moves = self.moves(context).await?;
             self.check(&moves, &[&permits.skip[..], &without_offsets].concat()).await?;
@@ -182,7 +182,7 @@ impl RunArgs {
     }
 
     /// A misspelt group would be waited for as before.
-    async fn check(&self, moves: &Moves, groups: &[GroupName]) -> Result<(), Failure> {
+    async fn check(&self, moves: &Migrator, groups: &[GroupName]) -> Result<(), Failure> {
         if groups.is_empty() {
             return Ok(());
         }

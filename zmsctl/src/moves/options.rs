@@ -5,7 +5,7 @@ use std::{num::NonZeroU64, time::Duration};
 use clap::{Args, ValueEnum};
 use zms_sdk::{
     ClusterName,
-    moves::{FenceKind, Mode, MoveOptions, Moves, Risk, Settings},
+    migration::{FenceKind, MigrationOptions, Migrator, Mode, Risk, Settings},
 };
 
 use crate::{context::Context, failure::Failure, text::duration};
@@ -139,9 +139,9 @@ impl MoveArgs {
         }
     }
 
-    pub(super) fn options(&self) -> MoveOptions {
-        let options = MoveOptions::to(self.to.clone()).mode(self.mode()).hold_limit(self.hold_limit);
-        let options = self.risks.accepted().fold(options, MoveOptions::accept);
+    pub(super) fn options(&self) -> MigrationOptions {
+        let options = MigrationOptions::to(self.to.clone()).mode(self.mode()).hold_limit(self.hold_limit);
+        let options = self.risks.accepted().fold(options, MigrationOptions::accept);
         let options = match self.fence {
             Some(FenceArg::Config) => options.fence(FenceKind::Config),
             Some(FenceArg::Acl) => options.fence(FenceKind::Acl),
@@ -174,7 +174,7 @@ pub(crate) struct VerifyArgs {
 }
 
 impl PatienceArgs {
-    pub(super) async fn moves(&self, context: &Context) -> Result<Moves, Failure> {
+    pub(super) async fn moves(&self, context: &Context) -> Result<Migrator, Failure> {
         Ok(context.moves(self.settings()).await?.verify_timeout(self.verify.verify_timeout))
     }
 
@@ -184,7 +184,7 @@ impl PatienceArgs {
 }
 
 pub(super) fn copy_rate(text: &str) -> Result<NonZeroU64, String> {
-    let bytes = zms_core::input::size(text.strip_suffix("/s").unwrap_or(text));
+    let bytes = zms_core::metadata::input::size(text.strip_suffix("/s").unwrap_or(text));
     bytes
         .and_then(NonZeroU64::new)
         .ok_or_else(|| "expected bytes per second above 0, such as 512KiB or 20MiB".to_owned())

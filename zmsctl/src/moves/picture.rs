@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use zms_core::name::shell_quoted;
-use zms_sdk::moves::{Answer, GroupProgress, Obstacle, Phase, Progress, Role};
+use zms_core::metadata::name::shell_quoted;
+use zms_sdk::migration::{Answer, Blocker, GroupProgress, Phase, Progress, Role};
 
 use super::words::{now, remedy_in_phase};
 use crate::text::{counted, visible};
@@ -50,8 +50,7 @@ pub(super) fn group(progress: &Progress, group: &GroupProgress) -> String {
 /// What it waits for, each with what to do, and what keeps the run from going on.
 pub(super) fn waits(progress: &Progress) -> Vec<String> {
     let mut lines: Vec<String> = progress.trouble.iter().map(|trouble| visible(trouble)).collect();
-    let obstacles =
-        progress.waits_for.iter().filter(|obstacle| !matches!(obstacle, Obstacle::Copying { .. }));
+    let obstacles = progress.waits_for.iter().filter(|obstacle| !matches!(obstacle, Blocker::Copying { .. }));
     lines.extend(obstacles.clone().take(OBSTACLES).map(|obstacle| with_remedy(progress, obstacle)));
     let more = obstacles.count().saturating_sub(OBSTACLES);
     if more > 0 {
@@ -60,9 +59,9 @@ pub(super) fn waits(progress: &Progress) -> Vec<String> {
     lines
 }
 
-fn with_remedy(progress: &Progress, obstacle: &Obstacle) -> String {
+fn with_remedy(progress: &Progress, obstacle: &Blocker) -> String {
     let words = visible(&obstacle.to_string());
-    if let Obstacle::GroupBehind { group, suspended: false, .. } = obstacle
+    if let Blocker::GroupBehind { group, suspended: false, .. } = obstacle
         && progress.groups.iter().any(|of| of.name == *group && of.members == 0)
     {
         let skip = format!("zmsctl migrate skip-group {} {}", progress.topic, shell_quoted(group));

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, TopicName,
-    moves::{Mode, Obstacle, Phase, Preflight},
+    migration::{Blocker, Mode, Phase, Preflight},
 };
 
 use super::{
@@ -45,7 +45,7 @@ impl Plan {
     }
 
     pub(super) fn value(&self) -> Value {
-        let refusal = |refusal: &Obstacle| json!({ "reason": refusal.to_string(), "remedy": remedy(&self.topic, refusal) });
+        let refusal = |refusal: &Blocker| json!({ "reason": refusal.to_string(), "remedy": remedy(&self.topic, refusal) });
         let step = |(phase, what)| json!({ "phase": phase, "what": what });
         json!({
             "topic": self.topic.as_str(),

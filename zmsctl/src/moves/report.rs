@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
-use zms_sdk::moves::{Ending, Report};
+use zms_sdk::migration::{MigrationOutcome, Report};
 
 use crate::{
     failure::Failure,
@@ -21,10 +21,12 @@ pub(super) fn view(report: &Report, is_wished: bool) -> View {
 pub(super) fn summary(report: &Report) -> String {
     let topic = &report.topic;
     match &report.ending {
-        Ending::Moved(to) => format!("{topic} is on {to}"),
-        Ending::Aborted(None) => format!("{topic} stays where it was: the migration was aborted"),
-        Ending::Aborted(Some(conflict)) => format!("{topic} stays where it was: {}", visible(conflict)),
-        Ending::NothingToDo => {
+        MigrationOutcome::Moved(to) => format!("{topic} is on {to}"),
+        MigrationOutcome::Aborted(None) => format!("{topic} stays where it was: the migration was aborted"),
+        MigrationOutcome::Aborted(Some(conflict)) => {
+            format!("{topic} stays where it was: {}", visible(conflict))
+        }
+        MigrationOutcome::NothingToDo => {
             format!("no migration of {topic} is in progress; zmsctl migrate history {topic} lists past ones")
         }
     }
@@ -33,7 +35,7 @@ pub(super) fn summary(report: &Report) -> String {
 /// What this run has seen or counted, and nothing else.
 pub(super) fn text(report: &Report) -> String {
     let mut lines = vec![summary(report)];
-    if report.ending != Ending::NothingToDo {
+    if report.ending != MigrationOutcome::NothingToDo {
         let mut line = |name: &str, value: String| lines.push(format!("  {name:18} {value}"));
         line("took", seconds(report.took));
         if report.rounds > 0 {
@@ -49,7 +51,7 @@ pub(super) fn text(report: &Report) -> String {
         for group in &report.skipped {
             line("group skipped", format!("{group}: its backlog on the old cluster stays unread"));
         }
-        if let Ending::Moved(_) = report.ending {
+        if let MigrationOutcome::Moved(_) = report.ending {
             line("late messages", stragglers(report.stragglers));
         }
     }

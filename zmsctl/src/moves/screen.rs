@@ -10,7 +10,7 @@ use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use serde_json::json;
 use zms_sdk::{
     GroupName,
-    moves::{Obstacle, Phase, Progress, Warning},
+    migration::{Blocker, Phase, Progress, Warning},
 };
 
 use super::picture::{answers, copied, group, headline, lines, value, waits};
@@ -189,10 +189,10 @@ impl Lines {
 fn without_times(progress: &Progress) -> Progress {
     let mut progress = progress.clone();
     for obstacle in &mut progress.waits_for {
-        if let Obstacle::TooSoon { left }
-        | Obstacle::BackOff { left, .. }
-        | Obstacle::EndsYoung { left, .. }
-        | Obstacle::Linger { left } = obstacle
+        if let Blocker::TooSoon { left }
+        | Blocker::BackOff { left, .. }
+        | Blocker::EndsYoung { left, .. }
+        | Blocker::Linger { left } = obstacle
         {
             *left = Duration::ZERO;
         }

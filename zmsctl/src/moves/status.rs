@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
-    moves::{PastMove, PastOutcome, Phase, Progress, Settings},
+    migration::{PastMigration, PastOutcome, Phase, Progress, Settings},
 };
 
 use super::{picture, words::way_back};
@@ -48,7 +48,7 @@ pub(super) async fn history(context: &Context, topic: &TopicName) -> Result<View
     if past.is_empty() {
         context.admin().await?.topic(topic).await?;
     }
-    let row = |past: &PastMove| {
+    let row = |past: &PastMigration| {
         let outcome = match past.outcome {
             PastOutcome::Moved => "moved",
             PastOutcome::Aborted => "aborted",

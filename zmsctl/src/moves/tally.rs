@@ -10,7 +10,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 use zms_sdk::{
     TopicName,
-    moves::{CopyProgress, DrainProgress, Ending, MoveError, Phase, TopicState, Warning},
+    migration::{CopyProgress, DrainProgress, MigrationError, MigrationOutcome, Phase, TopicState, Warning},
 };
 
 use crate::{print::note, view::Output};
@@ -46,8 +46,10 @@ impl Tally {
                 TopicState::Waiting => continue,
                 TopicState::Moving(progress) if progress.phase == Phase::Closing => &mut tally.closing,
                 TopicState::Moving(_) => &mut tally.moving,
-                TopicState::Ended(report) if matches!(report.ending, Ending::Moved(_)) => &mut tally.moved,
-                TopicState::Failed(MoveError::Unverified { .. }) => &mut tally.unverified,
+                TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Moved(_)) => {
+                    &mut tally.moved
+                }
+                TopicState::Failed(MigrationError::Unverified { .. }) => &mut tally.unverified,
                 TopicState::Ended(_) | TopicState::Failed(_) => &mut tally.failed,
             };
             *count += 1;

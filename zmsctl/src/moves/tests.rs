@@ -2,7 +2,7 @@ use std::time::{Duration, Instant};
 
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    moves::{Answer, ClientProgress, GroupProgress, Mode, Obstacle, Phase, Progress, Role},
+    migration::{Answer, Blocker, ClientProgress, GroupProgress, Mode, Phase, Progress, Role},
 };
 
 use super::{
@@ -49,7 +49,7 @@ fn client(node: &str, answer: Answer) -> ClientProgress {
 fn who_is_waited_for_is_named_with_what_to_do() {
     let mut progress = in_phase(Phase::Prepare);
     progress.clients = vec![client("p1", Answer::Given), client("p2", Answer::Awaited)];
-    progress.waits_for = vec![Obstacle::ProducerNotReady { client: "p2\u{1b}[31m".to_owned() }];
+    progress.waits_for = vec![Blocker::ProducerNotReady { client: "p2\u{1b}[31m".to_owned() }];
     assert_eq!(
         lines(&progress),
         [
@@ -83,7 +83,7 @@ fn a_group_that_is_behind_is_told_with_what_it_has_left_and_where() {
 fn a_long_list_is_cut_and_counted() {
     let mut progress = in_phase(Phase::Prepare);
     progress.waits_for =
-        (0..40).map(|number| Obstacle::ProducerNotReady { client: format!("p{number}") }).collect();
+        (0..40).map(|number| Blocker::ProducerNotReady { client: format!("p{number}") }).collect();
     let lines = lines(&progress);
     assert_eq!((lines.len(), lines[7].as_str()), (8, "  waits: and 34 more"));
 }
@@ -119,8 +119,8 @@ fn who_stops_watching_is_told_what_senders_do_and_how_to_go_on() {
 fn what_a_move_waits_for_is_told_once_and_that_time_passes_is_not() {
     let second = Duration::from_secs(1);
     let waiting = |left: u32| {
-        let dead = Obstacle::NotYet { cluster: cluster("a"), wanted: "closed" };
-        let waits_for = vec![dead, Obstacle::Linger { left: left * second }];
+        let dead = Blocker::NotYet { cluster: cluster("a"), wanted: "closed" };
+        let waits_for = vec![dead, Blocker::Linger { left: left * second }];
         Progress { waits_for, ..in_phase(Phase::Closing) }
     };
     for (output, later) in [(Output::Json, 0), (Output::Table, 3)] {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 use zms_sdk::{
     TopicName,
-    moves::{Check, CheckStatus, Report, Settings},
+    migration::{Check, CheckStatus, Report, Settings},
 };
 
 use super::{checklist::Checklist, report};

@@ -1,9 +1,9 @@
 //! What a move does, in words.
 
-use zms_core::name::shell_quoted;
+use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{
     TopicName,
-    moves::{Mode, Obstacle, Phase, Progress},
+    migration::{Blocker, Mode, Phase, Progress},
 };
 
 /// The phases in which a migration can be aborted.
@@ -51,7 +51,7 @@ pub(super) fn what_happens((mode, phase): (&Mode, &Phase), from: &str, to: &str)
 pub(super) fn now(progress: &Progress) -> String {
     let name = |cluster: &Option<_>| cluster.as_ref().map_or_else(|| "?".to_owned(), ToString::to_string);
     let (from, to) = (name(&progress.from), name(&progress.to));
-    if let [Obstacle::Unverified { .. }, ..] = progress.waits_for[..] {
+    if let [Blocker::Unverified { .. }, ..] = progress.waits_for[..] {
         return format!("verifying that {to} accepts writes and that the consumers have joined it");
     }
     let words = if stays(progress) {
@@ -110,12 +110,12 @@ pub(super) fn way_back(progress: &Progress) -> String {
 }
 
 /// Returns the remedy for a running migration. The way past brokers that do not answer depends on its phase.
-pub(super) fn remedy_in_phase(progress: &Progress, obstacle: &Obstacle) -> Option<String> {
+pub(super) fn remedy_in_phase(progress: &Progress, obstacle: &Blocker) -> Option<String> {
     let topic = &progress.topic;
     let check = remedy(topic, obstacle)?;
     let cluster = match obstacle {
-        Obstacle::NoAnswer { fact, .. } => fact.cluster(),
-        Obstacle::NotYet { cluster, .. } | Obstacle::Failed { cluster, .. } => cluster,
+        Blocker::NoAnswer { fact, .. } => fact.cluster(),
+        Blocker::NotYet { cluster, .. } | Blocker::Failed { cluster, .. } => cluster,
         _ => return Some(check),
     };
     let is_source = progress.from.as_ref() == Some(cluster);
@@ -131,9 +131,9 @@ pub(super) fn remedy_in_phase(progress: &Progress, obstacle: &Obstacle) -> Optio
 }
 
 /// What to do about something that stands in a move's way, where more can be said than it says itself.
-pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
+pub(super) fn remedy(topic: &TopicName, obstacle: &Blocker) -> Option<String> {
     Some(match obstacle {
-        Obstacle::AnotherMove { phase, .. } => {
+        Blocker::AnotherMove { phase, .. } => {
             let resume =
                 format!("zmsctl migrate resume {topic} (with --source-is-dead if the old cluster is down)");
             if ABORTABLE.iter().any(|abortable| abortable.to_string() == *phase) {
@@ -142,78 +142,78 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Obstacle) -> Option<String> {
                 resume
             }
         }
-        Obstacle::Check(check) => return super::checklist::remedy(check),
-        Obstacle::TooLate { .. } => format!("zmsctl migrate resume {topic}"),
-        Obstacle::NoTopic => "zmsctl topic list".to_owned(),
-        Obstacle::GroupElsewhere { group, topic_on, .. } => {
+        Blocker::Check(check) => return super::checklist::remedy(check),
+        Blocker::TooLate { .. } => format!("zmsctl migrate resume {topic}"),
+        Blocker::NoTopic => "zmsctl topic list".to_owned(),
+        Blocker::GroupElsewhere { group, topic_on, .. } => {
             format!("zmsctl group set {} --cluster {topic_on}", shell_quoted(group))
         }
-        Obstacle::Gated { path } => match path.rsplit_once('/') {
+        Blocker::Gated { path } => match path.rsplit_once('/') {
             Some(("/zms/topic", name)) => format!("zmsctl topic set {name} --no-gate"),
             Some((_, name)) => format!("zmsctl group set {} --no-gate", shell_quoted(name)),
             None => return None,
         },
-        Obstacle::NoSuchTopic { cluster } => {
+        Blocker::NoSuchTopic { cluster } => {
             format!(
                 "create it with its usual --replication and --config: zmsctl topic create {topic} --cluster {cluster} --partitions <number>"
             )
         }
-        Obstacle::FewerPartitions { to, from_count, .. } => {
+        Blocker::FewerPartitions { to, from_count, .. } => {
             format!("add partitions to the topic on {to} with Kafka's own tools: {from_count} in all")
         }
-        Obstacle::NoAnswer { fact, .. } => format!("zmsctl doctor --cluster {}", fact.cluster()),
-        Obstacle::NotYet { cluster, .. } | Obstacle::Failed { cluster, .. } => {
+        Blocker::NoAnswer { fact, .. } => format!("zmsctl doctor --cluster {}", fact.cluster()),
+        Blocker::NotYet { cluster, .. } | Blocker::Failed { cluster, .. } => {
             format!("zmsctl doctor --cluster {cluster}")
         }
-        Obstacle::ProducerNotReady { .. }
-        | Obstacle::MemberNotReady { .. }
-        | Obstacle::ProducerNotQuiet { .. }
-        | Obstacle::ProducerNotLeft { .. } => "look at the log of that instance, or restart it".to_owned(),
-        Obstacle::SlowProducer { .. } => {
+        Blocker::ProducerNotReady { .. }
+        | Blocker::MemberNotReady { .. }
+        | Blocker::ProducerNotQuiet { .. }
+        | Blocker::ProducerNotLeft { .. } => "look at the log of that instance, or restart it".to_owned(),
+        Blocker::SlowProducer { .. } => {
             "look at the brokers that it sends to, or begin again with a longer --hold-limit".to_owned()
         }
-        Obstacle::UnknownWriter { .. } => {
+        Blocker::UnknownWriter { .. } => {
             format!(
                 "stop that producer, or zmsctl migrate abort {topic} and use --mode strict --accept-stranded-producers, after which its sends fail until it uses the new cluster"
             )
         }
-        Obstacle::NoFence { .. } => format!(
+        Blocker::NoFence { .. } => format!(
             "choose another --mode or --fence; end a running migration first with zmsctl migrate abort {topic}"
         ),
-        Obstacle::JavaProducerNotLeft { .. } | Obstacle::UnfencedWriter { .. } => {
+        Blocker::JavaProducerNotLeft { .. } | Blocker::UnfencedWriter { .. } => {
             format!(
                 "restart or stop that producer, or leave its records behind with zmsctl migrate finish {topic} --accept-stragglers"
             )
         }
-        Obstacle::CopyRefused { .. } => {
+        Blocker::CopyRefused { .. } => {
             format!("after the fix zmsctl migrate resume {topic}, or zmsctl migrate abort {topic}")
         }
-        Obstacle::CopyInterrupted { .. } => {
+        Blocker::CopyInterrupted { .. } => {
             format!(
                 "if this repeats, check both clusters with zmsctl doctor, or zmsctl migrate abort {topic}"
             )
         }
-        Obstacle::SourceUnconfirmed { cluster } => format!("zmsctl topic reopen {topic} --cluster {cluster}"),
-        Obstacle::BacklogUnchecked { group, .. } => format!(
+        Blocker::SourceUnconfirmed { cluster } => format!("zmsctl topic reopen {topic} --cluster {cluster}"),
+        Blocker::BacklogUnchecked { group, .. } => format!(
             "wait for the group; if it stops advancing, fix the cause (the check needs Read on topic {topic}), or leave its \
              backlog unread with zmsctl migrate skip-group {topic} {}",
             shell_quoted(group)
         ),
-        Obstacle::Conflict { needed, .. } => {
+        Blocker::Conflict { needed, .. } => {
             format!("set the entry to {needed} with the tool that changed it, such as ZMS's console")
         }
-        Obstacle::TooOldToCopy { .. } => "update or stop that client".to_owned(),
-        Obstacle::OpenTransaction { .. } => "end the transaction, or wait for its timeout".to_owned(),
-        Obstacle::GroupBehind { group, suspended: true, .. } => {
+        Blocker::TooOldToCopy { .. } => "update or stop that client".to_owned(),
+        Blocker::OpenTransaction { .. } => "end the transaction, or wait for its timeout".to_owned(),
+        Blocker::GroupBehind { group, suspended: true, .. } => {
             format!("zmsctl group set {} --suspend false", shell_quoted(group))
         }
-        Obstacle::GroupBehind { group, cluster, .. } => {
+        Blocker::GroupBehind { group, cluster, .. } => {
             format!(
                 "restart its consumers if this shows no member: zmsctl group lag {} --cluster {cluster}",
                 shell_quoted(group)
             )
         }
-        Obstacle::ForeignMembers { .. } | Obstacle::GroupBusy { .. } => "stop those consumers".to_owned(),
+        Blocker::ForeignMembers { .. } | Blocker::GroupBusy { .. } => "stop those consumers".to_owned(),
         _ => return None,
     })
 }

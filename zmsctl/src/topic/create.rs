@@ -7,7 +7,8 @@ use serde_json::json;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError, EntryName, Format},
-    engine::port::{ClusterAdmin, EngineError, FailureKind, NewTopic},
+    producer::FailureKind,
+    spi::{ClusterAdmin, EngineError, NewTopic},
 };
 
 use crate::{

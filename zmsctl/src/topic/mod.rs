@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
-use zms_core::name::shell_quoted;
+use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError, EntryName, Format, StatisticsLogger, TopicMeta},

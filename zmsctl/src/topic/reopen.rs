@@ -5,7 +5,7 @@ use serde_json::json;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::AdminError,
-    moves::{MoveError, Obstacle, ReopenOutcome, Settings},
+    migration::{Blocker, MigrationError, ReopenOutcome, Settings},
 };
 
 use crate::{context::Context, failure::Failure, print::note, view::View};
@@ -41,7 +41,7 @@ impl ReopenArgs {
         };
         admin.cluster(&cluster).await?;
         let outcome = moves.reopen(topic, &cluster).await.map_err(|error| match &error {
-            MoveError::Refused(obstacles) if matches!(obstacles[..], [Obstacle::AnotherMove { .. }]) => Failure::Refused(format!(
+            MigrationError::Refused(obstacles) if matches!(obstacles[..], [Blocker::AnotherMove { .. }]) => Failure::Refused(format!(
                 "a running migration of {topic} controls the fence on {cluster}; end it first: zmsctl migrate resume {topic}"
             )),
             _ => error.into(),

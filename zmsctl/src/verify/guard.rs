@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use tokio::sync::watch;
-use zms_core::sequence::read_stamp;
+use zms_core::verify::read_stamp;
 use zms_sdk::{Delivery, admin::Admin};
 
 use super::VerifyArgs;
@@ -100,7 +100,7 @@ fn is_probe(payload: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use zms_core::sequence::stamp;
+    use zms_core::verify::stamp;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
-use zms_sdk::{ClusterName, GroupName, Subscription, TopicName, admin::Admin, engine::port::ClusterAdmin};
+use zms_sdk::{ClusterName, GroupName, Subscription, TopicName, admin::Admin, spi::ClusterAdmin};
 
 use super::{LOOK, Shared, VerifyArgs, tally::Passed};
 use crate::{
@@ -64,7 +64,7 @@ impl<'a> Judge<'a> {
         let client = self.client(cluster).await?;
         let (group, topic, limit) = (self.group.clone(), self.topic.clone(), self.limit);
         ask(move || {
-            let unanswered = |error: zms_sdk::engine::port::EngineError| Failure::NoAnswer(error.to_string());
+            let unanswered = |error: zms_sdk::spi::EngineError| Failure::NoAnswer(error.to_string());
             let committed = client.committed(&group, &topic, limit).map_err(unanswered)?;
             let mut passed: Passed = committed.into_iter().map(|at| (at.partition, at.offset)).collect();
             // What the log no longer holds nobody will be given.

@@ -16,7 +16,7 @@ use tokio::{
     sync::Semaphore,
     time::{Instant, MissedTickBehavior, interval, sleep},
 };
-use zms_core::sequence::stamp;
+use zms_core::verify::stamp;
 use zms_sdk::{
     Delivery, GroupName, Message, Outcome, Producer, Receipt, RetryPolicy, SendError, Subscription,
     TopicName, Zms,

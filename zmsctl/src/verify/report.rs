@@ -124,7 +124,7 @@ fn text(value: &Value, summary: &Summary) -> String {
 
 #[cfg(test)]
 mod tests {
-    use zms_core::sequence::Report;
+    use zms_core::verify::Report;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zms_core::sequence::{Checker, Example, Position, Report, Stream, read_stamp};
+use zms_core::verify::{Checker, Example, Position, Report, Stream, read_stamp};
 
 /// A message of this run: its key and its number.
 type Id = (String, u64);
@@ -199,7 +199,7 @@ fn words(what: &str, example: &Example) -> String {
 
 #[cfg(test)]
 mod tests {
-    use zms_core::sequence::stamp;
+    use zms_core::verify::stamp;
 
     use super::*;
 

@@ -2,7 +2,10 @@
 
 use serde_json::Value;
 use zms_integration_tests::services::{Shared, require_services};
-use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions, port::Registry};
+use zms_sdk::{
+    registry::{ZooKeeper, ZooKeeperOptions},
+    spi::Registry,
+};
 
 use crate::operator::Operator;
 

@@ -1,6 +1,6 @@
 //! Unusual group names that Kafka and `ZooKeeper` accept.
 
-use zms_core::name::MAX_GROUP_LENGTH;
+use zms_core::metadata::name::MAX_GROUP_LENGTH;
 use zms_integration_tests::services::{Shared, require_services};
 
 use crate::operator::{Operator, end};

@@ -13,7 +13,10 @@ use zms_integration_tests::{
     services::{Shared, require_services},
     wait::await_that,
 };
-use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions, port::Registry};
+use zms_sdk::{
+    registry::{ZooKeeper, ZooKeeperOptions},
+    spi::Registry,
+};
 
 use crate::{
     doctor::{assert_found, write},

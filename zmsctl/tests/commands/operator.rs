@@ -9,12 +9,12 @@ use std::{
 };
 
 use serde_json::Value;
-use zms_core::route::{ChangeId, ClusterSpec};
+use zms_core::metadata::{ChangeId, ClusterSpec};
 use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_sdk::{
     ClusterName, TopicName,
-    engine::port::{ClusterAdmin, Engine},
     kafka::KafkaEngine,
+    spi::{ClusterAdmin, Engine},
 };
 
 /// Longer than any command here may take on a busy machine.
@@ -190,7 +190,7 @@ pub(crate) fn cluster_a() -> std::sync::Arc<dyn ClusterAdmin> {
         bootstrap: Shared::get().a().bootstrap(),
         kafka_id: None,
         properties: std::collections::BTreeMap::new(),
-        secrets: zms_core::route::SecretsMark::default(),
+        secrets: zms_core::metadata::SecretsMark::default(),
         changed: ChangeId::default(),
     };
     KafkaEngine::new().open_admin(&spec).unwrap()

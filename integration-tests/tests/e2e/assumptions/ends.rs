@@ -53,7 +53,7 @@ fn what_was_acknowledged_is_below_the_end_also_after_its_leader_died() {
 
     let broker = open(&kafka);
     // A new leader may not know its end yet. Then it says so, and nobody takes a lower one for it.
-    let asked = zms_core::migration::Fact::Ends { cluster: super::ground::cluster() };
+    let asked = zms_core::migration::BrokerQuery::Ends { cluster: super::ground::cluster() };
     await_that("the new leader tells its end", || broker.answer(&topic("orders"), &asked, LIMIT).is_ok());
     assert_eq!(ends(&*broker, "orders")[0].high, 100);
 }

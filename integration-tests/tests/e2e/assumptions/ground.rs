@@ -10,11 +10,11 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Message as _};
 use rdkafka::producer::{BaseRecord, Producer as _, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
-use zms_core::migration::{Answer, Fact, PartitionEnds, Writes};
-use zms_core::route::{ChangeId, ClusterSpec};
+use zms_core::metadata::{ChangeId, ClusterSpec};
+use zms_core::migration::{BrokerQuery, BrokerResponse, PartitionEnds, Writes};
 use zms_integration_tests::services::KafkaCluster;
-use zms_sdk::engine::moving::{MoveClient, MoveEngine as _};
 use zms_sdk::kafka::KafkaEngine;
+use zms_sdk::spi::{MigrationClient, MigrationEngine as _};
 use zms_sdk::{ClusterName, TopicName};
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(60);
@@ -28,13 +28,13 @@ pub(crate) fn topic(name: &str) -> TopicName {
 }
 
 /// The cluster as whoever moves a topic sees it.
-pub(crate) fn open(kafka: &KafkaCluster) -> Arc<dyn MoveClient> {
+pub(crate) fn open(kafka: &KafkaCluster) -> Arc<dyn MigrationClient> {
     let spec = ClusterSpec {
         name: cluster(),
         bootstrap: kafka.bootstrap(),
         kafka_id: None,
         properties: BTreeMap::new(),
-        secrets: zms_core::route::SecretsMark::default(),
+        secrets: zms_core::metadata::SecretsMark::default(),
         changed: ChangeId::default(),
     };
     KafkaEngine::new().open_for_moves(&spec).unwrap()
@@ -46,16 +46,16 @@ pub(crate) fn client(kafka: &KafkaCluster) -> ClientConfig {
     config
 }
 
-pub(crate) fn ends(client: &dyn MoveClient, name: &str) -> Vec<PartitionEnds> {
-    match client.answer(&topic(name), &Fact::Ends { cluster: cluster() }, LIMIT).unwrap() {
-        Answer::Ends(ends) => ends,
+pub(crate) fn ends(client: &dyn MigrationClient, name: &str) -> Vec<PartitionEnds> {
+    match client.answer(&topic(name), &BrokerQuery::Ends { cluster: cluster() }, LIMIT).unwrap() {
+        BrokerResponse::Ends(ends) => ends,
         other => panic!("{other:?}"),
     }
 }
 
-pub(crate) fn writes(client: &dyn MoveClient, name: &str) -> Writes {
-    match client.answer(&topic(name), &Fact::Writes { cluster: cluster() }, LIMIT).unwrap() {
-        Answer::Writes(writes) => writes,
+pub(crate) fn writes(client: &dyn MigrationClient, name: &str) -> Writes {
+    match client.answer(&topic(name), &BrokerQuery::Writes { cluster: cluster() }, LIMIT).unwrap() {
+        BrokerResponse::Writes(writes) => writes,
         other => panic!("{other:?}"),
     }
 }

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
 use rdkafka::{Offset, TopicPartitionList};
-use zms_core::migration::{Answer, BrokerAction, Commit, Fact, Members};
-use zms_core::progress::StartTag;
+use zms_core::consumer::commit_metadata::StartTag;
+use zms_core::migration::{BrokerAction, BrokerQuery, BrokerResponse, Commit, Members};
 use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
 use zms_integration_tests::wait::await_that;
 use zms_sdk::GroupName;
-use zms_sdk::engine::moving::MoveClient;
+use zms_sdk::spi::MigrationClient;
 
 use super::ground::{LIMIT, client, cluster, open, send, topic};
 
@@ -67,15 +67,15 @@ fn a_remainder_is_found_by_reading_and_gaps_are_none() {
     aborted_transaction(kafka);
     let broker = open(kafka);
     let remains = |from, to| {
-        let asked = Fact::Remainder { cluster: cluster(), partition: 0, from, to };
+        let asked = BrokerQuery::Remainder { cluster: cluster(), partition: 0, from, to };
         broker.answer(&topic(GAPS_TOPIC), &asked, LIMIT).unwrap()
     };
-    assert_eq!(remains(2, 3), Answer::Remainder(true));
+    assert_eq!(remains(2, 3), BrokerResponse::Remainder(true));
     // A record and its mark that nobody will ever see, up to the end and with a message behind them.
-    assert_eq!(remains(3, 5), Answer::Remainder(false));
+    assert_eq!(remains(3, 5), BrokerResponse::Remainder(false));
     assert_eq!(send(kafka, GAPS_TOPIC, &[("acks", "all")], &[Some("message")]), [Ok(())]);
-    assert_eq!(remains(3, 5), Answer::Remainder(false));
-    assert_eq!(remains(3, 6), Answer::Remainder(true));
+    assert_eq!(remains(3, 5), BrokerResponse::Remainder(false));
+    assert_eq!(remains(3, 6), BrokerResponse::Remainder(true));
 }
 
 fn aborted_transaction(kafka: &KafkaCluster) {
@@ -93,7 +93,7 @@ fn billing() -> GroupName {
     GroupName::new(GROUP).unwrap()
 }
 
-fn start(broker: &dyn MoveClient, offsets: [i64; 2]) -> Result<(), String> {
+fn start(broker: &dyn MigrationClient, offsets: [i64; 2]) -> Result<(), String> {
     let action = BrokerAction::CommitAsMember {
         cluster: cluster(),
         group: billing(),
@@ -104,22 +104,22 @@ fn start(broker: &dyn MoveClient, offsets: [i64; 2]) -> Result<(), String> {
     broker.carry_out(&topic(COMMITS_TOPIC), &action, LIMIT).map_err(|error| error.to_string())
 }
 
-fn members(broker: &dyn MoveClient) -> Members {
-    match answer(broker, &Fact::Members { cluster: cluster(), group: billing() }) {
-        Answer::Members(members) => members,
+fn members(broker: &dyn MigrationClient) -> Members {
+    match answer(broker, &BrokerQuery::Members { cluster: cluster(), group: billing() }) {
+        BrokerResponse::Members(members) => members,
         other => panic!("{other:?}"),
     }
 }
 
-fn committed(broker: &dyn MoveClient) -> Vec<Option<Commit>> {
-    match answer(broker, &Fact::Committed { cluster: cluster(), group: billing() }) {
-        Answer::Committed(commits) => commits,
+fn committed(broker: &dyn MigrationClient) -> Vec<Option<Commit>> {
+    match answer(broker, &BrokerQuery::Committed { cluster: cluster(), group: billing() }) {
+        BrokerResponse::Committed(commits) => commits,
         other => panic!("{other:?}"),
     }
 }
 
 /// A new cluster's first groups have no coordinator for a moment.
-fn answer(broker: &dyn MoveClient, asked: &Fact) -> Answer {
+fn answer(broker: &dyn MigrationClient, asked: &BrokerQuery) -> BrokerResponse {
     let mut answer = None;
     await_that("the group's coordinator answers", || {
         answer = broker.answer(&topic(COMMITS_TOPIC), asked, LIMIT).ok();

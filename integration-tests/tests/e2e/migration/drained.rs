@@ -5,7 +5,7 @@ use std::time::Duration;
 use zms_integration_tests::estate::{Estate, Sent};
 use zms_integration_tests::moving::drain;
 use zms_integration_tests::services::require_services;
-use zms_sdk::moves::Settings;
+use zms_sdk::migration::Settings;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_topics_leave_a_cluster_and_busy_ones_notice_nothing() {

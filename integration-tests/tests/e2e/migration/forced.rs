@@ -7,7 +7,7 @@ use zms_integration_tests::fleet::{Errand, Fleet, Part};
 use zms_integration_tests::guarantees::Kept;
 use zms_integration_tests::moving::{finish, see_through};
 use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
-use zms_sdk::moves::{Mode, Phase};
+use zms_sdk::migration::{Mode, Phase};
 
 use super::program;
 

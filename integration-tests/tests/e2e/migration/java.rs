@@ -9,7 +9,7 @@ use zms_integration_tests::java::ZmsService;
 use zms_integration_tests::moving::{finish, see_through};
 use zms_integration_tests::services::{Shared, require_services_and_jdk};
 use zms_sdk::admin::Format;
-use zms_sdk::moves::Mode;
+use zms_sdk::migration::Mode;
 
 use super::program;
 

@@ -2,7 +2,7 @@
 
 use zms_integration_tests::estate::Estate;
 use zms_integration_tests::services::require_services;
-use zms_sdk::moves::{Ending, MoveOptions, Permits, Phase};
+use zms_sdk::migration::{MigrationOptions, MigrationOutcome, Phase, SafetyOverrides};
 
 use super::ground::{Running, cluster, moves, told};
 
@@ -19,16 +19,16 @@ async fn a_run_that_ends_in_any_phase_is_gone_on_with_by_two_others_at_once() {
     running.until_handled_on("a").await;
     let topic = running.trial.topic();
     for (place, to) in ["b", "a", "b", "a"].into_iter().enumerate() {
-        let mut killed = moves(&estate).start(topic, MoveOptions::to(cluster(to)));
+        let mut killed = moves(&estate).start(topic, MigrationOptions::to(cluster(to)));
         // A phase that is quick may be seen only behind it; none is behind the last for long.
         while place_of(&killed.changed().await.expect("the move gets there").phase) < Some(place) {}
         let stopped_in = killed.progress().phase;
         drop(killed);
         println!("killed in {stopped_in}, on the way to {to}");
-        let run = || moves(&estate).resume(topic, Permits::default());
+        let run = || moves(&estate).resume(topic, SafetyOverrides::default());
         let (one, other) = tokio::join!(told(run()), told(run()));
         for report in [one, other] {
-            assert_eq!(report.ending, Ending::Moved(cluster(to)), "killed in {stopped_in}");
+            assert_eq!(report.ending, MigrationOutcome::Moved(cluster(to)), "killed in {stopped_in}");
         }
         running.until_handled_on(to).await;
     }

@@ -6,7 +6,7 @@ use zms_integration_tests::estate::{CLOSE_LIMIT, Estate, Sender, Sent, Trial};
 use zms_integration_tests::guarantees::Kept;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::consumer::Ordering;
-use zms_sdk::moves::{Ending, Mode, MoveOptions, Moves, Report, Run, Settings};
+use zms_sdk::migration::{MigrationOptions, MigrationOutcome, Migrator, Mode, Report, Run, Settings};
 use zms_sdk::{ClusterName, Subscription, Zms};
 
 /// Handled on a cluster before and after a move, so that each meets running traffic.
@@ -26,7 +26,7 @@ pub(crate) fn cluster(name: &str) -> ClusterName {
 }
 
 /// What an operator's program has. Clusters of one broker have no replica that lags behind.
-pub(crate) fn moves(estate: &Estate) -> Moves {
+pub(crate) fn moves(estate: &Estate) -> Migrator {
     let settings = Settings {
         name: "operator".to_owned(),
         lag: Duration::from_secs(2),
@@ -34,7 +34,7 @@ pub(crate) fn moves(estate: &Estate) -> Moves {
         rest: Duration::ZERO,
         ..Settings::default()
     };
-    Moves::with(estate.registry().clone(), settings)
+    Migrator::with(estate.registry().clone(), settings)
 }
 
 impl Running {
@@ -59,11 +59,11 @@ impl Running {
     /// Moves the topic and its group, and shows how it went.
     pub(crate) async fn go(&self, estate: &Estate, (to, mode): (&str, Mode)) -> Report {
         let moves = moves(estate);
-        let wanted = MoveOptions::to(cluster(to)).mode(mode);
+        let wanted = MigrationOptions::to(cluster(to)).mode(mode);
         let plan = moves.plan(self.trial.topic(), &wanted).await.unwrap();
         assert_eq!(plan.refusals, []);
         let report = told(moves.start(self.trial.topic(), wanted)).await;
-        assert_eq!(report.ending, Ending::Moved(cluster(to)));
+        assert_eq!(report.ending, MigrationOutcome::Moved(cluster(to)));
         self.until_handled_on(to).await;
         report
     }

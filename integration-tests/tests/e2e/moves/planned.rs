@@ -2,7 +2,7 @@
 
 use zms_integration_tests::estate::Estate;
 use zms_integration_tests::services::require_services;
-use zms_sdk::moves::Mode;
+use zms_sdk::migration::Mode;
 
 use super::ground::Running;
 

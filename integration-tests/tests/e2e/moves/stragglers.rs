@@ -17,7 +17,7 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     Delivery, Message,
-    moves::{Ending, MoveOptions, Phase},
+    migration::{MigrationOptions, MigrationOutcome, Phase},
 };
 
 use super::ground::{cluster, moves, told};
@@ -42,7 +42,7 @@ async fn what_comes_to_the_source_late_is_handled_and_reported() {
     zms.send(topic.as_str(), Message::new("first").partition(0)).await.unwrap();
     eventually("the first is being handled", || handled.lock().unwrap().len() == 1).await;
 
-    let mut run = moves(&estate).start(&topic, MoveOptions::to(cluster("b")));
+    let mut run = moves(&estate).start(&topic, MigrationOptions::to(cluster("b")));
     while run.changed().await.expect("it waits for the first").phase != Phase::Drain {}
     let (_, source) = estate.clusters().iter().find(|(name, _)| *name == cluster("a")).unwrap();
     let stranger: BaseProducer =
@@ -54,7 +54,7 @@ async fn what_comes_to_the_source_late_is_handled_and_reported() {
     gate.add_permits(4);
 
     let report = told(run).await;
-    assert_eq!((report.ending, report.stragglers), (Ending::Moved(cluster("b")), 3));
+    assert_eq!((report.ending, report.stragglers), (MigrationOutcome::Moved(cluster("b")), 3));
     assert_eq!(*handled.lock().unwrap(), ["first", "late", "late", "late"]);
     drop(subscription);
     zms.close(CLOSE_LIMIT).await.unwrap();

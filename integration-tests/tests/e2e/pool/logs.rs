@@ -12,8 +12,8 @@ use tokio::sync::watch;
 use zms_integration_tests::estate::{CLOSE_LIMIT, Estate};
 use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
-use zms_sdk::consumer::{Ordering, State};
 use zms_sdk::{Delivery, GroupName, Message, Subscription, TopicName, Zms};
+use zms_sdk::{consumer::Ordering, status::State};
 
 const TRANSACTION: i64 = 10;
 

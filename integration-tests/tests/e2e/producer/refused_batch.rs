@@ -1,7 +1,7 @@
 //! A batch that the broker refuses as a whole.
 
 use zms_integration_tests::estate::CLOSE_LIMIT;
-use zms_sdk::engine::port::FailureKind;
+use zms_sdk::producer::FailureKind;
 use zms_sdk::producer::SendOutcome;
 use zms_sdk::{Message, SendError};
 

@@ -3,13 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zms_core::{
-    meta::{ClusterMeta, Gate, GroupMeta, TopicMeta},
-    migration::MigrationRecord,
-    name::ClusterName,
-    resolve::{cluster_spec, group_target, topic_target},
-    route::ChangeId,
-};
+use zms_core::{metadata::{ClusterMeta, GrayRelease, GroupMeta, TopicMeta, ChangeId, name::ClusterName}, migration::MigrationRecord, routing::resolve::{cluster_spec, group_target, topic_target}};
 
 fuzz_target!(|data: &[u8]| {
     let record = MigrationRecord::parse("/r", data).ok().flatten();
@@ -44,7 +38,7 @@ fn check_topic(mut topic: TopicMeta, data: &[u8]) {
     assert_eq!(topic.encode(), data);
     topic.gate = match topic.gate {
         Some(_) => None,
-        None => Some(Gate { addresses: vec!["10.0.0.1".to_owned()], cluster: name("gray") }),
+        None => Some(GrayRelease { addresses: vec!["10.0.0.1".to_owned()], cluster: name("gray") }),
     };
     topic.cluster = name("new");
     let read = TopicMeta::parse("/t", &topic.encode()).expect("readable").expect("not empty");

@@ -1,8 +1,8 @@
 //! Stores the risks that an operator accepted at the start of a migration, for every coordinator that resumes it.
 
 use super::{Record, Risk, Write, WriteOp};
-use crate::{
-    json::{Value, object},
+use crate::metadata::{
+    json_tree::{Value, object},
     name::TopicName,
     path,
 };

@@ -1,7 +1,7 @@
 //! What a client says, in its registration, about its part in a move.
 
 use super::{Phase, Record};
-use crate::json::{Value, object};
+use crate::metadata::json_tree::{Value, object};
 
 /// The phase that an acknowledgement is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

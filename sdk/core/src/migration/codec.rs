@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{
-    json::{Map, Value, parse_object},
-    meta::{Document, MetaError},
+use crate::metadata::{
+    Document, MetaError,
+    json_tree::{Map, Value, parse_object},
 };
 
 /// Fields of a node that this version does not know, as they were read. They are written again with the node.

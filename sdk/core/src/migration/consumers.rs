@@ -2,8 +2,8 @@
 //!
 //! No step of the protocol depends on it.
 
-use super::GroupPart;
-use crate::json::{Value, object};
+use super::GroupRecord;
+use crate::metadata::json_tree::{Value, object};
 
 /// The field of a group's part for its [`ObservedConsumers`].
 const CONSUMERS: &str = "consumers";
@@ -30,7 +30,7 @@ impl ObservedConsumers {
     }
 }
 
-impl GroupPart {
+impl GroupRecord {
     /// Returns the group's consumers, if a coordinator has observed any.
     pub fn consumers(&self) -> Option<ObservedConsumers> {
         let value = self.others.get(CONSUMERS)?;

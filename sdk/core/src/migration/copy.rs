@@ -7,9 +7,9 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use super::{GroupPart, Record, StartRule};
-use crate::{
-    json::{Value, object},
+use super::{GroupRecord, Record, StartRule};
+use crate::metadata::{
+    json_tree::{Value, object},
     name::{GroupName, TopicName},
 };
 
@@ -17,7 +17,7 @@ use crate::{
 pub const COPY_PROTO: u32 = 2;
 
 const FIELD: &str = "copy";
-/// Appended to the migration id in a [`GroupPart`] without start offsets. Consumers below [`COPY_PROTO`] take such a part
+/// Appended to the migration id in a [`GroupRecord`] without start offsets. Consumers below [`COPY_PROTO`] take such a part
 /// for that of another migration, and stay off the target.
 const PENDING_SUFFIX: &str = "/pending";
 const PENDING_OFFSET: i64 = -1;
@@ -148,7 +148,7 @@ impl Record {
     }
 }
 
-impl GroupPart {
+impl GroupRecord {
     /// Returns `true` if the part belongs to migration `id`, with or without start offsets.
     pub fn belongs_to(&self, id: &str) -> bool {
         self.id.strip_suffix(PENDING_SUFFIX).unwrap_or(&self.id) == id

@@ -3,14 +3,14 @@
 use bytes::Bytes;
 
 use super::codec::{self, OtherFields, Writing};
-use crate::meta::MetaError;
+use crate::metadata::MetaError;
 
 const KNOWN: &[&str] = &["schema", "id", "kind", "startAt", "fromAt", "state"];
 
 /// What the present move has fixed for one group: the node `<R>/g-<group>`. Offsets stand at the place of their
 /// partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct GroupPart {
+pub struct GroupRecord {
     /// The move. A part of another move says nothing.
     pub id: String,
     /// What kind of members it had when the move was created.
@@ -50,7 +50,7 @@ pub enum GroupState {
     Skipped,
 }
 
-impl GroupPart {
+impl GroupRecord {
     /// Reads the node's data; `None` if it is empty. An unknown kind or state is an error: who reads on would guess.
     ///
     /// # Errors

@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 
-use super::{Found, GroupKind, GroupPart, GroupState, OtherFields, Record, World, Write, WriteOp};
-use crate::{
+use super::{Found, GroupKind, GroupRecord, GroupState, ObservedState, OtherFields, Record, Write, WriteOp};
+use crate::metadata::{
     name::{GroupName, TopicName},
     path,
 };
@@ -30,7 +30,7 @@ impl Write {
     /// Adds the operation that brings the guard node in line with the record that this write stores. `world` is the state
     /// that the write was decided on.
     #[must_use]
-    pub fn guarded(mut self, topic: &TopicName, world: &World) -> Self {
+    pub fn guarded(mut self, topic: &TopicName, world: &ObservedState) -> Self {
         let (Some(record), Ok(name)) = (self.stored_record(topic), GroupName::new(NAME)) else { return self };
         let node = world.parts.get(&name).unwrap_or(&Found::Missing);
         let is_needed = record.needs_guard();
@@ -55,8 +55,8 @@ impl Write {
 }
 
 /// Reads an active guard as a group's part that belongs to no migration.
-pub(super) fn parse(data: &[u8]) -> Option<GroupPart> {
-    (data == DATA).then(|| GroupPart {
+pub(super) fn parse(data: &[u8]) -> Option<GroupRecord> {
+    (data == DATA).then(|| GroupRecord {
         id: NAME.to_owned(),
         kind: GroupKind::Sdk,
         start_at: Vec::new(),
@@ -79,7 +79,7 @@ mod tests {
     fn only_the_guard_parser_reads_the_guard() {
         // Version 0.1.0 opens every group's node with this function.
         assert!(codec::open("/", DATA).is_err());
-        assert!(GroupPart::parse("/", DATA).unwrap().is_some());
+        assert!(GroupRecord::parse("/", DATA).unwrap().is_some());
     }
 
     #[test]

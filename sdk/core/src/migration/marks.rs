@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::codec::{self, OtherFields, Writing};
-use crate::{
-    json::{Value, object},
-    meta::MetaError,
+use crate::metadata::{
+    MetaError,
+    json_tree::{Value, object},
     name::ClusterName,
 };
 
@@ -14,7 +14,7 @@ const KNOWN: &[&str] = &["schema", "id", "drainTo", "finalTo", "baseStart"];
 /// Where the present move divides the topic's two clusters: the node `<R>/offsets`. Offsets stand at the place of their
 /// partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub struct Marks {
+pub struct CutoverOffsets {
     /// The move that they belong to. Marks of another move say nothing.
     pub id: String,
     /// Written at the flip: groups handle `from` up to here (exclusive) before they move. Empty before.
@@ -27,7 +27,7 @@ pub struct Marks {
     pub others: OtherFields,
 }
 
-impl Marks {
+impl CutoverOffsets {
     /// Reads the node's data; `None` if it is empty.
     ///
     /// # Errors
@@ -62,23 +62,23 @@ impl Marks {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct History {
     /// The moves.
-    pub moves: Vec<PastMarks>,
+    pub moves: Vec<PastCutoverOffsets>,
 }
 
 /// The marks of one move that has ended with the topic on `to`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct PastMarks {
+pub struct PastCutoverOffsets {
     /// The move.
     pub id: String,
     /// The cluster that was left.
     pub from: ClusterName,
     /// The cluster that the topic went to.
     pub to: ClusterName,
-    /// See [`Marks::drain_to`]; empty if the source was dead.
+    /// See [`CutoverOffsets::drain_to`]; empty if the source was dead.
     pub drain_to: Vec<i64>,
-    /// See [`Marks::final_to`]; empty if the operator ended the move without.
+    /// See [`CutoverOffsets::final_to`]; empty if the operator ended the move without.
     pub final_to: Vec<i64>,
-    /// See [`Marks::base_start`].
+    /// See [`CutoverOffsets::base_start`].
     pub base_start: Vec<i64>,
 }
 
@@ -95,18 +95,18 @@ impl History {
     pub fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
         let Some(document) = codec::open(path, data)? else { return Ok(None) };
         let entries = document.value("moves").and_then(Value::as_array).into_iter().flatten();
-        Ok(Some(Self { moves: entries.filter_map(PastMarks::read).collect() }))
+        Ok(Some(Self { moves: entries.filter_map(PastCutoverOffsets::read).collect() }))
     }
 
     /// The data to write.
     pub fn encode(&self) -> Bytes {
-        let moves: Vec<Value> = self.moves.iter().map(PastMarks::to_value).collect();
+        let moves: Vec<Value> = self.moves.iter().map(PastCutoverOffsets::to_value).collect();
         Writing::new().put("moves", moves).finish(&OtherFields::default())
     }
 
     /// The same with one more move, and without the oldest as far as the bounds ask for it.
     #[must_use]
-    pub fn with(&self, ended: PastMarks) -> Self {
+    pub fn with(&self, ended: PastCutoverOffsets) -> Self {
         let mut moves: Vec<_> = self.moves.iter().filter(|past| past.id != ended.id).cloned().collect();
         moves.push(ended);
         moves.drain(..moves.len().saturating_sub(Self::MAX_MOVES));
@@ -118,12 +118,12 @@ impl History {
     }
 
     /// The move by which the topic last left `cluster`, if it is still known.
-    pub fn left(&self, cluster: &ClusterName) -> Option<&PastMarks> {
+    pub fn left(&self, cluster: &ClusterName) -> Option<&PastCutoverOffsets> {
         self.moves.iter().rev().find(|past| past.from == *cluster)
     }
 }
 
-impl PastMarks {
+impl PastCutoverOffsets {
     fn to_value(&self) -> Value {
         object!({
             "id": self.id.as_str(),

@@ -1,16 +1,18 @@
 //! A member's part in a move.
 
 use super::{
-    Ack, AckPhase, COPY_PROTO, GroupPart, GroupState, GroupView, Phase, Record, Standing, StartRule,
+    Ack, AckPhase, COPY_PROTO, GroupRecord, GroupState, GroupView, Phase, Placement, Record, StartRule,
     Versioned, Write, WriteOp, Written,
     coordinator::{Fix, without},
     member_plan,
 };
 use crate::{
-    meta::GroupMeta,
-    name::{ClusterName, GroupName},
-    path,
-    registration::{RegistrationData, Role},
+    metadata::{
+        GroupMeta,
+        name::{ClusterName, GroupName},
+        path,
+    },
+    migration::registration::{RegistrationData, Role},
 };
 
 /// How the members of a group share its topic.
@@ -28,7 +30,7 @@ pub enum MemberEffect {
     /// Join this cluster. `start` says how positions are found at every assignment there, from now on until the next
     /// [`MemberEffect::Join`] of it or until it is left. On a cluster that is joined already it only replaces the rule,
     /// and applies it to what is assigned now. Nothing is handled there before [`MemberEffect::Handle`]. Once joined,
-    /// with an assignment (also an empty one) whose positions are committed, say [`MemberPart::joined`] if a move is
+    /// with an assignment (also an empty one) whose positions are committed, say [`ConsumerParticipant::joined`] if a move is
     /// stated.
     Join {
         /// The cluster.
@@ -42,12 +44,12 @@ pub enum MemberEffect {
         cluster: ClusterName,
     },
     /// Stay joined and poll, but deliver nothing: pause every partition, now and at every assignment, and wait for
-    /// handlers that run. Only then say [`MemberPart::joined`].
+    /// handlers that run. Only then say [`ConsumerParticipant::joined`].
     Pause {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// Get the positions of owned partitions up to these marks (exclusive), as [`Guest::marks`](super::Guest::marks)
+    /// Get the positions of owned partitions up to these marks (exclusive), as [`ClusterPlacement::marks`](super::ClusterPlacement::marks)
     /// says. `None`: no more.
     CommitMarks {
         /// The cluster.
@@ -65,10 +67,10 @@ pub enum MemberEffect {
         /// Why, in words for logs.
         reason: String,
     },
-    /// What the registration says has changed: write [`MemberPart::data`] of the current session there. Repeat until
+    /// What the registration says has changed: write [`ConsumerParticipant::data`] of the current session there. Repeat until
     /// it stands or is replaced.
     Acknowledge,
-    /// Commit this, then say [`MemberPart::wrote`].
+    /// Commit this, then say [`ConsumerParticipant::wrote`].
     Write(Write),
     /// Read the view again and adopt it.
     ReadAgain,
@@ -101,11 +103,11 @@ pub struct Watch {
 /// Each answers effects, which are the differences between [`standing`](Self::standing) before and after. Losing the
 /// session changes nothing by itself.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct MemberPart {
+pub struct ConsumerParticipant {
     group: GroupName,
     membership: Membership,
     view: Option<GroupView>,
-    standing: Standing,
+    standing: Placement,
     /// The move whose target is joined and paused.
     joined: Option<String>,
     /// Broadcast: the move whose source is handled up to its marks.
@@ -115,14 +117,14 @@ pub struct MemberPart {
     acked: Option<(u64, Ack)>,
 }
 
-impl MemberPart {
+impl ConsumerParticipant {
     /// The part of a member of `group`.
     pub fn new(group: GroupName, membership: Membership) -> Self {
         Self {
             group,
             membership,
             view: None,
-            standing: Standing::default(),
+            standing: Placement::default(),
             joined: None,
             drained: None,
             finished: None,
@@ -209,7 +211,7 @@ impl MemberPart {
     }
 
     /// Where the member stands, as the effects so far have said.
-    pub fn standing(&self) -> &Standing {
+    pub fn standing(&self) -> &Placement {
         &self.standing
     }
 
@@ -223,7 +225,7 @@ impl MemberPart {
     }
 
     /// Says the differences to where the member stood.
-    fn stand(&mut self, standing: Standing, effects: &mut Vec<MemberEffect>) {
+    fn stand(&mut self, standing: Placement, effects: &mut Vec<MemberEffect>) {
         if let Some(reason) = &standing.held {
             if self.standing.held.is_none() {
                 effects.push(MemberEffect::HoldAll { reason: reason.clone() });
@@ -316,7 +318,7 @@ pub(super) fn covers(positions: &[Option<i64>], starts: &[i64]) -> bool {
 #[derive(Clone, Copy)]
 pub(super) struct GroupMoves<'a> {
     pub(super) record: &'a Versioned<Record>,
-    pub(super) part: &'a Versioned<GroupPart>,
+    pub(super) part: &'a Versioned<GroupRecord>,
     pub(super) state: GroupState,
 }
 
@@ -330,7 +332,7 @@ pub(super) fn group_moves(
     let topic = &node.value.topic;
     let mut meta = node.value.clone();
     meta.cluster = record.value.to.clone()?;
-    let moved = GroupPart { state, ..part.value.clone() };
+    let moved = GroupRecord { state, ..part.value.clone() };
     let mut ops = vec![
         WriteOp::Check { path: path::migration(topic), version: record.version },
         WriteOp::Set { path: path::group(group), data: meta.encode(), version: node.version },

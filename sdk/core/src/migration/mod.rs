@@ -5,8 +5,8 @@
 //!
 //! | machine | who has one | what it decides |
 //! |---|---|---|
-//! | [`ProducerPart`] | each client that sends to the topic | when to hold, where to send, what to acknowledge |
-//! | [`MemberPart`] | each member of a group of the topic | which clusters to join and handle, and when the group moves |
+//! | [`ProducerParticipant`] | each client that sends to the topic | when to hold, where to send, what to acknowledge |
+//! | [`ConsumerParticipant`] | each member of a group of the topic | which clusters to join and handle, and when the group moves |
 //! | [`Coordinator`] | whoever runs a move: an operator's command; several at once do no harm | everything else |
 //!
 //! None of them does anything. They are told what happened and answer what to do: small effects, and [`Write`]s, of
@@ -25,11 +25,11 @@
 //! | node | holds | written by |
 //! |---|---|---|
 //! | R | [`Record`], less than 2 KiB, never deleted | all three machines |
-//! | `R/offsets` | [`Marks`] | the coordinator |
-//! | `R/g-<group>` | [`GroupPart`] | the coordinator, and members when the group moves |
+//! | `R/offsets` | [`CutoverOffsets`] | the coordinator |
+//! | `R/g-<group>` | [`GroupRecord`] | the coordinator, and members when the group moves |
 //! | `R/g-upgrade-zmsctl-to-migrate-this-topic` | the guard against coordinators of version 0.1.0 | the driver, by [`Write::guarded`] |
 //! | `R/history` | [`History`]: the marks of past moves, for readers that come late; bounded | the coordinator |
-//! | the registration of a client | [`RegistrationData`](crate::registration::RegistrationData) with an [`Ack`] | its owner |
+//! | the registration of a client | [`RegistrationData`](crate::migration::registration::RegistrationData) with an [`Ack`] | its owner |
 //!
 //! A client that does not understand a record must not guess: an unknown schema or phase is a value,
 //! [`Phase::Unknown`], on which traffic is held.
@@ -51,6 +51,7 @@ mod model;
 mod phase;
 mod producer;
 mod record;
+pub mod registration;
 mod rollback;
 mod start;
 mod view;
@@ -62,20 +63,23 @@ pub use check::{Check, CheckStatus, Risk};
 pub use codec::OtherFields;
 pub use consumers::ObservedConsumers;
 pub use coordinator::{
-    Access, Acl, Answer, BrokerAction, Client, Commit, Coordinator, Ending, Fact, FenceQuery, FenceResponse,
-    Found, Members, Move, Now, Obstacle, Operation, PartitionEnds, Permits, Right, Settings, Step, Survey,
-    Task, TopicFacts, Warning, World, Writes,
+    Access, Acl, Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, Coordinator, FenceQuery,
+    FenceResponse, Found, Members, MigrationPlan, MigrationRequest, Now, ObservedState, Operation,
+    PartitionEnds, Right, SafetyOverrides, Settings, Step, Task, TaskOutcome, TopicFacts, Warning, Writes,
 };
 pub use coordinator::{Refusal, ReplicationQuery, Stopped};
 pub use copy::{COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};
-pub use group_part::{GroupKind, GroupPart, GroupState};
-pub use marks::{History, Marks, PastMarks};
-pub use member::{MemberEffect, MemberPart, Membership, Watch};
+pub use group_part::{GroupKind, GroupRecord, GroupState};
+pub use marks::{CutoverOffsets, History, PastCutoverOffsets};
+pub use member::{ConsumerParticipant, MemberEffect, Membership, Watch};
 pub use phase::{Mode, Phase};
-pub use producer::{ProducerEffect, ProducerPart};
+pub use producer::{ProducerEffect, ProducerParticipant};
 pub use record::{Closed, Past, PastOutcome, Record};
 pub use start::StartRule;
-pub use view::{GroupView, Guest, Moving, ProducerRoute, Standing, TopicView, member_plan, producer_route};
+pub use view::{
+    ActiveMigration, ClusterPlacement, GroupView, Placement, ProducerRoute, TopicView, member_plan,
+    producer_route,
+};
 pub use write::{Versioned, Write, WriteOp, Written};
 pub use write_fence::{AclFence, ConfigFence, FenceKind, FenceSupport, WriteFence, is_fence_config};
 
@@ -84,6 +88,16 @@ pub(crate) use coordinator::take_away;
 #[cfg(all(test, not(loom)))]
 pub(crate) use coordinator::{Fix, without};
 pub(crate) use view::{names_no_clusters, not_understood};
+
+// Names of version 0.1.0.
+#[doc(hidden)]
+pub use self::{
+    ActiveMigration as Moving, Blocker as Obstacle, BrokerQuery as Fact, BrokerResponse as Answer,
+    ClusterPlacement as Guest, ConsumerParticipant as MemberPart, CutoverOffsets as Marks,
+    GroupRecord as GroupPart, MigrationPlan as Survey, MigrationRequest as Move, ObservedState as World,
+    PastCutoverOffsets as PastMarks, Placement as Standing, ProducerParticipant as ProducerPart,
+    SafetyOverrides as Permits, TaskOutcome as Ending,
+};
 
 /// A record as clients read it.
 pub type MigrationRecord = Record;

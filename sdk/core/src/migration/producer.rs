@@ -7,17 +7,19 @@ use super::{
     Written, ack::producers_ack, producer_route,
 };
 use crate::{
-    name::{ClusterName, TopicName},
-    path,
-    registration::{RegistrationData, Role},
+    metadata::{
+        name::{ClusterName, TopicName},
+        path,
+    },
+    migration::registration::{RegistrationData, Role},
 };
 
 /// What a producer's driver has to do now. In the order given.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum ProducerEffect {
     /// Hold new sends of the topic; what was accepted before goes on. When `round` is stated: as soon as nothing of the
-    /// topic is in flight any more, on any cluster and by any profile, say [`ProducerPart::quiet`]; and when `limit` has
-    /// passed since holding began (by the own monotonic clock) say [`ProducerPart::hold_limit_over`]. Holding again
+    /// topic is in flight any more, on any cluster and by any profile, say [`ProducerParticipant::quiet`]; and when `limit` has
+    /// passed since holding began (by the own monotonic clock) say [`ProducerParticipant::hold_limit_over`]. Holding again
     /// while holding only replaces round, limit and reason; the count in flight has to be looked at again.
     Hold {
         /// The fence, if it is one that is acknowledged.
@@ -35,14 +37,14 @@ pub enum ProducerEffect {
         cluster: ClusterName,
     },
     /// Make ready to send to this cluster: open it, fetch the topic's metadata, check the right to write. Then say
-    /// [`ProducerPart::warmed`].
+    /// [`ProducerParticipant::warmed`].
     Warm {
         /// The move.
         id: String,
         /// Its target.
         cluster: ClusterName,
     },
-    /// Say [`ProducerPart::left`] as soon as nothing of the topic is in flight on this cluster, and new sends go
+    /// Say [`ProducerParticipant::left`] as soon as nothing of the topic is in flight on this cluster, and new sends go
     /// elsewhere.
     ReportLeft {
         /// The round to say it of.
@@ -58,10 +60,10 @@ pub enum ProducerEffect {
         /// Where it goes.
         to: ClusterName,
     },
-    /// What the registration says has changed: write [`ProducerPart::data`] of the current session there. Repeat until
+    /// What the registration says has changed: write [`ProducerParticipant::data`] of the current session there. Repeat until
     /// it stands or is replaced.
     Acknowledge,
-    /// Commit this, then say [`ProducerPart::wrote`].
+    /// Commit this, then say [`ProducerParticipant::wrote`].
     Write(Write),
     /// Read the view again and adopt it.
     ReadAgain,
@@ -83,7 +85,7 @@ pub enum ProducerEffect {
 /// route stays as it is, and [`data`](Self::data) of the next session acknowledges nothing until a view was read
 /// under it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct ProducerPart {
+pub struct ProducerParticipant {
     topic: TopicName,
     delivery_timeout_ms: u64,
     view: Option<TopicView>,
@@ -118,7 +120,7 @@ struct Acked {
     slow: bool,
 }
 
-impl ProducerPart {
+impl ProducerParticipant {
     /// The part of a producer whose sends take at most `delivery_timeout`.
     pub fn new(topic: TopicName, delivery_timeout: Duration) -> Self {
         Self {

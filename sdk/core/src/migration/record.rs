@@ -9,10 +9,12 @@ use super::{
     codec::{OtherFields, Writing},
 };
 use crate::{
-    json::{Value, object},
-    meta::{Document, Key, MetaError},
-    name::ClusterName,
-    progress::StartTag,
+    consumer::commit_metadata::StartTag,
+    metadata::{
+        Document, Key, MetaError,
+        json_tree::{Value, object},
+        name::ClusterName,
+    },
 };
 
 const ID: Key = Key { properties: "id", json: &["id"] };

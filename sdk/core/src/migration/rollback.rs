@@ -1,8 +1,8 @@
 //! The record's fields for a strict cutover that could not be completed.
 
 use super::{Mode, Phase, Record};
-use crate::{
-    json::{Value, object},
+use crate::metadata::{
+    json_tree::{Value, object},
     name::ClusterName,
 };
 

@@ -1,13 +1,13 @@
 //! Where a member begins on the target.
 
-use crate::progress::StartTag;
+use crate::consumer::commit_metadata::StartTag;
 
 /// Where a member begins on the cluster that its topic moves to: for each partition there, the greater of the group's
 /// own committed position and the start that the move has fixed.
 ///
 /// Applied at *every* assignment of the target while the move runs, before anything is handled. The position found is
 /// committed at once, with [`tag`](Self::tag) in its metadata
-/// ([`Progress::start`](crate::progress::Progress::start)), so that a later member finds it, and so that one from a move
+/// ([`CommitMetadata::start`](crate::consumer::commit_metadata::CommitMetadata::start)), so that a later member finds it, and so that one from a move
 /// that was aborted can be told.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct StartRule {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{GroupPart, History, Marks, Phase, Record, StartRule, Versioned};
-use crate::{meta::GroupMeta, name::ClusterName, route::ClusterSpec};
+use super::{CutoverOffsets, GroupRecord, History, Phase, Record, StartRule, Versioned};
+use crate::metadata::{ClusterSpec, GroupMeta, name::ClusterName};
 
 /// The move as a route carries it, for whoever has to act on more than where traffic goes now. Present whenever the
 /// topic has a record, also an idle one.
@@ -12,15 +12,15 @@ use crate::{meta::GroupMeta, name::ClusterName, route::ClusterSpec};
 /// be newer than the record, never older; those of another move are left out by [`current_marks`](Self::current_marks)
 /// and [`current_part`](Self::current_part).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Moving {
+pub struct ActiveMigration {
     /// The whole record, and the version that every write about it has to state.
     pub record: Versioned<Record>,
     /// What `R/offsets` says. For groups and readers.
-    pub marks: Option<Marks>,
+    pub marks: Option<CutoverOffsets>,
     /// What `R/history` says. For groups and readers.
     pub history: Option<History>,
     /// What `R/g-<group>` says. For groups.
-    pub part: Option<Versioned<GroupPart>>,
+    pub part: Option<Versioned<GroupRecord>>,
     /// The group's node, for the write by which the group moves. For groups.
     pub node: Option<Versioned<GroupMeta>>,
     /// The clusters that the record names, as far as their nodes could be read. For readers also those that the topic has
@@ -28,19 +28,19 @@ pub struct Moving {
     pub specs: Vec<Arc<ClusterSpec>>,
 }
 
-impl Moving {
+impl ActiveMigration {
     /// What clients of `cluster` are opened with, if it is one of the move's.
     pub fn spec(&self, cluster: &ClusterName) -> Option<&Arc<ClusterSpec>> {
         self.specs.iter().find(|spec| spec.name == *cluster)
     }
 
     /// The marks, if they belong to the record's move.
-    pub fn current_marks(&self) -> Option<&Marks> {
+    pub fn current_marks(&self) -> Option<&CutoverOffsets> {
         self.marks.as_ref().filter(|marks| marks.id == self.record.value.id)
     }
 
     /// The group's part, if it belongs to the record's move.
-    pub fn current_part(&self) -> Option<&Versioned<GroupPart>> {
+    pub fn current_part(&self) -> Option<&Versioned<GroupRecord>> {
         self.part.as_ref().filter(|part| part.value.belongs_to(&self.record.value.id))
     }
 }
@@ -65,9 +65,9 @@ pub struct GroupView {
     /// The record of the group's topic, if that has one.
     pub record: Option<Arc<Versioned<Record>>>,
     /// What `R/offsets` says; of another move counts as none.
-    pub marks: Option<Arc<Marks>>,
+    pub marks: Option<Arc<CutoverOffsets>>,
     /// What `R/g-<group>` says; of another move counts as none.
-    pub part: Option<Arc<Versioned<GroupPart>>>,
+    pub part: Option<Arc<Versioned<GroupRecord>>>,
     /// The group's node, read after the record.
     pub node: Arc<Versioned<GroupMeta>>,
     /// The cluster in the node; with gray release applied. While a move runs that of the node itself counts.
@@ -81,13 +81,13 @@ impl GroupView {
     }
 
     /// The marks of the running move.
-    pub fn current_marks(&self) -> Option<&Marks> {
+    pub fn current_marks(&self) -> Option<&CutoverOffsets> {
         let id = &self.running()?.value.id;
         self.marks.as_deref().filter(|marks| marks.id == *id)
     }
 
     /// The group's part in the running move.
-    pub fn current_part(&self) -> Option<&Versioned<GroupPart>> {
+    pub fn current_part(&self) -> Option<&Versioned<GroupRecord>> {
         let id = &self.running()?.value.id;
         self.part.as_deref().filter(|part| part.value.belongs_to(id))
     }
@@ -141,7 +141,7 @@ pub(crate) fn not_understood(record: &Record) -> String {
 
 /// One cluster that a member is joined on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Guest {
+pub struct ClusterPlacement {
     /// The cluster.
     pub cluster: ClusterName,
     /// Its messages are handled; else the member is joined and paused.
@@ -156,31 +156,31 @@ pub struct Guest {
 
 /// All clusters that a member is joined on, and why nothing is handled if that is so.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub struct Standing {
+pub struct Placement {
     /// The clusters, at most two.
-    pub guests: Vec<Guest>,
+    pub guests: Vec<ClusterPlacement>,
     /// Nothing is handled anywhere, and nothing is joined or left, for this reason: the record is not understood.
     pub held: Option<String>,
 }
 
-impl Standing {
+impl Placement {
     /// What is said of a cluster.
-    pub fn on(&self, cluster: &ClusterName) -> Option<&Guest> {
+    pub fn on(&self, cluster: &ClusterName) -> Option<&ClusterPlacement> {
         self.guests.iter().find(|guest| guest.cluster == *cluster)
     }
 }
 
 /// Where a member stands by what was read.
-pub fn member_plan(view: &GroupView) -> Standing {
-    let Some(record) = view.running() else { return Standing::at(&view.cluster) };
+pub fn member_plan(view: &GroupView) -> Placement {
+    let Some(record) = view.running() else { return Placement::at(&view.cluster) };
     let (record, node) = (&record.value, &view.node.value.cluster);
     if let Phase::Unknown(_) = record.phase {
-        return Standing { guests: Vec::new(), held: Some(not_understood(record)) };
+        return Placement { guests: Vec::new(), held: Some(not_understood(record)) };
     }
     let (Some(from), Some(to)) = (record.from.as_ref(), record.to.as_ref()) else {
-        return Standing { guests: Vec::new(), held: Some(names_no_clusters(record)) };
+        return Placement { guests: Vec::new(), held: Some(names_no_clusters(record)) };
     };
-    let mut standing = Standing::default();
+    let mut standing = Placement::default();
     match &record.phase {
         Phase::Idle | Phase::Init | Phase::Unknown(_) => standing.add(node, true, view),
         Phase::Prepare | Phase::Fence | Phase::Cut | Phase::Settle => {
@@ -207,9 +207,9 @@ pub fn member_plan(view: &GroupView) -> Standing {
     standing
 }
 
-impl Standing {
+impl Placement {
     fn at(cluster: &ClusterName) -> Self {
-        let guest = Guest { cluster: cluster.clone(), handled: true, start: None, marks: None };
+        let guest = ClusterPlacement { cluster: cluster.clone(), handled: true, start: None, marks: None };
         Self { guests: vec![guest], held: None }
     }
 
@@ -221,7 +221,7 @@ impl Standing {
         // Nobody joins the target before its start positions are fixed.
         if handled || start.is_some() {
             let marks = marks_to_reach(cluster, view);
-            self.guests.push(Guest { cluster: cluster.clone(), handled, start, marks });
+            self.guests.push(ClusterPlacement { cluster: cluster.clone(), handled, start, marks });
         }
     }
 }

@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, fmt};
 
 use super::{Acl, Operation, Record, Right};
-use crate::{
-    json::{Map, Value, object},
+use crate::metadata::{
+    ChangeId,
+    json_tree::{Map, Value, object},
     name::ClusterName,
-    route::ChangeId,
 };
 
 /// The record's field for the fences that may be in place, by cluster.

@@ -1,6 +1,6 @@
 //! The `zms1` metadata of committed offsets, as read back from a broker.
 
-use zms_core::progress::{DoneSet, Progress, StartTag};
+use zms_core::consumer::commit_metadata::{CommitMetadata, DoneSet, StartTag};
 
 #[test]
 fn released_metadata_is_read_whole_and_written_unchanged() {
@@ -11,8 +11,8 @@ fn released_metadata_is_read_whole_and_written_unchanged() {
         (270, "zms1 done:AIZX4GK2bds2", None, bits),
         (0, "zms1 start:m50d3e5864f7308a6", StartTag::new("m50d3e5864f7308a6").ok(), DoneSet::default()),
     ] {
-        let progress = Progress { start, done };
+        let progress = CommitMetadata { start, done };
         assert_eq!(progress.encode(offset, 4_000), text);
-        assert_eq!(Progress::decode(offset, text), Some(progress));
+        assert_eq!(CommitMetadata::decode(offset, text), Some(progress));
     }
 }

@@ -2,10 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zms_core::{
-    meta::{BrokerKind, ClusterMeta, Format, Gate, GroupMeta, StatisticsLogger, TopicMeta},
-    path,
-    route::ConsumeFrom,
+use zms_core::metadata::{
+    BrokerKind, ClusterMeta, ConsumeFrom, Format, GrayRelease, GroupMeta, StatisticsLogger, TopicMeta, path,
 };
 
 /// Returns the format, path and data of the entries below `parent`, which are named after their format.
@@ -24,8 +22,8 @@ fn lines(data: &[u8]) -> BTreeSet<&str> {
     str::from_utf8(data).unwrap().lines().collect()
 }
 
-fn gate() -> Gate {
-    Gate { addresses: vec!["192.0.2.1".to_owned(), "::1".to_owned()], cluster: "b".parse().unwrap() }
+fn gate() -> GrayRelease {
+    GrayRelease { addresses: vec!["192.0.2.1".to_owned(), "::1".to_owned()], cluster: "b".parse().unwrap() }
 }
 
 #[test]

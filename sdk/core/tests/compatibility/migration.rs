@@ -4,10 +4,11 @@
 use std::collections::HashSet;
 
 use zms_core::{
-    migration::{GroupPart, History, Marks, Mode, Phase, Record},
-    name::TopicName,
-    path,
-    registration::{RegistrationData, RegistrationName},
+    metadata::{name::TopicName, path},
+    migration::{
+        CutoverOffsets, GroupRecord, History, Mode, Phase, Record,
+        registration::{RegistrationData, RegistrationName},
+    },
 };
 
 /// Returns the recorded writes to one kind of node, whose path for a topic is given by `locate`.
@@ -41,7 +42,7 @@ fn records_of_every_phase_and_mode_round_trip() {
 #[test]
 fn offsets_and_history_round_trip() {
     for (path, data) in released(path::migration_offsets) {
-        let offsets = Marks::parse(&path, data.as_bytes()).unwrap().unwrap();
+        let offsets = CutoverOffsets::parse(&path, data.as_bytes()).unwrap().unwrap();
         assert!(offsets.others.is_empty(), "{data}");
         assert_eq!(offsets.encode(), data);
     }
@@ -54,7 +55,7 @@ fn offsets_and_history_round_trip() {
 fn group_records_round_trip() {
     for group in ["compat-idle", "compat-cache", "compat-other"] {
         for (path, data) in released(|topic| path::migration_group(topic, &group.parse().unwrap())) {
-            let record = GroupPart::parse(&path, data.as_bytes()).unwrap().unwrap();
+            let record = GroupRecord::parse(&path, data.as_bytes()).unwrap().unwrap();
             assert!(record.others.is_empty(), "{data}");
             assert_eq!(record.encode(), data);
         }

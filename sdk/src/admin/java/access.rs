@@ -2,7 +2,7 @@
 
 use zms_core::{
     migration::{Check, Risk},
-    statistics::is_internal,
+    stats::statistics::is_internal,
 };
 
 use super::block_if;

@@ -3,10 +3,11 @@
 mod access;
 
 use zms_core::{
-    meta::{ClusterMeta, Format, Gate, GroupMeta, JavaFault, TopicMeta},
+    metadata::{
+        ClusterMeta, ConsumeFrom, Format, GrayRelease, GroupMeta, JavaFault, TopicMeta,
+        name::{ClusterName, GroupName, TopicName},
+    },
     migration::{Check, CheckStatus},
-    name::{ClusterName, GroupName, TopicName},
-    route::ConsumeFrom,
 };
 
 use super::{Admin, AdminError, EntryName};
@@ -19,7 +20,7 @@ pub(crate) struct JavaRoute {
     entry: EntryName,
     fault: Option<JavaFault>,
     cluster: ClusterName,
-    gate: Option<Gate>,
+    gate: Option<GrayRelease>,
     subscription: Option<JavaSubscription>,
 }
 

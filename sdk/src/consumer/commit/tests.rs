@@ -4,9 +4,11 @@ use std::{
 };
 
 use zms_core::{
-    name::{ClusterName, GroupName, TopicName},
-    start_offset::StartOffset,
-    tracker::{Completed, Delivered},
+    consumer::{
+        start_offset::StartOffset,
+        tracker::{Completed, Delivered},
+    },
+    metadata::name::{ClusterName, GroupName, TopicName},
 };
 
 use super::*;
@@ -15,7 +17,7 @@ use crate::{
         control::Pauses, delivery::Origin, holdings::Books, ledger::Ledgers, past::Past,
         start::StartOffsetPolicy, stats::Gauge,
     },
-    engine::port::{AssignmentListener, LogRange, Records, Start},
+    engine::{AssignmentListener, LogRange, Records, Start},
 };
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -23,7 +25,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// Keeps what is committed for partition 0, whose log has 100 messages.
 #[derive(Default)]
 struct Broker {
-    stored: BTreeMap<i32, Position>,
+    stored: BTreeMap<i32, CommittedOffset>,
     /// All offsets that were ever stored.
     history: Vec<i64>,
     failures: VecDeque<FailureKind>,
@@ -36,7 +38,7 @@ struct Broker {
 }
 
 impl Broker {
-    fn commit(&mut self, positions: &[Position]) -> Result<(), EngineError> {
+    fn commit(&mut self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
         let failure = |kind| Err(EngineError { kind, reason: format!("scripted: {kind:?}") });
         if let Some(kind) = self.failures.pop_front() {
             return failure(kind);
@@ -58,7 +60,7 @@ impl Client {
         ask(&mut self.0.lock().unwrap())
     }
 
-    fn stored(&self) -> Option<Position> {
+    fn stored(&self) -> Option<CommittedOffset> {
         self.broker(|broker| broker.stored.get(&0).cloned())
     }
 }
@@ -69,10 +71,10 @@ impl ConsumerControl for Client {
     fn seek(&self, _: i32, _: Start, _: Duration) -> Result<(), EngineError> {
         unreachable!("nothing moves back")
     }
-    fn commit(&self, positions: &[Position]) -> Result<(), EngineError> {
+    fn commit(&self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
         self.broker(|broker| broker.commit(positions))
     }
-    fn committed(&self, _: &[i32], _: Duration) -> Result<Vec<Position>, EngineError> {
+    fn committed(&self, _: &[i32], _: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
         Ok(self.broker(|broker| broker.stored.values().cloned().collect()))
     }
     fn log_ranges(&self, partitions: &[i32], _: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
@@ -92,7 +94,7 @@ impl ConsumerClient for Client {
     fn poll(&mut self, _: Duration, _: usize, _: &mut Vec<Records>) -> Result<(), EngineError> {
         unreachable!("the test hands over what is delivered")
     }
-    fn begin_commit(&mut self, positions: &[Position]) -> Result<(), EngineError> {
+    fn begin_commit(&mut self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
         self.broker(|broker| {
             broker.begun += 1;
             broker.answer = Some(broker.commit(positions));
@@ -179,7 +181,7 @@ fn after_a_crash_only_what_was_not_done_at_the_last_commit_is_handled() {
     assert_eq!(deliver(&third, 3..10), [3, 4, 6, 7]);
     handle(&third, [7, 4, 6, 3]);
     commit(&third, &client).unwrap();
-    let end = Position { partition: 0, offset: 10, metadata: String::new() };
+    let end = CommittedOffset { partition: 0, offset: 10, metadata: String::new() };
     assert_eq!(client.stored(), Some(end));
 }
 

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use zms_core::tracker::Tracker;
+use zms_core::consumer::tracker::Tracker;
 
 use super::{Context, Phase};
 use crate::consumer::{

@@ -7,8 +7,8 @@ use std::{
 
 use tracing::{debug, error, info};
 use zms_core::{
-    assignor::{ASSIGNOR_PROPERTY, Assignor, GroupFacts, Negotiation},
-    route::GroupRoute,
+    consumer::assignor::{ASSIGNOR_PROPERTY, Assignor, GroupFacts, Negotiation},
+    routing::route::GroupRoute,
 };
 
 use super::{Driver, Joined, LOOK, Station};
@@ -20,7 +20,7 @@ use crate::{
         mode::Mode,
         opening::{Away, consumer_spec},
     },
-    engine::port::{ConsumerSpec, EngineError, FailureKind, Membership},
+    engine::{ConsumerSpec, EngineError, FailureKind, Membership},
     routing::PeerReader,
 };
 

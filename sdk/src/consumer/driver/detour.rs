@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Instant};
 
 use tracing::{info, warn};
-use zms_core::route::GroupRoute;
+use zms_core::routing::route::GroupRoute;
 
 use super::{Driver, Joined, READING_LIMIT};
 use crate::consumer::{

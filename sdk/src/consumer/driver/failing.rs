@@ -7,10 +7,10 @@ use tracing::error;
 use super::{Driver, Joined, PROVEN, Station};
 use crate::{
     consumer::{
-        closing::SUCCESSION, context::Phase, error::Fault, health::LastingKind, opening::Away,
+        closing::SUCCESSION, context::Phase, error::Fault, health::PersistentFailureKind, opening::Away,
         stop::Deadline, switch::Leave,
     },
-    engine::port::EngineError,
+    engine::EngineError,
 };
 
 impl Driver {
@@ -23,7 +23,7 @@ impl Driver {
         }
         away.put_off();
         let cluster = &away.target.cluster.name;
-        self.context.supervision.fail(LastingKind::Refused, cluster, &reason, Instant::now());
+        self.context.supervision.fail(PersistentFailureKind::Refused, cluster, &reason, Instant::now());
         self.context.view().failure = Some(reason.clone());
         self.context.enter(Phase::Refused(reason));
         let hopeless = away.since.elapsed() >= self.options.departure.unreachable;
@@ -42,7 +42,7 @@ impl Driver {
         let (group, cluster) = (&member.route.group, &member.route.cluster.name);
         error!(%group, %cluster, error = %failure, "the client has failed for good; opening another one");
         self.context.books.stats.rebuilds.one();
-        self.context.supervision.fail(LastingKind::Fatal, cluster, &failure.reason, Instant::now());
+        self.context.supervision.fail(PersistentFailureKind::Fatal, cluster, &failure.reason, Instant::now());
         self.context.view().failure = Some(failure.to_string());
         self.context.enter(Phase::Opening);
         self.fatalities = if since.elapsed() > PROVEN { 0 } else { self.fatalities };

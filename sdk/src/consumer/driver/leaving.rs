@@ -7,7 +7,7 @@ use std::{
 };
 
 use tracing::{error, info, warn};
-use zms_core::route::GroupRoute;
+use zms_core::routing::route::GroupRoute;
 
 use super::{Driver, Joined, READING_INTERVAL, READING_LIMIT, Station};
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
         pool::Pool,
         switch::{Departure, Leave, Reading},
     },
-    engine::port::Membership,
+    engine::Membership,
 };
 
 /// How long a consumer on a detour waits for the log to stop growing after it has handled the initial backlog.

@@ -11,11 +11,11 @@ use std::{
 };
 
 use tracing::error;
-use zms_core::{assignor::ASSIGNOR_PROPERTY, route::GroupRoute};
+use zms_core::{consumer::assignor::ASSIGNOR_PROPERTY, routing::route::GroupRoute};
 
 use super::{Driver, Station};
 use crate::consumer::{
-    health::LastingKind,
+    health::PersistentFailureKind,
     holdings::Holdings,
     itinerary::Relation,
     mode::Mode,
@@ -115,7 +115,8 @@ impl Driver {
                 }
             }
             Stage::Joining { .. } if is_joined => return station,
-            Stage::Joining { previous } => match failure.filter(|it| it.kind != LastingKind::Ended) {
+            Stage::Joining { previous } => match failure.filter(|it| it.kind != PersistentFailureKind::Ended)
+            {
                 Some(failure) => {
                     pending.fail(failure.reason);
                     pending.stage = Stage::RolledBack;
@@ -124,7 +125,9 @@ impl Driver {
                 None => pending.stage = Stage::Joining { previous },
             },
             // The previous settings have stopped working too, for example because their password was revoked.
-            Stage::RolledBack if is_joined && failure.is_some_and(|it| it.kind == LastingKind::Denied) => {
+            Stage::RolledBack
+                if is_joined && failure.is_some_and(|it| it.kind == PersistentFailureKind::Denied) =>
+            {
                 pending.stage = Stage::ProbeAt(Instant::now());
             }
             stage => pending.stage = stage,

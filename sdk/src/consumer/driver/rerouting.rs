@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Instant};
 
 use tracing::info;
-use zms_core::route::GroupRoute;
+use zms_core::routing::route::GroupRoute;
 
 use super::{Driver, Joined, Station};
 use crate::consumer::{closing::SUCCESSION, itinerary::Relation, opening::Away};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use zms_core::{flow::Load, tracker::Delivered};
+use zms_core::consumer::{backpressure::Load, tracker::Delivered};
 
 use super::Member;
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
         pool::{Item, Pool},
         tags::Tags,
     },
-    engine::port::Records,
+    engine::Records,
 };
 
 impl Member {

@@ -3,12 +3,12 @@
 use std::time::Instant;
 
 use tracing::debug;
-use zms_core::flow::{Load, Marks};
+use zms_core::consumer::backpressure::{Load, Marks};
 
 use super::{BRIEF_POLL, FULL_POLL, IDLE_POLL, MOVING_POLL, Member, QUESTION_LIMIT};
 use crate::{
     consumer::{holdings::Slot, inspect::PauseReason},
-    engine::port::Start,
+    engine::Start,
 };
 
 /// What a member is to do with its partitions now.

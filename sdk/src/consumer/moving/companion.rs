@@ -12,7 +12,7 @@ use std::{
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 use tokio::sync::watch;
-use zms_core::{name::ClusterName, route::GroupRoute};
+use zms_core::{metadata::name::ClusterName, routing::route::GroupRoute};
 
 use crate::consumer::{
     closing::Closers,

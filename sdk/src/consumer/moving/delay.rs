@@ -3,19 +3,19 @@
 use std::time::{Duration, Instant};
 
 use tracing::warn;
-use zms_core::{migration::Record, route::GroupRoute};
+use zms_core::{migration::Record, routing::route::GroupRoute};
 
-use crate::consumer::holdings::Behind;
+use crate::consumer::holdings::DrainLag;
 
 /// A position that stands still for so long while a move waits for it is told of. Most handlers take less.
 const LONG: Duration = Duration::from_secs(10);
 
 /// The first position that a move waits for here, since when, and whether that was told.
 #[derive(Default)]
-pub(super) struct Delay(Option<(Behind, Instant, bool)>);
+pub(super) struct Delay(Option<(DrainLag, Instant, bool)>);
 
 impl Delay {
-    pub(super) fn look(&mut self, route: &GroupRoute, record: &Record, behind: Option<Behind>) {
+    pub(super) fn look(&mut self, route: &GroupRoute, record: &Record, behind: Option<DrainLag>) {
         let now = Instant::now();
         let known = self.0.take().filter(|(known, ..)| Some(known) == behind.as_ref());
         let Some(behind) = behind else { return };

@@ -9,11 +9,14 @@ use std::{
 
 use crossbeam_channel::{Receiver, TryRecvError, bounded};
 use tracing::warn;
-use zms_core::{migration::Moving, name::TopicName, route::ClusterSpec};
+use zms_core::{
+    metadata::{ClusterSpec, name::TopicName},
+    migration::ActiveMigration,
+};
 
 use crate::{
-    consumer::holdings::{Behind, Holdings},
-    engine::port::{Engine, EngineError, FailureKind},
+    consumer::holdings::{DrainLag, Holdings},
+    engine::{Engine, EngineError, FailureKind},
 };
 
 /// How long a position has to stand still, with nothing in work, before the log is asked whether anything is left: messages
@@ -42,9 +45,9 @@ impl Gaps {
     /// Looks at what one client holds on a cluster of the move, and has not handled up to its marks.
     pub(super) fn turn(
         &mut self,
-        (engine, moving): (&Arc<dyn Engine>, &Moving),
+        (engine, moving): (&Arc<dyn Engine>, &ActiveMigration),
         held: &Holdings,
-        behind: Vec<Behind>,
+        behind: Vec<DrainLag>,
     ) {
         match self.asked.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => return,

@@ -7,9 +7,9 @@ use std::{
 
 use tracing::{error, info};
 use zms_core::{
-    migration::{Membership, Standing},
-    name::ClusterName,
-    route::GroupRoute,
+    metadata::name::ClusterName,
+    migration::{Membership, Placement},
+    routing::route::GroupRoute,
 };
 
 use super::{
@@ -38,7 +38,7 @@ pub(in crate::consumer) struct Home {
     driver: Driver,
     part: Part,
     /// Where the last route wants clients.
-    standing: Standing,
+    standing: Placement,
     companion: Option<Companion>,
     /// No other companion before.
     not_before: Instant,

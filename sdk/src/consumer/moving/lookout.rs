@@ -4,14 +4,17 @@ use std::{io, sync::Arc, thread, time::Duration};
 
 use crossbeam_channel::{Receiver, bounded};
 use zms_core::{
+    consumer::commit_metadata::CommitMetadata,
+    metadata::{
+        ClusterSpec,
+        name::{GroupName, TopicName},
+    },
     migration::{StartRule, Watch},
-    name::{GroupName, TopicName},
-    progress::Progress,
-    route::{ClusterSpec, GroupRoute},
+    routing::route::GroupRoute,
 };
 
 use super::place::{elsewhere, place_on};
-use crate::engine::port::{ClusterAdmin, Engine, EngineError, FailureKind, Position};
+use crate::engine::{ClusterAdmin, CommittedOffset, Engine, EngineError, FailureKind};
 
 /// Limit on each question.
 const LIMIT: Duration = Duration::from_secs(2);
@@ -88,13 +91,14 @@ impl Question {
     }
 
     /// Committed by a move that was aborted.
-    fn is_void(&self, position: &Position) -> bool {
-        let tag = Progress::decode(position.offset, &position.metadata).and_then(|progress| progress.start);
+    fn is_void(&self, position: &CommittedOffset) -> bool {
+        let tag =
+            CommitMetadata::decode(position.offset, &position.metadata).and_then(|progress| progress.start);
         tag.is_some_and(|tag| self.start.as_ref().is_some_and(|start| start.voids(&tag)))
     }
 }
 
-fn by_partition(positions: &[Position], partitions: usize) -> Vec<Option<i64>> {
+fn by_partition(positions: &[CommittedOffset], partitions: usize) -> Vec<Option<i64>> {
     let mut offsets = vec![None; partitions];
     for position in positions {
         let index = usize::try_from(position.partition).ok();

@@ -1,4 +1,4 @@
-//! A subscription's part in the moves of its topic: the machine decides ([`MemberPart`]), this carries out what it says and
+//! A subscription's part in the moves of its topic: the machine decides ([`ConsumerParticipant`]), this carries out what it says and
 //! tells it what has come of that.
 
 use std::{
@@ -10,21 +10,22 @@ use crossbeam_channel::{Receiver, bounded};
 use tokio::runtime::Handle;
 use tracing::{debug, warn};
 use zms_core::{
-    migration::{MemberEffect, MemberPart, Membership, Phase, Write, Written},
-    name::{ClusterName, GroupName},
-    registration::RegistrationData,
-    route::GroupRoute,
+    metadata::name::{ClusterName, GroupName},
+    migration::{
+        ConsumerParticipant, MemberEffect, Membership, Phase, Write, Written, registration::RegistrationData,
+    },
+    routing::route::GroupRoute,
 };
 
 use super::{delay::Delay, gaps::Gaps, lookout::Lookout, place::view_of};
-use crate::{consumer::holdings::Holdings, engine::port::Engine, routing::Voice};
+use crate::{consumer::holdings::Holdings, engine::Engine, routing::MigrationWriter};
 
 /// The least time between two attempts at a write, or at a look.
 const RETRY: Duration = Duration::from_millis(250);
 
 /// How a subscription answers in the registry.
 pub(crate) struct Answering {
-    pub(crate) voice: Arc<dyn Voice>,
+    pub(crate) voice: Arc<dyn MigrationWriter>,
     /// Where writes are waited for.
     pub(crate) runtime: Handle,
     /// The registration says that every message is handled here, whatever the group's entry says.
@@ -32,7 +33,7 @@ pub(crate) struct Answering {
 }
 
 pub(super) struct Part {
-    machine: MemberPart,
+    machine: ConsumerParticipant,
     membership: Membership,
     /// Nobody answers where routes are only told.
     answering: Option<Answering>,
@@ -47,7 +48,7 @@ pub(super) struct Part {
 
 impl Part {
     pub(super) fn new(group: GroupName, membership: Membership, answering: Option<Answering>) -> Self {
-        let machine = MemberPart::new(group, membership);
+        let machine = ConsumerParticipant::new(group, membership);
         let (writing, lookout, not_before) = (None, None, Instant::now());
         Self {
             machine,
@@ -65,7 +66,7 @@ impl Part {
     pub(super) fn share(&mut self, group: &GroupName, membership: Membership) {
         if self.membership != membership {
             self.membership = membership;
-            self.machine = MemberPart::new(group.clone(), membership);
+            self.machine = ConsumerParticipant::new(group.clone(), membership);
         }
     }
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use zms_core::{
-    migration::{GroupView, Guest, Standing, StartRule, member_plan},
-    name::ClusterName,
-    route::GroupRoute,
+    metadata::name::ClusterName,
+    migration::{ClusterPlacement, GroupView, Placement, StartRule, member_plan},
+    routing::route::GroupRoute,
 };
 
 use crate::consumer::mode::ModeOptions;
@@ -24,28 +24,28 @@ pub(super) fn view_of(route: &GroupRoute) -> Option<GroupView> {
 }
 
 /// All clusters that a subscription is on by this route.
-pub(super) fn standing_of(route: &GroupRoute) -> Standing {
+pub(super) fn standing_of(route: &GroupRoute) -> Placement {
     match view_of(route) {
         Some(view) => member_plan(&view),
-        None => Standing { guests: vec![resident(&route.cluster.name)], held: None },
+        None => Placement { guests: vec![resident(&route.cluster.name)], held: None },
     }
 }
 
 /// What a client on the route's own cluster has to do there. One that a move says nothing of is being left, or joined, by
 /// hand: it is handled as if there was no move.
-pub(in crate::consumer) fn place_on(route: &GroupRoute) -> Guest {
+pub(in crate::consumer) fn place_on(route: &GroupRoute) -> ClusterPlacement {
     let cluster = &route.cluster.name;
     standing_of(route).on(cluster).cloned().unwrap_or_else(|| resident(cluster))
 }
 
-fn resident(cluster: &ClusterName) -> Guest {
-    Guest { cluster: cluster.clone(), handled: true, start: None, marks: None }
+fn resident(cluster: &ClusterName) -> ClusterPlacement {
+    ClusterPlacement { cluster: cluster.clone(), handled: true, start: None, marks: None }
 }
 
 /// Whether a client that was opened for one place has to join anew for the other: the positions that it holds are those of
 /// an earlier stay.
-pub(in crate::consumer) fn begins_anew(before: &Guest, now: &Guest) -> bool {
-    let tag = |guest: &Guest| guest.start.as_ref().map(|start| start.tag.clone());
+pub(in crate::consumer) fn begins_anew(before: &ClusterPlacement, now: &ClusterPlacement) -> bool {
+    let tag = |guest: &ClusterPlacement| guest.start.as_ref().map(|start| start.tag.clone());
     // A consumer that missed the cutover of a history copy never learned its start offsets.
     let was_pending = before.start.as_ref().is_some_and(StartRule::is_pending);
     (before.handled && !now.handled) || ((now.start.is_some() || was_pending) && tag(before) != tag(now))

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::name::GroupName;
+use zms_core::metadata::name::GroupName;
 
 use super::{
     Plan, Pool,

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::{
+use zms_core::consumer::{
     gradient::{Gradient, Sample},
     rate::{Bucket, Rate},
 };

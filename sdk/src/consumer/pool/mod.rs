@@ -25,7 +25,7 @@ use std::{
     time::Instant,
 };
 
-use zms_core::run_queue::RunQueue;
+use zms_core::consumer::run_queue::RunQueue;
 
 pub(super) use self::{
     crew::Crew,

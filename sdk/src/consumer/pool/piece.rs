@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use zms_core::{flow::Load, run_queue::Homed};
+use zms_core::consumer::{backpressure::Load, run_queue::Homed};
 
 use super::super::{
     assignment::Assignment,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    super::{assignment::Run, burial::Burial, dead_letter::BuryError},
+    super::{assignment::Run, burial::Burial, dead_letter::DeadLetterError},
     piece::{Entry, Grave, Piece, Strand},
     shared::Shared,
     turn::Rest,
@@ -132,7 +132,7 @@ impl Shared {
         self.conduct.burials.bury(&burial, move |buried| shared.end_burial(burying, buried));
     }
 
-    fn end_burial(&self, burying: Burying, buried: Result<(), BuryError>) {
+    fn end_burial(&self, burying: Burying, buried: Result<(), DeadLetterError>) {
         let Burying { strand, mut piece, mut grave, run, mut again } = burying;
         let delivery = piece.first().delivery();
         let burial = Burial { delivery: &delivery, reason: &grave.reason, failures: grave.failures };

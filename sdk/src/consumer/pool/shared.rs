@@ -9,7 +9,7 @@ use std::{
 
 use tokio::task::AbortHandle;
 use tracing::{debug, warn};
-use zms_core::run_queue::{RunQueue, Seat};
+use zms_core::consumer::run_queue::{RunQueue, Seat};
 
 use super::{
     super::{conduct::Conduct, throttle::Throttle},

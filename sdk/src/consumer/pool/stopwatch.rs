@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use zms_core::histogram::Histogram;
+use zms_core::stats::histogram::Histogram;
 
 /// Times the calls of one worker. A look at the clock costs as much as the shortest handlers do, so that calls are timed one
 /// by one only where they are not that short: else whole turns are.

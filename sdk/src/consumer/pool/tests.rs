@@ -6,9 +6,11 @@ use std::{
 };
 
 use zms_core::{
-    flow::Load,
-    name::{ClusterName, GroupName, TopicName},
-    tracker::{Delivered, Epoch, Tracker},
+    consumer::{
+        backpressure::Load,
+        tracker::{Delivered, Epoch, Tracker},
+    },
+    metadata::name::{ClusterName, GroupName, TopicName},
 };
 
 use super::*;
@@ -20,7 +22,7 @@ use crate::{
         delivery::{Origin, Parcel},
         stats::{Gauge, Stats},
     },
-    engine::port::RecordsBuilder,
+    engine::RecordsBuilder,
 };
 
 /// Reached only when a test fails.

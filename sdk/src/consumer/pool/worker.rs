@@ -3,7 +3,7 @@
 use std::{io, sync::Arc, thread, time::Instant};
 
 use tokio::{sync::Notify, task::AbortHandle};
-use zms_core::run_queue::{Next, Seat};
+use zms_core::consumer::run_queue::{Next, Seat};
 
 use super::{
     bell::{Bell, ThreadBell},

@@ -12,10 +12,10 @@ use std::{
 use bytes::{BufMut, Bytes};
 
 use crate::{
-    engine::port::{COPIED, Completion, Ticket},
-    kafka::native::{Freight, Outline},
+    engine::{COPIED, Completion, Ticket},
+    kafka::ffi::{Freight, Outline},
     message::Message,
-    spares::Spares,
+    util::object_pool::ObjectPool,
 };
 
 /// Used again when it comes back. Locked for moments: it is filled and emptied once for each record, by one thread each, and
@@ -124,7 +124,7 @@ impl Kept {
 
 /// The loads of one client.
 pub(super) struct Loads {
-    spares: Spares<Arc<Load>>,
+    spares: ObjectPool<Arc<Load>>,
     last_number: AtomicU64,
     /// All that there are. Grows only when there is none to be used again.
     all: Mutex<Vec<Weak<Load>>>,
@@ -133,7 +133,7 @@ pub(super) struct Loads {
 impl Loads {
     /// Keeps this many for the next records.
     pub(super) fn new(spares: usize) -> Self {
-        Self { spares: Spares::new(spares), last_number: AtomicU64::new(0), all: Mutex::default() }
+        Self { spares: ObjectPool::new(spares), last_number: AtomicU64::new(0), all: Mutex::default() }
     }
 
     pub(super) fn load(&self, message: Message, ticket: Ticket) -> Arc<Load> {
@@ -225,7 +225,7 @@ impl Freight for Load {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{engine::port::Outcome, spares::FRONT};
+    use crate::{engine::Outcome, util::object_pool::FRONT};
 
     struct Nobody;
 

@@ -23,7 +23,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use dashmap::DashMap;
-use zms_core::name::TopicName;
+use zms_core::metadata::name::TopicName;
 
 use self::{
     load::{Load, Loads},
@@ -37,14 +37,14 @@ use super::{
     config::Settings,
     connection::ConnectionMonitor,
     error::{coded, deadline, failure},
+    ffi::{self, FreightProducer},
     log_range::known_log_ranges,
     logging::ClientLog,
-    native::{self, FreightProducer},
     tokens::Tokens,
     topic_id::TopicIdLookup,
 };
 use crate::{
-    engine::port::{
+    engine::{
         Batch, Completion, EngineError, FailureKind, OpenError, ProducerClient, ProducerSpec, Refused,
         Ticket, TopicInfo, TopicMetadata,
     },
@@ -247,7 +247,7 @@ impl ProducerClient for KafkaProducer {
 
     fn check_write_access(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
         let native = self.native.load_full().ok_or_else(|| self.fatal().unwrap_or_else(closed))?;
-        if native::may_write(native.client(), topic.as_str(), timeout).map_err(coded)? == Some(false) {
+        if ffi::may_write(native.client(), topic.as_str(), timeout).map_err(coded)? == Some(false) {
             let reason = format!("this producer lacks Write on topic {topic} on cluster {}", self.cluster);
             return Err(failure(FailureKind::Denied, reason));
         }
@@ -273,12 +273,12 @@ impl ProducerClient for KafkaProducer {
     fn hurry(&self, limit: Duration) {
         if let Some(kept) = self.native.load_full() {
             self.outbox.empty(&kept);
-            native::flush_slice(kept.client(), limit);
+            ffi::flush_slice(kept.client(), limit);
         }
     }
 
     fn fatal(&self) -> Option<EngineError> {
-        let (code, words) = native::fatal_error(self.native.load().as_deref()?.client())?;
+        let (code, words) = ffi::fatal_error(self.native.load().as_deref()?.client())?;
         Some(failure(FailureKind::Fatal, format!("{code}: {words}")))
     }
 

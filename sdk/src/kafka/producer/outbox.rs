@@ -12,10 +12,10 @@ use std::{
     },
 };
 
-use zms_core::name::TopicName;
+use zms_core::metadata::name::TopicName;
 
 use super::{Native, load::Load};
-use crate::kafka::native::Rejected;
+use crate::kafka::ffi::Rejected;
 
 /// What waits to be handed over. Records of one topic leave it in the order in which they came.
 #[derive(Default)]

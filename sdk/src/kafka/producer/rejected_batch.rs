@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 use rdkafka::{error::RDKafkaErrorCode as Code, util::millis_to_epoch};
 
 use super::load::Load;
-use crate::kafka::native::{ErrorCode, Freight as _, Outline, Report};
+use crate::kafka::ffi::{ErrorCode, Freight as _, Outline, Report};
 
 /// Kafka 4's default of `message.timestamp.after.max.ms`. Old timestamps have no limit by default.
 const FUTURE_LIMIT_MS: i64 = 3_600_000;

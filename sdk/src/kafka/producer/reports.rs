@@ -18,14 +18,15 @@ use super::{
     rejected_batch::retryable_records,
 };
 use crate::{
-    engine::port::{Batch, EngineError, FailureKind, Outcome, Ticket},
+    engine::{Batch, EngineError, FailureKind, Outcome, Ticket},
     kafka::{
         connection::ConnectionMonitor,
         error::coded,
+        ffi::{ErrorCode, Persistence, Report},
         logging::ClientLog,
-        native::{ErrorCode, Persistence, Report, prefetch_line},
         tokens::Wallet,
     },
+    util::prefetch::prefetch_line,
 };
 
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{Native, load::Load, outbox::Outbox, reports::Desk};
-use crate::kafka::native::{self, Report};
+use crate::kafka::ffi::{self, Report};
 
 /// How long one wait for reports lasts; a close is noticed after it.
 const SERVE: Duration = Duration::from_millis(100);
@@ -155,7 +155,7 @@ impl Worker {
                 return;
             }
             self.fail_unauthenticated();
-            native::flush_slice(self.native.client(), left.min(CLOSE_SLICE));
+            ffi::flush_slice(self.native.client(), left.min(CLOSE_SLICE));
             self.serve(left.min(CLOSE_SLICE), reports);
         }
     }

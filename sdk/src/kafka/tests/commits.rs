@@ -2,15 +2,15 @@
 
 use super::*;
 use crate::{
-    engine::port::{FailureKind, Position},
+    engine::{CommittedOffset, FailureKind},
     testing::{Api, BrokerError},
 };
 
-fn at(partition: i32, offset: i64) -> Position {
-    Position { partition, offset, metadata: String::new() }
+fn at(partition: i32, offset: i64) -> CommittedOffset {
+    CommittedOffset { partition, offset, metadata: String::new() }
 }
 
-fn committed(cluster: &MockCluster, to: &str) -> Vec<Position> {
+fn committed(cluster: &MockCluster, to: &str) -> Vec<CommittedOffset> {
     admin(cluster).committed(&group(), &topic(to), PATIENCE).unwrap()
 }
 
@@ -20,7 +20,7 @@ fn a_position_is_read_back_as_it_was_committed_with_its_text() {
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.hold(3);
     let positions =
-        vec![Position { partition: 0, offset: 5, metadata: "z1;done:7,9 é".to_owned() }, at(2, 8)];
+        vec![CommittedOffset { partition: 0, offset: 5, metadata: "z1;done:7,9 é".to_owned() }, at(2, 8)];
     member.client.commit(&positions).unwrap();
     assert_eq!(member.client.committed(&[0, 1, 2], PATIENCE).unwrap(), positions);
     assert_eq!(committed(&cluster, "orders"), positions);
@@ -138,7 +138,7 @@ fn a_commit_that_is_not_waited_for_is_answered_between_polls() {
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.hold(2);
     assert!(member.client.poll_commit().is_none());
-    let positions = vec![Position { partition: 0, offset: 5, metadata: "text".to_owned() }, at(1, 8)];
+    let positions = vec![CommittedOffset { partition: 0, offset: 5, metadata: "text".to_owned() }, at(1, 8)];
     member.client.begin_commit(&positions).unwrap();
     answered(&mut member).unwrap();
     assert!(member.client.poll_commit().is_none(), "the answer comes once");

@@ -4,8 +4,8 @@ use rdkafka::types::RDKafkaRespErr;
 
 use super::*;
 use crate::{
-    engine::port::FailureKind,
-    kafka::{admin::KafkaAdmin, native, tokens::Tokens},
+    engine::FailureKind,
+    kafka::{admin::KafkaAdmin, ffi, tokens::Tokens},
     testing::Api,
 };
 
@@ -16,7 +16,7 @@ fn a_coordinator_that_is_found_after_the_timeout_does_not_abort_the_process() {
     let consumer = KafkaAdmin::open(&spec(&cluster), &Tokens::default()).unwrap().asker().unwrap();
     let mut partitions = rdkafka::TopicPartitionList::new();
     partitions.add_partition("orders", 0);
-    let fetch = |timeout| native::group_positions(consumer.client(), "billing", &partitions, timeout);
+    let fetch = |timeout| ffi::group_positions(consumer.client(), "billing", &partitions, timeout);
 
     let code = fetch(Duration::from_millis(50)).unwrap_err();
     assert_eq!(crate::kafka::error::coded(code).kind, FailureKind::Unreachable);

@@ -4,7 +4,7 @@ use std::{sync::atomic::AtomicBool, thread};
 
 use super::*;
 use crate::{
-    engine::port::FailureKind,
+    engine::FailureKind,
     kafka::error::failure,
     testing::{Api, BrokerError},
 };

@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use zms_core::{
+use zms_core::metadata::{
+    ChangeId, ClusterSpec,
     name::{ClusterName, GroupName, TopicName},
-    route::{ChangeId, ClusterSpec},
 };
 
 use crate::{
-    engine::port::{
+    engine::{
         AssignmentListener, ConsumerControl, ConsumerSpec, Engine, Membership, OpenError, ProducerSpec, Start,
     },
     kafka::KafkaEngine,
@@ -30,7 +30,7 @@ fn spec(kafka_id: Option<String>, at: &MockCluster) -> Arc<ClusterSpec> {
         bootstrap: at.bootstrap().to_owned(),
         kafka_id,
         properties: BTreeMap::new(),
-        secrets: zms_core::route::SecretsMark::default(),
+        secrets: zms_core::metadata::SecretsMark::default(),
         changed: ChangeId(1),
     })
 }

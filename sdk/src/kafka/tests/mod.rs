@@ -21,14 +21,14 @@ use std::{
 };
 
 use crossbeam_channel::{Receiver, Sender, bounded};
-use zms_core::{
+use zms_core::metadata::{
+    ChangeId, ClusterSpec,
     name::{ClusterName, GroupName, TopicName},
-    route::{ChangeId, ClusterSpec},
 };
 
 use super::KafkaEngine;
 use crate::{
-    engine::port::{
+    engine::{
         AssignmentListener, ClusterAdmin, Completion, ConsumerClient, ConsumerControl, ConsumerSpec, Engine,
         EngineError, Membership, Outcome, OwnRecord, ProducerClient, ProducerSpec, Records, Start, Ticket,
     },
@@ -51,7 +51,7 @@ fn spec(cluster: &MockCluster) -> Arc<ClusterSpec> {
         bootstrap: cluster.bootstrap().to_owned(),
         kafka_id: None,
         properties: BTreeMap::new(),
-        secrets: zms_core::route::SecretsMark::default(),
+        secrets: zms_core::metadata::SecretsMark::default(),
         changed: ChangeId::default(),
     })
 }

@@ -1,10 +1,10 @@
 //! Questions of whoever moves a topic, as far as the mock cluster answers them.
 
-use zms_core::migration::{Answer, Fact};
+use zms_core::migration::{BrokerQuery, BrokerResponse};
 
 use super::{PATIENCE, cluster_with, group, spec, topic};
 use crate::{
-    engine::moving::MoveEngine,
+    engine::migration::MigrationEngine,
     kafka::KafkaEngine,
     testing::{Api, BrokerError},
 };
@@ -13,10 +13,10 @@ use crate::{
 fn a_coordinator_that_has_changed_is_an_error_and_no_more() {
     let cluster = cluster_with("orders", 2);
     let client = KafkaEngine::new().open_for_moves(&spec(&cluster)).unwrap();
-    let committed = Fact::Committed { cluster: spec(&cluster).name.clone(), group: group() };
+    let committed = BrokerQuery::Committed { cluster: spec(&cluster).name.clone(), group: group() };
     cluster.fail_requests(Api::OffsetFetch, &[BrokerError::NotCoordinator; 20]);
     assert!(client.answer(&topic("orders"), &committed, PATIENCE).is_err());
     cluster.heal_requests(Api::OffsetFetch);
     let answer = client.answer(&topic("orders"), &committed, PATIENCE);
-    assert_eq!(answer.unwrap(), Answer::Committed(vec![None, None]));
+    assert_eq!(answer.unwrap(), BrokerResponse::Committed(vec![None, None]));
 }

@@ -4,7 +4,7 @@ use std::thread;
 
 use super::*;
 use crate::{
-    engine::port::{FailureKind, Position},
+    engine::{CommittedOffset, FailureKind},
     testing::{Api, BrokerError},
 };
 
@@ -14,7 +14,7 @@ fn a_member_goes_on_after_an_outage() {
     fill(&cluster, "orders", 0, 0..5);
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.receive(5);
-    member.client.commit(&[Position { partition: 0, offset: 5, metadata: String::new() }]).unwrap();
+    member.client.commit(&[CommittedOffset { partition: 0, offset: 5, metadata: String::new() }]).unwrap();
     cluster.all_brokers_down().unwrap();
     member.poll_until("see the outage", |member| !member.errors.is_empty());
     assert!(member.errors.iter().all(|error| error.kind != FailureKind::Fatal), "{:?}", member.errors);

@@ -9,7 +9,7 @@ use rdkafka::{
 
 use super::*;
 use crate::{
-    engine::port::{FailureKind, LogRange, NewTopic, OpenError, Position, TopicInfo},
+    engine::{CommittedOffset, FailureKind, LogRange, NewTopic, OpenError, TopicInfo},
     kafka::log_range::known_log_ranges,
 };
 
@@ -180,7 +180,7 @@ fn what_the_sdk_relies_on_cannot_be_set_otherwise() {
 fn positions_are_set_for_a_group_that_nobody_is_in() {
     let cluster = cluster_with("orders", 2);
     let admin = admin(&cluster);
-    let at = |partition, offset| Position { partition, offset, metadata: "note".to_owned() };
+    let at = |partition, offset| CommittedOffset { partition, offset, metadata: "note".to_owned() };
     let positions = [at(0, 7), at(1, 9)];
     admin.set_positions(&group(), &topic("orders"), &positions, PATIENCE).unwrap();
     assert_eq!(admin.committed(&group(), &topic("orders"), PATIENCE).unwrap(), positions);

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 
-use super::{super::native, *};
+use super::*;
+use crate::kafka::ffi;
 use crate::message::Header;
 
 #[test]
@@ -118,7 +119,7 @@ fn what_the_client_would_change_silently_is_refused() {
     for message in [Message::new("x").timestamp_ms(0), Message::new("x").partition(-1)] {
         let refused = producer.produce(&topic("orders"), message.clone(), outcomes.ticket(0)).unwrap_err();
         assert_eq!(refused.message, message);
-        assert_eq!(refused.error.kind, crate::engine::port::FailureKind::Rejected);
+        assert_eq!(refused.error.kind, crate::engine::FailureKind::Rejected);
         drop(refused.ticket.into_completion());
     }
     assert_eq!(producer.outstanding(), 0);
@@ -132,7 +133,7 @@ fn a_header_name_that_is_not_text_does_no_harm() {
     let cluster = cluster_with("orders", 1);
     let foreign: BaseProducer =
         rdkafka::ClientConfig::new().set("bootstrap.servers", cluster.bootstrap()).create().unwrap();
-    assert!(native::send_foreign(foreign.client(), c"orders", b"\xff\xfe"));
+    assert!(ffi::send_foreign(foreign.client(), c"orders", b"\xff\xfe"));
     foreign.flush(PATIENCE).unwrap();
 
     let mut member = Member::join(&cluster, "orders", Listener::passive());

@@ -1,13 +1,11 @@
 //! The checks of registry settings, compared with librdkafka's own.
 
 use rdkafka::client::DefaultClientContext;
-use zms_core::property::{self, Scope, combination::check_cluster};
+use zms_core::metadata::property::{self, Scope, combination::check_cluster};
 
-use super::{
-    super::{config::Settings, native::Consumer},
-    *,
-};
-use crate::{consumer::check_overrides_on, engine::port::OpenError};
+use super::{super::config::Settings, *};
+use crate::kafka::ffi::Consumer;
+use crate::{consumer::check_overrides_on, engine::OpenError};
 
 fn scoped(scope: Scope, settings: &str) -> BTreeMap<String, String> {
     let all = settings.split(' ').filter_map(|setting| setting.split_once('='));

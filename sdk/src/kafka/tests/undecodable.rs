@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::*;
-use crate::engine::port::FailureKind;
+use crate::engine::FailureKind;
 
 /// Appends a batch of one invalid record with a wrong checksum to partition 0 of `orders`. The mock checks neither.
 fn append_garbage(cluster: &MockCluster, codec: u8) {

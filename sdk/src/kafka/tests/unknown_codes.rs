@@ -2,9 +2,10 @@
 
 use std::fmt::Debug;
 
-use super::{super::native::ErrorCode, *};
+use super::*;
+use crate::kafka::ffi::ErrorCode;
 use crate::{
-    engine::port::{FailureKind, Position},
+    engine::{CommittedOffset, FailureKind},
     testing::{Api, FAST_CONSUMER_PROTOCOL_PROPERTIES},
 };
 
@@ -84,7 +85,7 @@ fn offset_and_metadata_requests_fail_with_the_number() {
         member.receive(1);
         let (client, admin, orders) = (&member.client, admin(&cluster), topic("orders"));
         let fail = |api: Api| cluster.native().push_errors(api.key(), &[code; 32]);
-        let offsets = [Position { partition: 0, offset: 1, metadata: String::new() }];
+        let offsets = [CommittedOffset { partition: 0, offset: 1, metadata: String::new() }];
 
         fail(Api::OffsetCommit);
         assert_reports(client.commit(&offsets), code);

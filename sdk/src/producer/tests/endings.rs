@@ -7,10 +7,10 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::{
-    engine::port::{FailureKind, Outcome},
+    engine::{FailureKind, Outcome},
     producer::{SendOutcome, tests::fake::failure},
     registry::port::BoxFuture,
-    spares,
+    util::object_pool,
 };
 
 type SendResult = Result<Receipt, SendError>;
@@ -278,7 +278,7 @@ async fn every_way_to_send_has_one_result_at_every_ending_and_everything_is_retu
         assert_eq!((ended(&bench), stats.callback_panics), (WAYS.len(), 1), "{name}");
         assert_eq!((producer.in_flight(), bench.engine.cluster("a").outstanding()), (0, 0), "{name}");
         assert!(
-            bench.producers.spare_slips() <= spares::FRONT,
+            bench.producers.spare_slips() <= object_pool::FRONT,
             "{name}: no more boxes than are made at a time"
         );
         bench.assert_everything_returned();

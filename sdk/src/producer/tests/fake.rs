@@ -10,10 +10,10 @@ use std::{
     time::Duration,
 };
 
-use zms_core::{name::TopicName, route::ClusterSpec};
+use zms_core::metadata::{ClusterSpec, name::TopicName};
 
 use crate::{
-    engine::port::{
+    engine::{
         AssignmentListener, ClusterAdmin, Completion, ConsumerClient, ConsumerSpec, Engine, EngineError,
         FailureKind, OpenError, Outcome, ProducerClient, ProducerSpec, Refused, Ticket, TopicInfo,
     },

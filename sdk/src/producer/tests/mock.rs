@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use tokio::{sync::watch, time::sleep};
-use zms_core::name::GroupName;
+use zms_core::metadata::name::GroupName;
 
 use super::*;
 use crate::{
-    engine::port::{
+    engine::{
         AssignmentListener, ConsumerControl, ConsumerSpec, Engine, Membership, OwnRecord, Records, Start,
     },
     kafka::KafkaEngine,

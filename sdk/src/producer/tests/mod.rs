@@ -19,9 +19,11 @@ use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
 use tokio::task::JoinHandle;
 use zms_core::{
-    meta::StatisticsLogger,
-    name::{ClusterName, TopicName},
-    route::{ChangeId, ClusterSpec, Source, TopicRoute, Traffic},
+    metadata::{
+        ChangeId, ClusterSpec, StatisticsLogger,
+        name::{ClusterName, TopicName},
+    },
+    routing::route::{Source, TopicRoute, Traffic},
 };
 
 use super::{Producer, ProducerOptions, Producers, SendError, handle::OVERHEAD, sink::TopicSink};
@@ -86,7 +88,7 @@ fn cluster(name: &str) -> Arc<ClusterSpec> {
         bootstrap: format!("{name}:9092"),
         kafka_id: None,
         properties: BTreeMap::new(),
-        secrets: zms_core::route::SecretsMark::default(),
+        secrets: zms_core::metadata::SecretsMark::default(),
         changed: ChangeId(1),
     })
 }

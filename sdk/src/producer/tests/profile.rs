@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use zms_core::property::{Scope, check, parse_duration};
+use zms_core::metadata::property::{Scope, check, parse_duration};
 
 use crate::producer::{
     Limits, ProducerConfigError, Profile, check_overrides, limits,

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    engine::port::{FailureKind, Outcome},
+    engine::{FailureKind, Outcome},
     producer::{SendOutcome, tests::fake::failure},
     routing::ResolveError,
 };

@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::{
-    engine::port::{FailureKind, Outcome},
+    engine::{FailureKind, Outcome},
     producer::{SendOutcome, tests::fake::failure},
 };
 

@@ -39,7 +39,7 @@ async fn a_message_that_is_not_taken_comes_back_unchanged_and_nothing_waits() {
         .refusals
         .lock()
         .unwrap()
-        .push_back(fake::failure(crate::engine::port::FailureKind::TooLarge, "the client's own limit"));
+        .push_back(fake::failure(crate::engine::FailureKind::TooLarge, "the client's own limit"));
     assert_eq!(producer.try_send(rich(2)).unwrap_err().into_message(), Some(rich(2)));
     bench.producers.close(Duration::from_secs(1)).await;
     let error = producer.try_send(rich(3)).unwrap_err();
@@ -71,11 +71,8 @@ async fn a_batch_that_fits_is_admitted_at_once_and_each_message_returns_its_own_
     let each = (bench.producers_total() - bench.producers.stats().free_bytes) / 100;
     let cluster = bench.engine.cluster("a");
     for left in (0..100).rev() {
-        let delivered = crate::engine::port::Outcome::Delivered {
-            partition: 3,
-            offset: Some(99 - left),
-            timestamp_ms: None,
-        };
+        let delivered =
+            crate::engine::Outcome::Delivered { partition: 3, offset: Some(99 - left), timestamp_ms: None };
         cluster.report_first(&delivered);
         let taken = bench.producers_total() - bench.producers.stats().free_bytes;
         // The numbers of two digits are a byte longer than those of one.

@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use tokio::sync::watch;
-use zms_core::route::ChangeId;
+use zms_core::metadata::ChangeId;
 
 use self::{
     store::{ClientId, Store, unavailable},

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use zms_core::route::ChangeId;
+use zms_core::metadata::ChangeId;
 
 use crate::registry::{
     path::{check_data, check_path, check_version, parent},

@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
-use zms_core::path::{GROUPS, TOPICS};
+use zms_core::metadata::path::{GROUPS, TOPICS};
 use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, CreateOptions, Error, Permission};
 
 use super::error::translate;

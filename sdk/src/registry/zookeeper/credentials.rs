@@ -5,7 +5,10 @@ use std::fmt;
 use zookeeper_client::Connector;
 
 use super::tls::ZooKeeperTls;
-use crate::{config::Feature, registry::port::RegistryError, secret};
+use crate::{
+    config::{Feature, secret},
+    registry::port::RegistryError,
+};
 
 pub(super) const TLS: Feature = Feature { name: "zookeeper-tls", is_built: cfg!(feature = "zookeeper-tls") };
 pub(super) const SASL: Feature =

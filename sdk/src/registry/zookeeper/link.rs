@@ -1,7 +1,7 @@
 //! One connection of a session, and the port's requests on it.
 
 use bytes::Bytes;
-use zms_core::route::ChangeId;
+use zms_core::metadata::ChangeId;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, Stat};
 
 use super::{

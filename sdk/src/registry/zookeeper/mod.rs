@@ -33,7 +33,7 @@ use std::{
 
 use bytes::Bytes;
 use tokio::{runtime::Handle, sync::watch, time::timeout};
-use zms_core::route::ChangeId;
+use zms_core::metadata::ChangeId;
 
 pub use self::acl::NodeAcl;
 pub(crate) use self::configured::KEYS;

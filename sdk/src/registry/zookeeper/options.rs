@@ -11,7 +11,7 @@ use super::{
     tls::ZooKeeperTls,
 };
 use crate::{
-    address::is_host,
+    config::address::is_host,
     registry::{path::check_path, port::RegistryError},
 };
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize, Serializer};
-use zms_core::route::ChangeId;
+use zms_core::metadata::ChangeId;
 
 use super::Nodes;
 use crate::registry::port::Node;

@@ -242,7 +242,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
-    use zms_core::route::ChangeId;
+    use zms_core::metadata::ChangeId;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use zms_core::route::Traffic;
+use zms_core::routing::route::Traffic;
 
 use super::support::{Operator, Sink, config, eventually, settle, topic};
 use crate::registry::port::Registry;

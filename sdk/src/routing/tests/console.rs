@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use zms_core::name::ClusterName;
+use zms_core::metadata::name::ClusterName;
 
 use super::support::{LIMIT, Operator, Sink, Spoilt, config, group, settle, topic};
 use crate::{

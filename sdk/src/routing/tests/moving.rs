@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use zms_core::{
-    migration::{Ack, AckPhase, Moving, Phase, Write, WriteOp, Written},
-    registration::{RegistrationData, Role},
-    route::{TopicRoute, Traffic},
+    migration::{
+        Ack, AckPhase, ActiveMigration, Phase, Write, WriteOp, Written,
+        registration::{RegistrationData, Role},
+    },
+    routing::route::{TopicRoute, Traffic},
 };
 
 use super::support::{Operator, config, eventually, group, settle, topic};
@@ -16,7 +18,7 @@ use crate::{
         Fault,
         port::{BoxFuture, Registry},
     },
-    routing::Voice,
+    routing::MigrationWriter,
 };
 
 const RECORD: &str = "/zms/migration/t";
@@ -30,7 +32,7 @@ struct Answering {
     heard: watch::Sender<Option<Heard>>,
 }
 
-type Heard = (Arc<TopicRoute>, Arc<dyn Voice>);
+type Heard = (Arc<TopicRoute>, Arc<dyn MigrationWriter>);
 
 impl Answering {
     fn new() -> Arc<Self> {
@@ -41,7 +43,7 @@ impl Answering {
         Arc::clone(&self.heard.borrow().as_ref().expect("a route was adopted").0)
     }
 
-    fn moving(&self) -> Arc<Moving> {
+    fn moving(&self) -> Arc<ActiveMigration> {
         self.route().moving.clone().expect("a move was read")
     }
 
@@ -50,7 +52,7 @@ impl Answering {
         self.moving().specs.iter().map(|spec| spec.bootstrap.clone()).collect()
     }
 
-    fn voice(&self) -> Arc<dyn Voice> {
+    fn voice(&self) -> Arc<dyn MigrationWriter> {
         Arc::clone(&self.heard.borrow().as_ref().expect("a route was adopted").1)
     }
 
@@ -77,7 +79,11 @@ impl TopicSink for Answering {
         unreachable!("it answers")
     }
 
-    fn adopt_with(self: Arc<Self>, route: Arc<TopicRoute>, voice: Arc<dyn Voice>) -> BoxFuture<'static, ()> {
+    fn adopt_with(
+        self: Arc<Self>,
+        route: Arc<TopicRoute>,
+        voice: Arc<dyn MigrationWriter>,
+    ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.heard.send_replace(Some((route, voice)));
         })

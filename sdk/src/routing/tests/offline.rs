@@ -7,7 +7,7 @@ use std::{
 };
 
 use tokio::time::Instant;
-use zms_core::route::Source;
+use zms_core::routing::route::Source;
 
 use super::support::{Operator, Sink, Spoilt, config, eventually, group, topic};
 use crate::routing::{ResolveError, RoutingConfig};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zms_core::registration::{RegistrationData, RegistrationName, Role};
+use zms_core::migration::registration::{RegistrationData, RegistrationName, Role};
 
 use super::support::{Operator, Sink, config, eventually, settle, topic};
 use crate::registry::port::Registry;

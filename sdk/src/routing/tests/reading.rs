@@ -3,7 +3,7 @@
 use std::{sync::Arc, sync::atomic::Ordering, time::Duration};
 
 use tokio::time::Instant;
-use zms_core::route::{Source, Traffic};
+use zms_core::routing::route::{Source, Traffic};
 
 use super::support::{Operator, Sink, config, eventually, group, settle, topic};
 use crate::{

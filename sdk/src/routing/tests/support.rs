@@ -12,8 +12,11 @@ use std::{
 use bytes::Bytes;
 use tokio::sync::{Notify, Semaphore, watch};
 use zms_core::{
-    name::{GroupName, TopicName},
-    route::{ChangeId, TopicRoute},
+    metadata::{
+        ChangeId,
+        name::{GroupName, TopicName},
+    },
+    routing::route::TopicRoute,
 };
 
 use crate::{
@@ -223,7 +226,7 @@ impl Spoilt {
 
 impl Registry for Spoilt {
     fn read<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
-        if !path.starts_with(zms_core::path::SETTINGS) {
+        if !path.starts_with(zms_core::metadata::path::SETTINGS) {
             self.note("read", path);
         }
         if let Some(answer) = self.answers.lock().unwrap().get(path).cloned() {

@@ -4,10 +4,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use serde_json::{Value, json};
 use zms_sdk::{
-    ClusterName, Health, Message, Outcome, RetryPolicy,
-    consumer::{Cause, LastingKind, MoveWait, Ordering, PauseReason, State},
-    moves::{Answer, DrainProgress, Ending, MoveOptions, Role, TopicDrain, TopicState},
-    registry::port::{Registry, SessionState},
+    ClusterName, Message, Outcome, RetryPolicy,
+    consumer::Ordering,
+    migration::{Answer, DrainProgress, MigrationOptions, MigrationOutcome, Role, TopicDrain, TopicState},
+    spi::{Registry, SessionState},
+    status::{Cause, Health, MigrationWait, PauseReason, PersistentFailureKind, State},
 };
 
 use super::json_keys::missing_keys;
@@ -39,7 +40,7 @@ async fn inspection_and_progress_keep_their_keys() {
     let billing = billing.handle_blocking(|_| Outcome::Retry).await.unwrap();
     billing.ready().await.unwrap();
     let topic = "orders".parse().unwrap();
-    let _migration = sandbox.moves().start(&topic, MoveOptions::to("b".parse().unwrap()));
+    let _migration = sandbox.moves().start(&topic, MigrationOptions::to("b".parse().unwrap()));
     until("the group drains", || billing.inspect().moving.is_some_and(|view| view.phase == "drain")).await;
     assert_keys("inspection", || json!(billing.inspect())).await;
 
@@ -95,15 +96,15 @@ async fn variants_with_fields_keep_their_keys() {
         "Cause::Joining": Cause::Joining { since },
         "Cause::RegistryAway": Cause::RegistryAway { since },
         "Cause::Stalled": Cause::Stalled { since },
-        "MoveWait": [MoveWait::Nothing, MoveWait::Target],
-        "Ending": [Ending::Moved(cluster), Ending::Aborted(Some(String::new()))],
+        "MoveWait": [MigrationWait::Nothing, MigrationWait::Target],
+        "Ending": [MigrationOutcome::Moved(cluster), MigrationOutcome::Aborted(Some(String::new()))],
     });
     assert_keys("variants", || variants.clone()).await;
 }
 
 #[test]
 fn unit_variants_keep_their_names() {
-    use {LastingKind as Kind, PauseReason as Pause};
+    use {PauseReason as Pause, PersistentFailureKind as Kind};
 
     assert_eq!(
         json!([
@@ -136,5 +137,5 @@ fn unit_variants_keep_their_names() {
         json!([Answer::Given, Answer::Awaited, Answer::NotNeeded, Answer::Impossible]),
         json!(["given", "awaited", "notNeeded", "impossible"])
     );
-    assert_eq!(json!([Role::Producer, Ending::NothingToDo]), json!(["producer", "nothingToDo"]));
+    assert_eq!(json!([Role::Producer, MigrationOutcome::NothingToDo]), json!(["producer", "nothingToDo"]));
 }

@@ -13,7 +13,7 @@ use std::{
 use futures_util::FutureExt;
 use tokio::{task::JoinHandle, time::timeout};
 use zms_sdk::{
-    consumer::{Health, LastingKind},
+    status::{Health, PersistentFailureKind},
     testing::{Api, BrokerError},
 };
 
@@ -82,7 +82,7 @@ async fn a_topic_that_is_refused_is_told_once_until_it_is_open_again() {
     let sub = log.subscribe(subscriber);
     let mut failures = sub.failures();
     let denied = timeout(LIMIT, failures.next()).await.unwrap().unwrap();
-    assert_eq!(denied.kind, LastingKind::Denied, "{denied:?}");
+    assert_eq!(denied.kind, PersistentFailureKind::Denied, "{denied:?}");
     assert!(!sub.health().is_ready());
     kafka.mock.show_topic(super::rig::TOPIC).unwrap();
     kafka.fill(0, 3);
@@ -101,7 +101,7 @@ async fn a_group_that_is_refused_is_told_once_until_it_is_open_again() {
     let sub = log.subscribe(kafka.subscriber());
     let mut failures = sub.failures();
     let denied = timeout(LIMIT, failures.next()).await.unwrap().unwrap();
-    assert_eq!(denied.kind, LastingKind::Denied, "{denied:?}");
+    assert_eq!(denied.kind, PersistentFailureKind::Denied, "{denied:?}");
     assert!(!sub.health().is_ready());
     kafka.mock.heal_requests(Api::JoinGroup);
     until("it is handled", || log.distinct() == 3).await;

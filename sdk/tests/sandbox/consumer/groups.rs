@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use tokio::{sync::watch, time::timeout};
 use zms_sdk::{
-    Message,
-    consumer::Subscription,
+    Message, Subscription,
     testing::{FAST_CONSUMER_PROTOCOL_PROPERTIES, FAST_GROUP_PROPERTIES},
 };
 

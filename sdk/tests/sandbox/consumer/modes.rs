@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::sync::watch;
-use zms_sdk::consumer::{PauseReason, SeekTo};
+use zms_sdk::{consumer::SeekTo, status::PauseReason};
 
 use super::rig::{Kafka, LIMIT, Log, now, route, subscriber, until, until_committed};
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
-use zms_core::route::ConsumeFrom;
+use zms_core::metadata::ConsumeFrom;
 
 use super::rig::{
     Kafka, LIMIT, LONG_SESSION, Log, STEADY_SESSION, route, subscriber, until, until_committed,

@@ -12,14 +12,16 @@ use std::{
 use futures_util::FutureExt;
 use tokio::sync::{Notify, watch};
 use zms_core::{
-    name::{ClusterName, GroupName, TopicName},
-    route::{ChangeId, ClusterSpec, ConsumeFrom, GroupRoute, Source},
+    metadata::{
+        ChangeId, ClusterSpec, ConsumeFrom,
+        name::{ClusterName, GroupName, TopicName},
+    },
+    routing::route::{GroupRoute, Source},
 };
 use zms_sdk::{
-    Message,
-    consumer::{Delivery, Subscriber, Subscription},
-    engine::port::{ClusterAdmin, Completion, Engine, Outcome, ProducerClient, ProducerSpec, Ticket},
+    Delivery, Message, Subscriber, Subscription,
     kafka::KafkaEngine,
+    spi::{ClusterAdmin, Completion, Engine, Outcome, ProducerClient, ProducerSpec, Ticket},
     testing::{FAST_GROUP_PROPERTIES, MockCluster},
 };
 
@@ -52,7 +54,7 @@ impl Kafka {
             bootstrap: mock.bootstrap().to_owned(),
             kafka_id: None,
             properties: BTreeMap::new(),
-            secrets: zms_core::route::SecretsMark::default(),
+            secrets: zms_core::metadata::SecretsMark::default(),
             changed: ChangeId(1),
         });
         let producer = ProducerSpec {

@@ -9,16 +9,14 @@ use std::{
 
 use bytes::Bytes;
 use zms_core::{
-    meta::GroupMeta,
-    migration::{Ack, AckPhase, Round},
-    registration::RegistrationData,
+    metadata::GroupMeta,
+    migration::{Ack, AckPhase, Round, registration::RegistrationData},
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::Safety,
-    engine::port::{ClusterAdmin, Engine},
     kafka::KafkaEngine,
-    registry::port::{Op, Registry},
+    spi::{ClusterAdmin, Engine, Op, Registry},
     testing::Sandbox,
 };
 
@@ -82,13 +80,13 @@ impl Estate {
             sandbox.admin().set_group(&name, Safety::Checked, set).await.unwrap();
         }
         let brokers = ["a", "b"].map(|name| {
-            let spec = zms_core::route::ClusterSpec {
+            let spec = zms_core::metadata::ClusterSpec {
                 name: ClusterName::new(name).unwrap(),
                 bootstrap: sandbox.cluster(name).unwrap().bootstrap().to_owned(),
                 kafka_id: None,
                 properties: BTreeMap::default(),
-                secrets: zms_core::route::SecretsMark::default(),
-                changed: zms_core::route::ChangeId(1),
+                secrets: zms_core::metadata::SecretsMark::default(),
+                changed: zms_core::metadata::ChangeId(1),
             };
             (name, KafkaEngine::new().open_admin(&spec).unwrap())
         });

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use zms_sdk::{
-    GroupName, Health, Zms,
+    GroupName, Zms,
     admin::Safety,
-    consumer::{MoveWait, State},
-    registry::MemoryRegistry,
+    status::{Health, MigrationWait, State},
+    testing::MemoryRegistry,
 };
 
 use super::{
@@ -82,7 +82,7 @@ async fn a_message_that_holds_a_move_up_is_named_and_the_group_goes_when_it_is_d
     estate.flip(BY).await;
     until("what is waited for is shown", || async {
         let waits_for = subscription.inspect().moving.map(|moving| moving.waits_for);
-        matches!(waits_for, Some(MoveWait::Messages { partitions }) if partitions[0].position < partitions[0].mark)
+        matches!(waits_for, Some(MigrationWait::Messages { partitions }) if partitions[0].position < partitions[0].mark)
     })
     .await;
     let seen = subscription.inspect();

@@ -10,7 +10,7 @@ use std::{
 };
 
 use tokio::{sync::watch, task::JoinHandle};
-use zms_sdk::{Delivery, Message, Subscription, Zms, consumer::Subscriber};
+use zms_sdk::{Delivery, Message, Subscriber, Subscription, Zms};
 
 use super::estate::until;
 

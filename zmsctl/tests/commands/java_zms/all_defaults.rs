@@ -7,7 +7,7 @@ use std::{
 };
 
 use tokio::{runtime::Runtime, task::JoinHandle};
-use zms_core::sequence::stamp;
+use zms_core::verify::stamp;
 use zms_integration_tests::{
     java::{Event, RunningService, ZmsConsole, ZmsService},
     services::{

@@ -11,7 +11,8 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     Delivery, Message, Outcome, Subscription, Zms,
-    registry::{ZooKeeper, ZooKeeperOptions, port::Registry},
+    registry::{ZooKeeper, ZooKeeperOptions},
+    spi::Registry,
 };
 
 use crate::{doctor::assert_found, migration_safety::route::Route, operator::end};

@@ -6,9 +6,9 @@ use zms_integration_tests::{
     services::{Shared, require_services_and_jdk},
     wait::await_that,
 };
-use zms_sdk::registry::{
-    ZooKeeper, ZooKeeperOptions,
-    port::{Registry, Right},
+use zms_sdk::{
+    registry::{ZooKeeper, ZooKeeperOptions},
+    spi::{Registry, Right},
 };
 
 use crate::{

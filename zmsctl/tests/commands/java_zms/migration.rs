@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rdkafka::producer::{FutureProducer, FutureRecord};
-use zms_core::route::{ChangeId, ClusterSpec, SecretsMark};
+use zms_core::metadata::{ChangeId, ClusterSpec, SecretsMark};
 use zms_integration_tests::{
     java::{Event, RunningService, ZmsConsole, ZmsService},
     services::{KafkaCluster, KafkaVersion, Shared, require_services_and_jdk},
     wait::await_that,
 };
-use zms_sdk::{engine::moving::MoveEngine, kafka::KafkaEngine};
+use zms_sdk::{kafka::KafkaEngine, spi::MigrationEngine};
 
 use crate::migration_safety::route::{Background, QUICK, Route, TIMEOUT, block_on, check, client};
 

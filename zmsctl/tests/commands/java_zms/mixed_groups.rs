@@ -11,7 +11,8 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     GroupName, Subscription, TopicName,
-    consumer::{AssignmentStrategy, Health, PauseReason},
+    consumer::AssignmentStrategy,
+    status::{Health, PauseReason},
 };
 
 use self::members::{Group, RUNTIME, stop};

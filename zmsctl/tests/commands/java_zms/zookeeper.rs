@@ -8,9 +8,9 @@ use zms_integration_tests::{
     services::{Shared, ZooKeeperServer, ZooKeeperVersion, require_services, require_services_and_jdk},
     wait::await_that,
 };
-use zms_sdk::registry::{
-    ZooKeeper, ZooKeeperOptions,
-    port::{Registry, SessionState},
+use zms_sdk::{
+    registry::{ZooKeeper, ZooKeeperOptions},
+    spi::{Registry, SessionState},
 };
 
 use crate::{

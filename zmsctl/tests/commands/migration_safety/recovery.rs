@@ -12,8 +12,8 @@ use rdkafka::{
     client::DefaultClientContext,
 };
 use tokio::runtime::Runtime;
-use zms_core::{
-    migration::{Ack, AckPhase, PROTO, Phase, Record},
+use zms_core::migration::{
+    Ack, AckPhase, PROTO, Phase, Record,
     registration::{RegistrationData, Role},
 };
 use zms_integration_tests::{
@@ -24,9 +24,9 @@ use zms_integration_tests::{
     },
     wait::await_that,
 };
-use zms_sdk::registry::{
-    ZooKeeper, ZooKeeperOptions,
-    port::{Op, Registry},
+use zms_sdk::{
+    registry::{ZooKeeper, ZooKeeperOptions},
+    spi::{Op, Registry},
 };
 
 use super::route::Background;

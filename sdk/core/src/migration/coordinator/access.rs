@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use super::{Answer, Fact, Warning, World};
-use crate::name::ClusterName;
+use super::{BrokerQuery, BrokerResponse, ObservedState, Warning};
+use crate::metadata::name::ClusterName;
 
 /// Who may read and write a topic on a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -85,32 +85,32 @@ fn lost(source: &[Acl], target: &[Acl]) -> Vec<Right> {
     lost.iter().filter(is_widest).map(|right| (*right).clone()).collect()
 }
 
-/// The questions by which [`World::warnings_of_access`] goes.
-pub(super) fn facts_of_access(from: &ClusterName, to: &ClusterName) -> [Fact; 2] {
-    [from, to].map(|cluster| Fact::Access { cluster: cluster.clone() })
+/// The questions by which [`ObservedState::warnings_of_access`] goes.
+pub(super) fn facts_of_access(from: &ClusterName, to: &ClusterName) -> [BrokerQuery; 2] {
+    [from, to].map(|cluster| BrokerQuery::Access { cluster: cluster.clone() })
 }
 
-impl World {
+impl ObservedState {
     /// Who may use the topic on `from` and not on `to`; `None` as long as not both were asked.
     pub(super) fn warnings_of_access(&self, from: &ClusterName, to: &ClusterName) -> Option<Vec<Warning>> {
         let [source, target] = facts_of_access(from, to).map(|fact| self.facts.get(&fact));
         let (source, target) = (source?, target?);
-        if matches!(target, Answer::Access(Access::Unchecked)) {
+        if matches!(target, BrokerResponse::Access(Access::Unchecked)) {
             return Some(Vec::new());
         }
         let unknown =
             [(from, source), (to, target)].into_iter().filter_map(|(cluster, answer)| match answer {
-                Answer::Unreadable(reason) => {
+                BrokerResponse::Unreadable(reason) => {
                     Some(Warning::UnknownAccess { cluster: cluster.clone(), reason: reason.clone() })
                 }
                 _ => None,
             });
         let mut found: Vec<Warning> = unknown.collect();
         match (source, target) {
-            (Answer::Access(Access::Acls(source)), Answer::Access(Access::Acls(target))) => {
+            (BrokerResponse::Access(Access::Acls(source)), BrokerResponse::Access(Access::Acls(target))) => {
                 found.extend(lost(source, target).into_iter().map(|right| Warning::AccessLost { right }));
             }
-            (Answer::Access(Access::Unchecked), Answer::Access(Access::Acls(_))) => {
+            (BrokerResponse::Access(Access::Unchecked), BrokerResponse::Access(Access::Acls(_))) => {
                 found.push(Warning::AccessChecked { cluster: to.clone() });
             }
             _ => {}
@@ -168,9 +168,9 @@ mod tests {
         assert_eq!(lost_between(&source, &[]), ["User:* may read from any host"]);
     }
 
-    fn warnings(source: Answer, target: Answer) -> Vec<String> {
+    fn warnings(source: BrokerResponse, target: BrokerResponse) -> Vec<String> {
         let [from, to] = ["a", "b"].map(|name| ClusterName::new(name).unwrap());
-        let mut world = World::default();
+        let mut world = ObservedState::default();
         assert_eq!(world.warnings_of_access(&from, &to), None);
         world.facts.extend(facts_of_access(&from, &to).into_iter().zip([source, target]));
         world.warnings_of_access(&from, &to).unwrap().iter().map(ToString::to_string).collect()
@@ -178,12 +178,12 @@ mod tests {
 
     #[test]
     fn nothing_is_said_where_the_target_checks_nobody() {
-        let refused = || Answer::Unreadable("refused".to_owned());
-        let acls = || Answer::Access(Access::Acls(vec![acl("+User:a@* write")]));
-        for source in [Answer::Access(Access::Unchecked), refused(), acls()] {
-            assert_eq!(warnings(source, Answer::Access(Access::Unchecked)), [""; 0]);
+        let refused = || BrokerResponse::Unreadable("refused".to_owned());
+        let acls = || BrokerResponse::Access(Access::Acls(vec![acl("+User:a@* write")]));
+        for source in [BrokerResponse::Access(Access::Unchecked), refused(), acls()] {
+            assert_eq!(warnings(source, BrokerResponse::Access(Access::Unchecked)), [""; 0]);
         }
         assert_eq!(warnings(acls(), refused()), ["who may use the topic on cluster b is not known: refused"]);
-        assert_eq!(warnings(Answer::Access(Access::Unchecked), acls()).len(), 1);
+        assert_eq!(warnings(BrokerResponse::Access(Access::Unchecked), acls()).len(), 1);
     }
 }

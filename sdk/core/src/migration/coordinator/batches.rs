@@ -13,10 +13,8 @@ use std::collections::BTreeSet;
 
 use super::{Step, refusal::Refusal, scene::Scene};
 use crate::{
-    json::object,
+    metadata::{json_tree::object, name::TopicName, path},
     migration::{History, Record, Write, WriteOp},
-    name::TopicName,
-    path,
 };
 
 /// The record's field for the last group node that was rewritten in `closing`.

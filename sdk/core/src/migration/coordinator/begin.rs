@@ -3,20 +3,22 @@
 use std::time::Duration;
 
 use super::{
-    Answer, BrokerAction, Fact, Move, Now, Obstacle, Settings, Step, Survey, TopicFacts, Warning, World,
-    Writes,
+    Blocker, BrokerAction, BrokerQuery, BrokerResponse, MigrationPlan, MigrationRequest, Now, ObservedState,
+    Settings, Step, TopicFacts, Warning, Writes,
     access::facts_of_access,
     memory::Memory,
     scene::{Decision, put, wait},
 };
 use crate::{
-    meta::TopicMeta,
+    metadata::{
+        TopicMeta,
+        name::{ClusterName, TopicName},
+        path,
+    },
     migration::{
         Closed, ConfigFence, Mode, Phase, Record, Versioned, Write, WriteOp, write_fence::FencePlan,
     },
-    name::{ClusterName, TopicName},
-    path,
-    statistics::is_internal,
+    stats::statistics::is_internal,
 };
 
 /// A move that is to begin, and what was read.
@@ -25,15 +27,15 @@ pub(super) struct Beginning<'a> {
     pub(super) topic: &'a TopicName,
     pub(super) settings: &'a Settings,
     pub(super) now: Now,
-    pub(super) world: &'a World,
-    pub(super) wanted: &'a Move,
+    pub(super) world: &'a ObservedState,
+    pub(super) wanted: &'a MigrationRequest,
     /// How long this coordinator has waited since it first looked.
     pub(super) rested: Duration,
 }
 
 impl Beginning<'_> {
     pub(super) fn step(&self, memory: &mut Memory) -> Decision {
-        let Some(node) = &self.world.topic else { return Ok(Step::Refused(vec![Obstacle::NoTopic])) };
+        let Some(node) = &self.world.topic else { return Ok(Step::Refused(vec![Blocker::NoTopic])) };
         let from = &node.value.cluster;
         let refusals = self.refusals_of_registry(&node.value);
         if !refusals.is_empty() {
@@ -45,7 +47,7 @@ impl Beginning<'_> {
             return Ok(Step::Refused(refusals));
         }
         if let Some(left) = self.rest_left() {
-            return Ok(wait(Obstacle::TooSoon { left }));
+            return Ok(wait(Blocker::TooSoon { left }));
         }
         let fence = self.plan_fence(from, memory)?;
         if self.topic_on(&self.wanted.to).is_none() {
@@ -57,16 +59,16 @@ impl Beginning<'_> {
             Writes::Changing if self.target_fence().is_some() => true,
             Writes::Changing => {
                 let cluster = self.wanted.to.clone();
-                return Ok(wait(Obstacle::NotYet { cluster, wanted: "open or closed" }));
+                return Ok(wait(Blocker::NotYet { cluster, wanted: "open or closed" }));
             }
         };
         Ok(Step::Commit(self.write(node, was_closed, fence.as_ref())))
     }
 
     /// The dry run of the same.
-    pub(super) fn survey(&self) -> Survey {
+    pub(super) fn survey(&self) -> MigrationPlan {
         let Some(node) = &self.world.topic else {
-            return Survey { refusals: vec![Obstacle::NoTopic], ..Survey::default() };
+            return MigrationPlan { refusals: vec![Blocker::NoTopic], ..MigrationPlan::default() };
         };
         let from = &node.value.cluster;
         let mut refusals = self.refusals_of_registry(&node.value);
@@ -75,13 +77,13 @@ impl Beginning<'_> {
             facts.extend(facts_of_access(from, &self.wanted.to));
         }
         if let Err(Step::Look(look)) = self.world.ask(facts) {
-            return Survey { look, refusals, warnings: self.warnings_of_registry() };
+            return MigrationPlan { look, refusals, warnings: self.warnings_of_registry() };
         }
         refusals.extend(self.refusals_of_brokers(from));
         let mut warnings = self.warnings_of_registry();
         warnings.extend(self.rest_left().map(|left| Warning::WillRest { left }));
         warnings.extend(self.warnings_of_brokers(from));
-        Survey { look: Vec::new(), refusals, warnings }
+        MigrationPlan { look: Vec::new(), refusals, warnings }
     }
 
     fn is_forced(&self) -> bool {
@@ -89,15 +91,15 @@ impl Beginning<'_> {
     }
 
     /// What has to be asked. Of a dead source nothing.
-    fn facts(&self, from: &ClusterName) -> Vec<Fact> {
+    fn facts(&self, from: &ClusterName) -> Vec<BrokerQuery> {
         let about = |cluster: &ClusterName| {
             let cluster = cluster.clone();
-            [Fact::Identity { cluster: cluster.clone() }, Fact::Topic { cluster }]
+            [BrokerQuery::Identity { cluster: cluster.clone() }, BrokerQuery::Topic { cluster }]
         };
-        let mut facts: Vec<Fact> = about(&self.wanted.to).into();
+        let mut facts: Vec<BrokerQuery> = about(&self.wanted.to).into();
         // Of a topic that is yet to be created there is nothing more to be asked.
         if self.topic_on(&self.wanted.to).is_some() {
-            facts.push(Fact::Writes { cluster: self.wanted.to.clone() });
+            facts.push(BrokerQuery::Writes { cluster: self.wanted.to.clone() });
         }
         if !self.is_forced() {
             facts.extend(about(from));
@@ -105,22 +107,22 @@ impl Beginning<'_> {
         facts
     }
 
-    fn refusals_of_registry(&self, node: &TopicMeta) -> Vec<Obstacle> {
+    fn refusals_of_registry(&self, node: &TopicMeta) -> Vec<Blocker> {
         let mut found = self.world.unreadable_nodes();
         let from = &node.cluster;
         if *from == self.wanted.to {
-            found.push(Obstacle::AlreadyThere { cluster: from.clone() });
+            found.push(Blocker::AlreadyThere { cluster: from.clone() });
         }
         // Nobody can know of all of its producers.
         if self.wanted.mode == Mode::Ordered && is_internal(self.topic.as_str()) {
-            found.push(Obstacle::NotRegistered);
+            found.push(Blocker::NotRegistered);
         }
         let gated = node.gate.is_some().then(|| path::topic(self.topic));
         let gated_groups = self.world.groups.iter().filter(|(_, group)| group.value.gate.is_some());
         let gated = gated.into_iter().chain(gated_groups.map(|(name, _)| path::group(name)));
-        found.extend(gated.map(|path| Obstacle::Gated { path }));
+        found.extend(gated.map(|path| Blocker::Gated { path }));
         let elsewhere = self.world.groups.iter().filter(|(_, group)| group.value.cluster != *from);
-        found.extend(elsewhere.map(|(group, node)| Obstacle::GroupElsewhere {
+        found.extend(elsewhere.map(|(group, node)| Blocker::GroupElsewhere {
             group: group.clone(),
             cluster: node.value.cluster.clone(),
             topic_on: from.clone(),
@@ -130,7 +132,7 @@ impl Beginning<'_> {
         }
         if !self.tolerates_legacy() {
             let clients = self.world.legacy_clients(self.topic).into_iter();
-            found.extend(clients.map(|(path, client)| Obstacle::Legacy { path, client }));
+            found.extend(clients.map(|(path, client)| Blocker::Legacy { path, client }));
         }
         found
     }
@@ -139,21 +141,21 @@ impl Beginning<'_> {
         self.wanted.legacy || matches!(self.wanted.mode, Mode::Strict | Mode::Forced)
     }
 
-    fn refusals_of_brokers(&self, from: &ClusterName) -> Vec<Obstacle> {
+    fn refusals_of_brokers(&self, from: &ClusterName) -> Vec<Blocker> {
         let to = &self.wanted.to;
-        let mut found: Vec<Obstacle> =
+        let mut found: Vec<Blocker> =
             self.facts(from).into_iter().filter_map(|fact| self.silence(fact)).collect();
         if let (Some(one), Some(other)) = (self.identity(from), self.identity(to))
             && one == other
             && from != to
         {
             let (from, to) = (from.clone(), to.clone());
-            found.push(Obstacle::SameCluster { from, to, kafka_id: one.to_owned() });
+            found.push(Blocker::SameCluster { from, to, kafka_id: one.to_owned() });
         }
         let (source, target) = (self.topic_on(from), self.topic_on(to));
         match (source, target) {
             (Some(source), Some(target)) if target.partitions < source.partitions => {
-                found.push(Obstacle::FewerPartitions {
+                found.push(Blocker::FewerPartitions {
                     from: from.clone(),
                     from_count: source.partitions,
                     to: to.clone(),
@@ -161,32 +163,32 @@ impl Beginning<'_> {
                 });
             }
             (None, _) if found.is_empty() && !self.is_forced() => {
-                found.push(Obstacle::NoSuchTopic { cluster: from.clone() });
+                found.push(Blocker::NoSuchTopic { cluster: from.clone() });
             }
             // Nobody says with how many partitions.
-            (None, None) if found.is_empty() => found.push(Obstacle::NoSuchTopic { cluster: to.clone() }),
+            (None, None) if found.is_empty() => found.push(Blocker::NoSuchTopic { cluster: to.clone() }),
             _ => {}
         }
         found
     }
 
-    fn silence(&self, fact: Fact) -> Option<Obstacle> {
+    fn silence(&self, fact: BrokerQuery) -> Option<Blocker> {
         match self.world.facts.get(&fact)? {
-            Answer::Unreadable(reason) => Some(Obstacle::NoAnswer { reason: reason.clone(), fact }),
+            BrokerResponse::Unreadable(reason) => Some(Blocker::NoAnswer { reason: reason.clone(), fact }),
             _ => None,
         }
     }
 
     fn identity(&self, cluster: &ClusterName) -> Option<&str> {
-        match self.world.facts.get(&Fact::Identity { cluster: cluster.clone() })? {
-            Answer::Identity(id) => Some(id),
+        match self.world.facts.get(&BrokerQuery::Identity { cluster: cluster.clone() })? {
+            BrokerResponse::Identity(id) => Some(id),
             _ => None,
         }
     }
 
     fn topic_on(&self, cluster: &ClusterName) -> Option<&TopicFacts> {
-        match self.world.facts.get(&Fact::Topic { cluster: cluster.clone() })? {
-            Answer::Topic(facts) => facts.as_ref(),
+        match self.world.facts.get(&BrokerQuery::Topic { cluster: cluster.clone() })? {
+            BrokerResponse::Topic(facts) => facts.as_ref(),
             _ => None,
         }
     }
@@ -208,7 +210,7 @@ impl Beginning<'_> {
             settings: source.settings,
         };
         match memory.take_failure(&action) {
-            Some(reason) => wait(Obstacle::Failed {
+            Some(reason) => wait(Blocker::Failed {
                 cluster: self.wanted.to.clone(),
                 what: "creating the topic".to_owned(),
                 reason,
@@ -308,14 +310,15 @@ impl Beginning<'_> {
     }
 }
 
-impl World {
+impl ObservedState {
     /// What clients may run into that go from one cluster to the other, by the topic's settings and ACLs there; `None` as
     /// long as not both were asked.
     pub fn warnings_between(&self, from: &ClusterName, to: &ClusterName) -> Option<Vec<Warning>> {
-        let topic = |cluster: &ClusterName| match self.facts.get(&Fact::Topic { cluster: cluster.clone() })? {
-            Answer::Topic(facts) => facts.as_ref(),
-            _ => None,
-        };
+        let topic =
+            |cluster: &ClusterName| match self.facts.get(&BrokerQuery::Topic { cluster: cluster.clone() })? {
+                BrokerResponse::Topic(facts) => facts.as_ref(),
+                _ => None,
+            };
         let mut found = self.warnings_of_access(from, to)?;
         found.extend(topic(from).zip(topic(to)).into_iter().flat_map(|(from, to)| differences(from, to)));
         Some(found)

@@ -1,15 +1,16 @@
 //! Closing: the cluster left behind is closed at its brokers and handled to its final end. Then idle.
 
 use super::{
-    Obstacle, Step,
+    Blocker, Step,
     drain::Mover,
     memory::Memory,
     scene::{Decision, Scene, put, wait},
 };
 use crate::{
-    migration::{AckPhase, GroupState, History, Past, PastMarks, PastOutcome, Phase, Record, WriteOp},
-    name::ClusterName,
-    path,
+    metadata::{name::ClusterName, path},
+    migration::{
+        AckPhase, GroupState, History, Past, PastCutoverOffsets, PastOutcome, Phase, Record, WriteOp,
+    },
 };
 
 impl Scene<'_> {
@@ -17,7 +18,7 @@ impl Scene<'_> {
         let seen = memory.in_closing(&self.move_().id, self.now.monotonic);
         let (Some(tail), Some(kept)) = (self.move_().tail.as_ref(), self.move_().kept()) else {
             let phase = self.move_().phase.to_string();
-            return Ok(wait(Obstacle::Incomplete { phase, what: "which cluster is left behind" }));
+            return Ok(wait(Blocker::Incomplete { phase, what: "which cluster is left behind" }));
         };
         if !self.permits.accept_stragglers {
             if tail == self.from
@@ -46,7 +47,7 @@ impl Scene<'_> {
         // Late messages are all that it stays watched for.
         let left = self.settings.linger.saturating_sub(seen);
         if !left.is_zero() && !self.permits.accept_stragglers {
-            obstacles.push(Obstacle::Linger { left });
+            obstacles.push(Blocker::Linger { left });
         }
         if !obstacles.is_empty() {
             return Ok(Step::Wait(obstacles));
@@ -130,7 +131,7 @@ impl Scene<'_> {
         others.extend(self.check_groups());
         if outcome == PastOutcome::Moved {
             let marks = self.marks().cloned().unwrap_or_default();
-            let past = PastMarks {
+            let past = PastCutoverOffsets {
                 id: self.move_().id.clone(),
                 from: self.from.clone(),
                 to: self.to.clone(),

@@ -1,14 +1,13 @@
 //! Drain: groups handle the source up to its marks, and go to the target.
 
 use super::{
-    Obstacle, Step,
+    Blocker, Step,
     memory::Memory,
     scene::{Decision, Scene, wait},
 };
 use crate::{
-    meta::GroupMeta,
-    migration::{AckPhase, GroupPart, GroupState, Phase, Versioned},
-    name::GroupName,
+    metadata::{GroupMeta, name::GroupName},
+    migration::{AckPhase, GroupRecord, GroupState, Phase, Versioned},
 };
 
 /// A group of the move, with its node and its part.
@@ -16,7 +15,7 @@ use crate::{
 pub(super) struct Mover<'a> {
     pub(super) name: &'a GroupName,
     pub(super) node: &'a Versioned<GroupMeta>,
-    pub(super) part: &'a Versioned<GroupPart>,
+    pub(super) part: &'a Versioned<GroupRecord>,
 }
 
 impl<'a> Scene<'a> {
@@ -47,14 +46,14 @@ impl<'a> Scene<'a> {
         Ok(self.commit(self.purpose("closing"), record, vec![self.check_topic()?]))
     }
 
-    pub(super) fn topic_elsewhere(&self, needed: &crate::name::ClusterName) -> Option<Obstacle> {
+    pub(super) fn topic_elsewhere(&self, needed: &crate::metadata::name::ClusterName) -> Option<Blocker> {
         let found = match &self.world.topic {
             None => "nothing".to_owned(),
             Some(node) if node.value.cluster == *needed => return None,
             Some(node) => format!("cluster {}", node.value.cluster),
         };
-        let path = crate::path::topic(self.topic);
-        Some(Obstacle::Conflict { path, found, needed: format!("cluster {needed}") })
+        let path = crate::metadata::path::topic(self.topic);
+        Some(Blocker::Conflict { path, found, needed: format!("cluster {needed}") })
     }
 
     /// The groups that have a part in this move and still a node.
@@ -78,7 +77,7 @@ impl<'a> Scene<'a> {
         let marks = self.marks().filter(|marks| !marks.drain_to.is_empty());
         let Some(marks) = marks else {
             let phase = self.move_().phase.to_string();
-            return Err(wait(Obstacle::Incomplete { phase, what: "its marks" }));
+            return Err(wait(Blocker::Incomplete { phase, what: "its marks" }));
         };
         // While the driver's standby member is in the group, no other coordinator can commit these offsets.
         if self.world.is_java_group(group.name) {
@@ -118,8 +117,8 @@ impl<'a> Scene<'a> {
         write.map(Step::Commit).ok_or_else(|| Step::Wait(Vec::new()))
     }
 
-    fn about_to_move(&self, group: Mover<'_>) -> Obstacle {
-        Obstacle::GroupAboutToMove { group: group.name.clone(), cluster: self.to.clone() }
+    fn about_to_move(&self, group: Mover<'_>) -> Blocker {
+        Blocker::GroupAboutToMove { group: group.name.clone(), cluster: self.to.clone() }
     }
 
     /// Members of this SDK commit their start on the target themselves.

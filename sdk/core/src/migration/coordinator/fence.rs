@@ -3,14 +3,11 @@
 use std::time::Duration;
 
 use super::{
-    Fact, Obstacle, Step,
+    Blocker, BrokerQuery, Step,
     memory::{Memory, Reading},
     scene::{Decision, Scene, wait},
 };
-use crate::{
-    migration::{AckPhase, Marks, Mode, Phase, Record, Risk},
-    registration::RegistrationData,
-};
+use crate::migration::{AckPhase, CutoverOffsets, Mode, Phase, Record, Risk, registration::RegistrationData};
 
 impl Scene<'_> {
     pub(super) fn fence(&self, memory: &mut Memory) -> Decision {
@@ -41,9 +38,9 @@ impl Scene<'_> {
         self.all_acknowledge(AckPhase::Fence)?;
         let (from, to) = (self.from.clone(), self.to.clone());
         self.world.ask(vec![
-            Fact::Topic { cluster: from.clone() },
-            Fact::Topic { cluster: to },
-            Fact::Ends { cluster: from },
+            BrokerQuery::Topic { cluster: from.clone() },
+            BrokerQuery::Topic { cluster: to },
+            BrokerQuery::Ends { cluster: from },
         ])?;
         if let Some(few) = self.too_few_partitions()? {
             return Err(wait(few));
@@ -74,14 +71,14 @@ impl Scene<'_> {
         let late = self.world.parties().filter(|(_, data)| !self.has_acknowledged(data, phase));
         let mut obstacles: Vec<_> = late
             .map(|(client, _)| match phase {
-                AckPhase::Settle => Obstacle::ProducerNotLeft { client: client.clone(), round },
-                _ => Obstacle::ProducerNotQuiet { client: client.clone(), round },
+                AckPhase::Settle => Blocker::ProducerNotLeft { client: client.clone(), round },
+                _ => Blocker::ProducerNotQuiet { client: client.clone(), round },
             })
             .collect();
         // One that came since everybody was ready holds nothing back: the order would be lost without anybody's leave.
         if self.move_().mode == Mode::Ordered && !self.move_().legacy {
             let clients = self.world.legacy_clients(self.topic).into_iter();
-            obstacles.extend(clients.map(|(path, client)| Obstacle::Legacy { path, client }));
+            obstacles.extend(clients.map(|(path, client)| Blocker::Legacy { path, client }));
         }
         if obstacles.is_empty() { Ok(()) } else { Err(Step::Wait(obstacles)) }
     }
@@ -106,9 +103,9 @@ impl Scene<'_> {
         let ends = self.ends_without_markers(self.from, since_closed)?;
         match memory.ends_read(purpose, &ends, (self.now.monotonic, self.settings.quiet)) {
             Reading::Still => Ok(ends),
-            Reading::Young { left } => Err(wait(Obstacle::EndsYoung { cluster: self.from.clone(), left })),
+            Reading::Young { left } => Err(wait(Blocker::EndsYoung { cluster: self.from.clone(), left })),
             Reading::Moved { partition, was, is } => {
-                Err(wait(Obstacle::UnknownWriter { cluster: self.from.clone(), partition, was, is }))
+                Err(wait(Blocker::UnknownWriter { cluster: self.from.clone(), partition, was, is }))
             }
         }
     }
@@ -158,9 +155,9 @@ impl Scene<'_> {
 
     /// The marks with the source's ends, at least as far as producers say that they were acknowledged: with `acks=1` that
     /// can be above what is visible yet.
-    pub(super) fn with_drain_to(&self, ends: &[i64]) -> Decision<Marks> {
+    pub(super) fn with_drain_to(&self, ends: &[i64]) -> Decision<CutoverOffsets> {
         let Some(marks) = self.marks() else {
-            return Err(wait(Obstacle::Incomplete {
+            return Err(wait(Blocker::Incomplete {
                 phase: self.move_().phase.to_string(),
                 what: "its marks",
             }));
@@ -176,20 +173,20 @@ impl Scene<'_> {
                 *mark = (*mark).max(*acked);
             }
         }
-        Ok(Marks { drain_to, ..marks.clone() })
+        Ok(CutoverOffsets { drain_to, ..marks.clone() })
     }
 }
 
 /// Obstacles on which a fence ends at once: they will not go away while everybody is held.
-pub(super) fn ends_the_round(obstacle: &Obstacle) -> bool {
+pub(super) fn ends_the_round(obstacle: &Blocker) -> bool {
     matches!(
         obstacle,
-        Obstacle::NoAnswer { .. }
-            | Obstacle::FewerPartitions { .. }
-            | Obstacle::NoSuchTopic { .. }
-            | Obstacle::Conflict { .. }
-            | Obstacle::OpenTransaction { .. }
-            | Obstacle::Incomplete { .. }
-            | Obstacle::Legacy { .. }
+        Blocker::NoAnswer { .. }
+            | Blocker::FewerPartitions { .. }
+            | Blocker::NoSuchTopic { .. }
+            | Blocker::Conflict { .. }
+            | Blocker::OpenTransaction { .. }
+            | Blocker::Incomplete { .. }
+            | Blocker::Legacy { .. }
     )
 }

@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Coordinator, Fact, Obstacle, Step,
+    Blocker, BrokerQuery, Coordinator, Step,
     begin::Beginning,
     memory::Memory,
     scene::{Decision, Scene, wait},
 };
 use crate::{
+    metadata::{ChangeId, name::ClusterName},
     migration::{FenceKind, FenceSupport, Mode, Phase, Record, WriteFence, write_fence::FencePlan},
-    name::ClusterName,
-    route::ChangeId,
 };
 
 /// A request for the fences that a cluster permits.
@@ -89,9 +88,9 @@ impl FenceInputs {
         if !self.is_enabled {
             return Ok(None);
         }
-        let fact = Fact::Writes { cluster: query.cluster.clone() };
+        let fact = BrokerQuery::Writes { cluster: query.cluster.clone() };
         if let Some(response) = self.response.clone() {
-            return response.map_err(|reason| wait(Obstacle::NoAnswer { fact, reason }));
+            return response.map_err(|reason| wait(Blocker::NoAnswer { fact, reason }));
         }
         self.query = Some(query);
         Err(Step::Look(vec![fact]))
@@ -136,7 +135,7 @@ impl Beginning<'_> {
             return Ok(inputs.is_enabled.then_some(plan));
         }
         let Some(response) = inputs.ask(FenceQuery::of(source, requested))? else { return Ok(None) };
-        let refuse = |reason| Step::Refused(vec![Obstacle::NoFence { cluster: source.clone(), reason }]);
+        let refuse = |reason| Step::Refused(vec![Blocker::NoFence { cluster: source.clone(), reason }]);
         let fence = response.support.choose(requested).map_err(refuse)?;
         if fence.kind() == FenceKind::Unfenced && self.wanted.mode == Mode::Strict {
             return Err(refuse(strict_refusal(&response.support)));
@@ -186,12 +185,12 @@ impl Scene<'_> {
         let Some(FenceResponse { support, .. }) = memory.fence_inputs.ask(query)? else { return Ok(None) };
         let fence = match support.choose(requested) {
             Err(reason) if self.move_().phase == Phase::Prepare => {
-                return Err(Step::Refused(vec![Obstacle::NoFence { cluster: cluster.clone(), reason }]));
+                return Err(Step::Refused(vec![Blocker::NoFence { cluster: cluster.clone(), reason }]));
             }
             chosen => chosen.or_else(|_| support.choose(None)).unwrap_or_default(),
         };
         if !suffices(&fence) {
-            return Err(Step::Refused(vec![Obstacle::NoFence {
+            return Err(Step::Refused(vec![Blocker::NoFence {
                 cluster: cluster.clone(),
                 reason: strict_refusal(&support),
             }]));

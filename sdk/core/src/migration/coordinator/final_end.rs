@@ -1,14 +1,14 @@
 //! Determines the final end offsets of the cluster that a migration leaves behind.
 
 use super::{
-    Fact, Fix, Obstacle, Step, Writes,
+    Blocker, BrokerQuery, Fix, Step, Writes,
     memory::{FINAL_END, Memory, Reading},
     scene::{Decision, Scene, wait},
     without,
 };
 use crate::{
-    migration::{FenceKind, Marks},
-    name::ClusterName,
+    metadata::name::ClusterName,
+    migration::{CutoverOffsets, FenceKind},
 };
 
 impl Scene<'_> {
@@ -47,19 +47,22 @@ impl Scene<'_> {
         let ends = self.ends_without_markers(cluster, memory.ends_of(&purpose))?;
         // A record acknowledged with `acks=1` becomes visible only when the followers have it or have fallen out of sync.
         if !without(Fix::StillFinalEnd) {
-            let young = |left| Err(wait(Obstacle::EndsYoung { cluster: cluster.clone(), left }));
+            let young = |left| Err(wait(Blocker::EndsYoung { cluster: cluster.clone(), left }));
             match memory.ends_read(purpose, &ends, (self.now.monotonic, self.settings.lag)) {
                 Reading::Still => {}
                 Reading::Young { left } => return young(left),
                 Reading::Moved { partition, .. } if kind == Some(FenceKind::Unfenced) => {
-                    return Err(wait(Obstacle::UnfencedWriter { cluster: cluster.clone(), partition }));
+                    return Err(wait(Blocker::UnfencedWriter { cluster: cluster.clone(), partition }));
                 }
                 Reading::Moved { .. } => return young(self.settings.lag),
             }
         }
         *is_closed = *self.world.writes(cluster)? == Writes::Closed;
-        let marks =
-            Marks { id: record.id.clone(), final_to: ends, ..self.marks().cloned().unwrap_or_default() };
+        let marks = CutoverOffsets {
+            id: record.id.clone(),
+            final_to: ends,
+            ..self.marks().cloned().unwrap_or_default()
+        };
         let purpose = self.purpose(&format!("note the final end of {cluster}"));
         Ok(Some(self.commit(purpose, record, vec![self.put_marks(&marks)])))
     }
@@ -86,7 +89,12 @@ impl Scene<'_> {
                 return Ok(true);
             }
             if from < ends.high {
-                ranges.push(Fact::Remainder { cluster: cluster.clone(), partition, from, to: ends.high });
+                ranges.push(BrokerQuery::Remainder {
+                    cluster: cluster.clone(),
+                    partition,
+                    from,
+                    to: ends.high,
+                });
             }
         }
         self.world.ask(ranges.clone())?;

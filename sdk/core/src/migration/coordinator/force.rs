@@ -6,7 +6,7 @@ use super::{
     memory::Memory,
     scene::{Decision, Scene},
 };
-use crate::migration::{GroupPart, GroupState, Mode, Phase, Record, WriteOp};
+use crate::migration::{GroupRecord, GroupState, Mode, Phase, Record, WriteOp};
 
 impl Scene<'_> {
     /// Whether the source counts as dead: by the move's own mode, or because an operator says so.
@@ -54,8 +54,8 @@ impl Scene<'_> {
     fn goes_at_once(&self, group: Mover<'_>) -> [WriteOp; 2] {
         let mut meta = group.node.value.clone();
         meta.cluster = self.to.clone();
-        let part = GroupPart { state: GroupState::Moved, ..group.part.value.clone() };
-        let path = crate::path::group(group.name);
+        let part = GroupRecord { state: GroupState::Moved, ..group.part.value.clone() };
+        let path = crate::metadata::path::group(group.name);
         [
             WriteOp::Set { path, data: meta.encode(), version: group.node.version },
             self.put_part(group.name, &part),
@@ -85,7 +85,7 @@ impl Scene<'_> {
         self.move_().tail.as_ref()?;
         let mut groups = self.movers().filter(|group| self.permits.skip.contains(group.name));
         let group = groups.find(|group| group.part.value.state != GroupState::Skipped)?;
-        let part = GroupPart { state: GroupState::Skipped, ..group.part.value.clone() };
+        let part = GroupRecord { state: GroupState::Skipped, ..group.part.value.clone() };
         let purpose = self.purpose(&format!("skip group {}", group.name));
         Some(self.commit(purpose, self.move_(), vec![self.put_part(group.name, &part)]))
     }

@@ -1,14 +1,14 @@
 //! What groups have handled, and where they begin.
 
 use super::{
-    BrokerAction, Fact, Obstacle, Step,
+    Blocker, BrokerAction, BrokerQuery, Step,
     drain::Mover,
     memory::Memory,
     scene::{Decision, Scene, is_broadcast, wait},
 };
 use crate::{
+    metadata::name::{ClusterName, GroupName},
     migration::{AckPhase, member::covers},
-    name::{ClusterName, GroupName},
 };
 
 impl Scene<'_> {
@@ -30,7 +30,8 @@ impl Scene<'_> {
                 Ok(false) => behind.push(self.behind(group, cluster, (partition, position, *mark))),
                 Err(Step::Look(facts)) => looks.extend(facts),
                 Err(Step::Wait(found)) => {
-                    let [Obstacle::NoAnswer { fact: Fact::Remainder { .. }, reason }] = &found[..] else {
+                    let [Blocker::NoAnswer { fact: BrokerQuery::Remainder { .. }, reason }] = &found[..]
+                    else {
                         return Err(Step::Wait(found));
                     };
                     read_error.get_or_insert_with(|| reason.clone());
@@ -46,15 +47,15 @@ impl Scene<'_> {
         if let Some(reason) = read_error {
             let has_members = self.may_have_members(group, cluster)?;
             let (group, cluster) = (group.clone(), cluster.clone());
-            behind.insert(0, Obstacle::BacklogUnchecked { group, cluster, reason, has_members });
+            behind.insert(0, Blocker::BacklogUnchecked { group, cluster, reason, has_members });
         }
         if behind.is_empty() { Ok(()) } else { Err(Step::Wait(behind)) }
     }
 
     /// Whether the obstacles from [`handled`](Self::handled) show an unread record, and not just ranges that cannot be read.
-    pub(super) fn confirms_backlog(&self, obstacles: &[Obstacle]) -> bool {
+    pub(super) fn confirms_backlog(&self, obstacles: &[Blocker]) -> bool {
         obstacles.iter().any(|obstacle| match obstacle {
-            Obstacle::GroupBehind { group, cluster, partition, position, mark, .. } => {
+            Blocker::GroupBehind { group, cluster, partition, position, mark, .. } => {
                 matches!(self.is_past(group, cluster, (*partition, *position, *mark)), Ok(false))
             }
             _ => false,
@@ -92,7 +93,7 @@ impl Scene<'_> {
         if from >= mark {
             return Ok(true);
         }
-        let fact = Fact::Remainder { cluster: cluster.clone(), partition, from, to: mark };
+        let fact = BrokerQuery::Remainder { cluster: cluster.clone(), partition, from, to: mark };
         Ok(!self.world.has_remainder(fact)?)
     }
 
@@ -101,9 +102,9 @@ impl Scene<'_> {
         group: &GroupName,
         cluster: &ClusterName,
         (partition, position, mark): (usize, Option<i64>, i64),
-    ) -> Obstacle {
+    ) -> Blocker {
         let suspended = self.world.groups.get(group).is_some_and(|node| node.value.suspend);
-        Obstacle::GroupBehind {
+        Blocker::GroupBehind {
             group: group.clone(),
             cluster: cluster.clone(),
             partition,
@@ -127,7 +128,7 @@ impl Scene<'_> {
         let members = self.world.members_of(group).filter(|(_, client)| all || is_broadcast(client));
         let late = members.filter(|(_, client)| !has_said(client));
         let behind: Vec<_> = late
-            .map(|(client, _)| Obstacle::BroadcastBehind {
+            .map(|(client, _)| Blocker::BroadcastBehind {
                 group: group.clone(),
                 client: client.clone(),
                 cluster: cluster.clone(),
@@ -156,7 +157,7 @@ impl Scene<'_> {
         }
         let members = self.world.live_members(self.to, group.name)?;
         if members.count > 0 {
-            return Err(wait(Obstacle::GroupBusy {
+            return Err(wait(Blocker::GroupBusy {
                 group: group.name.clone(),
                 cluster: self.to.clone(),
                 count: members.count,

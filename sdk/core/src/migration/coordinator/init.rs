@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 
 use super::{
-    BrokerAction, Fact, Obstacle, PartitionEnds, Step,
+    Blocker, BrokerAction, BrokerQuery, PartitionEnds, Step,
     memory::Memory,
     scene::{Decision, Scene},
 };
 use crate::{
-    migration::{GroupKind, GroupPart, GroupState, Marks, Mode, OtherFields, Phase, Record},
-    name::GroupName,
+    metadata::name::GroupName,
+    migration::{CutoverOffsets, GroupKind, GroupRecord, GroupState, Mode, OtherFields, Phase, Record},
 };
 
 impl<'a> Scene<'a> {
@@ -77,32 +77,33 @@ impl<'a> Scene<'a> {
         }
         if self.marks().is_none() {
             let base_start = ends.iter().map(|ends| ends.high).collect();
-            let marks = Marks { id: self.move_().id.clone(), base_start, ..Marks::default() };
+            let marks =
+                CutoverOffsets { id: self.move_().id.clone(), base_start, ..CutoverOffsets::default() };
             others.push(self.put_marks(&marks));
         }
         Ok(self.commit(self.purpose("fix start positions"), self.move_(), others))
     }
 
-    fn facts_of_starts(&self, groups: &[&GroupName]) -> Vec<Fact> {
-        let mut facts = vec![Fact::Ends { cluster: self.to.clone() }];
+    fn facts_of_starts(&self, groups: &[&GroupName]) -> Vec<BrokerQuery> {
+        let mut facts = vec![BrokerQuery::Ends { cluster: self.to.clone() }];
         for group in groups {
             let (to, from) = (self.to.clone(), self.from.clone());
-            facts.push(Fact::Members { cluster: to.clone(), group: (*group).clone() });
-            facts.push(Fact::Committed { cluster: to, group: (*group).clone() });
+            facts.push(BrokerQuery::Members { cluster: to.clone(), group: (*group).clone() });
+            facts.push(BrokerQuery::Committed { cluster: to, group: (*group).clone() });
             if !self.is_forced() {
-                facts.push(Fact::Committed { cluster: from, group: (*group).clone() });
+                facts.push(BrokerQuery::Committed { cluster: from, group: (*group).clone() });
             }
         }
         facts
     }
 
     /// Before anybody was told to join the target, nobody is a member there.
-    fn busy_on_target(&self, groups: &[&GroupName]) -> Decision<Vec<Obstacle>> {
+    fn busy_on_target(&self, groups: &[&GroupName]) -> Decision<Vec<Blocker>> {
         let mut found = Vec::new();
         for group in groups {
             let members = self.world.live_members(self.to, group)?;
             if members.count > 0 {
-                found.push(Obstacle::ForeignMembers {
+                found.push(Blocker::ForeignMembers {
                     group: (*group).clone(),
                     cluster: self.to.clone(),
                     count: members.count,
@@ -114,7 +115,7 @@ impl<'a> Scene<'a> {
         Ok(found)
     }
 
-    fn first_part(&self, group: &GroupName, ends: &[PartitionEnds]) -> Decision<GroupPart> {
+    fn first_part(&self, group: &GroupName, ends: &[PartitionEnds]) -> Decision<GroupRecord> {
         let committed = self.world.committed(self.to, group)?;
         let start = |(partition, ends): (usize, &PartitionEnds)| {
             let commit =
@@ -132,12 +133,12 @@ impl<'a> Scene<'a> {
     }
 
     /// The part of a group that is on the source, with what it has committed there, as far as brokers say.
-    pub(super) fn new_part(&self, group: &GroupName, start_at: Vec<i64>) -> GroupPart {
+    pub(super) fn new_part(&self, group: &GroupName, start_at: Vec<i64>) -> GroupRecord {
         let from_at = self.world.committed(self.from, group).map(|commits| {
             let offset = |commit: &Option<super::Commit>| commit.as_ref().map(|commit| commit.offset);
             commits.iter().map(offset).collect()
         });
-        let part = GroupPart {
+        let part = GroupRecord {
             id: self.move_().id.clone(),
             kind: self.kind_of(group),
             start_at,
@@ -159,13 +160,13 @@ impl<'a> Scene<'a> {
     }
 
     /// Live members on the target that are more than those which this move has told to join.
-    pub(super) fn foreign_members(&self) -> Decision<Vec<Obstacle>> {
+    pub(super) fn foreign_members(&self) -> Decision<Vec<Blocker>> {
         let mut found = Vec::new();
         for group in self.world.groups.keys() {
             let members = self.world.live_members(self.to, group)?;
             let expected: BTreeSet<&String> = self.world.parties_of(group).map(|(name, _)| name).collect();
             if members.count > expected.len() {
-                found.push(Obstacle::ForeignMembers {
+                found.push(Blocker::ForeignMembers {
                     group: group.clone(),
                     cluster: self.to.clone(),
                     count: members.count,

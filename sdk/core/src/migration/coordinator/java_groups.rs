@@ -7,16 +7,18 @@
 use std::{net::IpAddr, time::Duration};
 
 use super::{
-    Commit, Coordinator, Fact, Fix, Obstacle, Step, World,
+    Blocker, BrokerQuery, Commit, Coordinator, Fix, ObservedState, Step,
     drain::Mover,
     memory::Memory,
     scene::{Decision, Scene, wait},
     without,
 };
 use crate::{
-    migration::{GroupKind, GroupPart, GroupState, WriteOp},
-    name::{ClusterName, GroupName},
-    path,
+    metadata::{
+        name::{ClusterName, GroupName},
+        path,
+    },
+    migration::{GroupKind, GroupRecord, GroupState, WriteOp},
 };
 
 /// ZMS's producer deletes its registration, and then flushes for at most this long.
@@ -65,7 +67,7 @@ impl Coordinator {
     }
 }
 
-impl World {
+impl ObservedState {
     /// Whether the group has registered consumers, all of which are Java clients that share its partitions.
     pub fn is_java_group(&self, group: &GroupName) -> bool {
         self.groups.get(group).is_some_and(|entry| !entry.value.broadcast)
@@ -80,7 +82,7 @@ impl Scene<'_> {
         match self.final_end(self.from, memory) {
             Ok(None) => Ok(self.marks().map(|marks| marks.final_to.clone()).unwrap_or_default()),
             Err(Step::Wait(obstacles)) if self.world.is_java_group(group) => match obstacles[..] {
-                [Obstacle::EndsYoung { left, .. }] => self.replicated_ends(left, memory),
+                [Blocker::EndsYoung { left, .. }] => self.replicated_ends(left, memory),
                 _ => Err(Step::Wait(obstacles)),
             },
             Ok(Some(step)) | Err(step) => Err(step),
@@ -100,9 +102,9 @@ impl Scene<'_> {
             None if is_due => {
                 inputs.replication_query =
                     Some(ReplicationQuery { cluster: cluster.clone(), high_watermarks });
-                Err(Step::Look(vec![Fact::Ends { cluster }]))
+                Err(Step::Look(vec![BrokerQuery::Ends { cluster }]))
             }
-            _ => Err(wait(Obstacle::EndsYoung { cluster, left })),
+            _ => Err(wait(Blocker::EndsYoung { cluster, left })),
         }
     }
 
@@ -157,7 +159,7 @@ impl Scene<'_> {
     fn return_to_source(&self, group: Mover<'_>) -> Step {
         let mut entry = group.node.value.clone();
         entry.cluster = self.from.clone();
-        let part = GroupPart { state: GroupState::Moved, ..group.part.value.clone() };
+        let part = GroupRecord { state: GroupState::Moved, ..group.part.value.clone() };
         let writes = vec![
             WriteOp::Set { path: path::group(group.name), data: entry.encode(), version: group.node.version },
             self.put_part(group.name, &part),
@@ -199,8 +201,8 @@ impl Scene<'_> {
         let is_unchecked = match &handled {
             Ok(()) => false,
             Err(Step::Wait(obstacles)) => match obstacles[..] {
-                [Obstacle::NoAnswer { .. }] => self.is_forced(),
-                [Obstacle::BacklogUnchecked { .. }, ..] => !self.confirms_backlog(obstacles),
+                [Blocker::NoAnswer { .. }] => self.is_forced(),
+                [Blocker::BacklogUnchecked { .. }, ..] => !self.confirms_backlog(obstacles),
                 _ => false,
             },
             Err(_) => return handled,

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::{BrokerAction, Obstacle, java_groups::Stall, recovery::Recovery};
-use crate::{migration::Round, name::GroupName};
+use super::{Blocker, BrokerAction, java_groups::Stall, recovery::Recovery};
+use crate::{metadata::name::GroupName, migration::Round};
 
 /// What the purpose of a reading of a final end begins with.
 pub(super) const FINAL_END: &str = "final end of";
@@ -31,7 +31,7 @@ pub(super) struct Memory {
     pub(super) java_producers_left: Option<Duration>,
     pub(super) stalls: BTreeMap<GroupName, Stall>,
     /// Why it had the move abort by itself.
-    pub(super) conflict: Option<Obstacle>,
+    pub(super) conflict: Option<Blocker>,
     pub(super) recovery: Recovery,
 }
 

@@ -28,10 +28,15 @@ mod write_fence;
 pub use access::{Access, Acl, Operation, Right};
 pub use fence_choice::{FenceQuery, FenceResponse};
 pub use java_groups::ReplicationQuery;
-pub use obstacle::{Obstacle, Warning};
+pub use obstacle::{Blocker, Warning};
 pub use refusal::{Refusal, Stopped};
-pub use step::{BrokerAction, Ending, Move, Now, Permits, Settings, Step, Survey, Task};
-pub use world::{Answer, Client, Commit, Fact, Found, Members, PartitionEnds, TopicFacts, World, Writes};
+pub use step::{
+    BrokerAction, MigrationPlan, MigrationRequest, Now, SafetyOverrides, Settings, Step, Task, TaskOutcome,
+};
+pub use world::{
+    BrokerQuery, BrokerResponse, Client, Commit, Found, Members, ObservedState, PartitionEnds, TopicFacts,
+    Writes,
+};
 
 #[cfg(all(test, not(loom)))]
 pub(crate) use fix::take_away;
@@ -46,7 +51,7 @@ use self::{
     scene::{Decision, Scene},
 };
 use super::{PastOutcome, Phase, Record, Versioned, Write, Written};
-use crate::{
+use crate::metadata::{
     name::{ClusterName, GroupName, TopicName},
     path,
 };
@@ -56,7 +61,7 @@ use crate::{
 ///
 /// The driver's loop:
 ///
-/// 1. read a [`World`] (see there for the order),
+/// 1. read a [`ObservedState`] (see there for the order),
 /// 2. [`step`](Self::step); on [`Step::Look`] ask the brokers, put the answers into the same world, and do this again,
 /// 3. do what the step says; after a write say [`wrote`](Self::wrote), after an action at a broker
 ///    [`acted`](Self::acted); report a permanent failure with [`refused`](Self::refused) or
@@ -68,7 +73,7 @@ use crate::{
 pub struct Coordinator {
     topic: TopicName,
     task: Task,
-    permits: Permits,
+    permits: SafetyOverrides,
     settings: Settings,
     copy: copy::CopySettings,
     memory: Memory,
@@ -83,7 +88,7 @@ impl Coordinator {
         Self {
             topic,
             task,
-            permits: Permits::default(),
+            permits: SafetyOverrides::default(),
             settings,
             copy: copy::CopySettings::default(),
             memory: Memory::default(),
@@ -96,7 +101,7 @@ impl Coordinator {
     /// The same with permits. They can also be given while a move runs: by a coordinator of one's own, with
     /// [`Task::Resume`].
     #[must_use]
-    pub fn with(mut self, permits: Permits) -> Self {
+    pub fn with(mut self, permits: SafetyOverrides) -> Self {
         self.permits = permits;
         self
     }
@@ -114,21 +119,21 @@ impl Coordinator {
     }
 
     /// Returns the operator's overrides.
-    pub fn permits(&self) -> &Permits {
+    pub fn permits(&self) -> &SafetyOverrides {
         &self.permits
     }
 
     /// What to do next, by what was read. `now` must not go back.
-    pub fn step(&mut self, now: Now, world: &World) -> Step {
+    pub fn step(&mut self, now: Now, world: &ObservedState) -> Step {
         let step = self.decide(now, world);
         self.memory.fence_inputs.step_ended(&step);
         step
     }
 
-    fn decide(&mut self, now: Now, world: &World) -> Step {
+    fn decide(&mut self, now: Now, world: &ObservedState) -> Step {
         if let Some(reason) = world.unreadable.get(&path::migration(&self.topic)) {
             let path = path::migration(&self.topic);
-            return scene::wait(Obstacle::Unreadable { path, reason: reason.clone() });
+            return scene::wait(Blocker::Unreadable { path, reason: reason.clone() });
         }
         match world.current().filter(|record| record.value.is_running()) {
             None => self.while_idle(now, world),
@@ -137,11 +142,11 @@ impl Coordinator {
     }
 
     /// What a move would meet, for a dry run of a [`Task::Move`]. `now` as in [`step`](Self::step).
-    pub fn survey(&self, now: Now, world: &World) -> Survey {
-        let Task::Move(wanted) = &self.task else { return Survey::default() };
+    pub fn survey(&self, now: Now, world: &ObservedState) -> MigrationPlan {
+        let Task::Move(wanted) = &self.task else { return MigrationPlan::default() };
         let running = world.current().filter(|record| record.value.is_running());
         if let Some(record) = running {
-            return Survey { refusals: vec![another_move(&record.value)], ..Survey::default() };
+            return MigrationPlan { refusals: vec![another_move(&record.value)], ..MigrationPlan::default() };
         }
         self.beginning(wanted, now, world, std::time::Duration::ZERO).survey()
     }
@@ -159,7 +164,7 @@ impl Coordinator {
     }
 
     /// Reports that a failed query or action would fail again. If the migration needs it, the coordinator releases paused
-    /// producers and then stops with [`Obstacle::Stopped`]. Other failures are retried.
+    /// producers and then stops with [`Blocker::Stopped`]. Other failures are retried.
     pub fn refused(&mut self, refusal: Refusal) {
         self.memory.recovery.add(refusal);
     }
@@ -191,9 +196,9 @@ impl Coordinator {
 
     fn beginning<'a>(
         &'a self,
-        wanted: &'a Move,
+        wanted: &'a MigrationRequest,
         now: Now,
-        world: &'a World,
+        world: &'a ObservedState,
         rested: std::time::Duration,
     ) -> Beginning<'a> {
         Beginning {
@@ -207,17 +212,17 @@ impl Coordinator {
         }
     }
 
-    fn while_idle(&mut self, now: Now, world: &World) -> Step {
+    fn while_idle(&mut self, now: Now, world: &ObservedState) -> Step {
         if let Some(ending) = self.ending(world) {
             let source = world.current().and_then(|record| record.value.unconfirmed_source());
             return match (ending, source.cloned()) {
-                (Ending::Aborted { conflict, .. }, Some(cluster)) => Step::Refused(
-                    conflict.into_iter().chain([Obstacle::SourceUnconfirmed { cluster }]).collect(),
+                (TaskOutcome::Aborted { conflict, .. }, Some(cluster)) => Step::Refused(
+                    conflict.into_iter().chain([Blocker::SourceUnconfirmed { cluster }]).collect(),
                 ),
                 (ending, _) => Step::Done(ending),
             };
         }
-        let Task::Move(wanted) = &self.task else { return Step::Done(Ending::NothingToDo) };
+        let Task::Move(wanted) = &self.task else { return Step::Done(TaskOutcome::NothingToDo) };
         let rested = self.memory.rested(now.monotonic);
         let mut memory = std::mem::take(&mut self.memory);
         let step = self.beginning(wanted, now, world, rested).step(&mut memory);
@@ -232,11 +237,11 @@ impl Coordinator {
                 refusals => refusals,
             },
         };
-        Step::Refused(vec![Obstacle::Stopped(Box::new(Stopped::before_start(&self.topic, refusals)))])
+        Step::Refused(vec![Blocker::Stopped(Box::new(Stopped::before_start(&self.topic, refusals)))])
     }
 
     /// How the move ended that this coordinator was about, if it has.
-    fn ending(&self, world: &World) -> Option<Ending> {
+    fn ending(&self, world: &ObservedState) -> Option<TaskOutcome> {
         let record = &world.current()?.value;
         let wanted = match &self.task {
             Task::Move(wanted) => Some(wanted.id.as_str()),
@@ -245,28 +250,28 @@ impl Coordinator {
         let past = record.past.iter().find(|past| Some(past.id.as_str()) == wanted)?;
         let id = past.id.clone();
         match past.outcome {
-            PastOutcome::Aborted => Some(Ending::Aborted { id, conflict: self.memory.conflict.clone() }),
+            PastOutcome::Aborted => Some(TaskOutcome::Aborted { id, conflict: self.memory.conflict.clone() }),
             PastOutcome::Moved => {
                 let to = record.to.clone().filter(|_| record.id == id);
                 let history = world.history.content();
                 let past = history.and_then(|history| history.value.moves.iter().find(|past| past.id == id));
                 let to = to.or_else(|| past.map(|past| past.to.clone()))?;
-                Some(Ending::Moved { id, to })
+                Some(TaskOutcome::Moved { id, to })
             }
         }
     }
 
-    fn while_running(&mut self, now: Now, world: &World, record: &Versioned<Record>) -> Step {
+    fn while_running(&mut self, now: Now, world: &ObservedState, record: &Versioned<Record>) -> Step {
         let move_ = &record.value;
         if let Phase::Unknown(what) = &move_.phase {
-            return Step::Refused(vec![Obstacle::NotUnderstood { what: what.clone() }]);
+            return Step::Refused(vec![Blocker::NotUnderstood { what: what.clone() }]);
         }
         if let Some(refusal) = self.is_about_another(move_) {
             return Step::Refused(vec![refusal]);
         }
         let (Some(from), Some(to)) = (&move_.from, &move_.to) else {
             let phase = move_.phase.to_string();
-            return Step::Refused(vec![Obstacle::Incomplete { phase, what: "its clusters" }]);
+            return Step::Refused(vec![Blocker::Incomplete { phase, what: "its clusters" }]);
         };
         let unreadable = self.unreadable_parts(world);
         if !unreadable.is_empty() {
@@ -280,15 +285,15 @@ impl Coordinator {
     }
 
     /// Nodes of the move itself: what they say must not be taken for nothing.
-    fn unreadable_parts(&self, world: &World) -> Vec<Obstacle> {
+    fn unreadable_parts(&self, world: &ObservedState) -> Vec<Blocker> {
         let below = format!("{}/", path::migration(&self.topic));
         let nodes = world.unreadable_nodes().into_iter();
         nodes
-            .filter(|node| matches!(node, Obstacle::Unreadable { path, .. } if path.starts_with(&below)))
+            .filter(|node| matches!(node, Blocker::Unreadable { path, .. } if path.starts_with(&below)))
             .collect()
     }
 
-    fn is_about_another(&self, record: &Record) -> Option<Obstacle> {
+    fn is_about_another(&self, record: &Record) -> Option<Blocker> {
         match &self.task {
             Task::Move(wanted) => (wanted.id.as_str() != record.id).then(|| another_move(record)),
             Task::Resume | Task::Abort => {
@@ -301,7 +306,7 @@ impl Coordinator {
     fn scene<'a>(
         &'a self,
         now: Now,
-        world: &'a World,
+        world: &'a ObservedState,
         (record, from, to): (&'a Versioned<Record>, &'a ClusterName, &'a ClusterName),
     ) -> Scene<'a> {
         let (topic, settings, permits) = (&self.topic, &self.settings, &self.permits);
@@ -323,8 +328,8 @@ impl Coordinator {
     }
 }
 
-fn another_move(record: &Record) -> Obstacle {
-    Obstacle::AnotherMove { id: record.id.clone(), phase: record.phase.to_string() }
+fn another_move(record: &Record) -> Blocker {
+    Blocker::AnotherMove { id: record.id.clone(), phase: record.phase.to_string() }
 }
 
 impl Scene<'_> {
@@ -338,7 +343,7 @@ impl Scene<'_> {
             let is_aborting =
                 self.move_().phase == Phase::Closing && self.move_().tail.as_ref() == Some(self.to);
             if !is_aborting {
-                return Ok(Step::Refused(vec![Obstacle::TooLate { phase }]));
+                return Ok(Step::Refused(vec![Blocker::TooLate { phase }]));
             }
         }
         if can_abort && let Some(conflict) = self.foreign_topic() {

@@ -2,17 +2,17 @@
 
 use std::{fmt, time::Duration};
 
-use super::{Fact, Right};
+use super::{BrokerQuery, Right};
 use crate::{
+    metadata::name::{ClusterName, GroupName},
     migration::Check,
-    name::{ClusterName, GroupName},
 };
 
 /// Something that a move waits for, or that refuses it. Each says what, where and how much; [`fmt::Display`] says it
 /// in a sentence with what to do.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
-pub enum Obstacle {
+pub enum Blocker {
     // Refusals: nothing begins.
     /// Another move of the topic is running.
     #[error("another migration of this topic ({id}) is in phase {phase}, and has to end first")]
@@ -86,7 +86,7 @@ pub enum Obstacle {
     #[error(
         "group {group}: {handles_all} handles every message, as its code says, while {shares} shares them with others; \
          give one of them a group of its own, or make it a broadcast group (zmsctl group set {} --broadcast)",
-        crate::name::shell_quoted(group)
+        crate::metadata::name::shell_quoted(group)
     )]
     MixedGroup {
         /// The group.
@@ -180,7 +180,7 @@ pub enum Obstacle {
     #[error("cluster {}: no answer about {}: {reason}", fact.cluster(), asked(fact))]
     NoAnswer {
         /// What was asked.
-        fact: Fact,
+        fact: BrokerQuery,
         /// What happened.
         reason: String,
     },
@@ -478,16 +478,16 @@ fn unread(committed: Option<i64>, cutover: i64) -> String {
     }
 }
 
-pub(super) fn asked(fact: &Fact) -> String {
+pub(super) fn asked(fact: &BrokerQuery) -> String {
     match fact {
-        Fact::Identity { .. } => "its id".to_owned(),
-        Fact::Topic { .. } => "the topic".to_owned(),
-        Fact::Access { .. } => "who may use the topic".to_owned(),
-        Fact::Ends { .. } => "the end offsets".to_owned(),
-        Fact::Writes { .. } => "whether the topic is closed".to_owned(),
-        Fact::Committed { group, .. } => format!("the committed offsets of group {group}"),
-        Fact::Members { group, .. } => format!("the members of group {group}"),
-        Fact::Remainder { partition, from, to, .. } => {
+        BrokerQuery::Identity { .. } => "its id".to_owned(),
+        BrokerQuery::Topic { .. } => "the topic".to_owned(),
+        BrokerQuery::Access { .. } => "who may use the topic".to_owned(),
+        BrokerQuery::Ends { .. } => "the end offsets".to_owned(),
+        BrokerQuery::Writes { .. } => "whether the topic is closed".to_owned(),
+        BrokerQuery::Committed { group, .. } => format!("the committed offsets of group {group}"),
+        BrokerQuery::Members { group, .. } => format!("the members of group {group}"),
+        BrokerQuery::Remainder { partition, from, to, .. } => {
             format!("messages of partition {partition} from {from} to {to}")
         }
     }

@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use super::{
-    Answer, Fact, Obstacle, Step, Writes,
+    Blocker, BrokerQuery, BrokerResponse, Step, Writes,
     access::facts_of_access,
     memory::Memory,
     scene::{Decision, Scene, wait},
 };
 use crate::{
-    migration::{GroupPart, Mode, Phase, Record, WriteOp},
-    name::ClusterName,
-    registration::RegistrationData,
+    metadata::name::ClusterName,
+    migration::{GroupRecord, Mode, Phase, Record, WriteOp, registration::RegistrationData},
 };
 
 impl Scene<'_> {
@@ -38,7 +37,7 @@ impl Scene<'_> {
             return Ok(Step::Wait(obstacles));
         }
         if let Some((failed, left)) = memory.back_off(self.now.monotonic) {
-            return Ok(wait(Obstacle::BackOff { failed, left }));
+            return Ok(wait(Blocker::BackOff { failed, left }));
         }
         let round = self.move_().round + 1;
         if self.move_().mode == Mode::Fast {
@@ -74,22 +73,22 @@ impl Scene<'_> {
         }
         let Some(marks) = self.marks() else {
             let phase = self.move_().phase.to_string();
-            return Err(wait(Obstacle::Incomplete { phase, what: "its marks" }));
+            return Err(wait(Blocker::Incomplete { phase, what: "its marks" }));
         };
-        let part = |group| -> GroupPart { self.new_part(group, marks.base_start.clone()) };
+        let part = |group| -> GroupRecord { self.new_part(group, marks.base_start.clone()) };
         Ok(groups.into_iter().map(|group| self.put_part(group, &part(group))).collect())
     }
 
     /// Clients that are not ready, all by name.
-    fn unready(&self) -> Vec<Obstacle> {
+    fn unready(&self) -> Vec<Blocker> {
         let id = &self.move_().id;
         let is_ready = |data: &RegistrationData| data.ack.as_ref().is_some_and(|ack| ack.is_ready(id));
         let mut found = Vec::new();
         for (client, data) in self.world.parties() {
             if !is_ready(data) {
-                found.push(Obstacle::ProducerNotReady { client: client.clone() });
+                found.push(Blocker::ProducerNotReady { client: client.clone() });
             } else if RegistrationData::is_slow(data.oldest_in_flight_ms, self.move_().hold_limit_ms()) {
-                found.push(Obstacle::SlowProducer {
+                found.push(Blocker::SlowProducer {
                     client: client.clone(),
                     age: Duration::from_millis(data.oldest_in_flight_ms),
                     limit: Duration::from_millis(self.move_().hold_limit_ms()),
@@ -99,34 +98,38 @@ impl Scene<'_> {
         for group in self.world.groups.keys() {
             let late = self.world.parties_of(group).filter(|(_, data)| !is_ready(data));
             let late = late.filter(|_| !super::without(super::Fix::ReadyMembers));
-            found.extend(late.map(|(client, _)| Obstacle::MemberNotReady {
-                group: group.clone(),
-                client: client.clone(),
-            }));
+            found.extend(
+                late.map(|(client, _)| Blocker::MemberNotReady {
+                    group: group.clone(),
+                    client: client.clone(),
+                }),
+            );
         }
         if self.move_().mode == Mode::Ordered && !self.move_().legacy {
             let clients = self.world.legacy_clients(self.topic).into_iter();
-            found.extend(clients.map(|(path, client)| Obstacle::Legacy { path, client }));
+            found.extend(clients.map(|(path, client)| Blocker::Legacy { path, client }));
         }
         found
     }
 
     /// What has to be in order before anybody is held.
-    fn facts_before_the_flip(&self) -> Vec<Fact> {
-        let mut facts =
-            vec![Fact::Writes { cluster: self.to.clone() }, Fact::Ends { cluster: self.from.clone() }];
+    fn facts_before_the_flip(&self) -> Vec<BrokerQuery> {
+        let mut facts = vec![
+            BrokerQuery::Writes { cluster: self.to.clone() },
+            BrokerQuery::Ends { cluster: self.from.clone() },
+        ];
         for cluster in [self.from, self.to] {
-            facts.push(Fact::Identity { cluster: cluster.clone() });
-            facts.push(Fact::Topic { cluster: cluster.clone() });
+            facts.push(BrokerQuery::Identity { cluster: cluster.clone() });
+            facts.push(BrokerQuery::Topic { cluster: cluster.clone() });
         }
         // Shown, and no reason to wait: it may be about somebody who is long gone.
         facts.extend(facts_of_access(self.from, self.to));
         let groups = self.world.groups.keys().cloned();
-        facts.extend(groups.map(|group| Fact::Members { cluster: self.to.clone(), group }));
+        facts.extend(groups.map(|group| BrokerQuery::Members { cluster: self.to.clone(), group }));
         facts
     }
 
-    fn unfit_clusters(&self) -> Decision<Vec<Obstacle>> {
+    fn unfit_clusters(&self) -> Decision<Vec<Blocker>> {
         let stated = [(self.from, &self.move_().from_kafka_id), (self.to, &self.move_().to_kafka_id)];
         let mut found: Vec<_> = stated
             .into_iter()
@@ -142,14 +145,14 @@ impl Scene<'_> {
             Writes::Changing => opens_later && self.move_().write_fence(self.to).is_some(),
         };
         if !is_fit {
-            found.push(Obstacle::NotYet { cluster: self.to.clone(), wanted: "open" });
+            found.push(Blocker::NotYet { cluster: self.to.clone(), wanted: "open" });
         }
         Ok(found)
     }
 
-    fn another_kafka(&self, cluster: &ClusterName, stated: &String) -> Option<Obstacle> {
-        match self.world.facts.get(&Fact::Identity { cluster: cluster.clone() })? {
-            Answer::Identity(found) if found != stated => Some(Obstacle::AnotherKafka {
+    fn another_kafka(&self, cluster: &ClusterName, stated: &String) -> Option<Blocker> {
+        match self.world.facts.get(&BrokerQuery::Identity { cluster: cluster.clone() })? {
+            BrokerResponse::Identity(found) if found != stated => Some(Blocker::AnotherKafka {
                 cluster: cluster.clone(),
                 stated: stated.clone(),
                 found: found.clone(),
@@ -158,23 +161,23 @@ impl Scene<'_> {
         }
     }
 
-    pub(super) fn too_few_partitions(&self) -> Decision<Option<Obstacle>> {
+    pub(super) fn too_few_partitions(&self) -> Decision<Option<Blocker>> {
         let count = |cluster: &ClusterName| -> Decision<usize> {
             let facts = self.world.topic_on(cluster)?;
             facts
                 .map(|facts| facts.partitions)
-                .ok_or_else(|| wait(Obstacle::NoSuchTopic { cluster: cluster.clone() }))
+                .ok_or_else(|| wait(Blocker::NoSuchTopic { cluster: cluster.clone() }))
         };
         let (from_count, to_count) = (count(self.from)?, count(self.to)?);
         let (from, to) = (self.from.clone(), self.to.clone());
-        Ok((to_count < from_count).then_some(Obstacle::FewerPartitions { from, from_count, to, to_count }))
+        Ok((to_count < from_count).then_some(Blocker::FewerPartitions { from, from_count, to, to_count }))
     }
 
     /// The partitions with a transaction that is neither committed nor aborted.
-    pub(super) fn open_transactions(&self, cluster: &ClusterName) -> Decision<Vec<Obstacle>> {
+    pub(super) fn open_transactions(&self, cluster: &ClusterName) -> Decision<Vec<Blocker>> {
         let open = self.world.ends(cluster)?.iter().enumerate().filter(|(_, ends)| ends.stable < ends.high);
         Ok(open
-            .map(|(partition, ends)| Obstacle::OpenTransaction {
+            .map(|(partition, ends)| Blocker::OpenTransaction {
                 cluster: cluster.clone(),
                 partition,
                 stable: ends.stable,

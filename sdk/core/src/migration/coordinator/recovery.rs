@@ -13,15 +13,15 @@
 use std::time::Duration;
 
 use super::{
-    BrokerAction, Fix, Obstacle, Permits, Step, Task, Writes,
+    Blocker, BrokerAction, Fix, SafetyOverrides, Step, Task, Writes,
     memory::Memory,
     refusal::{Overrides, Refusal, Remedy, Stopped},
     scene::{Decision, Scene, wait},
     without,
 };
 use crate::{
+    metadata::name::ClusterName,
     migration::{Phase, Record, Versioned, rollback::Rollback},
-    name::ClusterName,
 };
 
 /// The time that a configuration change normally needs to reach all leaders.
@@ -193,7 +193,7 @@ impl Scene<'_> {
         // The source is confirmed closed and the target is open, so strict order holds without the end offsets.
         let lacks_only_ends = matches!(failed, Step::Wait(obstacles) if matches!(
             &obstacles[..],
-            [Obstacle::NoAnswer { fact: super::Fact::Ends { .. }, .. }]
+            [Blocker::NoAnswer { fact: super::BrokerQuery::Ends { .. }, .. }]
         ));
         if lacks_only_ends
             && self.may_release_to_target()
@@ -290,9 +290,8 @@ impl Scene<'_> {
         }
         if aborts {
             let cause = memory.recovery.cause.clone();
-            memory.conflict = cause.map(|(_, refusals)| {
-                Obstacle::Stopped(Box::new(Stopped::before_start(self.topic, refusals)))
-            });
+            memory.conflict = cause
+                .map(|(_, refusals)| Blocker::Stopped(Box::new(Stopped::before_start(self.topic, refusals))));
             let record = Versioned::new(record, self.record.version);
             return Scene { record: &record, ..*self }.abort();
         }
@@ -315,7 +314,7 @@ impl Scene<'_> {
             }
         }
         let stopped = self.stopped(task, refusals).with_unconfirmed_source(self.from);
-        Step::Refused(vec![Obstacle::Stopped(Box::new(stopped))])
+        Step::Refused(vec![Blocker::Stopped(Box::new(stopped))])
     }
 
     fn await_requests(&self, duration: Duration, memory: &Memory) -> Decision<()> {
@@ -323,7 +322,7 @@ impl Scene<'_> {
         if left.is_zero() || !self.may_have_closed_source() {
             return Ok(());
         }
-        Err(wait(Obstacle::RollingBack { left }))
+        Err(wait(Blocker::RollingBack { left }))
     }
 
     fn reopen_source(&self, memory: &mut Memory) -> Decision<()> {
@@ -341,10 +340,10 @@ impl Scene<'_> {
             (Err(step), _) if memory.recovery.blocking(&step).is_empty() => Err(step),
             (Err(_), _) if !may_be_closed => Ok(()),
             (_, None) => Err(self.open(cluster, memory)),
-            (Ok(_), Some(_)) => Err(wait(Obstacle::NotYet { cluster: cluster.clone(), wanted: "open" })),
+            (Ok(_), Some(_)) => Err(wait(Blocker::NotYet { cluster: cluster.clone(), wanted: "open" })),
             (Err(_), Some(elapsed)) => match self.propagation().saturating_sub(elapsed) {
                 Duration::ZERO => Ok(()),
-                left => Err(wait(Obstacle::RollingBack { left })),
+                left => Err(wait(Blocker::RollingBack { left })),
             },
         }
     }
@@ -379,14 +378,14 @@ impl Scene<'_> {
     }
 
     fn stop(&self, task: &Task, refusals: Vec<Refusal>) -> Step {
-        Step::Refused(vec![Obstacle::Stopped(Box::new(self.stopped(task, refusals)))])
+        Step::Refused(vec![Blocker::Stopped(Box::new(self.stopped(task, refusals)))])
     }
 
     fn stopped(&self, task: &Task, refusals: Vec<Refusal>) -> Stopped {
         let current = match task {
             Task::Abort => Remedy::Abort,
             Task::Move(_) | Task::Resume => Remedy::Resume(Overrides {
-                permits: Permits {
+                permits: SafetyOverrides {
                     // It has no effect before the cutover, so it is not recommended there.
                     accept_stragglers: self.permits.accept_stragglers
                         && !self.move_().phase.is_before_the_flip(),
@@ -399,7 +398,7 @@ impl Scene<'_> {
     }
 
     fn too_late(&self) -> Step {
-        Step::Refused(vec![Obstacle::TooLate { phase: self.move_().phase.to_string() }])
+        Step::Refused(vec![Blocker::TooLate { phase: self.move_().phase.to_string() }])
     }
 
     fn elapsed(&self, memory: &Memory) -> Duration {
@@ -427,11 +426,11 @@ fn is_failing(step: &Step) -> bool {
             super::fence::ends_the_round(obstacle)
                 || matches!(
                     obstacle,
-                    Obstacle::Failed { .. }
-                        | Obstacle::NotYet { .. }
-                        | Obstacle::UnknownWriter { .. }
-                        | Obstacle::Copying { .. }
-                        | Obstacle::CopyInterrupted { .. }
+                    Blocker::Failed { .. }
+                        | Blocker::NotYet { .. }
+                        | Blocker::UnknownWriter { .. }
+                        | Blocker::Copying { .. }
+                        | Blocker::CopyInterrupted { .. }
                 )
         }),
         _ => false,

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use super::{BrokerAction, Fact, Obstacle, Permits, Warning, obstacle::asked, scene::said};
+use super::{Blocker, BrokerAction, BrokerQuery, SafetyOverrides, Warning, obstacle::asked, scene::said};
 use crate::{
+    metadata::name::{ClusterName, GroupName, TopicName, shell_quoted},
     migration::{Phase, Record},
-    name::{ClusterName, GroupName, TopicName, shell_quoted},
 };
 
 /// A request that was not carried out and would fail again: it is denied, unsupported, invalid or against a policy.
@@ -20,9 +20,9 @@ pub struct Refusal {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum Request {
-    Query(Fact),
+    Query(BrokerQuery),
     Action(BrokerAction),
-    /// A [`Fact::Remainder`] query that a group without members depends on.
+    /// A [`BrokerQuery::Remainder`] query that a group without members depends on.
     Backlog {
         cluster: ClusterName,
         group: GroupName,
@@ -31,8 +31,8 @@ enum Request {
 }
 
 impl Refusal {
-    /// A refused query. `reason` is the text of its [`Answer::Unreadable`](super::Answer::Unreadable).
-    pub fn of_query(fact: Fact, reason: String) -> Self {
+    /// A refused query. `reason` is the text of its [`BrokerResponse::Unreadable`](super::BrokerResponse::Unreadable).
+    pub fn of_query(fact: BrokerQuery, reason: String) -> Self {
         Self { request: Request::Query(fact), reason, is_denied: false }
     }
 
@@ -54,9 +54,10 @@ impl Refusal {
     pub(super) fn is_same_request(&self, other: &Self) -> bool {
         match (&self.request, &other.request) {
             // The range changes with every commit of a lagging group.
-            (Request::Query(Fact::Remainder { .. }), Request::Query(Fact::Remainder { .. })) => {
-                self.cluster() == other.cluster() && self.reason == other.reason
-            }
+            (
+                Request::Query(BrokerQuery::Remainder { .. }),
+                Request::Query(BrokerQuery::Remainder { .. }),
+            ) => self.cluster() == other.cluster() && self.reason == other.reason,
             (own, other) => own == other,
         }
     }
@@ -66,11 +67,11 @@ impl Refusal {
     }
 
     /// Returns the refusal to report if the obstacle cannot clear while this request is refused.
-    pub(super) fn blocking(&self, obstacle: &Obstacle) -> Option<Self> {
-        let Obstacle::BacklogUnchecked { group, cluster, reason, has_members: false } = obstacle else {
+    pub(super) fn blocking(&self, obstacle: &Blocker) -> Option<Self> {
+        let Blocker::BacklogUnchecked { group, cluster, reason, has_members: false } = obstacle else {
             return self.causes(obstacle).then(|| self.clone());
         };
-        let is_cause = matches!(self.request, Request::Query(Fact::Remainder { .. }))
+        let is_cause = matches!(self.request, Request::Query(BrokerQuery::Remainder { .. }))
             && self.cluster() == Some(cluster)
             && self.reason == *reason;
         is_cause.then(|| Self {
@@ -79,12 +80,12 @@ impl Refusal {
         })
     }
 
-    fn causes(&self, obstacle: &Obstacle) -> bool {
+    fn causes(&self, obstacle: &Blocker) -> bool {
         match (&self.request, obstacle) {
-            (Request::Query(refused), Obstacle::NoAnswer { fact, reason }) => {
+            (Request::Query(refused), Blocker::NoAnswer { fact, reason }) => {
                 refused == fact && self.reason == *reason
             }
-            (Request::Action(action), Obstacle::Failed { cluster, what, reason }) => {
+            (Request::Action(action), Blocker::Failed { cluster, what, reason }) => {
                 action.cluster() == cluster && said(action) == *what && self.reason == *reason
             }
             _ => false,
@@ -102,7 +103,7 @@ impl Refusal {
 
     fn group(&self) -> Option<&GroupName> {
         match &self.request {
-            Request::Query(Fact::Committed { group, .. } | Fact::Members { group, .. })
+            Request::Query(BrokerQuery::Committed { group, .. } | BrokerQuery::Members { group, .. })
             | Request::Action(BrokerAction::CommitAsMember { group, .. }) => Some(group),
             _ => None,
         }
@@ -113,16 +114,16 @@ impl Refusal {
         let on_topic = |operations: &str| format!("{operations} on topic {topic}");
         let is_cluster_right = self.reason.contains("ClusterAuthorizationFailed");
         Some(match &self.request {
-            Request::RegistryWrite | Request::Query(Fact::Identity { .. }) => return None,
-            Request::Query(Fact::Access { .. }) => "Describe on the cluster".to_owned(),
+            Request::RegistryWrite | Request::Query(BrokerQuery::Identity { .. }) => return None,
+            Request::Query(BrokerQuery::Access { .. }) => "Describe on the cluster".to_owned(),
             Request::Query(_) if is_cluster_right => "Describe on the cluster".to_owned(),
-            Request::Query(Fact::Topic { .. } | Fact::Writes { .. }) => {
+            Request::Query(BrokerQuery::Topic { .. } | BrokerQuery::Writes { .. }) => {
                 on_topic("Describe and DescribeConfigs")
             }
-            Request::Query(Fact::Ends { .. }) => on_topic("Describe"),
-            Request::Query(Fact::Remainder { .. }) | Request::Backlog { .. } => on_topic("Read"),
-            Request::Query(Fact::Members { group, .. }) => format!("Describe on group {group}"),
-            Request::Query(Fact::Committed { group, .. }) => {
+            Request::Query(BrokerQuery::Ends { .. }) => on_topic("Describe"),
+            Request::Query(BrokerQuery::Remainder { .. }) | Request::Backlog { .. } => on_topic("Read"),
+            Request::Query(BrokerQuery::Members { group, .. }) => format!("Describe on group {group}"),
+            Request::Query(BrokerQuery::Committed { group, .. }) => {
                 format!("Describe on group {group} and on topic {topic}")
             }
             Request::Action(BrokerAction::CreateTopic { .. }) => on_topic("Create"),
@@ -159,7 +160,7 @@ impl Refusal {
 /// The checks that an operator has waived for one run.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Overrides {
-    pub(crate) permits: Permits,
+    pub(crate) permits: SafetyOverrides,
     pub(crate) without_offsets: Vec<GroupName>,
 }
 
@@ -178,11 +179,11 @@ impl Overrides {
         }
         match (&record.phase, &refusal.request) {
             (_, Request::Backlog { group, .. })
-            | (Phase::Drain, Request::Query(Fact::Committed { group, .. })) => {
+            | (Phase::Drain, Request::Query(BrokerQuery::Committed { group, .. })) => {
                 add(&mut self.permits.skip, group);
             }
             (Phase::Closing, _)
-            | (Phase::Drain, Request::Action(_) | Request::Query(Fact::Writes { .. })) => {
+            | (Phase::Drain, Request::Action(_) | Request::Query(BrokerQuery::Writes { .. })) => {
                 self.permits.accept_stragglers = true;
             }
             _ => self.permits.source_is_dead = true,

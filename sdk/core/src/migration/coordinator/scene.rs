@@ -3,15 +3,19 @@
 use std::borrow::Borrow;
 
 use super::{
-    Answer, BrokerAction, Client, Commit, Fact, Found, Members, Now, Obstacle, PartitionEnds, Permits,
-    Settings, Step, TopicFacts, World, Writes, memory::Memory,
+    Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, Found, Members, Now, ObservedState,
+    PartitionEnds, SafetyOverrides, Settings, Step, TopicFacts, Writes, memory::Memory,
 };
 use crate::{
-    meta::{GroupMeta, TopicMeta},
-    migration::{GroupKind, GroupPart, Marks, Phase, Record, Round, Versioned, Write, WriteOp},
-    name::{ClusterName, GroupName, TopicName},
-    path,
-    registration::RegistrationData,
+    metadata::{
+        GroupMeta, TopicMeta,
+        name::{ClusterName, GroupName, TopicName},
+        path,
+    },
+    migration::{
+        CutoverOffsets, GroupKind, GroupRecord, Phase, Record, Round, Versioned, Write, WriteOp,
+        registration::RegistrationData,
+    },
 };
 
 /// A step, or one that has to come before it.
@@ -23,83 +27,84 @@ pub(super) struct Scene<'a> {
     pub(super) copy: super::copy::CopySettings,
     pub(super) topic: &'a TopicName,
     pub(super) settings: &'a Settings,
-    pub(super) permits: &'a Permits,
+    pub(super) permits: &'a SafetyOverrides,
     pub(super) time_offsets: &'a super::unread::TimeOffsets,
     pub(super) without_offsets: &'a [GroupName],
     pub(super) write_limit: &'a super::batches::WriteLimit,
     pub(super) now: Now,
-    pub(super) world: &'a World,
+    pub(super) world: &'a ObservedState,
     pub(super) record: &'a Versioned<Record>,
     pub(super) from: &'a ClusterName,
     pub(super) to: &'a ClusterName,
 }
 
 /// Waits for one thing.
-pub(super) fn wait(obstacle: Obstacle) -> Step {
+pub(super) fn wait(obstacle: Blocker) -> Step {
     Step::Wait(vec![obstacle])
 }
 
-impl World {
+impl ObservedState {
     /// Has brokers asked all of this that they have not been.
-    pub(super) fn ask(&self, facts: Vec<Fact>) -> Decision<()> {
-        let missing: Vec<Fact> = facts.into_iter().filter(|fact| !self.facts.contains_key(fact)).collect();
+    pub(super) fn ask(&self, facts: Vec<BrokerQuery>) -> Decision<()> {
+        let missing: Vec<BrokerQuery> =
+            facts.into_iter().filter(|fact| !self.facts.contains_key(fact)).collect();
         if missing.is_empty() { Ok(()) } else { Err(Step::Look(missing)) }
     }
 
     /// What brokers have said; a step that asks, or waits for an answer, if they have not.
-    pub(super) fn answer(&self, fact: Fact) -> Decision<&Answer> {
+    pub(super) fn answer(&self, fact: BrokerQuery) -> Decision<&BrokerResponse> {
         match self.facts.get(&fact) {
             None => Err(Step::Look(vec![fact])),
-            Some(Answer::Unreadable(reason)) => {
-                Err(wait(Obstacle::NoAnswer { reason: reason.clone(), fact }))
+            Some(BrokerResponse::Unreadable(reason)) => {
+                Err(wait(Blocker::NoAnswer { reason: reason.clone(), fact }))
             }
             Some(answer) => Ok(answer),
         }
     }
 
     pub(super) fn topic_on(&self, cluster: &ClusterName) -> Decision<Option<&TopicFacts>> {
-        let fact = Fact::Topic { cluster: cluster.clone() };
+        let fact = BrokerQuery::Topic { cluster: cluster.clone() };
         match self.answer(fact.clone())? {
-            Answer::Topic(facts) => Ok(facts.as_ref()),
+            BrokerResponse::Topic(facts) => Ok(facts.as_ref()),
             _ => Err(misfit(fact)),
         }
     }
 
     pub(super) fn ends(&self, cluster: &ClusterName) -> Decision<&[PartitionEnds]> {
-        let fact = Fact::Ends { cluster: cluster.clone() };
+        let fact = BrokerQuery::Ends { cluster: cluster.clone() };
         match self.answer(fact.clone())? {
-            Answer::Ends(ends) => Ok(ends),
+            BrokerResponse::Ends(ends) => Ok(ends),
             _ => Err(misfit(fact)),
         }
     }
 
     pub(super) fn writes(&self, cluster: &ClusterName) -> Decision<&Writes> {
-        let fact = Fact::Writes { cluster: cluster.clone() };
+        let fact = BrokerQuery::Writes { cluster: cluster.clone() };
         match self.answer(fact.clone())? {
-            Answer::Writes(writes) => Ok(writes),
+            BrokerResponse::Writes(writes) => Ok(writes),
             _ => Err(misfit(fact)),
         }
     }
 
     pub(super) fn committed(&self, cluster: &ClusterName, group: &GroupName) -> Decision<&[Option<Commit>]> {
-        let fact = Fact::Committed { cluster: cluster.clone(), group: group.clone() };
+        let fact = BrokerQuery::Committed { cluster: cluster.clone(), group: group.clone() };
         match self.answer(fact.clone())? {
-            Answer::Committed(commits) => Ok(commits),
+            BrokerResponse::Committed(commits) => Ok(commits),
             _ => Err(misfit(fact)),
         }
     }
 
     pub(super) fn live_members(&self, cluster: &ClusterName, group: &GroupName) -> Decision<&Members> {
-        let fact = Fact::Members { cluster: cluster.clone(), group: group.clone() };
+        let fact = BrokerQuery::Members { cluster: cluster.clone(), group: group.clone() };
         match self.answer(fact.clone())? {
-            Answer::Members(members) => Ok(members),
+            BrokerResponse::Members(members) => Ok(members),
             _ => Err(misfit(fact)),
         }
     }
 
-    pub(super) fn has_remainder(&self, fact: Fact) -> Decision<bool> {
+    pub(super) fn has_remainder(&self, fact: BrokerQuery) -> Decision<bool> {
         match self.answer(fact.clone())? {
-            Answer::Remainder(some) => Ok(*some),
+            BrokerResponse::Remainder(some) => Ok(*some),
             _ => Err(misfit(fact)),
         }
     }
@@ -132,21 +137,21 @@ impl World {
     }
 
     /// Groups of which some members handle every message, and others share them: their part in a move is not the same.
-    pub(super) fn mixed_groups(&self) -> Vec<Obstacle> {
+    pub(super) fn mixed_groups(&self) -> Vec<Blocker> {
         let groups = self.groups.iter().filter(|(_, node)| !node.value.broadcast);
         let mixed = groups.filter_map(|(group, _)| {
             let (all, some): (Vec<_>, Vec<_>) =
                 self.members_of(group).partition(|(_, client)| is_broadcast(client));
             let (handles_all, shares) = (all.first()?.0.clone(), some.first()?.0.clone());
-            Some(Obstacle::MixedGroup { group: group.clone(), handles_all, shares })
+            Some(Blocker::MixedGroup { group: group.clone(), handles_all, shares })
         });
         mixed.collect()
     }
 
-    pub(super) fn unreadable_nodes(&self) -> Vec<Obstacle> {
+    pub(super) fn unreadable_nodes(&self) -> Vec<Blocker> {
         let nodes = self.unreadable.iter();
         nodes
-            .map(|(path, reason)| Obstacle::Unreadable { path: path.clone(), reason: reason.clone() })
+            .map(|(path, reason)| Blocker::Unreadable { path: path.clone(), reason: reason.clone() })
             .collect()
     }
 }
@@ -161,8 +166,8 @@ fn party(client: &Client) -> Option<&RegistrationData> {
 }
 
 /// An answer to another question: the driver's mistake.
-fn misfit(fact: Fact) -> Step {
-    wait(Obstacle::NoAnswer { fact, reason: "the answer belongs to another question".to_owned() })
+fn misfit(fact: BrokerQuery) -> Step {
+    wait(Blocker::NoAnswer { fact, reason: "the answer belongs to another question".to_owned() })
 }
 
 /// Writes a node, whether it exists or not.
@@ -183,19 +188,19 @@ impl<'a> Scene<'a> {
     }
 
     /// The marks, if they are of this move.
-    pub(super) fn marks(&self) -> Option<&'a Marks> {
+    pub(super) fn marks(&self) -> Option<&'a CutoverOffsets> {
         let marks = self.world.marks.content().map(|marks| &marks.value);
         marks.filter(|marks| marks.id == self.move_().id)
     }
 
     /// A group's part, if it is of this move.
-    pub(super) fn part(&self, group: &GroupName) -> Option<&'a Versioned<GroupPart>> {
+    pub(super) fn part(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
         let part = self.world.parts.get(group).and_then(Found::content);
         part.filter(|part| part.value.belongs_to(&self.move_().id))
     }
 
     pub(super) fn topic_node(&self) -> Decision<&'a Versioned<TopicMeta>> {
-        self.world.topic.as_ref().ok_or_else(|| wait(Obstacle::NoTopic))
+        self.world.topic.as_ref().ok_or_else(|| wait(Blocker::NoTopic))
     }
 
     /// A commit of the record as it will be, with all that belongs to it.
@@ -224,11 +229,11 @@ impl<'a> Scene<'a> {
         groups.map(|(group, node)| WriteOp::Check { path: path::group(group), version: node.version })
     }
 
-    pub(super) fn put_marks(&self, marks: &Marks) -> WriteOp {
+    pub(super) fn put_marks(&self, marks: &CutoverOffsets) -> WriteOp {
         put(path::migration_offsets(self.topic), &self.world.marks, marks.encode())
     }
 
-    pub(super) fn put_part(&self, group: &GroupName, part: &GroupPart) -> WriteOp {
+    pub(super) fn put_part(&self, group: &GroupName, part: &GroupRecord) -> WriteOp {
         let path = path::migration_group(self.topic, group);
         put(path, self.world.parts.get(group).unwrap_or(&Found::Missing), part.encode())
     }
@@ -245,14 +250,14 @@ impl<'a> Scene<'a> {
     pub(super) fn act(&self, action: BrokerAction, memory: &mut Memory) -> Step {
         match memory.take_failure(&action) {
             Some(reason) => {
-                wait(Obstacle::Failed { cluster: action.cluster().clone(), what: said(&action), reason })
+                wait(Blocker::Failed { cluster: action.cluster().clone(), what: said(&action), reason })
             }
             None => Step::Broker { action, record_version: Some(self.record.version) },
         }
     }
 
     /// Somebody else wrote the topic's node. Only before the flip: from then on it is the cluster there that counts.
-    pub(super) fn foreign_topic(&self) -> Option<Obstacle> {
+    pub(super) fn foreign_topic(&self) -> Option<Blocker> {
         let path = path::topic(self.topic);
         let needed = format!("cluster {} at version {}", self.from, self.move_().topic_version);
         let found = match &self.world.topic {
@@ -260,7 +265,7 @@ impl<'a> Scene<'a> {
             Some(node) if node.version == self.move_().topic_version || self.is_rewrite(node) => return None,
             Some(node) => format!("cluster {} at version {}", node.value.cluster, node.version),
         };
-        Some(Obstacle::Conflict { path, found, needed })
+        Some(Blocker::Conflict { path, found, needed })
     }
 
     /// Whether the entry was saved again with the same route, as ZMS's console does on every edit. Two writes can hide a
@@ -273,9 +278,9 @@ impl<'a> Scene<'a> {
     }
 
     /// Nodes of groups that say another cluster than any of `allowed`.
-    pub(super) fn foreign_groups(&self, allowed: &[&ClusterName]) -> Vec<Obstacle> {
+    pub(super) fn foreign_groups(&self, allowed: &[&ClusterName]) -> Vec<Blocker> {
         let foreign = self.world.groups.iter().filter(|(_, node)| !allowed.contains(&&node.value.cluster));
-        let conflict = |(group, node): (&GroupName, &Versioned<GroupMeta>)| Obstacle::Conflict {
+        let conflict = |(group, node): (&GroupName, &Versioned<GroupMeta>)| Blocker::Conflict {
             path: path::group(group),
             found: format!("cluster {}", node.value.cluster),
             needed: format!(

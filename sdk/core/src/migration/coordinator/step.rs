@@ -2,19 +2,19 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::{Fact, Obstacle, Warning};
+use super::{Blocker, BrokerQuery, Warning};
 use crate::{
+    consumer::commit_metadata::StartTag,
+    metadata::name::{ClusterName, GroupName},
     migration::{Mode, Write},
-    name::{ClusterName, GroupName},
-    progress::StartTag,
 };
 
 /// What a coordinator wants to be done next.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Step {
     /// Ask the brokers this, put the answers into the same world, and ask for a step again. What nobody answers is
-    /// put there as [`Answer::Unreadable`](super::Answer::Unreadable).
-    Look(Vec<Fact>),
+    /// put there as [`BrokerResponse::Unreadable`](super::BrokerResponse::Unreadable).
+    Look(Vec<BrokerQuery>),
     /// Commit this and say [`Coordinator::wrote`](super::Coordinator::wrote). Then read the world anew.
     Commit(Write),
     /// Do this at a broker and say [`Coordinator::acted`](super::Coordinator::acted). Then read the world anew.
@@ -30,11 +30,11 @@ pub enum Step {
     },
     /// Nothing can be done until something changes: look again after a moment, or when a watched node changes. Show
     /// the obstacles to the operator.
-    Wait(Vec<Obstacle>),
+    Wait(Vec<Blocker>),
     /// The task is done.
-    Done(Ending),
+    Done(TaskOutcome),
     /// The task cannot be begun, or its state cannot be understood, or it has [stopped](Obstacle::Stopped). All reasons found.
-    Refused(Vec<Obstacle>),
+    Refused(Vec<Blocker>),
 }
 
 /// Something to do at a cluster's brokers.
@@ -97,7 +97,7 @@ impl BrokerAction {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Task {
     /// Begin a move, unless it has begun, and see it through.
-    Move(Move),
+    Move(MigrationRequest),
     /// See whatever move is running through.
     Resume,
     /// Have the running move end with the topic where it is. Possible before the flip only.
@@ -106,7 +106,7 @@ pub enum Task {
 
 /// A move to begin.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Move {
+pub struct MigrationRequest {
     /// Its id: new, random, and a [`StartTag`].
     pub id: StartTag,
     /// Where to.
@@ -121,7 +121,7 @@ pub struct Move {
 
 /// What an operator allows on top. None of it is needed where everything is in order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub struct Permits {
+pub struct SafetyOverrides {
     /// The source is dead for good or for long: give up what orders and counts on it. Groups move at once; what the
     /// source still holds is handled when it is back.
     pub source_is_dead: bool,
@@ -176,7 +176,7 @@ pub struct Now {
 
 /// How a task ended.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum Ending {
+pub enum TaskOutcome {
     /// The topic moved.
     Moved {
         /// The move.
@@ -189,7 +189,7 @@ pub enum Ending {
         /// The move.
         id: String,
         /// Because somebody else changed the topic or one of its groups meanwhile; else because an operator said so.
-        conflict: Option<Obstacle>,
+        conflict: Option<Blocker>,
     },
     /// There is nothing to do: no move is running.
     NothingToDo,
@@ -197,11 +197,11 @@ pub enum Ending {
 
 /// What a move would meet, for a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub struct Survey {
+pub struct MigrationPlan {
     /// What is still to be asked of the brokers; put the answers into the world and survey again.
-    pub look: Vec<Fact>,
+    pub look: Vec<BrokerQuery>,
     /// Why it cannot begin.
-    pub refusals: Vec<Obstacle>,
+    pub refusals: Vec<Blocker>,
     /// What the operator should know before.
     pub warnings: Vec<Warning>,
 }

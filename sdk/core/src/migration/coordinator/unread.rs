@@ -1,17 +1,19 @@
 //! Determines where the consumers of a stopped group would start, and therefore which records it has not read.
 //!
-//! The result is never above the offset that [`StartQuery::decide`](crate::start_offset::StartQuery::decide) chooses.
+//! The result is never above the offset that [`StartQuery::decide`](crate::consumer::start_offset::StartQuery::decide) chooses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    Coordinator, Fact, World,
+    BrokerQuery, Coordinator, ObservedState,
     scene::{Decision, Scene},
 };
 use crate::{
+    metadata::{
+        ConsumeFrom,
+        name::{ClusterName, GroupName},
+    },
     migration::GroupKind,
-    name::{ClusterName, GroupName},
-    route::ConsumeFrom,
 };
 
 /// For each timestamp and partition of the source, an offset below which every record is older. Appends keep this true.
@@ -21,9 +23,12 @@ impl Coordinator {
     /// Returns the timestamps to look up on the source together with `facts`, for
     /// [`found_time_offsets`](Self::found_time_offsets). Without the lookup, a group that starts at a timestamp has to
     /// consume from the log start.
-    pub fn timestamps_to_look_up(world: &World, facts: &[Fact]) -> BTreeSet<i64> {
+    pub fn timestamps_to_look_up(world: &ObservedState, facts: &[BrokerQuery]) -> BTreeSet<i64> {
         let Some(source) = source(world) else { return BTreeSet::new() };
-        if !facts.iter().any(|fact| matches!(fact, Fact::Remainder { cluster, .. } if cluster == source)) {
+        if !facts
+            .iter()
+            .any(|fact| matches!(fact, BrokerQuery::Remainder { cluster, .. } if cluster == source))
+        {
             return BTreeSet::new();
         }
         let timestamps = world.groups.values().filter_map(|entry| match entry.value.consume_from {
@@ -35,7 +40,12 @@ impl Coordinator {
 
     /// Records each partition's first offset at or after a timestamp; `None` if it has no such record. The lookup must
     /// follow the reading of the end offsets in `world`.
-    pub fn found_time_offsets(&mut self, world: &World, timestamp_ms: i64, offsets: &[(i32, Option<i64>)]) {
+    pub fn found_time_offsets(
+        &mut self,
+        world: &ObservedState,
+        timestamp_ms: i64,
+        offsets: &[(i32, Option<i64>)],
+    ) {
         let Some(Ok(ends)) = source(world).map(|source| world.ends(source)) else { return };
         self.time_offsets.extend(offsets.iter().filter_map(|&(partition, offset)| {
             let partition = usize::try_from(partition).ok()?;
@@ -44,7 +54,7 @@ impl Coordinator {
     }
 }
 
-fn source(world: &World) -> Option<&ClusterName> {
+fn source(world: &ObservedState) -> Option<&ClusterName> {
     world.current()?.value.from.as_ref()
 }
 

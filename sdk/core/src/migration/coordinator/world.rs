@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use super::Access;
 use crate::{
-    meta::{GroupMeta, TopicMeta},
-    migration::{GroupPart, History, Marks, Record, Versioned},
-    name::{ClusterName, GroupName},
-    progress::StartTag,
-    registration::RegistrationData,
+    consumer::commit_metadata::StartTag,
+    metadata::{
+        GroupMeta, TopicMeta,
+        name::{ClusterName, GroupName},
+    },
+    migration::{CutoverOffsets, GroupRecord, History, Record, Versioned, registration::RegistrationData},
 };
 
 /// What stands at a path.
@@ -49,15 +50,15 @@ impl<T> Found<T> {
 /// The registry's part is always complete. What brokers say is read only as far as a step asks for it, and is looked up
 /// by the question.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub struct World {
+pub struct ObservedState {
     /// The topic's record.
     pub record: Found<Record>,
     /// `R/offsets`.
-    pub marks: Found<Marks>,
+    pub marks: Found<CutoverOffsets>,
     /// `R/history`.
     pub history: Found<History>,
     /// `R/g-<group>` of all groups that have one.
-    pub parts: BTreeMap<GroupName, Found<GroupPart>>,
+    pub parts: BTreeMap<GroupName, Found<GroupRecord>>,
     /// The topic's node.
     pub topic: Option<Versioned<TopicMeta>>,
     /// The nodes of all groups bound to the topic.
@@ -70,13 +71,13 @@ pub struct World {
     /// Clients registered at each of the groups, by the names of their nodes. Listed after all of the above was read.
     pub members: BTreeMap<GroupName, BTreeMap<String, Client>>,
     /// What brokers have said, after all of the above was read.
-    pub facts: BTreeMap<Fact, Answer>,
+    pub facts: BTreeMap<BrokerQuery, BrokerResponse>,
 }
 
 /// A registered client: what it says, or nothing if it is not of this SDK.
 pub type Client = Option<RegistrationData>;
 
-impl World {
+impl ObservedState {
     /// The record, if there is one.
     pub fn current(&self) -> Option<&Versioned<Record>> {
         self.record.content()
@@ -85,7 +86,7 @@ impl World {
 
 /// A question to a cluster's brokers.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Fact {
+pub enum BrokerQuery {
     /// Kafka's own id of the cluster.
     Identity {
         /// The cluster.
@@ -138,7 +139,7 @@ pub enum Fact {
     },
 }
 
-impl Fact {
+impl BrokerQuery {
     /// The cluster asked.
     pub fn cluster(&self) -> &ClusterName {
         match self {
@@ -156,22 +157,22 @@ impl Fact {
 
 /// What brokers have said to a question.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum Answer {
-    /// To [`Fact::Identity`].
+pub enum BrokerResponse {
+    /// To [`BrokerQuery::Identity`].
     Identity(String),
-    /// To [`Fact::Topic`]; `None`: it does not exist.
+    /// To [`BrokerQuery::Topic`]; `None`: it does not exist.
     Topic(Option<TopicFacts>),
-    /// To [`Fact::Access`].
+    /// To [`BrokerQuery::Access`].
     Access(Access),
-    /// To [`Fact::Ends`], for each partition.
+    /// To [`BrokerQuery::Ends`], for each partition.
     Ends(Vec<PartitionEnds>),
-    /// To [`Fact::Writes`].
+    /// To [`BrokerQuery::Writes`].
     Writes(Writes),
-    /// To [`Fact::Committed`], for each partition.
+    /// To [`BrokerQuery::Committed`], for each partition.
     Committed(Vec<Option<Commit>>),
-    /// To [`Fact::Members`].
+    /// To [`BrokerQuery::Members`].
     Members(Members),
-    /// To [`Fact::Remainder`]: whether there is a message.
+    /// To [`BrokerQuery::Remainder`]: whether there is a message.
     Remainder(bool),
     /// Nobody answered, or not everybody who had to, or with an error. In words, for people.
     Unreadable(String),

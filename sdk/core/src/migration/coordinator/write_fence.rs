@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use super::{
-    BrokerAction, FenceResponse, Fix, Obstacle, Step, Writes,
+    Blocker, BrokerAction, FenceResponse, Fix, Step, Writes,
     memory::Memory,
     scene::{Decision, Scene, wait},
     without,
 };
 use crate::{
+    metadata::{name::ClusterName, path},
     migration::{ConfigFence, FenceKind, Mode, Phase, Record, WriteFence, WriteOp, write_fence::FencePlan},
-    name::ClusterName,
-    path,
 };
 
 /// Covers the usual flush of a Java producer that has deleted its registration.
@@ -27,7 +26,7 @@ impl Scene<'_> {
             // A coordinator may have stopped between the parts of a fence.
             Writes::Changing if record.write_fence(cluster).is_some() => {}
             Writes::Changing => {
-                return Err(wait(Obstacle::NotYet { cluster: cluster.clone(), wanted: "closed" }));
+                return Err(wait(Blocker::NotYet { cluster: cluster.clone(), wanted: "closed" }));
             }
             Writes::Open { previous } => {
                 if let Some(fence) = self.chosen_fence(cluster, memory)?
@@ -61,7 +60,7 @@ impl Scene<'_> {
         match self.world.writes(self.to)? {
             Writes::Open { .. } => Ok(None),
             Writes::Changing if self.move_().write_fence(self.to).is_none() => {
-                Err(wait(Obstacle::NotYet { cluster: self.to.clone(), wanted: "open" }))
+                Err(wait(Blocker::NotYet { cluster: self.to.clone(), wanted: "open" }))
             }
             Writes::Closed | Writes::Changing => Ok(Some(self.open_target(memory))),
         }
@@ -81,7 +80,7 @@ impl Scene<'_> {
         }
         match (*memory.java_producers_left.get_or_insert(now) + grace).saturating_sub(now) {
             Duration::ZERO => Ok(()),
-            left => Err(wait(Obstacle::Linger { left })),
+            left => Err(wait(Blocker::Linger { left })),
         }
     }
 
@@ -98,7 +97,7 @@ impl Scene<'_> {
         let cutover = plan.cutover.unwrap_or(current.topic_changed);
         let remaining = current.java_producers.iter().filter(|(_, registered)| **registered < cutover);
         let obstacles: Vec<_> = remaining
-            .map(|(client, _)| Obstacle::JavaProducerNotLeft {
+            .map(|(client, _)| Blocker::JavaProducerNotLeft {
                 client: client.clone(),
                 cluster: cluster.clone(),
             })
@@ -129,7 +128,7 @@ fn save_fence(
     let plan = record.fence_plan().unwrap_or_default();
     if let (Some(config), Ok(now)) = (&mut fence.config, current.support.config) {
         if ConfigFence::matches(now.previous_limit.as_deref(), now.previous_compression.as_deref()) {
-            return Err(wait(Obstacle::NotYet { cluster: cluster.clone(), wanted: "closed" }));
+            return Err(wait(Blocker::NotYet { cluster: cluster.clone(), wanted: "closed" }));
         }
         *config = ConfigFence { is_limit_only: config.is_limit_only, ..now };
     }

@@ -13,14 +13,14 @@ use super::{
     state::{A, State, cluster, group_name, index, topic_name},
 };
 use crate::{
+    consumer::commit_metadata::StartTag,
     migration::{
-        Access, Answer, BrokerAction, Client, Commit, Coordinator, Fact, Fix, Found, Members, Move, Now,
-        Obstacle, PartitionEnds, Permits, Phase, Refusal, Settings, Step, Task, TopicFacts, Versioned, World,
-        Write, Writes, Written,
+        Access, Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, Coordinator, Fix, Found,
+        Members, MigrationRequest, Now, ObservedState, PartitionEnds, Phase, Refusal, SafetyOverrides,
+        Settings, Step, Task, TopicFacts, Versioned, Write, Writes, Written,
         coordinator::{Overrides, Remedy},
         without,
     },
-    progress::StartTag,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
@@ -34,7 +34,7 @@ enum Stage {
     #[default]
     Rests,
     /// Has read the registry, and asks brokers.
-    Looks(Box<(World, Vec<Fact>)>),
+    Looks(Box<(ObservedState, Vec<BrokerQuery>)>),
     Commits(Write),
     Copies(CopierStage),
     Acts(BrokerAction, Option<i32>),
@@ -100,7 +100,7 @@ impl Scenario {
                 state.budgets.moves -= 1;
                 let id = StartTag::new(format!("m{}", state.next_id)).unwrap();
                 state.next_id += 1;
-                let task = Task::Move(Move {
+                let task = Task::Move(MigrationRequest {
                     id,
                     to: cluster(1 - state.topic_on()),
                     mode: self.mode.clone(),
@@ -180,7 +180,7 @@ impl Scenario {
         });
     }
 
-    fn answer_or_fail(&self, state: &mut State, who: usize, fact: &Fact) -> Answer {
+    fn answer_or_fail(&self, state: &mut State, who: usize, fact: &BrokerQuery) -> BrokerResponse {
         if !state.outage.fails(who, refusals::query(fact)) {
             return Self::answer(state, fact);
         }
@@ -188,7 +188,7 @@ impl Scenario {
             let machine = state.chiefs[who].machine.as_mut().expect("a coordinator");
             machine.refused(Refusal::of_query(fact.clone(), String::new()));
         }
-        Answer::Unreadable(String::new())
+        BrokerResponse::Unreadable(String::new())
     }
 
     fn act_or_fail(&self, state: &mut State, who: usize, action: &BrokerAction) -> Result<(), String> {
@@ -218,10 +218,10 @@ impl Scenario {
         let lag = if self.confirms_replication { super::java::REPLICA_LAG } else { lag };
         let settings =
             Settings { name: String::new(), quiet: zero, lag, linger: zero, rest: zero, back_off: zero };
-        let permits = Permits {
+        let permits = SafetyOverrides {
             accept_stragglers: self.accepts_stragglers,
             source_is_dead: state.down,
-            ..Permits::default()
+            ..SafetyOverrides::default()
         };
         let coordinator = Coordinator::new(topic_name(), task, settings).with(permits);
         let coordinator = if self.fence.is_some() { coordinator.choosing_fence(None) } else { coordinator };
@@ -231,7 +231,7 @@ impl Scenario {
         if self.smallest_batches { coordinator.with_smallest_batches() } else { coordinator }
     }
 
-    fn decide(&self, state: &mut State, who: usize, world: World) {
+    fn decide(&self, state: &mut State, who: usize, world: ObservedState) {
         let now = self.now(state, who);
         let step = state.chiefs[who].machine.as_mut().expect("a coordinator").step(now, &world);
         self.judge_java_step(state, &step);
@@ -261,7 +261,7 @@ impl Scenario {
             Step::Broker { action, record_version } => chief.stage = Stage::Acts(action, record_version),
             // A running group never passes a gap that cannot be checked. The operator grants the right or skips the group.
             Step::Wait(obstacles)
-                if matches!(obstacles[..], [Obstacle::BacklogUnchecked { .. }, ..])
+                if matches!(obstacles[..], [Blocker::BacklogUnchecked { .. }, ..])
                     && !self.times_out
                     && !state.down =>
             {
@@ -285,12 +285,12 @@ impl Scenario {
             Step::Done(_) => **chief = Chief::default(),
             Step::Refused(obstacles) => {
                 **chief = Chief::default();
-                if let [Obstacle::Stopped(stopped)] = &obstacles[..]
+                if let [Blocker::Stopped(stopped)] = &obstacles[..]
                     && let Some(retry) = stopped.retry.clone()
                 {
                     chief.stage = Stage::Stopped(Box::new((retry, stopped.alternative.clone())));
                     state.judge_stop(stopped);
-                } else if let [Obstacle::CopyRefused { .. }] = &obstacles[..] {
+                } else if let [Blocker::CopyRefused { .. }] = &obstacles[..] {
                     state.judge_copy_refusal();
                 }
             }
@@ -321,38 +321,45 @@ impl Scenario {
         written
     }
 
-    fn answer(state: &State, fact: &Fact) -> Answer {
+    fn answer(state: &State, fact: &BrokerQuery) -> BrokerResponse {
         let at = index(fact.cluster());
         if state.down && at == A {
-            return Answer::Unreadable("nobody there".to_owned());
+            return BrokerResponse::Unreadable("nobody there".to_owned());
         }
         let broker = &state.brokers[at];
         match fact {
-            Fact::Identity { cluster } => Answer::Identity(cluster.to_string()),
-            Fact::Topic { .. } => {
-                Answer::Topic(Some(TopicFacts { partitions: broker.logs.len(), ..TopicFacts::default() }))
-            }
-            Fact::Access { .. } => Answer::Access(Access::Unchecked),
-            Fact::Ends { .. } => {
+            BrokerQuery::Identity { cluster } => BrokerResponse::Identity(cluster.to_string()),
+            BrokerQuery::Topic { .. } => BrokerResponse::Topic(Some(TopicFacts {
+                partitions: broker.logs.len(),
+                ..TopicFacts::default()
+            })),
+            BrokerQuery::Access { .. } => BrokerResponse::Access(Access::Unchecked),
+            BrokerQuery::Ends { .. } => {
                 let ends = |high: i64| PartitionEnds { start: 0, high, stable: high };
-                Answer::Ends(broker.ends().into_iter().map(ends).collect())
+                BrokerResponse::Ends(broker.ends().into_iter().map(ends).collect())
             }
-            Fact::Writes { .. } if state.outage.half_closed == Some(at) => Answer::Writes(Writes::Changing),
-            Fact::Writes { .. } => {
-                Answer::Writes(if broker.closed { Writes::Closed } else { Writes::Open { previous: None } })
+            BrokerQuery::Writes { .. } if state.outage.half_closed == Some(at) => {
+                BrokerResponse::Writes(Writes::Changing)
             }
-            Fact::Committed { .. } => {
+            BrokerQuery::Writes { .. } => BrokerResponse::Writes(if broker.closed {
+                Writes::Closed
+            } else {
+                Writes::Open { previous: None }
+            }),
+            BrokerQuery::Committed { .. } => {
                 let commit = |(offset, tag): (i64, Option<StartTag>)| Commit { offset, tag };
-                Answer::Committed(broker.commits.iter().map(|known| known.clone().map(commit)).collect())
+                BrokerResponse::Committed(
+                    broker.commits.iter().map(|known| known.clone().map(commit)).collect(),
+                )
             }
-            Fact::Members { .. } => {
+            BrokerQuery::Members { .. } => {
                 let members = state.members.iter().filter(|member| member.joined[at].is_some());
                 let java = members.clone().filter(|member| member.java);
                 let names = java.map(|_| "g--10.0.0.1--1 at /10.0.0.1".to_owned()).collect();
-                Answer::Members(Members { count: members.count(), names })
+                BrokerResponse::Members(Members { count: members.count(), names })
             }
-            Fact::Remainder { partition, from, to, .. } => {
-                Answer::Remainder(broker.remains(*partition, *from, *to))
+            BrokerQuery::Remainder { partition, from, to, .. } => {
+                BrokerResponse::Remainder(broker.remains(*partition, *from, *to))
             }
         }
     }
@@ -395,7 +402,7 @@ impl Scenario {
 impl State {
     /// Everything that the registry says, read at once: each write that follows from it takes effect only if the record
     /// is still the same then, so that reading it piece by piece shows nothing more.
-    fn world(&self) -> World {
+    fn world(&self) -> ObservedState {
         let data = |registered: &Option<_>, java: bool| -> Option<Client> {
             if java { Some(None) } else { registered.clone().map(Some) }
         };
@@ -406,7 +413,7 @@ impl State {
         let members = self.members.iter().enumerate().filter(|(_, member)| member.has_session());
         let members = members
             .filter_map(|(who, member)| Some((format!("m{who}"), data(&member.registered, member.java)?)));
-        World {
+        ObservedState {
             record: found(self.nodes[RECORD].as_ref(), self.record()),
             marks: found(self.nodes[MARKS].as_ref(), self.marks()),
             history: found(self.nodes[HISTORY].as_ref(), self.history()),
@@ -419,7 +426,7 @@ impl State {
                 .collect(),
             producers: producers.collect(),
             members: [(group_name(), members.collect())].into(),
-            ..World::default()
+            ..ObservedState::default()
         }
     }
 }

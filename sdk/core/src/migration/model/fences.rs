@@ -10,10 +10,10 @@ use super::{
     tests::{fails, holds},
 };
 use crate::{
+    metadata::ChangeId,
     migration::{
         ConfigFence, FenceKind, FenceResponse, FenceSupport, Fix, Mode, Phase, Record, Step, WriteOp,
     },
-    route::ChangeId,
 };
 
 const CLOSED_UNDER_JAVA: &str = "the source was closed before a registered Java producer had left";
@@ -41,7 +41,7 @@ impl Scenario {
         let (Some(FenceKind::Unfenced), Step::Commit(write)) = (self.fence, step) else { return };
         let is_last = write.ops.iter().any(|op| match op {
             WriteOp::Set { path, data, .. }
-                if *path == crate::path::migration(&super::state::topic_name()) =>
+                if *path == crate::metadata::path::migration(&super::state::topic_name()) =>
             {
                 matches!(Record::parse(path, data), Ok(Some(record)) if record.phase == Phase::Idle)
             }

@@ -57,8 +57,7 @@ impl Scenario {
         if self.budgets.rewrites > 0 && write.purpose.starts_with("abort") {
             state.blame(ABORTED);
         }
-        let sets_group =
-            |op: &WriteOp| matches!(op, WriteOp::Set { path, .. } if path.starts_with(crate::path::GROUPS));
+        let sets_group = |op: &WriteOp| matches!(op, WriteOp::Set { path, .. } if path.starts_with(crate::metadata::path::GROUPS));
         let is_switched_back =
             self.switch_back.is_some() && state.budgets.foreign == 0 && state.topic_on() == A;
         if is_switched_back && write.ops.iter().any(sets_group) {

@@ -26,7 +26,7 @@ fn is_step(before: &Phase, after: &Phase, mode: &Mode) -> bool {
 impl State {
     /// Judges a write that took effect.
     pub(super) fn judge_write(&mut self, before: &Self, write: &Write) {
-        let record_path = crate::path::migration(&super::state::topic_name());
+        let record_path = crate::metadata::path::migration(&super::state::topic_name());
         let states_record = write.ops.iter().any(|op| op.path() == record_path);
         let moves = before.topic_on() != self.topic_on() || before.group_on() != self.group_on();
         if moves && !states_record && !without(Fix::CheckedGroupMove) {

@@ -1,4 +1,4 @@
-//! Members of the group: each a [`MemberPart`] with a driver around it, or a Java client that only follows the group's
+//! Members of the group: each a [`ConsumerParticipant`] with a driver around it, or a Java client that only follows the group's
 //! node.
 
 use std::sync::Arc;
@@ -10,12 +10,9 @@ use super::{
     scenario::Scenario,
     state::{A, B, GAP, OLD, RecordRead, State, cluster, group_name, index},
 };
-use crate::{
-    migration::{
-        Fix, GroupView, MemberEffect, MemberPart, Membership, Phase, Record, StartRule, Versioned, Write,
-        without,
-    },
-    registration::RegistrationData,
+use crate::migration::{
+    ConsumerParticipant, Fix, GroupView, MemberEffect, Membership, Phase, Record, StartRule, Versioned,
+    Write, registration::RegistrationData, without,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -31,7 +28,7 @@ type Seen = [Option<i32>; 4];
 pub(super) struct Member {
     pub(super) java: bool,
     pub(super) status: Status,
-    part: MemberPart,
+    part: ConsumerParticipant,
     session: u64,
     pub(super) registered: Option<RegistrationData>,
     seen: Seen,
@@ -45,7 +42,7 @@ impl Member {
         Self {
             java,
             status: Status::Off,
-            part: MemberPart::new(group_name(), Membership::Shared),
+            part: ConsumerParticipant::new(group_name(), Membership::Shared),
             session: 0,
             registered: None,
             seen: [None; 4],

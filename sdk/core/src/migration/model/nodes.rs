@@ -9,9 +9,8 @@ use super::{
     state::{State, group_name, topic_name},
 };
 use crate::{
-    meta::{GroupMeta, MetaError, TopicMeta},
-    migration::{GroupPart, History, Marks, Record, Versioned},
-    path,
+    metadata::{GroupMeta, MetaError, TopicMeta, path},
+    migration::{CutoverOffsets, GroupRecord, History, Record, Versioned},
 };
 
 pub(super) const RECORD: usize = 0;
@@ -32,8 +31,8 @@ pub(super) struct Node {
 enum Content {
     Empty,
     Record(Arc<Versioned<Record>>),
-    Marks(Arc<Versioned<Marks>>),
-    Part(Arc<Versioned<GroupPart>>),
+    Marks(Arc<Versioned<CutoverOffsets>>),
+    Part(Arc<Versioned<GroupRecord>>),
     History(Arc<Versioned<History>>),
     Topic(Arc<Versioned<TopicMeta>>),
     Group(Arc<Versioned<GroupMeta>>),
@@ -47,8 +46,8 @@ impl Content {
         match node {
             _ if data.is_empty() => Self::Empty,
             RECORD => Self::Record(read(Record::parse("/", data), version)),
-            MARKS => Self::Marks(read(Marks::parse("/", data), version)),
-            PART => Self::Part(read(GroupPart::parse("/", data), version)),
+            MARKS => Self::Marks(read(CutoverOffsets::parse("/", data), version)),
+            PART => Self::Part(read(GroupRecord::parse("/", data), version)),
             HISTORY => Self::History(read(History::parse("/", data), version)),
             TOPIC => Self::Topic(read(TopicMeta::parse("/", data), version)),
             _ => Self::Group(read(GroupMeta::parse("/", data), version)),
@@ -84,8 +83,8 @@ macro_rules! reads {
 
 impl State {
     reads!(record, Record, RECORD, Content::Record);
-    reads!(marks, Marks, MARKS, Content::Marks);
-    reads!(part, GroupPart, PART, Content::Part);
+    reads!(marks, CutoverOffsets, MARKS, Content::Marks);
+    reads!(part, GroupRecord, PART, Content::Part);
     reads!(history, History, HISTORY, Content::History);
     reads!(topic_node, TopicMeta, TOPIC, Content::Topic);
     reads!(group_node, GroupMeta, GROUP, Content::Group);

@@ -1,4 +1,4 @@
-//! Producers: each a [`ProducerPart`] with a driver around it, or a Java client that only follows the topic's node.
+//! Producers: each a [`ProducerParticipant`] with a driver around it, or a Java client that only follows the topic's node.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,11 +7,9 @@ use super::{
     scenario::Scenario,
     state::{A, RecordRead, State, cluster, index, topic_name},
 };
-use crate::{
-    migration::{
-        Fix, Mode, Phase, ProducerEffect, ProducerPart, Record, Round, TopicView, Versioned, Write, without,
-    },
-    registration::RegistrationData,
+use crate::migration::{
+    Fix, Mode, Phase, ProducerEffect, ProducerParticipant, Record, Round, TopicView, Versioned, Write,
+    registration::RegistrationData, without,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -39,7 +37,7 @@ pub(super) struct Send {
 pub(super) struct Producer {
     pub(super) java: bool,
     pub(super) status: Status,
-    pub(super) part: ProducerPart,
+    pub(super) part: ProducerParticipant,
     session: u64,
     pub(super) registered: Option<RegistrationData>,
     /// The registration does not say yet what it has to.
@@ -64,7 +62,7 @@ impl Producer {
         Self {
             java,
             status: Status::Off,
-            part: ProducerPart::new(topic_name(), Duration::ZERO),
+            part: ProducerParticipant::new(topic_name(), Duration::ZERO),
             session: 0,
             registered: None,
             is_silent: false,

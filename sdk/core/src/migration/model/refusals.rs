@@ -7,7 +7,7 @@ use super::{
     state::{A, B, State, index},
 };
 use crate::migration::{
-    BrokerAction, Fact, Phase,
+    BrokerAction, BrokerQuery, Phase,
     coordinator::{Overrides, Stopped},
 };
 
@@ -34,13 +34,16 @@ pub(super) fn each_request() -> Vec<Requests> {
     sets.into_iter().flat_map(|set| [on(A, set), on(B, set)]).collect()
 }
 
-pub(super) fn query(fact: &Fact) -> Requests {
+pub(super) fn query(fact: &BrokerQuery) -> Requests {
     let kind = match fact {
-        Fact::Identity { .. } | Fact::Access { .. } | Fact::Topic { .. } | Fact::Writes { .. } => CONFIGS,
-        Fact::Ends { .. } => ENDS,
-        Fact::Committed { .. } => OFFSETS,
-        Fact::Members { .. } => MEMBERS,
-        Fact::Remainder { .. } => REMAINDER,
+        BrokerQuery::Identity { .. }
+        | BrokerQuery::Access { .. }
+        | BrokerQuery::Topic { .. }
+        | BrokerQuery::Writes { .. } => CONFIGS,
+        BrokerQuery::Ends { .. } => ENDS,
+        BrokerQuery::Committed { .. } => OFFSETS,
+        BrokerQuery::Members { .. } => MEMBERS,
+        BrokerQuery::Remainder { .. } => REMAINDER,
     };
     on(index(fact.cluster()), kind)
 }

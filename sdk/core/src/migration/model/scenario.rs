@@ -17,7 +17,7 @@ use super::{
     state::{A, B, Broker, Budgets, GAP, State, cluster, topic_name},
 };
 use crate::{
-    meta::{Format, GroupMeta, TopicMeta},
+    metadata::{Format, GroupMeta, TopicMeta},
     migration::{Fix, Mode, Phase, take_away},
 };
 
@@ -241,7 +241,7 @@ impl Scenario {
         let topic = TopicMeta::new("/", Format::Json, cluster(A)).encode();
         let mut group = GroupMeta::new("/", Format::Json, topic_name(), cluster(A));
         if self.latest {
-            group.consume_from = crate::route::ConsumeFrom::Latest;
+            group.consume_from = crate::metadata::ConsumeFrom::Latest;
         }
         let mut state = State {
             nodes: [const { None }; 6],

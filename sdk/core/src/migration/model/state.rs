@@ -10,9 +10,9 @@ use super::{
     shared::Shared,
 };
 use crate::{
+    consumer::commit_metadata::StartTag,
+    metadata::name::{ClusterName, GroupName, TopicName},
     migration::{PastOutcome, Phase, Record, Versioned, Write, WriteOp, Written},
-    name::{ClusterName, GroupName, TopicName},
-    progress::StartTag,
 };
 
 pub(super) const A: usize = 0;

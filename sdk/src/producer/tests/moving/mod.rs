@@ -10,15 +10,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use tokio::time::Instant;
-use zms_core::{
-    migration::{Ack, AckPhase, Phase, Record, Round},
-    registration::RegistrationData,
-};
+use zms_core::migration::{Ack, AckPhase, Phase, Record, Round, registration::RegistrationData};
 
 use super::*;
 use crate::{
-    engine::port::FailureKind,
-    engine::port::Outcome,
+    engine::{FailureKind, Outcome},
     producer::{SendOutcome, tests::fake::failure},
     registry::{MemoryRegistry, port::Registry},
     routing::{Router, RoutingConfig, TopicLease},

@@ -22,7 +22,8 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     Subscriber, Subscription, Zms,
-    registry::{ZooKeeper, ZooKeeperOptions, port::Registry},
+    registry::{ZooKeeper, ZooKeeperOptions},
+    spi::Registry,
 };
 
 use crate::migration_safety::route::{Background, Route, admin, client};

@@ -21,7 +21,10 @@ use zms_integration_tests::{
     services::{KafkaCluster, Shared},
     wait::{LIMIT, await_that},
 };
-use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions, port::Registry};
+use zms_sdk::{
+    registry::{ZooKeeper, ZooKeeperOptions},
+    spi::Registry,
+};
 
 use crate::operator::{Ended, Operator, end};
 

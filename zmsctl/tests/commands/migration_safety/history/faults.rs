@@ -10,20 +10,21 @@ use rustix::process::Signal;
 use zms_integration_tests::{services::require_services, wait::await_that};
 use zms_sdk::{
     ClusterName, TopicName,
-    moves::{MoveOptions, Moves, Settings},
-    registry::{ZooKeeper, ZooKeeperOptions, port::Registry},
+    migration::{MigrationOptions, Migrator, Settings},
+    registry::{ZooKeeper, ZooKeeperOptions},
+    spi::Registry,
 };
 
 use super::{COMPACT, FAST, Fixture, Record, admin, assert_fails_with, block_on, live::Service, producer};
 
 impl Fixture {
     /// Migrates through the SDK, which can skip the pause after the previous migration.
-    pub(super) fn migrate_at_once(&self, options: MoveOptions) {
+    pub(super) fn migrate_at_once(&self, options: MigrationOptions) {
         block_on(async {
             let registry = ZooKeeper::connect(ZooKeeperOptions::new(&self.operator.registry)).await.unwrap();
             let second = Duration::from_secs(1);
             let settings = Settings { rest: second, lag: second, linger: second, ..Settings::default() };
-            let run = Moves::with(Arc::new(registry), settings)
+            let run = Migrator::with(Arc::new(registry), settings)
                 .start(&TopicName::new(&self.topic).unwrap(), options);
             tokio::time::timeout(super::LIMIT, run.end())
                 .await
@@ -33,8 +34,8 @@ impl Fixture {
     }
 }
 
-pub(super) fn to(cluster: &str) -> MoveOptions {
-    MoveOptions::to(ClusterName::new(cluster).unwrap())
+pub(super) fn to(cluster: &str) -> MigrationOptions {
+    MigrationOptions::to(ClusterName::new(cluster).unwrap())
 }
 
 #[test]

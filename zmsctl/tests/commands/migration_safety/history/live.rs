@@ -226,9 +226,13 @@ fn groups_without_members_and_groups_bound_late_start_behind_the_copy() {
     drop(fixture.start_slow_copy(&[]));
     // As the ZMS console does: `zmsctl group add` refuses during a migration.
     super::block_on(async {
-        use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions, port::Registry};
+        use zms_sdk::{
+            registry::{ZooKeeper, ZooKeeperOptions},
+            spi::Registry,
+        };
         let registry = ZooKeeper::connect(ZooKeeperOptions::new(&operator.registry)).await.unwrap();
-        let [first, late] = groups.each_ref().map(|group| format!("{}/{group}", zms_core::path::GROUPS));
+        let [first, late] =
+            groups.each_ref().map(|group| format!("{}/{group}", zms_core::metadata::path::GROUPS));
         registry.create(&late, registry.read(&first).await.unwrap().unwrap().data).await.unwrap();
     });
     for group in &groups {

@@ -1,7 +1,10 @@
 //! The check `history`.
 
 use zms_integration_tests::services::{Shared, require_services, require_services_and_jdk};
-use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions, port::Registry};
+use zms_sdk::{
+    registry::{ZooKeeper, ZooKeeperOptions},
+    spi::Registry,
+};
 
 use super::{COMPACT, Fixture, assert_fails_with};
 use crate::operator::Operator;
@@ -41,7 +44,7 @@ fn clients_that_are_too_old_block_the_copy_by_name() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let registry =
         runtime.block_on(ZooKeeper::connect(ZooKeeperOptions::new(&fixture.operator.registry))).unwrap();
-    let member = format!("{}/old-sdk", zms_core::path::group(&group));
+    let member = format!("{}/old-sdk", zms_core::metadata::path::group(&group));
     runtime.block_on(registry.register(&member, r#"{"proto":1,"role":"member"}"#.into())).unwrap();
     runtime.block_on(registry.register(&format!("/zms/topic/{}/java", fixture.topic), "".into())).unwrap();
     let refused = fixture.copy(&["--legacy"]).end();

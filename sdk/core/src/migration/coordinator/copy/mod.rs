@@ -8,7 +8,7 @@ use std::{num::NonZeroU64, time::Duration};
 pub(super) use self::memory::CopyMemory;
 use self::memory::{Copier, distance};
 use super::{
-    Coordinator, Fact, Fix, Obstacle, Step, World,
+    Blocker, BrokerQuery, Coordinator, Fix, ObservedState, Step,
     memory::Memory,
     scene::{Decision, Scene, wait},
     without,
@@ -66,9 +66,9 @@ impl Coordinator {
     }
 }
 
-impl World {
+impl ObservedState {
     /// Returns the registered clients that prevent a history copy in `mode`.
-    pub fn too_old_to_copy(&self, mode: &Mode) -> Vec<Obstacle> {
+    pub fn too_old_to_copy(&self, mode: &Mode) -> Vec<Blocker> {
         let mut found = Vec::new();
         for group in self.groups.keys() {
             let old = self.parties_of(group).filter(|(_, data)| data.proto < COPY_PROTO);
@@ -77,12 +77,13 @@ impl World {
         // Strict mode stops these producers at the broker.
         if *mode != Mode::Strict {
             for (name, client) in &self.producers {
-                if !client.as_ref().is_some_and(crate::registration::RegistrationData::takes_part) {
+                if !client.as_ref().is_some_and(crate::migration::registration::RegistrationData::takes_part)
+                {
                     found.push(format!("producer {name}"));
                 }
             }
         }
-        found.into_iter().map(|client| Obstacle::TooOldToCopy { client }).collect()
+        found.into_iter().map(|client| Blocker::TooOldToCopy { client }).collect()
     }
 }
 
@@ -208,7 +209,7 @@ impl Scene<'_> {
     }
 
     /// Returns the next step of `prepare`, or its obstacles.
-    fn cutover_attempt(&self, memory: &mut Memory) -> Decision<Result<Step, Vec<Obstacle>>> {
+    fn cutover_attempt(&self, memory: &mut Memory) -> Decision<Result<Step, Vec<Blocker>>> {
         match self.require_no_open_transaction().and_then(|()| self.prepare(memory)) {
             Ok(Step::Wait(found)) | Err(Step::Wait(found)) => Ok(Err(found)),
             step => step.map(Ok),
@@ -223,7 +224,8 @@ impl Scene<'_> {
     /// Returns the offsets of this coordinator's copier once it is open and no other copier can write.
     fn own_copier(&self, memory: &mut Memory) -> Decision<CopyOffsets> {
         let copy = self.move_().history_copy().unwrap_or_default();
-        self.world.ask([self.from, self.to].map(|cluster| Fact::Ends { cluster: cluster.clone() }).into())?;
+        self.world
+            .ask([self.from, self.to].map(|cluster| BrokerQuery::Ends { cluster: cluster.clone() }).into())?;
         let source = self.world.ends(self.from)?;
         let (from_count, to_count) = (source.len(), self.world.ends(self.to)?.len());
         if !Self::owns_copy(copy, memory) {
@@ -242,7 +244,7 @@ impl Scene<'_> {
         };
         let obstacle = match &memory.copy.copier {
             Copier::Open(offsets) if is_within_source(&offsets.source) => return Ok(offsets.clone()),
-            Copier::Failed(error) => Obstacle::CopyInterrupted { reason: error.to_string() },
+            Copier::Failed(error) => Blocker::CopyInterrupted { reason: error.to_string() },
             _ => self.copy_progress(&self.copy_checkpoint()?)?,
         };
         memory.copy.order = Some(CopyOrder::Open);
@@ -275,16 +277,16 @@ impl Scene<'_> {
     /// Returns the source offsets that any copier has committed. They only indicate progress, so errors are ignored.
     fn copy_checkpoint(&self) -> Decision<Vec<i64>> {
         let group = HistoryCopy::group(self.topic);
-        self.world.ask(vec![Fact::Committed { cluster: self.to.clone(), group: group.clone() }])?;
+        self.world.ask(vec![BrokerQuery::Committed { cluster: self.to.clone(), group: group.clone() }])?;
         let commits = self.world.committed(self.to, &group).unwrap_or_default();
         Ok(commits.iter().map(|commit| commit.as_ref().map_or(0, |commit| commit.offset)).collect())
     }
 
-    fn copy_progress(&self, offsets: &[i64]) -> Decision<Obstacle> {
+    fn copy_progress(&self, offsets: &[i64]) -> Decision<Blocker> {
         let (starts, ends): (Vec<_>, Vec<_>) =
             self.world.ends(self.from)?.iter().map(|ends| (ends.start, ends.high)).unzip();
         let total = distance(&starts, &ends);
-        Ok(Obstacle::Copying { copied: distance(&starts, offsets).min(total), total })
+        Ok(Blocker::Copying { copied: distance(&starts, offsets).min(total), total })
     }
 
     fn unsuited_for_copy(&self) -> Decision<Option<String>> {
@@ -296,9 +298,10 @@ impl Scene<'_> {
             return Ok(Some("the target is closed for writes".to_owned()));
         }
         let groups = self.groups_without_part();
-        let facts =
-            groups.iter().map(|&group| Fact::Committed { cluster: self.to.clone(), group: group.clone() });
-        self.world.ask(facts.chain([Fact::Ends { cluster: self.to.clone() }]).collect())?;
+        let facts = groups
+            .iter()
+            .map(|&group| BrokerQuery::Committed { cluster: self.to.clone(), group: group.clone() });
+        self.world.ask(facts.chain([BrokerQuery::Ends { cluster: self.to.clone() }]).collect())?;
         for group in groups {
             for (commit, ends) in self.world.committed(self.to, group)?.iter().zip(self.world.ends(self.to)?)
             {
@@ -316,7 +319,7 @@ impl Scene<'_> {
         match self.move_().phase {
             Phase::Fence => Ok(self.end_round()),
             Phase::Cut => self.begin_rollback(Rollback::ToPrepare),
-            _ => Ok(Step::Refused(vec![Obstacle::CopyRefused { reason }])),
+            _ => Ok(Step::Refused(vec![Blocker::CopyRefused { reason }])),
         }
     }
 
@@ -324,7 +327,7 @@ impl Scene<'_> {
         if self.move_().phase == Phase::Cut {
             return self.begin_rollback(Rollback::ToPrepare);
         }
-        memory.conflict = Some(Obstacle::CopyInvalid { cluster: self.to.clone(), reason });
+        memory.conflict = Some(Blocker::CopyInvalid { cluster: self.to.clone(), reason });
         self.abort()
     }
 }

@@ -2,18 +2,18 @@
 
 use super::{
     super::{
-        Fix, Obstacle, Step,
+        Blocker, Fix, Step,
         memory::Memory,
         scene::{Decision, Scene, wait},
         without,
     },
     memory::Copier,
 };
-use crate::migration::{CopyOrder, GroupPart, HistoryCopy, Marks, Mode, Record, WriteOp};
+use crate::migration::{CopyOrder, CutoverOffsets, GroupRecord, HistoryCopy, Mode, Record, WriteOp};
 
 impl Scene<'_> {
     /// Returns the writes of `marks` and, after a history copy, of the start offsets.
-    pub(in super::super) fn put_cutover_offsets(&self, mut marks: Marks) -> Decision<Vec<WriteOp>> {
+    pub(in super::super) fn put_cutover_offsets(&self, mut marks: CutoverOffsets) -> Decision<Vec<WriteOp>> {
         if self.move_().is_copying() && !without(Fix::StartAfterCopy) {
             marks.base_start = self.world.ends(self.to)?.iter().map(|ends| ends.high).collect();
         }
@@ -38,7 +38,7 @@ impl Scene<'_> {
             if !self.has_parties(group.name) {
                 self.starts_committed(group, memory)?;
             } else if !self.has_starts(group)? {
-                return Err(wait(Obstacle::GroupAboutToMove {
+                return Err(wait(Blocker::GroupAboutToMove {
                     group: group.name.clone(),
                     cluster: self.to.clone(),
                 }));
@@ -56,7 +56,8 @@ impl Scene<'_> {
             memory.copy.order = Some(CopyOrder::Fence);
             return Ok(Step::Wait(Vec::new()));
         }
-        let marks = Marks { id: self.move_().id.clone(), ..self.marks().cloned().unwrap_or_default() };
+        let marks =
+            CutoverOffsets { id: self.move_().id.clone(), ..self.marks().cloned().unwrap_or_default() };
         let mode = if self.is_forced() { Mode::Forced } else { self.move_().mode.clone() };
         let record = Record { mode, ..self.move_().clone() }
             .with_history_copy(Some(HistoryCopy { is_abandoned: true, ..copy }));
@@ -67,7 +68,7 @@ impl Scene<'_> {
         let (mut writes, mut bytes) = (Vec::new(), 0);
         for group in self.movers().filter(|group| group.part.value.is_pending()) {
             let (id, start_at) = (self.move_().id.clone(), start_at.to_vec());
-            let part = GroupPart { id, start_at, ..group.part.value.clone() };
+            let part = GroupRecord { id, start_at, ..group.part.value.clone() };
             let write = self.put_part(group.name, &part);
             bytes += write.path().len() + part.encode().len();
             writes.push(write);

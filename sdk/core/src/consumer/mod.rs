@@ -1,0 +1,10 @@
+//! Offset tracking, backpressure and worker scheduling for consumers.
+
+pub mod assignor;
+pub mod backpressure;
+pub mod commit_metadata;
+pub mod gradient;
+pub mod rate;
+pub mod run_queue;
+pub mod start_offset;
+pub mod tracker;

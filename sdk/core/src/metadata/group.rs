@@ -1,0 +1,167 @@
+//! The node of a consumer group: `/zms/consumergroup/<group>`.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::{
+    Document, Format, GrayRelease, JavaFault, Key, MetaError, MetaWarning,
+    gate::{self, cluster_name},
+};
+use crate::metadata::{
+    ConsumeFrom,
+    name::{ClusterName, TopicName},
+};
+
+const CLUSTER: Key = Key { properties: "clusterName", json: &["cluster"] };
+const TYPE: Key = Key { properties: "type", json: &["type"] };
+const TOPIC: Key = Key { properties: "bindingTopic", json: &["topic"] };
+const BROADCAST: Key = Key { properties: "broadcast", json: &["broadcast"] };
+const CONSUME_FROM: Key = Key { properties: "consumeFrom", json: &["consumeFrom"] };
+const SUSPEND: Key = Key { properties: "suspend", json: &["suspend"] };
+pub(super) const CONSUMER: Key = Key { properties: "consumer.", json: &["consumer"] };
+
+pub(super) const KEYS: &[Key] =
+    &[CLUSTER, TOPIC, BROADCAST, CONSUME_FROM, SUSPEND, CONSUMER, gate::ADDRESSES, gate::CLUSTER];
+/// The keys that ZMS's console writes, with their defaults.
+const ZMS_KEYS: &[(Key, &str)] = &[
+    (CLUSTER, ""),
+    (TYPE, "consumergroup"),
+    (TOPIC, ""),
+    (BROADCAST, "false"),
+    (CONSUME_FROM, "earliest"),
+    (SUSPEND, "false"),
+    (gate::ADDRESSES, ""),
+    (gate::CLUSTER, ""),
+];
+
+/// The node of a consumer group. Change its fields and [`encode`](Self::encode) it: all else in the node stays.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct GroupMeta {
+    /// The cluster that the group reads from.
+    pub cluster: ClusterName,
+    /// The one topic that it is bound to. ZMS also allows a list of topics, which is refused here rather than half
+    /// read.
+    pub topic: TopicName,
+    /// Gray release.
+    pub gate: Option<GrayRelease>,
+    /// Every member gets every message.
+    pub broadcast: bool,
+    /// Where it begins without a committed position. Java services of ZMS know `earliest` and `latest` only.
+    pub consume_from: ConsumeFrom,
+    /// Nothing is handled.
+    pub suspend: bool,
+    /// Consumer overrides, text as found, not yet checked. In `.properties` text their keys begin with `consumer.`;
+    /// Java services pass over those.
+    pub consumer: BTreeMap<String, String>,
+    document: Document,
+}
+
+impl GroupMeta {
+    /// A group for a node to be created.
+    pub fn new(path: &str, format: Format, topic: TopicName, cluster: ClusterName) -> Self {
+        let mut document = Document::new(path, format);
+        document.complete_for_java(ZMS_KEYS);
+        document.set_text(&TOPIC, Some(topic.as_str()));
+        document.set_text(&CLUSTER, Some(cluster.as_str()));
+        document.set_text(&CONSUME_FROM, Some("earliest"));
+        Self {
+            cluster,
+            topic,
+            gate: None,
+            broadcast: false,
+            consume_from: ConsumeFrom::Earliest,
+            suspend: false,
+            consumer: BTreeMap::new(),
+            document,
+        }
+    }
+
+    /// Reads a node's data; `None` if it is empty: created and not yet filled.
+    ///
+    /// # Errors
+    /// [`MetaError`] with the path and field.
+    pub fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
+        Document::parse(path, data)?.map(Self::read).transpose()
+    }
+
+    /// The topics that a group's node names, one or a list as ZMS allows it, whatever is wrong with the rest of the node; `None`
+    /// when that cannot be told.
+    pub fn topics(path: &str, data: &[u8]) -> Option<Vec<String>> {
+        let document = Document::parse(path, data).ok()??;
+        let topics = document.text(&TOPIC).ok()??;
+        Some(topics.split(',').map(|topic| topic.trim().to_owned()).collect())
+    }
+
+    fn read(document: Document) -> Result<Self, MetaError> {
+        document.check_schema()?;
+        let topic =
+            document.parsed(&TOPIC, "the name of one topic, not a list", |text| TopicName::new(text).ok())?;
+        let cluster = cluster_name(&document, &CLUSTER)?;
+        let consume_from = document.parsed(&CONSUME_FROM, ConsumeFrom::ACCEPTED, |text| text.parse().ok())?;
+        Ok(Self {
+            cluster: cluster.ok_or_else(|| document.missing(&CLUSTER, "the name of the group's cluster"))?,
+            topic: topic.ok_or_else(|| document.missing(&TOPIC, "the name of the group's topic"))?,
+            gate: GrayRelease::read(&document)?,
+            broadcast: document.flag(&BROADCAST)?,
+            consume_from: consume_from.unwrap_or_default(),
+            suspend: document.flag(&SUSPEND)?,
+            consumer: document.table(&CONSUMER)?,
+            document,
+        })
+    }
+
+    /// The data to write: in the format of the node, with every field that is not known here.
+    pub fn encode(&self) -> Bytes {
+        self.written_to(self.document.clone()).encode()
+    }
+
+    /// Returns the entry in `format`, including unknown fields. `.properties` text gets every key that ZMS writes.
+    ///
+    /// # Errors
+    /// [`MetaError::Invalid`] if an unknown field has a name that `format` interprets.
+    pub fn converted(&self, format: Format) -> Result<Self, MetaError> {
+        let mut document = self.document.converted(format, KEYS)?;
+        gate::copy(&self.document, &mut document)?;
+        let mut document = self.written_to(document);
+        document.complete_for_java(ZMS_KEYS);
+        Self::read(document)
+    }
+
+    /// Returns the reason why ZMS's Java client cannot use this entry, if there is one.
+    pub fn java_fault(&self) -> Option<JavaFault> {
+        self.written_to(self.document.clone()).java_fault(&[CLUSTER, TOPIC, gate::CLUSTER])
+    }
+
+    fn written_to(&self, mut document: Document) -> Document {
+        document.set_text(&CLUSTER, Some(self.cluster.as_str()));
+        document.set_text(&TOPIC, Some(self.topic.as_str()));
+        GrayRelease::write(self.gate.as_ref(), &mut document);
+        document.set_flag(&BROADCAST, self.broadcast);
+        document.set_flag(&SUSPEND, self.suspend);
+        let found: Option<ConsumeFrom> =
+            document.parsed(&CONSUME_FROM, "", |text| text.parse().ok()).ok().flatten();
+        if found.unwrap_or_default() != self.consume_from {
+            document.set_text(&CONSUME_FROM, Some(&self.consume_from.to_string()));
+        }
+        document.set_table(&CONSUMER, &self.consumer);
+        document
+    }
+
+    /// Returns `true` if the entry has the value `null`, or lacks a key for which ZMS's console would write it.
+    /// Clients of version 0.1.0 reject that value.
+    pub fn has_null_values(&self) -> bool {
+        let is_null = |key| self.document.java_value(key).is_none_or(|value| value == "null");
+        self.format() == Format::Properties && [BROADCAST, CONSUME_FROM, SUSPEND].iter().any(is_null)
+    }
+
+    /// Returns likely mistakes in the node as it was read.
+    pub fn warnings(&self) -> Vec<MetaWarning> {
+        self.document.warnings(KEYS)
+    }
+
+    /// The node's format.
+    pub fn format(&self) -> Format {
+        self.document.format()
+    }
+}

@@ -1,0 +1,4 @@
+//! Routes of topics and groups, and their resolution from registry entries.
+
+pub mod resolve;
+pub mod route;

@@ -1,0 +1,112 @@
+//! A handle's settings from a file and the environment.
+
+use std::{ffi::OsString, net::IpAddr, path::Path, time::Duration};
+
+use zms_core::metadata::input;
+
+use super::{ZmsBuilder, builder::STATISTICS_INTERVAL};
+use crate::{
+    config::{ConfigError, Key, Sheet, user_file},
+    consumer::Configured,
+    engine::Engine,
+    kafka::KafkaEngine,
+    producer, registry,
+};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// Those that stand before the first section. The setters of [`ZmsBuilder`] document them.
+const KEYS: &[Key<ZmsBuilder>] = &[
+    Key::text("instance", "a name", |builder, name| (!name.is_empty()).then(|| builder.instance(name))),
+    Key::text("addresses", "IP addresses", |builder: ZmsBuilder, list| {
+        let parts = list.split([',', ' ']).filter(|part| !part.is_empty());
+        let addresses: Vec<IpAddr> = parts.map(str::parse).collect::<Result<_, _>>().ok()?;
+        (!addresses.is_empty()).then(|| builder.addresses(addresses.iter().map(IpAddr::to_string)))
+    })
+    .variable_named("ZMS_IP"),
+    Key::time("resolve_timeout", (Duration::ZERO, HOUR), ZmsBuilder::resolve_timeout),
+    Key::time("offline_grace", (Duration::ZERO, HOUR), ZmsBuilder::offline_grace),
+    Key::time("reread_every", (Duration::from_millis(100), HOUR), ZmsBuilder::reread_every),
+    Key::text("statistics", "on, off, or a duration from 1s to 1h", |builder: ZmsBuilder, text| {
+        let every = match input::flag(text) {
+            Some(false) => return Some(builder.without_statistics()),
+            Some(true) => STATISTICS_INTERVAL,
+            None => input::duration(text).or_else(|| input::count(text).map(Duration::from_millis))?,
+        };
+        (Duration::from_secs(1)..=HOUR).contains(&every).then(|| builder.statistics_every(every))
+    }),
+    Key::text("state_dir", "a directory; only a leading ~/ or $HOME/ is expanded", |mut builder, text| {
+        let directory = user_file::expand_home(Path::new(text.trim())).ok()?;
+        if matches!(directory.as_os_str().as_encoded_bytes(), [] | [b'~' | b'$', ..]) {
+            return None;
+        }
+        builder.state_directory = Some(directory);
+        Some(builder)
+    }),
+];
+
+impl ZmsBuilder {
+    pub(super) fn new() -> Self {
+        let mut builder = Self::bare();
+        builder.refused = builder.fill(Sheet::new(&variable)).err();
+        builder
+    }
+
+    /// Begins with the settings of a TOML file, and those of the environment over them. `examples/zms.toml` has all there
+    /// are. Reads the file, which blocks; [`Zms::from_config`](crate::Zms::from_config) does so elsewhere.
+    ///
+    /// ```no_run
+    /// # async fn connect() -> Result<(), zms_sdk::ConnectError> {
+    /// let zms = zms_sdk::ZmsBuilder::from_config("/etc/billing/zms.toml")?
+    ///     .instance("billing-service")
+    ///     .connect()
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ConfigError`] with each wrong value, its place and what is accepted; settings that there are not are errors too.
+    pub fn from_config(path: impl AsRef<Path>) -> Result<Self, ConfigError> {
+        let mut builder = Self::bare();
+        builder.fill(Sheet::read(path.as_ref(), &variable))?;
+        Ok(builder)
+    }
+
+    fn fill(&mut self, mut sheet: Sheet<'_>) -> Result<(), ConfigError> {
+        let engine = KafkaEngine::new();
+        sheet.fill(&[], KEYS, self);
+        sheet.fill(&["zookeeper"], registry::ZOOKEEPER_KEYS, &mut self.zookeeper);
+        if let Some(fault) = self.zookeeper.credentials_fault() {
+            sheet.unfit(&["zookeeper"], fault);
+        }
+        sheet.fill(&["producer"], producer::KEYS, &mut self.producer);
+        for (name, value) in
+            sheet.properties(&["producer"], |name, value| engine.missing_feature(name, value))
+        {
+            self.producer = std::mem::take(&mut self.producer).property(&name, &value);
+        }
+        let checked = self.producer.clone().build().and_then(|config| config.check_with(&engine));
+        if let Err(error) = checked {
+            sheet.unfit(&["producer"], error.to_string());
+        }
+        self.consumers = Configured::read(&mut sheet, &engine);
+        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        for (variable, near) in sheet.misspelt(names) {
+            tracing::warn!(
+                variable,
+                "no setting is read from this variable of the environment; did you mean {near}?"
+            );
+        }
+        sheet.finish()
+    }
+}
+
+fn variable(name: &str) -> Option<OsString> {
+    std::env::var_os(name)
+}
+
+#[cfg(test)]
+mod compatibility;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,235 @@
+//! What moving a topic asks of a cluster, beside what services ask. A port; the Kafka adapter is in [`crate::kafka`].
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+    time::Duration,
+};
+
+use zms_core::{
+    metadata::{
+        ClusterSpec,
+        name::{GroupName, TopicName},
+    },
+    migration::{BrokerAction, BrokerQuery, BrokerResponse, FenceQuery, FenceSupport, WriteFence, Writes},
+};
+
+pub use super::copy::{CopyError, CopyOffsets, HistoryCopier};
+use super::{ClusterAdmin, EngineError, NewTopic, OpenError};
+
+/// The configuration of a topic on one cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct TopicConfig {
+    /// The smallest number of replicas of any partition. A reassignment temporarily adds replicas to some.
+    pub replication: i32,
+    /// The effective settings, by Kafka's names.
+    pub settings: BTreeMap<String, String>,
+    /// The names of those that are set on the topic rather than inherited from the brokers.
+    pub overrides: BTreeSet<String>,
+}
+
+/// The ranges of Kafka versions that differ in how a topic can be fenced. The minimum describes a cluster of mixed brokers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum BrokerVersion {
+    /// Has no `IncrementalAlterConfigs`.
+    Before2_3,
+    /// Followers apply `max.message.bytes`, so a low limit stops replication.
+    Before2_6,
+    /// Could not be determined.
+    Unknown,
+    /// Supports the config fence.
+    From2_6,
+}
+
+impl fmt::Display for BrokerVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Before2_3 => "Kafka 2.2 or older",
+            Self::Before2_6 => "Kafka 2.3 to 2.5",
+            Self::Unknown => "an unknown version",
+            Self::From2_6 => "Kafka 2.6 or later",
+        })
+    }
+}
+
+/// Opens clusters for those who move topics.
+pub trait MigrationEngine: Send + Sync + fmt::Debug + 'static {
+    /// Opens a cluster. Does not wait for it to be reachable.
+    ///
+    /// # Errors
+    /// [`OpenError`] when the configuration is refused.
+    fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MigrationClient>, OpenError>;
+
+    /// Creates a copier for a topic, without waiting for the clusters; `None` if the engine does not offer this.
+    ///
+    /// # Errors
+    /// [`OpenError`] when the configuration is refused.
+    fn history_copier(
+        &self,
+        _topic: &TopicName,
+        _source: &ClusterSpec,
+        _target: &ClusterSpec,
+    ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
+        Ok(None)
+    }
+}
+
+/// A cluster as whoever moves a topic sees it. All calls block, up to about their limit.
+pub trait MigrationClient: Send + Sync + fmt::Debug {
+    /// Returns the queries of the preflight checks. Without them, those checks report that their facts are unknown.
+    #[doc(hidden)]
+    fn inspector(&self) -> Option<&dyn super::inspect::Inspector> {
+        None
+    }
+
+    /// Joins an empty group and stays until another member joins; `None` if the engine does not offer this.
+    #[doc(hidden)]
+    fn join_standby(
+        &self,
+        _topic: &TopicName,
+        _group: &GroupName,
+        _timeout: Duration,
+    ) -> Result<Option<Box<dyn super::standby::StandbyMember>>, EngineError> {
+        Ok(None)
+    }
+
+    /// Asks the brokers about a topic.
+    ///
+    /// # Errors
+    /// [`EngineError`] when not everybody who has to answer does.
+    fn answer(
+        &self,
+        topic: &TopicName,
+        fact: &BrokerQuery,
+        limit: Duration,
+    ) -> Result<BrokerResponse, EngineError>;
+
+    /// Returns the cluster's admin client, if the engine has one that reports group members. Without it, the consumers
+    /// of a migrated topic are not verified.
+    fn admin(&self) -> Option<&dyn ClusterAdmin> {
+        None
+    }
+
+    /// Reads a topic's replication factor and settings; `None` if the engine does not offer this.
+    ///
+    /// # Errors
+    /// [`EngineError`] when the topic does not exist or cannot be described.
+    fn topic_config(
+        &self,
+        _topic: &TopicName,
+        _timeout: Duration,
+    ) -> Result<Option<TopicConfig>, EngineError> {
+        Ok(None)
+    }
+
+    /// Counts the live brokers; `None` if the engine does not offer this.
+    ///
+    /// # Errors
+    /// [`EngineError`] when no broker responds.
+    fn broker_count(&self, _timeout: Duration) -> Result<Option<usize>, EngineError> {
+        Ok(None)
+    }
+
+    /// Creates a topic unless it exists, or only validates the request; `None` if the engine does not offer this.
+    ///
+    /// # Errors
+    /// [`EngineError`], of kind `Rejected` when the cluster does not accept the topic's settings.
+    fn create_topic(
+        &self,
+        _topic: &NewTopic,
+        _validate_only: bool,
+        _timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    /// Returns the version of the oldest live broker, or `None` if the engine has no such versions.
+    ///
+    /// # Errors
+    /// [`EngineError`] when the brokers do not respond.
+    fn broker_version(
+        &self,
+        _topic: &TopicName,
+        _timeout: Duration,
+    ) -> Result<Option<BrokerVersion>, EngineError> {
+        Ok(None)
+    }
+
+    /// Returns the write fences that the cluster permits, without changing anything.
+    ///
+    /// With `None`, topics are closed by [`BrokerAction::Close`], and only `max.message.bytes` is saved. An engine that
+    /// implements or forwards this method must do so for the other fence methods too.
+    ///
+    /// # Errors
+    /// [`EngineError`] when the brokers do not respond.
+    fn fence_support(
+        &self,
+        _topic: &TopicName,
+        _query: &FenceQuery,
+        _timeout: Duration,
+    ) -> Result<Option<FenceSupport>, EngineError> {
+        Ok(None)
+    }
+
+    /// Returns whether the leaders enforce `fence`.
+    ///
+    /// # Errors
+    /// [`EngineError`] when a leader does not respond.
+    fn fence_state(
+        &self,
+        _topic: &TopicName,
+        _fence: &WriteFence,
+        _timeout: Duration,
+    ) -> Result<Option<Writes>, EngineError> {
+        Ok(None)
+    }
+
+    /// Sets `fence`, and waits until every leader enforces it. Idempotent.
+    ///
+    /// # Errors
+    /// [`EngineError`] when that fails, which may leave part of the fence in place.
+    fn set_fence(
+        &self,
+        _topic: &TopicName,
+        _fence: &WriteFence,
+        _timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    /// Removes `fence`, and waits until no leader enforces it. Idempotent.
+    ///
+    /// # Errors
+    /// [`EngineError`] when that fails, which may leave part of the fence in place.
+    fn remove_fence(
+        &self,
+        _topic: &TopicName,
+        _fence: &WriteFence,
+        _timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    /// Checks that the brokers would permit the removal of `fence`.
+    ///
+    /// # Errors
+    /// [`EngineError`] when they would not.
+    fn validate_fence_removal(
+        &self,
+        _topic: &TopicName,
+        _fence: &WriteFence,
+        _timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    /// Has the brokers do something with a topic.
+    ///
+    /// # Errors
+    /// [`EngineError`] when it was not done, or nobody knows whether it was.
+    fn carry_out(&self, topic: &TopicName, action: &BrokerAction, limit: Duration)
+    -> Result<(), EngineError>;
+}

@@ -1,0 +1,156 @@
+//! Who is in a group, asked by any client: it need not be the group's own.
+
+use std::{
+    ffi::{CStr, CString, c_char},
+    slice,
+    time::Duration,
+};
+
+use rdkafka::client::{Client, ClientContext};
+
+use super::{
+    ErrorCode,
+    list::elements,
+    request::{Options, Queue},
+    sys,
+};
+use crate::engine::{GroupDescription, GroupMember};
+
+/// The live members of a group of either protocol, with their partitions of `topic`. A missing group has none.
+pub(in crate::kafka) fn describe_group<C: ClientContext>(
+    client: &Client<C>,
+    group: &str,
+    topic: Option<&str>,
+    limit: Duration,
+) -> Result<Vec<GroupMember>, ErrorCode> {
+    // SAFETY: the description is alive during the closure.
+    with_description(client, group, limit, |group| unsafe { members(group, topic) })
+}
+
+/// The assignor and the members of a group. A missing group has neither.
+pub(in crate::kafka) fn describe_protocol<C: ClientContext>(
+    client: &Client<C>,
+    group: &str,
+    timeout: Duration,
+) -> Result<GroupDescription, ErrorCode> {
+    use sys::rd_kafka_consumer_group_type_t::RD_KAFKA_CONSUMER_GROUP_TYPE_CONSUMER as BROKER_ASSIGNS;
+    with_description(client, group, timeout, |group| {
+        // SAFETY: the description is alive during the closure. librdkafka sets the type itself.
+        let is_classic = unsafe { sys::rd_kafka_ConsumerGroupDescription_type(group) } != BROKER_ASSIGNS;
+        // SAFETY: the description is alive during the closure.
+        let (assignor, members) = unsafe {
+            (text(sys::rd_kafka_ConsumerGroupDescription_partition_assignor(group)), members(group, None))
+        };
+        let mut description = GroupDescription::default();
+        description.assignor = Some(assignor).filter(|name| is_classic && !name.is_empty());
+        description.client_ids = members.into_iter().map(|member| member.client_id).collect();
+        description
+    })
+}
+
+/// Passes a group's description to `read`. Returns the default value for a missing group.
+pub(super) fn with_description<C: ClientContext, T: Default>(
+    client: &Client<C>,
+    group: &str,
+    limit: Duration,
+    read: impl FnOnce(*const sys::rd_kafka_ConsumerGroupDescription_t) -> T,
+) -> Result<T, ErrorCode> {
+    let group = CString::new(group).map_err(|_| ErrorCode::INVALID_GROUP_ID)?;
+    let queue = Queue::new(client);
+    let request = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECONSUMERGROUPS;
+    let options = Options::for_coordinator(client, request);
+    let mut groups = [group.as_ptr()];
+    // SAFETY: everything is alive through the call, which copies what it is given.
+    unsafe {
+        sys::rd_kafka_DescribeConsumerGroups(client.native_ptr(), groups.as_mut_ptr(), 1, options.0, queue.0);
+    }
+    let event = queue.coordinator_response(limit)?;
+    // SAFETY: the result and all that it leads to live with the event; each is null when there is none.
+    unsafe {
+        let result = sys::rd_kafka_event_DescribeConsumerGroups_result(event.0);
+        let group = first(result.is_null(), |count| {
+            sys::rd_kafka_DescribeConsumerGroups_result_groups(result, count)
+        })?;
+        match error(sys::rd_kafka_ConsumerGroupDescription_error(group)) {
+            Err(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(T::default()),
+            Err(code) => Err(code),
+            Ok(()) => Ok(read(group)),
+        }
+    }
+}
+
+/// Whether a group's coordinator knows this client as a member, and the client knows that. Always, with the group protocol
+/// `consumer`.
+pub(in crate::kafka) fn is_member<C: ClientContext>(client: &Client<C>) -> bool {
+    // SAFETY: the client is alive. The text is ours until it is given back, and null when there is no group.
+    unsafe {
+        let id = sys::rd_kafka_memberid(client.native_ptr());
+        let has_one = !id.is_null() && *id != 0;
+        sys::rd_kafka_mem_free(client.native_ptr(), id.cast());
+        has_one
+    }
+}
+
+/// # Safety
+/// `group` must be live.
+unsafe fn members(
+    group: *const sys::rd_kafka_ConsumerGroupDescription_t,
+    topic: Option<&str>,
+) -> Vec<GroupMember> {
+    // SAFETY: the group is live, and so are its members with their texts and assignments.
+    unsafe {
+        let member = |index| {
+            let member = sys::rd_kafka_ConsumerGroupDescription_member(group, index);
+            let assigned =
+                sys::rd_kafka_MemberAssignment_partitions(sys::rd_kafka_MemberDescription_assignment(member));
+            let of_topic = elements(assigned).filter(|it| Some(text((**it).topic).as_str()) == topic);
+            GroupMember {
+                id: text(sys::rd_kafka_MemberDescription_consumer_id(member)),
+                client_id: text(sys::rd_kafka_MemberDescription_client_id(member)),
+                host: text(sys::rd_kafka_MemberDescription_host(member)),
+                partitions: of_topic.map(|it| (*it).partition).collect(),
+            }
+        };
+        (0..sys::rd_kafka_ConsumerGroupDescription_member_count(group)).map(member).collect()
+    }
+}
+
+/// The result for the one group, topic or resource in a request.
+///
+/// # Safety
+/// `groups` must answer null or an array of as many as it says.
+pub(super) unsafe fn first<T>(
+    is_missing: bool,
+    groups: impl FnOnce(*mut usize) -> *mut *const T,
+) -> Result<*const T, ErrorCode> {
+    if is_missing {
+        return Err(ErrorCode::FAIL);
+    }
+    let mut count = 0;
+    let groups = groups(&raw mut count);
+    if groups.is_null() {
+        return Err(ErrorCode::FAIL);
+    }
+    // SAFETY: by contract.
+    unsafe { slice::from_raw_parts(groups, count) }.first().copied().ok_or(ErrorCode::FAIL)
+}
+
+/// # Safety
+/// `error` must be null or live.
+pub(super) unsafe fn error(error: *const sys::rd_kafka_error_t) -> Result<(), ErrorCode> {
+    if error.is_null() {
+        return Ok(());
+    }
+    // SAFETY: it is live.
+    super::request::succeeded(unsafe { sys::rd_kafka_error_code(error) })
+}
+
+/// # Safety
+/// `text` must be null or a live C string.
+pub(super) unsafe fn text(text: *const c_char) -> String {
+    if text.is_null() {
+        return String::new();
+    }
+    // SAFETY: it is live.
+    unsafe { CStr::from_ptr(text) }.to_string_lossy().into_owned()
+}

@@ -1,0 +1,127 @@
+//! Lists a cluster's groups, with their members and offsets on every topic.
+
+use std::{collections::BTreeSet, ptr, slice, time::Duration};
+
+use rdkafka::client::{Client, ClientContext};
+use zms_core::consumer::commit_metadata::CommitMetadata;
+
+use super::{
+    ErrorCode,
+    groups::{error, text, with_description},
+    list::{elements, entry},
+    positions::with_offsets,
+    request::{ANSWER_GRACE, Options, Queue, succeeded},
+    sys,
+};
+use crate::engine::inspect::{BrokerGroup, BrokerMember, Committer, GroupOffset};
+
+/// Lists the consumer groups that this client may describe. Fails unless every broker responds.
+pub(in crate::kafka) fn group_names<C: ClientContext>(
+    client: &Client<C>,
+    timeout: Duration,
+) -> Result<BTreeSet<String>, ErrorCode> {
+    let queue = Queue::new(client);
+    let options =
+        Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_LISTCONSUMERGROUPS, timeout);
+    // SAFETY: all arguments are alive, and the call copies the options.
+    unsafe { sys::rd_kafka_ListConsumerGroups(client.native_ptr(), options.0, queue.0) };
+    let event = queue.answer(timeout.saturating_add(ANSWER_GRACE))?;
+    // SAFETY: the result and its arrays live as long as the event.
+    unsafe {
+        let result = sys::rd_kafka_event_ListConsumerGroups_result(event.0);
+        if result.is_null() {
+            return Err(ErrorCode::FAIL);
+        }
+        for failure in
+            array(|count| sys::rd_kafka_ListConsumerGroups_result_errors(result, count).cast_const())
+        {
+            error(failure)?;
+        }
+        let groups = array(|count| sys::rd_kafka_ListConsumerGroups_result_valid(result, count).cast_const());
+        Ok(groups.into_iter().map(|group| text(sys::rd_kafka_ConsumerGroupListing_group_id(group))).collect())
+    }
+}
+
+/// Describes a group and fetches all of its offsets.
+pub(in crate::kafka) fn inspect_group<C: ClientContext>(
+    client: &Client<C>,
+    name: &str,
+    timeout: Duration,
+) -> Result<BrokerGroup, ErrorCode> {
+    // SAFETY: the description is alive during the closure.
+    let mut group = with_description(client, name, timeout, |group| unsafe { described(group) })?;
+    // SAFETY: a null list requests every partition. The response's list is alive during the closure.
+    unsafe { with_offsets(client, name, ptr::null(), timeout, |list| add_offsets(&mut group, list)) }??;
+    Ok(group)
+}
+
+/// # Safety
+/// `group` must be live.
+unsafe fn described(group: *const sys::rd_kafka_ConsumerGroupDescription_t) -> BrokerGroup {
+    use sys::rd_kafka_consumer_group_state_t::RD_KAFKA_CONSUMER_GROUP_STATE_STABLE as STABLE;
+    // SAFETY: the members and their assignments live as long as the group. librdkafka maps the state to its own enum.
+    unsafe {
+        let member = |index| {
+            let member = sys::rd_kafka_ConsumerGroupDescription_member(group, index);
+            let mut found = BrokerMember {
+                client_id: text(sys::rd_kafka_MemberDescription_client_id(member)),
+                host: text(sys::rd_kafka_MemberDescription_host(member)),
+                ..BrokerMember::default()
+            };
+            let assignment = sys::rd_kafka_MemberDescription_assignment(member);
+            for element in elements(sys::rd_kafka_MemberAssignment_partitions(assignment)) {
+                found.assignment.entry(text((*element).topic)).or_default().push((*element).partition);
+            }
+            found
+        };
+        let count = sys::rd_kafka_ConsumerGroupDescription_member_count(group);
+        BrokerGroup {
+            members: (0..count).map(member).collect(),
+            is_simple: sys::rd_kafka_ConsumerGroupDescription_is_simple_consumer_group(group) != 0,
+            is_rebalancing: count > 0 && sys::rd_kafka_ConsumerGroupDescription_state(group) != STABLE,
+            ..BrokerGroup::default()
+        }
+    }
+}
+
+/// # Safety
+/// `list` must be null or live.
+unsafe fn add_offsets(
+    group: &mut BrokerGroup,
+    list: *const sys::rd_kafka_topic_partition_list_t,
+) -> Result<(), ErrorCode> {
+    // SAFETY: null or live by contract.
+    for element in unsafe { elements(list) } {
+        // SAFETY: the element belongs to the list.
+        let (topic, commit, epoch) = unsafe {
+            (text((*element).topic), entry(element), sys::rd_kafka_topic_partition_get_leader_epoch(element))
+        };
+        succeeded(commit.error)?;
+        let committer = if CommitMetadata::decode(commit.offset, &commit.metadata).is_some() {
+            Committer::Sdk
+        } else if epoch >= 0 || !commit.metadata.is_empty() {
+            Committer::Other
+        } else {
+            Committer::Unknown
+        };
+        if commit.offset >= 0 {
+            let offsets = group.offsets.entry(topic).or_default();
+            offsets.insert(commit.partition, GroupOffset { offset: commit.offset, committer });
+        }
+    }
+    Ok(())
+}
+
+/// Copies an array that librdkafka returns with its length.
+///
+/// # Safety
+/// `get` must return null, or an array of the length that it stores.
+pub(super) unsafe fn array<T: Copy>(get: impl FnOnce(*mut usize) -> *const T) -> Vec<T> {
+    let mut count = 0;
+    let start = get(&raw mut count);
+    if start.is_null() || count == 0 {
+        return Vec::new();
+    }
+    // SAFETY: by contract.
+    unsafe { slice::from_raw_parts(start, count) }.to_vec()
+}

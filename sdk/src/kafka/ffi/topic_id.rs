@@ -1,0 +1,106 @@
+//! Looks up a topic's id, and the client's rights on it.
+
+use std::{ffi::CString, time::Duration};
+
+use rdkafka::client::{Client, ClientContext};
+use zms_core::consumer::commit_metadata::TopicId;
+
+use super::{
+    ErrorCode,
+    event::Event,
+    groups::{error, first},
+    inventory::array,
+    metadata::topic_overview,
+    request::{ANSWER_GRACE, Options, Queue},
+    sys,
+};
+
+/// A `DescribeTopics` request in flight. Must be dropped before its client.
+pub(in crate::kafka) struct TopicIdRequest(Queue);
+
+impl TopicIdRequest {
+    /// Sends the request to `broker`, or to the controller if that is `None`.
+    pub(in crate::kafka) fn send<C: ClientContext>(
+        client: &Client<C>,
+        topic: &str,
+        broker: Option<i32>,
+        timeout: Duration,
+    ) -> Result<Self, ErrorCode> {
+        describe(client, topic, &options(client, broker, timeout)?).map(Self)
+    }
+
+    /// Waits up to `timeout` for the response. A broker without topic ids responds with `Ok(None)`.
+    pub(in crate::kafka) fn response(&self, timeout: Duration) -> Option<Result<Option<TopicId>, ErrorCode>> {
+        Some(self.0.event(timeout)?.checked().and_then(|event| topic_id(&event)))
+    }
+}
+
+/// Returns whether the client has Write on a topic, or `None` if the brokers do not report it, as before Kafka 2.3.
+pub(in crate::kafka) fn may_write<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    timeout: Duration,
+) -> Result<Option<bool>, ErrorCode> {
+    use sys::rd_kafka_AclOperation_t::RD_KAFKA_ACL_OPERATION_WRITE as WRITE;
+    let broker = topic_overview(client, topic, timeout)?.brokers.first().copied();
+    let options = options(client, broker, timeout)?;
+    options.with_rights();
+    let queue = describe(client, topic, &options)?;
+    let event = queue.answer(timeout.saturating_add(ANSWER_GRACE))?;
+    let topic = description(&event)?;
+    // SAFETY: the array lives as long as the event, and librdkafka fills it only with operations that it knows.
+    let allowed =
+        unsafe { array(|count| sys::rd_kafka_TopicDescription_authorized_operations(topic, count)) };
+    // A real report includes at least Describe, which this request needed.
+    Ok((!allowed.is_empty()).then(|| allowed.contains(&WRITE)))
+}
+
+fn options<C: ClientContext>(
+    client: &Client<C>,
+    broker: Option<i32>,
+    timeout: Duration,
+) -> Result<Options, ErrorCode> {
+    let options = Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS, timeout);
+    if let Some(broker) = broker {
+        options.set_broker(broker)?;
+    }
+    Ok(options)
+}
+
+fn describe<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    options: &Options,
+) -> Result<Queue, ErrorCode> {
+    let topic = CString::new(topic).map_err(|_| ErrorCode::INVALID_TOPIC)?;
+    let queue = Queue::new(client);
+    let mut names = [topic.as_ptr()];
+    // SAFETY: all arguments outlive the calls, which copy them. The collection is destroyed once.
+    unsafe {
+        let topics = sys::rd_kafka_TopicCollection_of_topic_names(names.as_mut_ptr(), 1);
+        sys::rd_kafka_DescribeTopics(client.native_ptr(), topics, options.0, queue.0);
+        sys::rd_kafka_TopicCollection_destroy(topics);
+    }
+    Ok(queue)
+}
+
+/// The description lives as long as the event.
+fn description(event: &Event) -> Result<*const sys::rd_kafka_TopicDescription_t, ErrorCode> {
+    // SAFETY: the event is alive, and so is its result.
+    unsafe {
+        let result = sys::rd_kafka_event_DescribeTopics_result(event.0);
+        let topic =
+            first(result.is_null(), |count| sys::rd_kafka_DescribeTopics_result_topics(result, count))?;
+        error(sys::rd_kafka_TopicDescription_error(topic)).map(|()| topic)
+    }
+}
+
+fn topic_id(event: &Event) -> Result<Option<TopicId>, ErrorCode> {
+    let topic = description(event)?;
+    // SAFETY: the description lives as long as the event, and the id is one of its fields.
+    let (high, low) = unsafe {
+        let id = sys::rd_kafka_TopicDescription_topic_id(topic);
+        (sys::rd_kafka_Uuid_most_significant_bits(id), sys::rd_kafka_Uuid_least_significant_bits(id))
+    };
+    Ok(TopicId::new(u128::from(high.cast_unsigned()) << 64 | u128::from(low.cast_unsigned())))
+}

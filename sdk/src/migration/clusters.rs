@@ -1,0 +1,216 @@
+//! The clusters that moves are between, opened once for all of them.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::Instant,
+};
+use zms_core::{
+    metadata::{
+        ClusterMeta, ClusterSpec,
+        name::{ClusterName, GroupName, TopicName},
+        path,
+    },
+    migration::{BrokerAction, BrokerQuery, BrokerResponse, Coordinator},
+    routing::resolve::cluster_spec,
+};
+
+use super::refusals::query_failed;
+use crate::{
+    engine::{
+        EngineError, FailureKind,
+        migration::{CopyError, HistoryCopier, MigrationClient, MigrationEngine},
+        standby::StandbyMember,
+    },
+    registry::port::SharedRegistry,
+    routing::Secrets,
+    settings::SecurityGuard,
+};
+
+/// How long brokers have for one answer.
+const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// Questions to brokers under way at a time, each on a thread that may block.
+const QUESTIONS: usize = 48;
+/// The same for what brokers are to do. Apart: joining a group takes seconds, and senders may be waiting for answers.
+const ACTIONS: usize = 32;
+/// Who asks for a cluster's id gets no client that is older: it knows the id from when it connected. Others keep theirs, so
+/// that no senders wait for a new connection.
+const LIFETIME: Duration = Duration::from_secs(60);
+
+/// Opens clusters as the registry describes them, and asks them away from the tasks.
+#[derive(Debug)]
+pub(super) struct Clusters {
+    pub(super) registry: SharedRegistry,
+    engine: Arc<dyn MigrationEngine>,
+    known: Mutex<HashMap<ClusterName, Known>>,
+    secrets: Secrets,
+    security: SecurityGuard,
+    questions: Semaphore,
+    actions: Semaphore,
+}
+
+#[derive(Debug, Clone)]
+struct Known {
+    spec: ClusterSpec,
+    client: Arc<dyn MigrationClient>,
+    since: Instant,
+}
+
+impl Clusters {
+    pub(super) fn new(registry: SharedRegistry, engine: Arc<dyn MigrationEngine>) -> Self {
+        Self {
+            registry,
+            engine,
+            known: Mutex::default(),
+            secrets: Secrets::default(),
+            security: SecurityGuard::default(),
+            questions: Semaphore::new(QUESTIONS),
+            actions: Semaphore::new(ACTIONS),
+        }
+    }
+
+    /// Answers to all of these, whatever they are.
+    pub(super) async fn ask(
+        &self,
+        topic: &TopicName,
+        facts: Vec<BrokerQuery>,
+    ) -> Vec<(BrokerQuery, BrokerResponse)> {
+        join_all(facts.into_iter().map(|fact| self.answer(topic, fact))).await
+    }
+
+    /// Like [`ask`](Self::ask), and reports the refused queries to the coordinator.
+    pub(super) async fn ask_for(
+        &self,
+        coordinator: &mut Coordinator,
+        topic: &TopicName,
+        facts: Vec<BrokerQuery>,
+    ) -> Vec<(BrokerQuery, BrokerResponse)> {
+        let results = join_all(facts.iter().map(|fact| self.try_answer(topic, fact))).await;
+        let answers = facts.into_iter().zip(results).map(|(fact, result)| {
+            let answer = result
+                .unwrap_or_else(|error| BrokerResponse::Unreadable(query_failed(coordinator, &fact, error)));
+            (fact, answer)
+        });
+        answers.collect()
+    }
+
+    pub(super) async fn answer(&self, topic: &TopicName, fact: BrokerQuery) -> (BrokerQuery, BrokerResponse) {
+        let answer = self.try_answer(topic, &fact).await;
+        (fact, answer.unwrap_or_else(|error| BrokerResponse::Unreadable(error.reason)))
+    }
+
+    async fn try_answer(&self, topic: &TopicName, fact: &BrokerQuery) -> Result<BrokerResponse, EngineError> {
+        let fence = self.fence_for_fact(topic, fact).await?;
+        let (asked, of) = (fact.clone(), topic.clone());
+        let _permit = self.questions.acquire().await;
+        let age = if matches!(fact, BrokerQuery::Identity { .. }) { LIFETIME } else { Duration::MAX };
+        let answer = self
+            .call((fact.cluster(), age), move |client| Ok(fence.answer(client, &of, &asked, ANSWER_LIMIT)));
+        answer.await.map_err(|reason| EngineError { kind: FailureKind::Other, reason })?
+    }
+
+    /// Runs a blocking query against a cluster. The closure receives the client and the request timeout.
+    pub(super) async fn query<T: Send + 'static>(
+        &self,
+        cluster: &ClusterName,
+        query: impl FnOnce(&dyn MigrationClient, Duration) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        let _permit = self.questions.acquire().await;
+        let result = self.call((cluster, Duration::MAX), move |client| Ok(query(client, ANSWER_LIMIT))).await;
+        result.map_err(|reason| EngineError { kind: FailureKind::Other, reason })?
+    }
+
+    /// Waits for a turn to have brokers do something.
+    pub(super) async fn turn(&self) -> Turn<'_> {
+        Turn { clusters: self, _permit: self.actions.acquire().await.ok() }
+    }
+
+    /// Calls a client that is no older than this.
+    async fn call<T: Send + 'static>(
+        &self,
+        (cluster, age): (&ClusterName, Duration),
+        call: impl FnOnce(&dyn MigrationClient) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let spec = self.spec(cluster).await?;
+        let client = self.client(spec, age)?;
+        let called = tokio::task::spawn_blocking(move || call(&*client)).await;
+        called.unwrap_or_else(|error| Err(format!("the call broke off: {error}")))
+    }
+
+    pub(super) async fn copier(
+        &self,
+        topic: &TopicName,
+        source: &ClusterName,
+        target: &ClusterName,
+    ) -> Result<Box<dyn HistoryCopier>, CopyError> {
+        let (source, target) =
+            tokio::try_join!(self.spec(source), self.spec(target)).map_err(CopyError::Interrupted)?;
+        let copier = self
+            .engine
+            .history_copier(topic, &source, &target)
+            .map_err(|error| CopyError::Refused(error.to_string()))?;
+        copier.ok_or_else(|| CopyError::Refused("this engine cannot copy history".to_owned()))
+    }
+
+    pub(super) async fn spec(&self, cluster: &ClusterName) -> Result<ClusterSpec, String> {
+        let path = path::cluster(cluster);
+        let node = self.registry.read(&path).await.map_err(|error| error.to_string())?;
+        let missing = || format!("cluster {cluster} is not in the registry");
+        let node = node.ok_or_else(missing)?;
+        let restored = self.security.restore(&*self.registry, &path, node, async { None }).await;
+        let node = restored.map_err(|error| error.to_string())?.node;
+        let meta = ClusterMeta::parse(&path, &node.data).map_err(|error| error.to_string())?;
+        let described = cluster_spec(cluster, &meta.ok_or_else(missing)?, node.changed);
+        let mut spec = described.map_err(|fault| fault.to_string())?.spec;
+        spec.secrets = self.secrets.mark(&spec).await;
+        Ok(spec)
+    }
+
+    /// Opening does not wait for the cluster.
+    fn client(&self, spec: ClusterSpec, age: Duration) -> Result<Arc<dyn MigrationClient>, String> {
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let fits = |known: &&Known| known.spec.same_client(&spec) && known.since.elapsed() <= age;
+        if let Some(known) = known.get(&spec.name).filter(fits) {
+            return Ok(Arc::clone(&known.client));
+        }
+        let client = self.engine.open_for_moves(&spec).map_err(|error| error.to_string())?;
+        let (name, since) = (spec.name.clone(), Instant::now());
+        known.insert(name, Known { spec, client: Arc::clone(&client), since });
+        Ok(client)
+    }
+}
+
+/// The right to have brokers do something at once: what it rests on is checked in between.
+pub(super) struct Turn<'a> {
+    clusters: &'a Clusters,
+    _permit: Option<SemaphorePermit<'a>>,
+}
+
+impl Turn<'_> {
+    pub(super) async fn join_standby(
+        self,
+        cluster: &ClusterName,
+        topic: TopicName,
+        group: GroupName,
+    ) -> Result<Option<Box<dyn StandbyMember>>, String> {
+        let join = move |client: &dyn MigrationClient| {
+            client.join_standby(&topic, &group, BrokerAction::LIMIT).map_err(|error| error.reason)
+        };
+        self.clusters.call((cluster, Duration::MAX), join).await
+    }
+
+    /// Has brokers do it.
+    pub(super) async fn act(self, topic: &TopicName, action: BrokerAction) -> Result<(), EngineError> {
+        let (topic, cluster) = (topic.clone(), action.cluster().clone());
+        let fence = self.clusters.recorded_fence(&topic, &cluster).await?;
+        let act = move |client: &dyn MigrationClient| Ok(fence.carry_out(client, &topic, &action));
+        let result = self.clusters.call((&cluster, Duration::MAX), act).await;
+        result.map_err(|reason| EngineError { kind: FailureKind::Other, reason })?
+    }
+}

@@ -1,0 +1,48 @@
+//! Why a move did not go on.
+
+use zms_core::{
+    metadata::MetaError,
+    migration::{Blocker, Check},
+};
+
+use super::Report;
+use crate::registry::port::RegistryError;
+
+/// Why a run of a move ended without one, or a question about moves has no answer.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum MigrationError {
+    /// The migration cannot start or continue, with all reasons found. Nothing was written, unless the reason is
+    /// [`Blocker::Stopped`] or [`Blocker::SourceUnconfirmed`].
+    #[error("{}", words(.0))]
+    Refused(Vec<Blocker>),
+    /// The registry does not answer, or refuses. A move that was begun stays as it is: resume it.
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
+    /// A node cannot be understood.
+    #[error(transparent)]
+    Unreadable(#[from] MetaError),
+    /// The run was stopped from inside. The move stays as it is: resume it.
+    #[error("migration interrupted: {0}; continue with `zmsctl migrate resume`")]
+    BrokeOff(String),
+    /// The topic has migrated, but the target does not accept writes or a consumer has not followed. Apply the remedies, then
+    /// call [`Migrator::verify`](super::Migrator::verify).
+    #[error("{topic} has migrated, but {}; check again: zmsctl migrate verify {topic}", findings(failures), topic = report.topic)]
+    #[non_exhaustive]
+    Unverified {
+        /// The run's report. Its list of groups that followed omits those that failed.
+        report: Box<Report>,
+        /// The checks that failed.
+        failures: Vec<Check>,
+    },
+}
+
+fn findings(failures: &[Check]) -> String {
+    let finding =
+        |check: &Check| format!("{} (do: {})", check.detail, check.remedy.as_deref().unwrap_or_default());
+    failures.iter().map(finding).collect::<Vec<_>>().join("; ")
+}
+
+fn words(obstacles: &[Blocker]) -> String {
+    obstacles.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+}

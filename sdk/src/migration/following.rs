@@ -1,0 +1,36 @@
+//! How long after its topic each group came to the target.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use tokio::time::Instant;
+use zms_core::{metadata::name::GroupName, migration::ObservedState};
+
+/// Sees the topic go, then its groups. A run that was begun later knows nothing of them: it has not seen when.
+#[derive(Debug, Default)]
+pub(super) struct Following {
+    was_before: bool,
+    topic_went: Option<Instant>,
+    pub(super) groups: BTreeMap<GroupName, Duration>,
+}
+
+impl Following {
+    /// Told of everything that is read.
+    pub(super) fn see(&mut self, world: &ObservedState) {
+        let Some(record) = world.current().map(|record| &record.value).filter(|record| record.is_running())
+        else {
+            return;
+        };
+        if record.phase.is_before_the_flip() {
+            self.was_before = true;
+            return;
+        }
+        if !self.was_before {
+            return;
+        }
+        let since = *self.topic_went.get_or_insert_with(Instant::now);
+        let there = world.groups.iter().filter(|(_, node)| Some(&node.value.cluster) == record.to.as_ref());
+        for (group, _) in there {
+            self.groups.entry(group.clone()).or_insert_with(|| since.elapsed());
+        }
+    }
+}

@@ -1,0 +1,422 @@
+//! Moving topics from one Kafka cluster to another while services send and read.
+//!
+//! A move is a record in the registry that producers, members of groups and whoever runs the move follow and take on,
+//! each by compare-and-set. Nothing resident runs it: this is the part of the one who does, for as long as he likes. He
+//! may be killed at any moment; another one [resumes](Moves::resume), and several at once do no harm.
+//!
+//! ```no_run
+//! use std::sync::Arc;
+//!
+//! use zms_sdk::{
+//!     ClusterName, TopicName,
+//!     moves::{Mode, MoveOptions, Moves, Permits},
+//!     registry::{ZooKeeper, ZooKeeperOptions},
+//! };
+//!
+//! # async fn operator() -> Result<(), Box<dyn std::error::Error>> {
+//! let registry = ZooKeeper::connect(ZooKeeperOptions::new("zk1:2181,zk2:2181")).await?;
+//! let moves = Moves::new(Arc::new(registry));
+//! let orders = TopicName::new("orders")?;
+//! let wanted = MoveOptions::to(ClusterName::new("b")?).mode(Mode::Ordered);
+//!
+//! // Nothing is written. Every reason that stands in the way, and what an operator should know before.
+//! let plan = moves.plan(&orders, &wanted).await?;
+//! plan.refusals.iter().for_each(|refusal| println!("cannot begin: {refusal}"));
+//! plan.warnings.iter().for_each(|warning| println!("note: {warning}"));
+//!
+//! // From here on the move goes on by itself as long as `run` lives.
+//! let mut run = moves.start(&orders, wanted);
+//! while let Some(progress) = run.changed().await {
+//!     println!("{} {}, round {}", progress.topic, progress.phase, progress.round);
+//!     progress.waits_for.iter().for_each(|obstacle| println!("  waits: {obstacle}"));
+//!     for group in &progress.groups {
+//!         println!("  group {} on {}, behind by {:?}", group.name, group.cluster, group.behind);
+//!     }
+//!     for client in progress.clients.iter().filter(|client| client.is_late()) {
+//!         println!("  still to answer: {}", client.node);
+//!     }
+//! }
+//! println!("{}", run.end().await?);
+//!
+//! // Somebody ended that program in the middle: another one goes on, here with a permit.
+//! let permits = Permits { accept_stragglers: true, ..Permits::default() };
+//! moves.resume(&orders, permits).end().await?;
+//!
+//! // All moves that are under way, whoever runs them or nobody.
+//! for progress in moves.running().await? {
+//!     println!("{} is in phase {}", progress.topic, progress.phase);
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! | to | call |
+//! |---|---|
+//! | look what a move would meet | [`Migrator::preflight`], [`Migrator::plan`] |
+//! | begin a move and see it through | [`Migrator::start`] |
+//! | go on with one that was begun, also with permits: end it without the source's last messages, skip a group, give the source up | [`Migrator::resume`] |
+//! | have the topic stay where it is | [`Migrator::abort`] |
+//! | see how far one or all are, without touching them | [`Migrator::status`], [`Migrator::running`] |
+//! | check again that the target accepts writes and the consumers have followed | [`Migrator::verify`] |
+//! | see how past ones ended | [`Migrator::history`] |
+//! | remove a write fence | [`Migrator::reopen`] |
+//! | empty a cluster; look what that would meet | [`Migrator::drain_cluster`], [`Migrator::plan_drain`] |
+//!
+//! What the phases mean, and what to do when one does not end, is in `docs/operations.md`.
+
+mod clusters;
+mod copy;
+mod drain;
+mod driver;
+mod error;
+mod facts;
+mod following;
+mod groups;
+mod holds;
+mod inventory;
+mod options;
+mod past;
+mod preflight;
+mod progress;
+mod reader;
+mod refusals;
+mod reopen;
+mod report;
+mod run;
+mod shown;
+mod standby;
+mod target;
+#[cfg(test)]
+mod tests;
+mod verify;
+mod wake;
+mod write_fence;
+
+use std::{
+    num::NonZeroU64,
+    sync::Arc,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use tokio::{
+    sync::{Semaphore, watch},
+    time::Instant,
+};
+pub use zms_core::migration::{
+    Access, Acl, Blocker, Check, CheckStatus, FenceKind, GroupState, MigrationPlan, Mode, Operation,
+    PastOutcome, Phase, Right, Risk, SafetyOverrides, Settings, Stopped, Warning,
+};
+use zms_core::{
+    metadata::{
+        name::{ClusterName, GroupName, TopicName},
+        path,
+    },
+    migration::{Coordinator, History, Now, Record, Step, Task, Versioned},
+};
+
+use self::{
+    clusters::Clusters,
+    driver::Driver,
+    groups::Groups,
+    preflight::{Batch, Gate},
+    reader::Reader,
+};
+pub use self::{
+    drain::{ClusterDrain, DrainOptions, DrainProgress, TopicDrain, TopicPlan, TopicState},
+    error::MigrationError,
+    inventory::Inventory,
+    options::MigrationOptions,
+    past::PastMigration,
+    preflight::Preflight,
+    progress::{Answer, ClientProgress, CopyProgress, GroupProgress, Progress, Role},
+    reopen::ReopenOutcome,
+    report::{Followed, MigrationOutcome, Report},
+    run::Run,
+};
+use crate::{engine::migration::MigrationEngine, kafka::KafkaEngine, registry::port::SharedRegistry};
+
+// Names of version 0.1.0.
+#[doc(hidden)]
+pub use self::{
+    Blocker as Obstacle, MigrationError as MoveError, MigrationOptions as MoveOptions,
+    MigrationOutcome as Ending, MigrationPlan as Survey, Migrator as Moves, PastMigration as PastMove,
+    SafetyOverrides as Permits,
+};
+
+/// Topics that one program holds senders of at the same time. Each costs its senders some tenths of a second, and room in
+/// their buffers.
+const FENCED: usize = 8;
+
+/// Runs moves of topics, and tells how they are. Clones share what they know and the limits of what they do at once.
+///
+/// Needs a tokio runtime. To see what it does, and how to use it, see [the module](self).
+#[derive(Debug, Clone)]
+pub struct Migrator {
+    shared: Arc<Shared>,
+    copy_rate: Option<NonZeroU64>,
+    verify_timeout: std::time::Duration,
+}
+
+/// What all moves that one program runs have in common.
+#[derive(Debug)]
+struct Shared {
+    registry: SharedRegistry,
+    clusters: Clusters,
+    groups: Groups,
+    scans: inventory::ScanCache,
+    fences: Arc<Semaphore>,
+    copies: copy::CopyLimits,
+    settings: Settings,
+    begun: Instant,
+}
+
+impl Shared {
+    /// The time, for all coordinators of this program.
+    fn now(&self) -> Now {
+        let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Now { monotonic: self.begun.elapsed(), unix_ms: u64::try_from(unix.as_millis()).unwrap_or(u64::MAX) }
+    }
+}
+
+impl Migrator {
+    /// Moves of the topics in this registry, between Kafka clusters.
+    pub fn new(registry: SharedRegistry) -> Self {
+        Self::with(registry, Settings::default())
+    }
+
+    /// The same with other times to wait, and a name by which people know who runs a move.
+    pub fn with(registry: SharedRegistry, settings: Settings) -> Self {
+        Self::on(registry, Arc::new(KafkaEngine::new()), settings)
+    }
+
+    /// The same on any kind of cluster.
+    pub fn on(registry: SharedRegistry, engine: Arc<dyn MigrationEngine>, settings: Settings) -> Self {
+        let clusters = Clusters::new(Arc::clone(&registry), engine);
+        let groups = Groups::new(Arc::clone(&registry));
+        let fences = Arc::new(Semaphore::new(FENCED));
+        Self {
+            shared: Arc::new(Shared {
+                registry,
+                clusters,
+                groups,
+                scans: inventory::ScanCache::default(),
+                fences,
+                copies: copy::CopyLimits::new(),
+                settings,
+                begun: Instant::now(),
+            }),
+            verify_timeout: verify::DEFAULT_TIMEOUT,
+            copy_rate: None,
+        }
+    }
+
+    /// Limits the history copies that this handle starts or resumes to so many bytes per second together, counting keys,
+    /// values and headers before compression. With `None`, the default, a new copy is unlimited and a resumed one keeps its
+    /// limit. The limit does not apply while producers are paused.
+    #[must_use]
+    pub fn copy_rate(mut self, bytes_per_second: Option<NonZeroU64>) -> Self {
+        self.copy_rate = bytes_per_second;
+        self
+    }
+
+    /// What a move would meet: the same conditions that [`start`](Self::start) checks, and nothing written. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn plan(
+        &self,
+        topic: &TopicName,
+        wanted: &MigrationOptions,
+    ) -> Result<MigrationPlan, MigrationError> {
+        Ok(self.preflight(topic, wanted).await?.survey)
+    }
+
+    /// Runs the checks that precede a migration, and returns every result by name. Writes nothing. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn preflight(
+        &self,
+        topic: &TopicName,
+        wanted: &MigrationOptions,
+    ) -> Result<Preflight, MigrationError> {
+        self.preflight_in(topic, wanted, &Batch::default()).await
+    }
+
+    async fn preflight_in(
+        &self,
+        topic: &TopicName,
+        wanted: &MigrationOptions,
+        batch: &Batch,
+    ) -> Result<Preflight, MigrationError> {
+        let coordinator = self
+            .coordinator(topic, Task::Move(wanted.to_move()), SafetyOverrides::default())
+            .copy_history(wanted.copies_history);
+        let world = self.reader().read(topic).await?;
+        Ok(preflight::run(&self.shared, topic, wanted, &coordinator, world, batch).await)
+    }
+
+    /// Begins a move and sees it through. What refuses it is in the error of [`Run::end`].
+    pub fn start(&self, topic: &TopicName, wanted: MigrationOptions) -> Run {
+        self.start_in(topic, wanted, Arc::default())
+    }
+
+    fn start_in(&self, topic: &TopicName, wanted: MigrationOptions, batch: Arc<Batch>) -> Run {
+        let task = Task::Move(wanted.to_move());
+        let coordinator = self
+            .coordinator(topic, task, wanted.permits.clone())
+            .choosing_fence(wanted.fence)
+            .copy_history(wanted.copies_history);
+        let (results, preflight) = watch::channel(None);
+        let gate = Gate { options: wanted, batch, results };
+        let driver =
+            |progress| Driver::new(Arc::clone(&self.shared), topic, coordinator, progress).gated(gate);
+        Run::begin(self, topic, driver).with_preflight(preflight)
+    }
+
+    /// Goes on with the move of this topic that is under way, whoever began it. With permits it may pass what it waits
+    /// for; they hold as long as the run lives, and need be given once.
+    pub fn resume(&self, topic: &TopicName, permits: SafetyOverrides) -> Run {
+        self.run(topic, Task::Resume, permits)
+    }
+
+    /// Like [`resume`](Self::resume), but `groups` switch without start offsets on the target. Use it when the target refuses
+    /// access to those groups. A consumer that has no offset there starts by its own reset policy.
+    pub fn resume_without_offsets(
+        &self,
+        topic: &TopicName,
+        permits: SafetyOverrides,
+        groups: Vec<GroupName>,
+    ) -> Run {
+        let coordinator = self.coordinator(topic, Task::Resume, permits).without_offsets(groups);
+        Run::begin(self, topic, |progress| {
+            Driver::new(Arc::clone(&self.shared), topic, coordinator, progress)
+        })
+    }
+
+    /// Ends the move of this topic that is under way with the topic where it is. Possible until senders have gone to the
+    /// target: later it is refused, and the way back is another move.
+    pub fn abort(&self, topic: &TopicName) -> Run {
+        self.run(topic, Task::Abort, SafetyOverrides::default())
+    }
+
+    /// How far the topic's move is; of a topic that is not moved just now, how it ended; `None` if it was never moved.
+    /// Touches nothing. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn status(&self, topic: &TopicName) -> Result<Option<Progress>, MigrationError> {
+        let mut world = self.reader().read(topic).await?;
+        let was_never_moved = world.current().is_none_or(|record| record.value.id.is_empty());
+        if was_never_moved && !world.unreadable.contains_key(&path::migration(topic)) {
+            return Ok(None);
+        }
+        let mut coordinator =
+            self.coordinator(topic, Task::Resume, SafetyOverrides::default()).without_copier();
+        loop {
+            match coordinator.step(self.shared.now(), &world) {
+                Step::Look(facts) => {
+                    facts::look_up(&self.shared.clusters, topic, facts, &mut coordinator, &mut world).await;
+                }
+                step => return Ok(Some(Progress::new(topic, &world, &step))),
+            }
+        }
+    }
+
+    /// How far all moves under way are, by topic. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn running(&self) -> Result<Vec<Progress>, MigrationError> {
+        let mut found = Vec::new();
+        for name in self.shared.registry.children(path::MIGRATIONS).await?.unwrap_or_default() {
+            let Ok(topic) = TopicName::new(&name) else { continue };
+            let is_idle = match self.record(&topic).await {
+                Ok(record) => record.is_some_and(|record| !record.value.is_running()),
+                // Shown as that, beside all others.
+                Err(MigrationError::Unreadable(_)) => false,
+                Err(error) => return Err(error),
+            };
+            if !is_idle {
+                found.extend(self.status(&topic).await?);
+            }
+        }
+        Ok(found)
+    }
+
+    /// How the topic's past moves ended, oldest first; the last dozen are known. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`], [`MigrationError::Unreadable`].
+    pub async fn history(&self, topic: &TopicName) -> Result<Vec<PastMigration>, MigrationError> {
+        let Some(record) = self.record(topic).await? else { return Ok(Vec::new()) };
+        let path = path::migration_history(topic);
+        let node = self.shared.registry.read(&path).await?;
+        // It only adds the clusters: what is unreadable there hides no outcome.
+        let history = node.and_then(|node| History::parse(&path, &node.data).ok().flatten());
+        Ok(past::moves(&record.value, &history.unwrap_or_default()))
+    }
+
+    /// Moves every topic of a cluster to another one, several at a time.
+    pub fn drain_cluster(&self, from: &ClusterName, options: DrainOptions) -> ClusterDrain {
+        ClusterDrain::begin(self.clone(), from.clone(), options)
+    }
+
+    /// What [`drain_cluster`](Self::drain_cluster) would do with each topic if each were moved like this, by name. Nothing
+    /// is written. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError`] when the topics of the cluster cannot be listed, or the registry does not answer.
+    pub async fn plan_drain(
+        &self,
+        from: &ClusterName,
+        each: &MigrationOptions,
+    ) -> Result<Vec<TopicPlan>, MigrationError> {
+        Ok(self.preflight_drain(from, each).await?.into_iter().map(|(plan, _)| plan).collect())
+    }
+
+    /// Like [`plan_drain`](Self::plan_drain), with the results of each topic's checks. Cancel safe.
+    ///
+    /// # Errors
+    /// The same as those of `plan_drain`.
+    pub async fn preflight_drain(
+        &self,
+        from: &ClusterName,
+        each: &MigrationOptions,
+    ) -> Result<Vec<(TopicPlan, Preflight)>, MigrationError> {
+        drain::plan(self, from, each).await
+    }
+
+    /// Compares a cluster's topics and groups with the registry. A drain migrates only registered topics, so call this
+    /// before you switch a cluster off. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`]. Broker failures are in [`Inventory::unknown`].
+    pub async fn inventory(&self, cluster: &ClusterName) -> Result<Inventory, MigrationError> {
+        inventory::read(self, cluster).await
+    }
+
+    fn run(&self, topic: &TopicName, task: Task, permits: SafetyOverrides) -> Run {
+        let coordinator = self.coordinator(topic, task, permits);
+        Run::begin(self, topic, |progress| {
+            Driver::new(Arc::clone(&self.shared), topic, coordinator, progress)
+        })
+    }
+
+    fn coordinator(&self, topic: &TopicName, task: Task, permits: SafetyOverrides) -> Coordinator {
+        Coordinator::new(topic.clone(), task, self.shared.settings.clone())
+            .with(permits)
+            .choosing_fence(None)
+            .with_copier(self.copy_rate)
+    }
+
+    fn reader(&self) -> Reader<'_> {
+        Reader::new(&self.shared.registry, &self.shared.groups, None)
+    }
+
+    async fn record(&self, topic: &TopicName) -> Result<Option<Versioned<Record>>, MigrationError> {
+        let path = path::migration(topic);
+        let Some(node) = self.shared.registry.read(&path).await? else { return Ok(None) };
+        Ok(Record::parse(&path, &node.data)?.map(|record| Versioned::new(record, node.version)))
+    }
+}

@@ -1,0 +1,107 @@
+//! Finds stopped consumers whose unread records the migration does not wait for.
+
+use futures_util::future::{join, join_all};
+use zms_core::{
+    metadata::{
+        ConsumeFrom,
+        name::{GroupName, shell_quoted},
+    },
+    migration::{BrokerQuery, BrokerResponse, Check, PartitionEnds, Risk},
+};
+
+use super::Context;
+use crate::{
+    engine::inspect::Committer,
+    migration::inventory::{owners, unreadable},
+};
+
+const NAME: &str = "backlog";
+
+pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
+    if context.is_forced() {
+        return Vec::new();
+    }
+    let ends = match context.ends(context.source).await {
+        Ok(ends) if ends.iter().all(|ends| ends.start >= ends.high) => return Vec::new(),
+        Ok(ends) => ends,
+        Err(error) => return vec![unreadable(NAME, "the end offsets", context.source, &error)],
+    };
+    let topic = context.topic.as_str();
+    let scan = context.source_groups().await;
+    let readers = scan.groups.iter().filter(|(name, group)| {
+        let is_sdk = owner(context, name).is_some() || group.has_commit_by(topic, Committer::Sdk);
+        let is_registered = context.world.groups.keys().any(|registered| registered.as_str() == *name);
+        group.is_simple && group.offsets.contains_key(topic) && is_sdk && !is_registered
+    });
+    let readers: Vec<_> = readers.map(|(name, _)| reader(context, name, &ends)).collect();
+    let groups = context.world.groups.keys().map(|group| never_started(context, group));
+    let (groups, readers) = join(join_all(groups), join_all(readers)).await;
+    groups.into_iter().chain(readers).flatten().collect()
+}
+
+/// The coordinator goes by the registry's `latest`, but a consumer that has never run may start elsewhere.
+async fn never_started(context: &Context<'_>, group: &GroupName) -> Option<Check> {
+    let (source, entry) = (context.source, &context.world.groups.get(group)?.value);
+    if entry.consume_from != ConsumeFrom::Latest || entry.broadcast || is_running(context, group) {
+        return None;
+    }
+    let commits = context.ask(BrokerQuery::Committed { cluster: source.clone(), group: group.clone() }).await;
+    let detail = format!(
+        "group {group} has no offsets and starts at latest, so it will not receive the records on {source}"
+    );
+    let remedy =
+        format!("if it needs them: zmsctl group set {} --consume-from earliest", shell_quoted(group));
+    matches!(commits, BrokerResponse::Committed(commits) if commits.iter().all(Option::is_none))
+        .then(|| Check::warn(NAME, detail, remedy))
+}
+
+/// A broadcast instance or standalone reader that stores its offsets under `name` finishes the source only if it is running.
+async fn reader(context: &Context<'_>, name: &str, ends: &[PartitionEnds]) -> Option<Check> {
+    let source = context.source;
+    let remedy = format!("run it during the migration, or delete group {name} on {source} if it is obsolete");
+    Some(match has_unread(context, name, ends).await {
+        Ok(false) => return None,
+        Ok(true) if owner(context, name).is_some_and(|group| !is_running(context, group)) => {
+            let detail = format!(
+                "the broadcast instance {name} is stopped, and would never receive its unread records on {source}"
+            );
+            Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedConsumers)
+        }
+        Ok(true) => Check::warn(
+            NAME,
+            format!("{name} has unread records on {source}, and receives them only if it is running"),
+            remedy,
+        ),
+        Err(error) => unreadable(NAME, &format!("the backlog of {name}"), source, &error),
+    })
+}
+
+async fn has_unread(context: &Context<'_>, name: &str, ends: &[PartitionEnds]) -> Result<bool, String> {
+    // During a cluster drain, the scan's offsets can be hours old.
+    let group = context.clusters.group(context.source, name).await.map_err(|error| error.reason)?;
+    for (partition, commit) in group.offsets.get(context.topic.as_str()).into_iter().flatten() {
+        let partition = usize::try_from(*partition).unwrap_or(usize::MAX);
+        let Some(ends) = ends.get(partition).filter(|ends| commit.offset.max(ends.start) < ends.stable)
+        else {
+            continue;
+        };
+        let (from, to) = (commit.offset.max(ends.start), ends.stable);
+        match context
+            .ask(BrokerQuery::Remainder { cluster: context.source.clone(), partition, from, to })
+            .await
+        {
+            BrokerResponse::Remainder(false) => {}
+            BrokerResponse::Unreadable(reason) => return Err(reason),
+            _ => return Ok(true),
+        }
+    }
+    Ok(false)
+}
+
+fn owner<'a>(context: &Context<'a>, name: &str) -> Option<&'a GroupName> {
+    context.world.groups.keys().find(|group| owners(name).any(|owner| owner == group.as_str()))
+}
+
+fn is_running(context: &Context<'_>, group: &GroupName) -> bool {
+    context.world.members.get(group).is_some_and(|members| !members.is_empty())
+}

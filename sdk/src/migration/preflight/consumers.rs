@@ -1,0 +1,135 @@
+//! Finds groups that use the topic on the source and are not registered for it.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::future::{join, join_all};
+use tokio::time::{Instant, sleep};
+use zms_core::migration::{Check, Risk};
+
+use super::{Context, context::RECENT, members};
+use crate::{
+    engine::inspect::{BrokerGroup, Committer, GroupOffset},
+    migration::inventory::{first_few, owners, unreadable},
+};
+
+pub(super) const NAME: &str = "consumers";
+pub(super) const CONSEQUENCE: &str = "would stay on the source and receive no new records, without any error";
+pub(super) const REMEDY: &str = "stop those consumers, or port them to this SDK with a registered group";
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Longer than the default `auto.commit.interval.ms`.
+const COMMIT_WINDOW: Duration = Duration::from_secs(6);
+
+pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
+    if context.is_forced() {
+        return Vec::new();
+    }
+    let (mut checks, of_registered) = join(unregistered(context), members::checks(context)).await;
+    checks.extend(of_registered);
+    if checks.is_empty() {
+        let source = context.source;
+        let detail = format!(
+            "every group of the topic on {source} can follow; brokers do not report consumers without a group"
+        );
+        checks.push(Check::pass(NAME, detail));
+    }
+    checks
+}
+
+async fn unregistered(context: &Context<'_>) -> Vec<Check> {
+    let topic = context.topic.as_str();
+    let scan = context.source_groups().await;
+    let registered = context.shared.groups.read().await.unwrap_or_default();
+    let candidates = scan.groups.iter().filter(|(name, group)| {
+        let uses_topic = group.offsets.contains_key(topic) || !group.members_on(topic).is_empty();
+        let is_bound = context.world.groups.keys().any(|bound| bound.as_str() == *name);
+        !is_bound && (uses_topic || (is_forming(group) && !registered.contains_key(*name)))
+    });
+    let names: Vec<&String> = candidates.map(|(name, _)| name).collect();
+    let checks = join_all(names.into_iter().map(|name| check_group(context, name))).await;
+    checks.into_iter().flatten().chain(scan.unknown.iter().cloned()).collect()
+}
+
+/// During a group's first rebalance, the brokers do not report its topics.
+fn is_forming(group: &BrokerGroup) -> bool {
+    group.is_rebalancing
+        && group.offsets.is_empty()
+        && group.members.iter().all(|it| it.assignment.is_empty())
+}
+
+async fn check_group(context: &Context<'_>, name: &str) -> Option<Check> {
+    let (topic, source) = (context.topic.as_str(), context.source);
+    // During a cluster drain, the scan can be a minute old.
+    let group = match context.clusters.group(source, name).await {
+        Ok(group) => group,
+        Err(error) => return Some(unreadable(NAME, &format!("group {name}"), source, &error)),
+    };
+    let members = group.members_on(topic);
+    if !members.is_empty() {
+        let members = first_few(members.into_iter().map(members::label));
+        return Some(stranded(format!(
+            "group {name} is not registered for the topic: its members ({members}) {CONSEQUENCE}"
+        )));
+    }
+    if is_forming(&group) {
+        let detail = format!(
+            "the unregistered group {name} is in its first rebalance, so its topics are not known yet"
+        );
+        return Some(Check::unknown(NAME, detail, "run the plan again in a few seconds"));
+    }
+    let offsets = group.offsets.get(topic)?;
+    let is_foreign = group.has_commit_by(topic, Committer::Other);
+    let is_instance = owners(name).any(|owner| context.world.groups.keys().any(|it| it.as_str() == owner));
+    if group.is_simple && !is_foreign && (is_instance || group.has_commit_by(topic, Committer::Sdk)) {
+        // Broadcast instances and standalone readers follow the migration.
+        return None;
+    }
+    Some(if group.is_simple && !is_foreign {
+        let detail = format!(
+            "group {name} has offsets on the topic but has never had members: a standalone reader of this SDK follows, \
+             but any other manually assigned consumer {CONSEQUENCE}"
+        );
+        Check::unknown(NAME, detail, "find the group's owner before you migrate")
+    } else if group.is_simple && is_active(context, name, offsets).await {
+        stranded(format!(
+            "group {name} has current offsets from manually assigned consumers, which {CONSEQUENCE}"
+        ))
+    } else {
+        let detail = format!(
+            "the unregistered group {name} has offsets on the topic but no running consumer; if one starts, it {CONSEQUENCE}"
+        );
+        Check::warn(
+            NAME,
+            detail,
+            format!("point its consumers to {}, or delete the group if it is unused", context.target),
+        )
+    })
+}
+
+pub(super) fn stranded(detail: String) -> Check {
+    Check::block(NAME, detail, REMEDY).unless_accepted(Risk::StrandedConsumers)
+}
+
+/// A manually assigned consumer has no session. It counts as stopped only if it has left old records unread in all of its
+/// partitions and commits nothing during the window.
+async fn is_active(context: &Context<'_>, name: &str, offsets: &BTreeMap<i32, GroupOffset>) -> bool {
+    let (Ok(ends), Ok(recent)) = join(context.ends(context.source), context.written_within(RECENT)).await
+    else {
+        return true;
+    };
+    let is_current = (0..).zip(&ends).any(|(partition, ends)| {
+        let first_recent = recent.get(&partition).copied().unwrap_or(ends.high);
+        offsets.get(&partition).is_some_and(|commit| commit.offset >= first_recent)
+    });
+    if is_current {
+        return true;
+    }
+    let deadline = Instant::now() + COMMIT_WINDOW;
+    while Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+        let group = context.clusters.group(context.source, name).await;
+        if !group.is_ok_and(|group| group.offsets.get(context.topic.as_str()) == Some(offsets)) {
+            return true;
+        }
+    }
+    false
+}

@@ -1,0 +1,136 @@
+//! The input of every check.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use zms_core::{
+    metadata::name::{ClusterName, GroupName, TopicName},
+    migration::{BrokerQuery, BrokerResponse, Check, Client, Mode, ObservedState, PartitionEnds, TopicFacts},
+};
+
+use super::{
+    super::{FenceKind, inventory::GroupScan},
+    Batch,
+};
+use crate::{
+    engine::{
+        EngineError,
+        inspect::{Inspector, ReadAccess},
+    },
+    migration::{MigrationOptions, Shared, clusters::Clusters, reader::Reader},
+};
+
+/// Records up to this age count as signs of a client that may still be running.
+pub(super) const RECENT: Duration = Duration::from_secs(600);
+
+/// A migration that has not started. Both clusters have responded and the topic exists on the source, except in forced
+/// mode, where checks must not query the source.
+pub(super) struct Context<'a> {
+    pub(super) topic: &'a TopicName,
+    pub(super) source: &'a ClusterName,
+    pub(super) target: &'a ClusterName,
+    pub(super) options: &'a MigrationOptions,
+    /// The registry's state, and the broker responses that the coordinator requested.
+    pub(super) world: &'a ObservedState,
+    pub(super) clusters: &'a Clusters,
+    /// Set by the check `write-fence`.
+    pub(super) fence: std::sync::OnceLock<FenceKind>,
+    pub(super) shared: &'a Shared,
+    pub(super) batch: &'a Batch,
+}
+
+impl Context<'_> {
+    pub(super) async fn source_groups(&self) -> Arc<GroupScan> {
+        self.batch.groups.get(self.clusters, self.source, Duration::from_secs(60)).await
+    }
+
+    /// Describes the outcome for a producer that does not follow the migration.
+    pub(super) fn effect_on_producers(&self) -> &'static str {
+        match self.fence.get() {
+            Some(FenceKind::Config) => "the fence rejects its sends (\"Message size too large\")",
+            Some(FenceKind::Acl) => "the fence rejects its sends (\"Topic authorization failed\")",
+            Some(FenceKind::Unfenced) => "its sends after the migration are acknowledged but never consumed",
+            _ => "its sends fail or are never consumed",
+        }
+    }
+
+    pub(super) fn is_forced(&self) -> bool {
+        self.options.mode == Mode::Forced
+    }
+
+    /// Returns the topic's description on `cluster`, or `None` if it does not exist there or was not read.
+    pub(super) fn topic_on(&self, cluster: &ClusterName) -> Option<&TopicFacts> {
+        match self.world.facts.get(&BrokerQuery::Topic { cluster: cluster.clone() })? {
+            BrokerResponse::Topic(facts) => facts.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// Returns `true` if the group's entry, or each of its registrations, says that every instance handles every record.
+    pub(super) fn is_broadcast(&self, group: &GroupName) -> bool {
+        let members = self.world.members.get(group).filter(|members| !members.is_empty());
+        self.world.groups.get(group).is_some_and(|entry| entry.value.broadcast)
+            || members
+                .is_some_and(|members| members.values().all(|it| it.as_ref().is_some_and(|it| it.broadcast)))
+    }
+
+    /// Reads the current registrations under `parent`, or returns `None` if the registry does not respond.
+    pub(super) async fn registrations(&self, parent: &str) -> Option<BTreeMap<String, Client>> {
+        Reader::new(&self.shared.registry, &self.shared.groups, None).clients(parent).await.ok()
+    }
+
+    /// Returns `false` if the engine has no [`Inspector`].
+    pub(super) async fn is_inspectable(&self) -> bool {
+        self.clusters.query(self.target, |client, _| Ok(client.inspector().is_some())).await.unwrap_or(true)
+    }
+
+    pub(super) async fn if_inspectable(&self, checks: impl Future<Output = Vec<Check>>) -> Vec<Check> {
+        if self.is_inspectable().await { checks.await } else { Vec::new() }
+    }
+
+    /// Runs a blocking query about the topic.
+    pub(super) async fn inspect<T: Send + 'static>(
+        &self,
+        cluster: &ClusterName,
+        query: impl FnOnce(&dyn Inspector, &TopicName, Duration) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        let topic = self.topic.clone();
+        self.clusters.inspect(cluster, move |brokers, timeout| query(brokers, &topic, timeout)).await
+    }
+
+    pub(super) async fn may_consume(
+        &self,
+        cluster: &ClusterName,
+        group: &str,
+    ) -> Result<ReadAccess, EngineError> {
+        let group = group.to_owned();
+        self.inspect(cluster, move |brokers, topic, timeout| brokers.may_consume(topic, &group, timeout))
+            .await
+    }
+
+    /// Reads the current offsets of every partition.
+    pub(super) async fn ends(&self, cluster: &ClusterName) -> Result<Vec<PartitionEnds>, String> {
+        match self.clusters.answer(self.topic, BrokerQuery::Ends { cluster: cluster.clone() }).await.1 {
+            BrokerResponse::Ends(ends) => Ok(ends),
+            BrokerResponse::Unreadable(reason) => Err(reason),
+            other => Err(format!("unexpected response: {other:?}")),
+        }
+    }
+
+    /// Returns the offset of the first record of at most this age, for each partition of the source that has one.
+    pub(super) async fn written_within(&self, age: Duration) -> Result<BTreeMap<i32, i64>, String> {
+        let since = Duration::from_millis(self.shared.now().unix_ms).saturating_sub(age);
+        let since = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
+        let offsets = self.inspect(self.source, move |brokers, topic, timeout| {
+            brokers.offsets_since(topic, since, timeout)
+        });
+        offsets.await.map_err(|error| error.reason)
+    }
+
+    /// Queries the brokers, unless the coordinator already has the response.
+    pub(super) async fn ask(&self, fact: BrokerQuery) -> BrokerResponse {
+        match self.world.facts.get(&fact) {
+            Some(answer) => answer.clone(),
+            None => self.clusters.answer(self.topic, fact).await.1,
+        }
+    }
+}

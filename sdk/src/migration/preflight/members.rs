@@ -1,0 +1,183 @@
+//! Finds members of the topic's registered groups that have no registration.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+use zms_core::{
+    metadata::{name::GroupName, path},
+    migration::{Check, Client, Risk, registration::RegistrationName},
+};
+
+use super::{
+    Context,
+    consumers::{CONSEQUENCE, NAME, POLL_INTERVAL, stranded},
+};
+use crate::{
+    engine::{
+        FailureKind,
+        inspect::{BrokerGroup, BrokerMember, Committer},
+    },
+    migration::inventory::{first_few, unreadable},
+};
+
+/// Longer than the default `session.timeout.ms`, after which the brokers remove a member that was killed.
+const SESSION_EXPIRY: Duration = Duration::from_secs(50);
+
+pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
+    let checks = join_all(context.world.groups.keys().map(|group| check_group(context, group))).await;
+    checks.into_iter().flatten().collect()
+}
+
+async fn check_group(context: &Context<'_>, name: &GroupName) -> Option<Check> {
+    let (topic, source) = (context.topic.as_str(), context.source);
+    let deadline = Instant::now() + SESSION_EXPIRY;
+    let mut first_offsets = None;
+    loop {
+        let group = match context.clusters.group(source, name.as_str()).await {
+            Ok(group) => group,
+            // The `rights` check and the group scan report these.
+            Err(error) if matches!(error.kind, FailureKind::Denied | FailureKind::Unsuited) => return None,
+            Err(error) => return Some(unreadable(NAME, &format!("group {name}"), source, &error)),
+        };
+        // Read after the brokers, so that a member that has just started is registered.
+        let registrations = context.registrations(&path::group(name)).await;
+        let registrations = registrations.or_else(|| context.world.members.get(name).cloned());
+        let unexplained = unexplained(&group, topic, &registrations.unwrap_or_default());
+        if unexplained.is_empty() {
+            return None;
+        }
+        let labels = first_few(unexplained.iter().copied().map(label));
+        // ZMS's Java consumer has the client id `<group>--<address>--<number>`.
+        if unexplained.iter().all(|member| member.client_id.starts_with(&format!("{name}--"))) {
+            let detail = format!(
+                "group {name} has ZMS Java members that have lost their registration ({labels}); they follow once the \
+                 group has consumed the source"
+            );
+            return Some(Check::warn(NAME, detail, "restart them if the final verification names them"));
+        }
+        let kinds: Vec<_> = unexplained.iter().map(|member| kind(&group, topic, member)).collect();
+        if kinds.iter().all(|kind| *kind == Committer::Sdk) {
+            let detail = format!(
+                "group {name} has members without a registration ({labels}); this SDK committed their offsets, so they \
+                 have probably stopped or lost their registry session"
+            );
+            return Some(Check::warn(
+                NAME,
+                detail,
+                "if they are still listed after their session timeout, stop or restart them",
+            ));
+        }
+        let offsets: Vec<_> = unexplained.iter().flat_map(|member| commits(&group, topic, member)).collect();
+        let first = first_offsets.get_or_insert_with(|| (labels.clone(), offsets.clone()));
+        let has_committed =
+            first.0 == labels && !offsets.is_empty() && !first.1.is_empty() && first.1 != offsets;
+        let is_accepted = context.options.accepts(Risk::StrandedConsumers);
+        if kinds.contains(&Committer::Other) || has_committed || is_accepted || Instant::now() >= deadline {
+            return Some(stranded(format!(
+                "group {name} has members without a registration ({labels}), which {CONSEQUENCE}"
+            )));
+        }
+        // Only its session's expiry tells a killed member from an idle one.
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns the members that may lack a registration; none if there are enough registrations for all.
+fn unexplained<'a>(
+    group: &'a BrokerGroup,
+    topic: &str,
+    registrations: &BTreeMap<String, Client>,
+) -> Vec<&'a BrokerMember> {
+    let on_topic =
+        |member: &&BrokerMember| member.assignment.is_empty() || member.assignment.contains_key(topic);
+    let mut members: Vec<_> = group.members.iter().filter(on_topic).collect();
+    let (mut java, mut renamed) = (0, 0);
+    for (node, client) in registrations {
+        let instance = RegistrationName::parse(node).instance;
+        match client {
+            None => java += 1,
+            Some(data) if data.broadcast => {}
+            // The instance name is the default client id, and several processes can share it.
+            Some(_) if group.members.iter().any(|member| member.client_id == instance) => {
+                members.retain(|member| member.client_id != instance);
+            }
+            Some(_) => renamed += 1,
+        }
+    }
+    let foreign = members.iter().filter(|member| is_library_default(&member.client_id)).count();
+    if foreign <= java && members.len() <= java + renamed {
+        members.clear();
+    } else if foreign <= java {
+        members.retain(|member| !is_library_default(&member.client_id));
+    }
+    members
+}
+
+/// Infers a member's client library from its client id and from the last commits of its partitions.
+fn kind(group: &BrokerGroup, topic: &str, member: &BrokerMember) -> Committer {
+    let commits = commits(group, topic, member);
+    let any = |committer| commits.iter().any(|commit| commit.committer == committer);
+    if is_library_default(&member.client_id) || any(Committer::Other) {
+        Committer::Other
+    } else if any(Committer::Sdk) {
+        Committer::Sdk
+    } else {
+        Committer::Unknown
+    }
+}
+
+fn commits(
+    group: &BrokerGroup,
+    topic: &str,
+    member: &BrokerMember,
+) -> Vec<crate::engine::inspect::GroupOffset> {
+    let partitions = member.assignment.get(topic).into_iter().flatten();
+    partitions.filter_map(|partition| group.offsets.get(topic)?.get(partition).copied()).collect()
+}
+
+/// Recognizes the default client ids of common Kafka libraries.
+fn is_library_default(client_id: &str) -> bool {
+    let is_java =
+        client_id.starts_with("consumer-") && client_id.ends_with(|last: char| last.is_ascii_digit());
+    is_java
+        || ["rdkafka", "sarama", "kgo", "kafkajs", "console-consumer"].contains(&client_id)
+        || ["kafka-python-", "aiokafka-"].iter().any(|prefix| client_id.starts_with(prefix))
+}
+
+pub(super) fn label(member: &BrokerMember) -> String {
+    format!("{} at {}", member.client_id, member.host.trim_start_matches('/'))
+}
+
+#[cfg(test)]
+mod tests {
+    use zms_core::migration::registration::{RegistrationData, Role};
+
+    use super::*;
+
+    /// The instance `java` registers as ZMS's client does.
+    fn left_over(client_ids: &[&str], instances: &[&str]) -> Vec<String> {
+        let member = |id: &&str| BrokerMember { client_id: (*id).to_owned(), ..BrokerMember::default() };
+        let group =
+            BrokerGroup { members: client_ids.iter().map(member).collect(), ..BrokerGroup::default() };
+        let registrations = instances.iter().enumerate().map(|(number, instance)| {
+            let data = (*instance != "java").then(|| RegistrationData::new(Role::Member));
+            (format!("ip||{instance}||1||now||{number}"), data)
+        });
+        unexplained(&group, "t", &registrations.collect()).iter().map(|it| it.client_id.clone()).collect()
+    }
+
+    #[test]
+    fn registrations_explain_restarted_renamed_and_java_members() {
+        assert_eq!(left_over(&["billing", "billing"], &["billing"]), [""; 0]);
+        assert_eq!(left_over(&["custom", "consumer-1"], &["billing", "java"]), [""; 0]);
+    }
+
+    #[test]
+    fn a_registration_does_not_hide_another_member() {
+        assert_eq!(left_over(&["billing", "audit"], &["billing"]), ["audit"]);
+        assert_eq!(left_over(&["rdkafka"], &["billing"]), ["rdkafka"]);
+        assert_eq!(left_over(&["consumer-1", "billing"], &["java"]), ["billing"]);
+        assert_eq!(left_over(&["consumer-1", "consumer-2"], &["java"]).len(), 2);
+    }
+}

@@ -1,0 +1,175 @@
+//! The checks that precede a migration. A plan, a run and a cluster drain all use the list in [`run_checks`].
+
+mod backlog;
+mod client_access;
+mod consumers;
+mod context;
+mod fence;
+mod history;
+mod java;
+mod java_entries;
+mod members;
+mod producers;
+mod replicas;
+mod rights;
+mod survey;
+mod target;
+mod target_contents;
+mod transactions;
+
+use std::sync::Arc;
+
+use futures_util::future::{BoxFuture, join_all};
+use tokio::sync::watch;
+use zms_core::{
+    metadata::name::TopicName,
+    migration::{Blocker, Check, CheckStatus, Coordinator, MigrationPlan, ObservedState, Warning},
+};
+
+use self::context::Context;
+pub(super) use self::java_entries::recheck_java_entries;
+use super::{MigrationError, MigrationOptions, Shared, inventory::ScanCache};
+
+/// Runs every check that queries the brokers, concurrently. The results keep this order.
+async fn run_checks(context: &Context<'_>) -> Vec<Check> {
+    // The effect on unregistered producers depends on the fence, so it is chosen first.
+    let fence = fence::checks(context).await;
+    let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
+        Box::pin(java_entries::checks(context)),
+        Box::pin(context.if_inspectable(rights::checks(context))),
+        Box::pin(context.if_inspectable(client_access::checks(context))),
+        Box::pin(context.if_inspectable(consumers::checks(context))),
+        Box::pin(java::checks(context)),
+        Box::pin(backlog::checks(context)),
+        Box::pin(context.if_inspectable(producers::checks(context))),
+        Box::pin(context.if_inspectable(transactions::checks(context))),
+        Box::pin(context.if_inspectable(replicas::checks(context))),
+        Box::pin(context.if_inspectable(target_contents::checks(context))),
+        Box::pin(target::checks(context)),
+        Box::pin(history::checks(context)),
+    ];
+    fence.into_iter().chain(join_all(checks).await.into_iter().flatten()).collect()
+}
+
+/// Cluster-wide listings, shared by the migrations of a cluster drain.
+#[derive(Debug, Default)]
+pub(super) struct Batch {
+    groups: ScanCache,
+}
+
+/// The results of all checks of one migration.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Preflight {
+    /// Every result, including those that passed. A block whose risk was accepted appears as a warning.
+    pub checks: Vec<Check>,
+    /// The same results without those that passed: blocks are refusals, and the others are warnings.
+    pub survey: MigrationPlan,
+    /// The write fence that the source will get; `None` if it cannot be chosen yet.
+    pub fence: Option<super::FenceKind>,
+}
+
+impl Preflight {
+    /// Returns `true` if no check blocks the migration.
+    pub fn can_begin(&self) -> bool {
+        self.survey.refusals.is_empty()
+    }
+
+    fn push(&mut self, mut check: Check, options: &MigrationOptions) {
+        if check.status == CheckStatus::Block && check.risk.is_some_and(|risk| options.accepts(risk)) {
+            check.status = CheckStatus::Warn;
+        }
+        if self.checks.contains(&check) {
+            return;
+        }
+        match check.status {
+            CheckStatus::Pass => {}
+            CheckStatus::Block => self.survey.refusals.push(Blocker::Check(Box::new(check.clone()))),
+            CheckStatus::Warn | CheckStatus::Unknown => {
+                self.survey.warnings.push(Warning::Check(Box::new(check.clone())));
+            }
+        }
+        // Keep the results of one check together.
+        let last = self.checks.iter().rposition(|other| other.name == check.name);
+        self.checks.insert(last.map_or(self.checks.len(), |last| last + 1), check);
+    }
+}
+
+/// Checks the migration that `coordinator` would start. Writes nothing.
+pub(super) async fn run(
+    shared: &Shared,
+    topic: &TopicName,
+    options: &MigrationOptions,
+    coordinator: &Coordinator,
+    mut world: ObservedState,
+    batch: &Batch,
+) -> Preflight {
+    let mut survey = loop {
+        let survey = coordinator.survey(shared.now(), &world);
+        if survey.look.is_empty() {
+            break survey;
+        }
+        world.facts.extend(shared.clusters.ask(topic, survey.look).await);
+    };
+    for refusal in &mut survey.refusals {
+        survey::name_missing_right(topic, refusal);
+    }
+    let is_checkable = !survey.refusals.iter().any(survey::prevents_checks);
+    let mut preflight = Preflight { checks: survey::results(topic, &survey), survey, fence: None };
+    let Some(entry) = world.topic.as_ref().filter(|_| is_checkable) else { return preflight };
+    let (source, target) = (&entry.value.cluster, &options.to);
+    let context = Context {
+        topic,
+        source,
+        target,
+        options,
+        world: &world,
+        clusters: &shared.clusters,
+        fence: std::sync::OnceLock::new(),
+        shared,
+        batch,
+    };
+    let checks = run_checks(&context).await;
+    preflight.fence = context.fence.get().copied();
+    if checks.iter().any(|check| check.name == super::target::SETTINGS) {
+        // These results cover the settings that the coordinator compares.
+        preflight.checks.retain(|check| check.name != super::target::SETTINGS);
+    }
+    for check in checks {
+        preflight.push(check, options);
+    }
+    if !context.is_inspectable().await {
+        // Not a warning of the survey, where it would appear for every migration of a sandbox.
+        let detail = "this engine does not report groups, writers, rights or replicas";
+        preflight.checks.push(Check::unknown(
+            survey::OTHERS,
+            detail,
+            "check them with the cluster's own tools",
+        ));
+    }
+    preflight.checks.sort_by_key(|check| (check.name == "history", check.name.starts_with("target-")));
+    preflight
+}
+
+/// Runs the checks at the start of a run, and publishes their results.
+pub(super) struct Gate {
+    pub(super) options: MigrationOptions,
+    pub(super) batch: Arc<Batch>,
+    pub(super) results: watch::Sender<Option<Preflight>>,
+}
+
+impl Gate {
+    /// Returns the fence that the checks have chosen, or fails if one blocks the migration.
+    pub(super) async fn check(
+        self,
+        shared: &Shared,
+        topic: &TopicName,
+        coordinator: &Coordinator,
+        world: ObservedState,
+    ) -> Result<Option<super::FenceKind>, MigrationError> {
+        let preflight = run(shared, topic, &self.options, coordinator, world, &self.batch).await;
+        let (refusals, fence) = (preflight.survey.refusals.clone(), preflight.fence);
+        self.results.send_replace(Some(preflight));
+        if refusals.is_empty() { Ok(fence) } else { Err(MigrationError::Refused(refusals)) }
+    }
+}

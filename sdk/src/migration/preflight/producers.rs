@@ -1,0 +1,109 @@
+//! Finds writes to the source that no registered producer explains.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use zms_core::{
+    metadata::{Format, path},
+    migration::{Check, Mode, Risk},
+    stats::statistics::is_internal,
+};
+
+use super::{Context, context::RECENT};
+use crate::migration::inventory::unreadable;
+
+const NAME: &str = "producers";
+/// A producer that has been silent for this long may have exited, so it only causes a warning.
+const SILENCE: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+enum Activity {
+    None,
+    Registered,
+    /// There are recent records, but none arrived during the check.
+    Recent,
+    Ongoing,
+}
+
+pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
+    // The producers of statistics topics follow the registry without registering.
+    if context.is_forced() || is_internal(context.topic.as_str()) {
+        return Vec::new();
+    }
+    let (source, minutes) = (context.source, RECENT.as_secs() / 60);
+    let remedy = format!("stop any such producer and point it to {} after the migration", context.target);
+    let consequence =
+        format!("an unregistered producer stays on the source, where {}", context.effect_on_producers());
+    vec![match observe(context).await {
+        Err(error) => unreadable(NAME, "the recent writes", source, &error),
+        Ok(Activity::None) => {
+            Check::pass(NAME, format!("no record on {source} is dated within the last {minutes} minutes"))
+        }
+        Ok(Activity::Registered) => {
+            let detail = format!(
+                "registered producers are running, and their writes cannot be told from others; {consequence}"
+            );
+            let remedy =
+                format!("confirm that every producer is listed: zmsctl clients --topic {}", context.topic);
+            Check::unknown(NAME, detail, remedy)
+        }
+        Ok(Activity::Recent) => {
+            let detail = format!(
+                "records were written in the last {minutes} minutes and no producer is registered, which is harmless if \
+                 the writer has exited; {consequence}"
+            );
+            Check::warn(NAME, detail, remedy)
+        }
+        Ok(Activity::Ongoing) => {
+            let detail =
+                format!("records are arriving on {source} and no producer is registered; {consequence}");
+            if may_have_java_producers(context) {
+                Check::warn(
+                    NAME,
+                    format!("{detail}; ZMS's Java producers follow even without a registration"),
+                    remedy,
+                )
+            } else {
+                let hint =
+                    if has_zms_format(context) { "; if it is ZMS's Java producer, use --legacy" } else { "" };
+                Check::block(NAME, detail, remedy + hint).unless_accepted(Risk::StrandedProducers)
+            }
+        }
+    }]
+}
+
+/// ZMS's Java producer does not register again after a session expiry, and only at its next send after a route change.
+fn may_have_java_producers(context: &Context<'_>) -> bool {
+    // A new entry has version 1 if it was created empty and then filled: by ZMS's console, or on ZooKeeper 3.4.
+    let has_changed = context.world.topic.as_ref().is_some_and(|entry| entry.version > 1);
+    context.options.accepts_legacy
+        || (context.options.mode == Mode::Strict && has_changed && has_zms_format(context))
+}
+
+fn has_zms_format(context: &Context<'_>) -> bool {
+    context.world.topic.as_ref().is_some_and(|entry| entry.value.format() == Format::Properties)
+}
+
+/// Watches the log end offsets until they advance or the last record is older than [`SILENCE`].
+async fn observe(context: &Context<'_>) -> Result<Activity, String> {
+    let has_recent = !context.written_within(RECENT).await?.is_empty();
+    if !context.world.producers.is_empty() {
+        return Ok(if has_recent { Activity::Registered } else { Activity::None });
+    }
+    let before = context.ends(context.source).await?;
+    let deadline = Instant::now() + SILENCE;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let is_over = Instant::now() >= deadline || context.written_within(SILENCE).await?.is_empty();
+        let now = context.ends(context.source).await?;
+        if context.registrations(&path::topic(context.topic)).await.is_some_and(|it| !it.is_empty()) {
+            return Ok(Activity::Registered);
+        }
+        if now.iter().zip(&before).any(|(now, before)| now.high > before.high) {
+            return Ok(Activity::Ongoing);
+        }
+        if is_over {
+            return Ok(if has_recent { Activity::Recent } else { Activity::None });
+        }
+    }
+}

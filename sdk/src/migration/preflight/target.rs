@@ -1,0 +1,18 @@
+//! Checks the replication factor and the settings of the topic on the target.
+
+use zms_core::migration::Check;
+
+use super::Context;
+use crate::migration::target::TargetTopic;
+
+pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
+    let Context { clusters, topic, source, target, world, .. } = *context;
+    let target_topic = TargetTopic { clusters, topic, source, target, world };
+    match (context.topic_on(source), context.topic_on(target)) {
+        (_, Some(_)) => {
+            target_topic.check_existing(context.is_forced()).await.unwrap_or_else(|block| vec![block])
+        }
+        (Some(source), None) => target_topic.check_creation(source.partitions).await,
+        (None, None) => Vec::new(),
+    }
+}

@@ -1,0 +1,140 @@
+//! Reading what a coordinator goes by, in the order that its conclusions rest on.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use zms_core::{
+    metadata::{
+        GroupMeta, MetaError, TopicMeta,
+        name::{GroupName, TopicName},
+        path,
+    },
+    migration::{
+        Client, CutoverOffsets, Found, GroupRecord, History, ObservedState, Record, Versioned,
+        registration::RegistrationData,
+    },
+};
+
+use super::{
+    groups::{Binding, Groups},
+    wake::Wake,
+};
+use crate::{
+    registry::port::{Node, RegistryError, SharedRegistry},
+    settings::{self, ReadError},
+};
+
+/// Requests under way at a time.
+const PIPELINED: usize = 32;
+
+/// Reads [`ObservedState`]s.
+pub(super) struct Reader<'a> {
+    registry: &'a SharedRegistry,
+    groups: &'a Groups,
+    /// Who is told when something that was read changes.
+    wake: Option<&'a Wake>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(registry: &'a SharedRegistry, groups: &'a Groups, wake: Option<&'a Wake>) -> Self {
+        Self { registry, groups, wake }
+    }
+
+    /// Reads all that the registry says of a topic and its move: each field completely before the next.
+    pub(super) async fn read(&self, topic: &TopicName) -> Result<ObservedState, RegistryError> {
+        let mut world = ObservedState::default();
+        let mut unreadable = BTreeMap::new();
+        world.record = self.found(path::migration(topic), Record::parse, &mut unreadable).await?;
+        world.marks =
+            self.found(path::migration_offsets(topic), CutoverOffsets::parse, &mut unreadable).await?;
+        world.history = self.found(path::migration_history(topic), History::parse, &mut unreadable).await?;
+        for group in self.groups_with_part(topic).await? {
+            let path = path::migration_group(topic, &group);
+            let part = self.found(path, GroupRecord::parse, &mut unreadable).await?;
+            world.parts.insert(group, part);
+        }
+        let node = self.found(path::topic(topic), TopicMeta::parse, &mut unreadable).await?;
+        world.topic = node.content().cloned();
+        self.read_groups(topic, &mut world, &mut unreadable).await?;
+        world.unreadable = unreadable;
+        world.producers = self.clients(&path::topic(topic)).await?;
+        for group in world.groups.keys() {
+            world.members.insert(group.clone(), self.clients(&path::group(group)).await?);
+        }
+        Ok(world)
+    }
+
+    async fn read_groups(
+        &self,
+        topic: &TopicName,
+        world: &mut ObservedState,
+        unreadable: &mut BTreeMap<String, String>,
+    ) -> Result<(), RegistryError> {
+        for binding in self.groups.read().await?.values() {
+            match binding {
+                Binding::To(group, of) if of == topic => {
+                    let node = self.found(path::group(group), GroupMeta::parse, unreadable).await?;
+                    let node = node.content().filter(|node| node.value.topic == *topic);
+                    world.groups.extend(node.map(|node| (group.clone(), node.clone())));
+                }
+                Binding::Unreadable { path, reason, topics } => {
+                    // A group of other topics is no concern of this one's moves.
+                    if topics.as_ref().is_none_or(|topics| topics.iter().any(|it| it == topic.as_str())) {
+                        unreadable.insert(path.clone(), reason.clone());
+                    }
+                }
+                Binding::To(..) | Binding::Empty => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn found<T>(
+        &self,
+        path: String,
+        parse: impl FnOnce(&str, &[u8]) -> Result<Option<T>, MetaError>,
+        unreadable: &mut BTreeMap<String, String>,
+    ) -> Result<Found<T>, RegistryError> {
+        let Some(node) = self.node(&path).await? else { return Ok(Found::Missing) };
+        let (parsed, node) = match settings::restore(&**self.registry, &path, node.clone()).await {
+            Ok(entry) => (parse(&path, &entry.node.data), entry.node),
+            Err(ReadError::Unreadable(error)) => (Err(error), node),
+            Err(ReadError::Registry(error)) => return Err(error),
+        };
+        Ok(match parsed {
+            Ok(Some(value)) => Found::There(Versioned::new(value, node.version)),
+            Ok(None) => Found::Empty(node.version),
+            Err(error) => {
+                unreadable.insert(path, error.to_string());
+                Found::Empty(node.version)
+            }
+        })
+    }
+
+    async fn groups_with_part(&self, topic: &TopicName) -> Result<Vec<GroupName>, RegistryError> {
+        let children = self.registry.children(&path::migration(topic)).await?.unwrap_or_default();
+        let groups = children.iter().filter_map(|child| GroupName::new(child.strip_prefix("g-")?).ok());
+        Ok(groups.collect())
+    }
+
+    /// Clients registered below a node. One that goes while it is read is gone.
+    pub(super) async fn clients(&self, parent: &str) -> Result<BTreeMap<String, Client>, RegistryError> {
+        let names = self.registry.children(parent).await?.unwrap_or_default();
+        let clients = stream::iter(names).map(|name| async move {
+            let node = self.node(&format!("{parent}/{name}")).await?;
+            Ok::<_, RegistryError>(node.map(|node| (name, RegistrationData::parse(&node.data))))
+        });
+        let clients: Vec<_> = clients.buffered(PIPELINED).try_collect().await?;
+        Ok(clients.into_iter().flatten().collect())
+    }
+
+    async fn node(&self, path: &str) -> Result<Option<Node>, RegistryError> {
+        match self.wake {
+            None => self.registry.read(path).await,
+            Some(wake) => {
+                wake.watches(path);
+                self.registry.watch(path).await
+            }
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! The settings that a new topic inherits from a cluster's brokers.
+
+use super::{MinInSyncRule, Settings, number};
+use crate::engine::{BrokerSettings, EngineError};
+
+/// Topic settings that affect clients or durability, each with the broker setting that provides its default.
+const SYNONYMS: [(&str, &str); 14] = [
+    ("cleanup.policy", "log.cleanup.policy"),
+    ("compression.type", "compression.type"),
+    ("delete.retention.ms", "log.cleaner.delete.retention.ms"),
+    ("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms"),
+    ("max.message.bytes", "message.max.bytes"),
+    ("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms"),
+    ("message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms"),
+    ("message.timestamp.difference.max.ms", "log.message.timestamp.difference.max.ms"),
+    ("message.timestamp.type", "log.message.timestamp.type"),
+    ("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms"),
+    ("min.insync.replicas", "min.insync.replicas"),
+    ("retention.bytes", "log.retention.bytes"),
+    ("segment.bytes", "log.segment.bytes"),
+    ("unclean.leader.election.enable", "unclean.leader.election.enable"),
+];
+
+/// A cluster's defaults for topics.
+pub(super) struct TopicDefaults {
+    /// The defaults on which the brokers agree, under their topic-level names.
+    pub(super) settings: Settings,
+    pub(super) rule: MinInSyncRule,
+    /// Why there are none.
+    pub(super) error: Option<String>,
+}
+
+impl TopicDefaults {
+    pub(super) fn new(brokers: &Result<Vec<BrokerSettings>, EngineError>) -> Self {
+        let unknown =
+            |error| Self { settings: Settings::new(), rule: MinInSyncRule::Unknown, error: Some(error) };
+        let (first, others) = match brokers.as_deref() {
+            Ok([first, others @ ..]) => (first, others),
+            Ok([]) => return unknown("no broker reports its settings".to_owned()),
+            Err(error) => return unknown(error.to_string()),
+        };
+        let mut settings = inherited(&first.settings);
+        for other in others.iter().map(|broker| inherited(&broker.settings)) {
+            settings.retain(|name, value| other.get(name) == Some(value));
+        }
+        Self { settings, rule: MinInSyncRule::of(&first.settings), error: None }
+    }
+}
+
+/// Whether a difference in this setting is worth showing although neither topic overrides it.
+pub(super) fn is_significant(name: &str) -> bool {
+    name == "retention.ms" || SYNONYMS.iter().any(|(setting, _)| *setting == name)
+}
+
+fn inherited(broker: &Settings) -> Settings {
+    let retention =
+        [("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)]
+            .into_iter()
+            .find_map(|(name, unit)| Some(number(broker, name)?.saturating_mul(unit).max(-1)));
+    let renamed = SYNONYMS
+        .into_iter()
+        .filter_map(|(name, synonym)| Some((name.to_owned(), broker.get(synonym)?.clone())));
+    renamed.chain(retention.map(|ms| ("retention.ms".to_owned(), ms.to_string()))).collect()
+}

@@ -1,0 +1,116 @@
+//! Clients of a topic that answer as the protocol says.
+
+use std::time::Duration;
+
+use zms_core::{
+    metadata::{
+        name::{ClusterName, GroupName, TopicName},
+        path,
+    },
+    migration::{
+        Ack, AckPhase, Commit, CutoverOffsets, GroupRecord, PROTO, Phase, Record,
+        registration::{RegistrationData, Role},
+    },
+};
+
+use super::brokers::Brokers;
+use crate::registry::{MemoryRegistry, port::Registry};
+
+/// How often a client looks at the record.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// Registers a producer that acknowledges whatever it is asked, until it is dropped.
+pub(super) fn producer(registry: &MemoryRegistry, topic: &TopicName, name: &str) -> Client {
+    let (registry, topic) = (registry.connect(), topic.clone());
+    let path = format!("{}/{name}", path::topic(&topic));
+    Client(tokio::spawn(async move {
+        loop {
+            let record = record(&registry, &topic).await;
+            let phase = record.as_ref().and_then(|record| match record.phase {
+                Phase::Prepare => Some(AckPhase::Prepare),
+                Phase::Fence => Some(AckPhase::Fence),
+                Phase::Settle => Some(AckPhase::Settle),
+                _ => None,
+            });
+            let ack = record.zip(phase).map(|(record, phase)| Ack::of(&record, phase));
+            say(&registry, &path, Role::Producer, ack).await;
+            tokio::time::sleep(LOOK).await;
+        }
+    }))
+}
+
+/// Registers a member that handles everything at once, until it is dropped.
+pub(super) fn member(
+    registry: &MemoryRegistry,
+    brokers: &Brokers,
+    (topic, group): (&TopicName, &GroupName),
+) -> Client {
+    let (registry, brokers) = (registry.connect(), brokers.clone());
+    let (topic, group) = (topic.clone(), group.clone());
+    let path = format!("{}/member", path::group(&group));
+    Client(tokio::spawn(async move {
+        loop {
+            let record = record(&registry, &topic).await;
+            if let Some(record) = &record {
+                handle(&registry, &brokers, (&topic, &group), record).await;
+            }
+            let ready = record.filter(|record| record.phase == Phase::Prepare);
+            say(&registry, &path, Role::Member, ready.map(|record| Ack::of(&record, AckPhase::Prepare)))
+                .await;
+            tokio::time::sleep(LOOK).await;
+        }
+    }))
+}
+
+pub(super) struct Client(tokio::task::JoinHandle<()>);
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+async fn record(registry: &MemoryRegistry, topic: &TopicName) -> Option<Record> {
+    let path = path::migration(topic);
+    Record::parse(&path, &registry.read(&path).await.ok()??.data).unwrap()
+}
+
+async fn say(registry: &MemoryRegistry, path: &str, role: Role, ack: Option<Ack>) {
+    let data = RegistrationData { proto: PROTO, ack, ..RegistrationData::new(role) };
+    registry.register(path, data.to_json().into()).await.unwrap();
+}
+
+/// Commits the starts on the target, and on the source whatever there is to handle.
+async fn handle(
+    registry: &MemoryRegistry,
+    brokers: &Brokers,
+    (topic, group): (&TopicName, &GroupName),
+    record: &Record,
+) {
+    let (Some(from), Some(to)) = (&record.from, &record.to) else { return };
+    let part = path::migration_group(topic, group);
+    if record.phase == Phase::Prepare
+        && let Some(node) = registry.read(&part).await.unwrap()
+    {
+        let part = GroupRecord::parse(&part, &node.data).unwrap().unwrap();
+        commit(brokers, (to, topic, group), &part.start_at);
+    }
+    let marks = path::migration_offsets(topic);
+    if let Some(node) = registry.read(&marks).await.unwrap() {
+        let marks = CutoverOffsets::parse(&marks, &node.data).unwrap().unwrap();
+        for marks in [marks.drain_to, marks.final_to].iter().filter(|marks| !marks.is_empty()) {
+            commit(brokers, (from, topic, group), marks);
+        }
+    }
+}
+
+fn commit(
+    brokers: &Brokers,
+    (cluster, topic, group): (&ClusterName, &TopicName, &GroupName),
+    offsets: &[i64],
+) {
+    let commits = offsets.iter().map(|offset| Some(Commit { offset: *offset, tag: None })).collect();
+    brokers.change(cluster, topic, |topic| {
+        topic.commits.insert(group.clone(), commits);
+    });
+}

@@ -1,0 +1,68 @@
+//! Emptying a cluster.
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_is_emptied_though_one_of_its_topics_cannot_go() {
+    let estate = Estate::new().await;
+    estate.billing_handles_all();
+    for number in 0..20 {
+        estate.add(&format!("t{number}"), &[3]).await;
+    }
+    estate.add("wide", &[1, 1]).await;
+    estate.brokers.add(&cluster("b"), &topic("wide"), &[0]);
+
+    let options = DrainOptions::new(to_b()).concurrency(4);
+    let ended = estate.moves().drain_cluster(&cluster("a"), options).end().await.unwrap();
+    assert_eq!(ended.topics.len(), 22);
+    for TopicDrain { topic, state } in &ended.topics {
+        match state {
+            TopicState::Ended(report) => assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b"))),
+            TopicState::Failed(MigrationError::Refused(_)) => assert_eq!(topic.as_str(), "wide"),
+            other => panic!("{topic}: {other:?}"),
+        }
+    }
+    estate.assert_on("b", "a").await;
+    assert_eq!(estate.admin().topic(&topic("wide")).await.unwrap().cluster, cluster("a"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plan_says_of_each_topic_what_emptying_the_cluster_would_do() {
+    let estate = Estate::new().await;
+    let moves = estate.moves();
+    estate.add("back", &[0]).await;
+    for to in ["b", "a"] {
+        moves.start(&topic("back"), MigrationOptions::to(cluster(to))).end().await.unwrap();
+    }
+    let mut left = moves.start(&topic("orders"), to_b());
+    while left.changed().await.expect("it waits for billing").phase != Phase::Drain {}
+    drop(left);
+    estate.add("wide", &[1, 1]).await;
+    estate.brokers.add(&cluster("b"), &topic("wide"), &[0]);
+    let odd = crate::registry::port::Registry::create(&estate.registry, "/zms/topic/odd", "{".into());
+    odd.await.unwrap();
+
+    let plans = moves.plan_drain(&cluster("a"), &to_b()).await.unwrap();
+    let names: Vec<_> = plans.iter().map(|plan| plan.topic.as_str()).collect();
+    assert_eq!(names, ["back", "odd", "orders", "wide"]);
+    let [back, odd, orders, wide] = &plans[..] else { panic!("{plans:?}") };
+    assert_eq!(back.survey.refusals, [], "it only has to wait");
+    assert!(
+        back.survey.warnings.iter().any(|warning| matches!(warning, Warning::WillRest { .. })),
+        "{back:?}"
+    );
+    assert!(matches!(odd.survey.refusals[..], [Blocker::Unreadable { .. }]), "{odd:?}");
+    assert_eq!(orders.resumes.as_ref().map(|progress| &progress.phase), Some(&Phase::Drain));
+    assert!(matches!(wide.survey.refusals[..], [Blocker::FewerPartitions { .. }]), "{wide:?}");
+
+    estate.billing_handles_all();
+    let ended = moves.drain_cluster(&cluster("a"), DrainOptions::new(to_b())).end().await.unwrap();
+    for (plan, TopicDrain { topic, state }) in plans.iter().zip(&ended.topics) {
+        assert_eq!(&plan.topic, topic);
+        assert_eq!(
+            plan.survey.refusals.is_empty(),
+            matches!(state, TopicState::Ended(_)),
+            "{topic}: {state:?}"
+        );
+    }
+}

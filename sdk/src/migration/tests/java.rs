@@ -1,0 +1,218 @@
+//! Java groups that return to the source, and switches by ZMS's console.
+
+use std::time::Duration;
+
+use zms_core::migration::{BrokerQuery, Commit};
+
+use super::{failing::Request, *};
+use crate::{engine::FailureKind, registry::port::Registry};
+
+const JAVA_CONSUMER: &str = "/zms/consumergroup/billing/10.0.0.1||DEFAULT_CONSUMER||1.0.0||t||2";
+const JAVA_MEMBER: &str = "billing--10.0.0.1--7 at /10.0.0.1";
+
+/// Advances the paused clock past all waits of a migration.
+async fn pass_all_waits() {
+    tokio::time::sleep(Duration::from_secs(120)).await;
+}
+
+impl Estate {
+    async fn switch_in_console(&self, target: &str) {
+        let path = "/zms/topic/orders";
+        let version = self.registry.read(path).await.unwrap().unwrap().version;
+        self.registry.set(path, format!("clusterName={target}").into(), version).await.unwrap();
+    }
+
+    async fn assert_group_ends_up_on(&self, name: &str) {
+        pass_all_waits().await;
+        self.assert_group_is_on(name).await;
+    }
+
+    async fn assert_group_is_on(&self, name: &str) {
+        assert_eq!(self.admin().group(&group("billing")).await.unwrap().cluster, cluster(name));
+    }
+
+    async fn assert_group_waits_for_topic(&self, permits: SafetyOverrides) {
+        self.switch_in_console("a").await;
+        let _run = self.moves().resume(&topic("orders"), permits);
+        self.assert_group_ends_up_on("a").await;
+        self.switch_in_console("b").await;
+        self.assert_group_ends_up_on("b").await;
+    }
+
+    fn set_source_down(&self, is_down: bool) {
+        self.brokers.change(&cluster("a"), &topic("orders"), |topic| topic.is_down = is_down);
+    }
+
+    /// Starts a forced migration, and lets the Java group join the target while its backlog is on the dead source.
+    async fn force_java_group(&self) -> Run {
+        self.register_java_consumer().await;
+        self.force_group(&self.moves(), "java").await
+    }
+
+    async fn register_java_consumer(&self) {
+        self.registry.register(JAVA_CONSUMER, bytes::Bytes::new()).await.unwrap();
+    }
+
+    async fn force_group(&self, moves: &Migrator, member: &str) -> Run {
+        self.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
+        self.set_source_down(true);
+        let run = moves.start(&topic("orders"), to_b().mode(Mode::Forced).accept_legacy());
+        self.assert_group_ends_up_on("b").await;
+        self.brokers.change(&cluster("b"), &topic("orders"), |topic| {
+            topic.members.insert((group("billing"), member.to_owned()));
+        });
+        run
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_returned_group_leaves_a_source_that_fails_again() {
+    let estate = Estate::new().await;
+    let _run = estate.force_java_group().await;
+    for (is_down, expected) in [(false, "a"), (true, "b"), (false, "a")] {
+        estate.set_source_down(is_down);
+        estate.assert_group_ends_up_on(expected).await;
+    }
+    estate.billing_handles_all();
+    estate.assert_group_ends_up_on("b").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_has_lost_its_registrations_still_returns() {
+    let estate = Estate::new().await;
+    let _run = estate.force_java_group().await;
+    estate.registry.unregister(JAVA_CONSUMER).await.unwrap();
+    estate.set_source_down(false);
+    estate.assert_group_ends_up_on("a").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_stays_on_the_source_while_the_console_points_its_topic_there() {
+    let estate = Estate::new().await;
+    let _run = estate.force_java_group().await;
+    estate.set_source_down(false);
+    estate.assert_group_ends_up_on("a").await;
+    estate.switch_in_console("a").await;
+    estate.billing_handles_all();
+    estate.assert_group_ends_up_on("a").await;
+    estate.switch_in_console("b").await;
+    estate.assert_group_ends_up_on("b").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_outages_of_the_source_do_not_reverse_a_return() {
+    let estate = Estate::new().await;
+    let _run = estate.force_java_group().await;
+    for _ in 0..3 {
+        estate.set_source_down(false);
+        estate.assert_group_ends_up_on("a").await;
+        estate.set_source_down(true);
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        estate.assert_group_is_on("a").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_was_never_registered_returns_only_with_a_zms_consumer() {
+    for (member, expected) in
+        [(JAVA_MEMBER, "a"), ("consumer-billing-1 at /10.0.0.1", "b"), ("billing--eu--1 at /10.0.0.1", "b")]
+    {
+        let estate = Estate::new().await;
+        let _run = estate.force_group(&estate.moves(), member).await;
+        estate.set_source_down(false);
+        estate.assert_group_ends_up_on(expected).await;
+        estate.billing_handles_all();
+        estate.assert_group_ends_up_on("b").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_partition_neither_prevents_a_return_nor_keeps_the_group_on_the_source() {
+    let estate = Estate::new().await;
+    estate.brokers.add(&cluster("a"), &topic("orders"), &[10, 10]);
+    estate.register_java_consumer().await;
+    let moves = estate.failing(FailureKind::Unreachable, |request, _| {
+        matches!(request, Request::Query(BrokerQuery::Remainder { partition: 1, .. }))
+    });
+    let run = estate.force_group(&moves, JAVA_MEMBER).await;
+    estate.set_source_down(false);
+    estate.assert_group_ends_up_on("a").await;
+
+    // The group advances until only a transaction marker is left.
+    for offset in 1..10 {
+        estate.brokers.change(&cluster("a"), &topic("orders"), |topic| {
+            let commits = [10, offset].map(|offset| Some(Commit { offset, tag: None }));
+            topic.commits.insert(group("billing"), commits.into());
+        });
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        estate.assert_group_is_on("a").await;
+    }
+    estate.assert_group_ends_up_on("b").await;
+    assert_eq!(run.stop().await.unwrap().phase, Phase::Closing);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_returns_once_the_missing_read_right_is_granted() {
+    let estate = Estate::new().await;
+    estate.register_java_consumer().await;
+    let moves = estate.failing(FailureKind::Denied, |request, _| {
+        matches!(request, Request::Query(BrokerQuery::Remainder { .. }))
+    });
+    let run = estate.force_group(&moves, JAVA_MEMBER).await;
+    estate.set_source_down(false);
+    let error = run.end().await.unwrap_err().to_string();
+    assert!(error.contains("needs Read on topic orders"), "{error}");
+    estate.assert_group_is_on("b").await;
+
+    let _run = estate.moves().resume(&topic("orders"), SafetyOverrides::default());
+    estate.assert_group_ends_up_on("a").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn accepting_stragglers_does_not_separate_a_returned_group_from_its_topic() {
+    let estate = Estate::new().await;
+    let run = estate.force_java_group().await;
+    estate.set_source_down(false);
+    estate.assert_group_ends_up_on("a").await;
+    run.stop().await.unwrap();
+    estate
+        .assert_group_waits_for_topic(SafetyOverrides {
+            accept_stragglers: true,
+            ..SafetyOverrides::default()
+        })
+        .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_override_separates_a_draining_group_from_its_topic() {
+    for permits in [
+        SafetyOverrides { source_is_dead: true, ..SafetyOverrides::default() },
+        SafetyOverrides { accept_stragglers: true, ..SafetyOverrides::default() },
+        SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() },
+    ] {
+        let estate = Estate::new().await;
+        estate.register_java_consumer().await;
+        let run = estate.moves().start(&topic("orders"), to_b().accept_legacy());
+        pass_all_waits().await;
+        assert_eq!(run.stop().await.unwrap().phase, Phase::Drain);
+        estate.billing_handles_all();
+        estate.assert_group_waits_for_topic(permits).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unobserved_switch_to_the_target_and_back_aborts_the_migration() {
+    let estate = Estate::new().await;
+    estate.billing_handles_all();
+    let unready = "/zms/topic/orders/unready";
+    estate.registry.register(unready, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
+    let run = estate.moves().start(&topic("orders"), to_b());
+    pass_all_waits().await;
+    assert_eq!(run.stop().await.unwrap().phase, Phase::Prepare);
+
+    estate.switch_in_console("b").await;
+    estate.switch_in_console("a").await;
+    estate.registry.unregister(unready).await.unwrap();
+    let report = estate.moves().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap();
+    assert!(matches!(report.ending, MigrationOutcome::Aborted(Some(_))), "{report}");
+}

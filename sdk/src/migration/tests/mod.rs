@@ -1,0 +1,306 @@
+//! Moves from their beginning to their end, on a registry and clusters in memory. Time is the runtime's: what waits for
+//! half a minute takes no time.
+
+mod access;
+mod admin;
+mod brokers;
+mod clients;
+mod cluster;
+mod edits;
+mod failing;
+mod groups;
+mod java;
+mod mortal;
+mod notice;
+mod recovery;
+mod resumption;
+mod verification;
+
+use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
+
+use self::{
+    brokers::Brokers,
+    clients::{member, producer},
+    mortal::Mortal,
+};
+use super::*;
+use crate::{
+    admin::{Admin, Format},
+    registry::MemoryRegistry,
+};
+
+fn cluster(name: &str) -> ClusterName {
+    ClusterName::new(name).unwrap()
+}
+
+fn topic(name: &str) -> TopicName {
+    TopicName::new(name).unwrap()
+}
+
+fn group(name: &str) -> GroupName {
+    GroupName::new(name).unwrap()
+}
+
+fn to_b() -> MigrationOptions {
+    MigrationOptions::to(cluster("b"))
+}
+
+/// Clusters a and b; topic `orders` on a with two partitions of 10 and 0 messages; group `billing` bound to it, without
+/// members.
+struct Estate {
+    registry: MemoryRegistry,
+    brokers: Brokers,
+}
+
+impl Estate {
+    async fn new() -> Self {
+        let estate = Self { registry: MemoryRegistry::new(), brokers: Brokers::default() };
+        for name in ["a", "b"] {
+            let bootstrap = format!("{name}:9092");
+            let fill = |meta: &mut crate::admin::ClusterMeta| meta.bootstrap = bootstrap;
+            estate.admin().add_cluster(&cluster(name), Format::Json, fill).await.unwrap();
+        }
+        estate.add("orders", &[10, 0]).await;
+        let (billing, orders) = (group("billing"), topic("orders"));
+        estate.admin().add_group(&billing, Format::Json, &orders, |_| ()).await.unwrap();
+        estate
+    }
+
+    async fn add(&self, name: &str, ends: &[i64]) {
+        self.admin().add_topic(&topic(name), Format::Json, &cluster("a"), |_| ()).await.unwrap();
+        self.brokers.add(&cluster("a"), &topic(name), ends);
+    }
+
+    fn admin(&self) -> Admin {
+        Admin::new(self.registry.shared())
+    }
+
+    /// What another operator's program has.
+    fn moves(&self) -> Migrator {
+        let registry = self.registry.connect().shared();
+        Migrator::on(registry, Arc::new(self.brokers.clone()), Settings::default())
+    }
+
+    /// The topic and its group are on a cluster, and the other one takes nothing.
+    async fn assert_on(&self, name: &str, left: &str) {
+        assert_eq!(self.admin().topic(&topic("orders")).await.unwrap().cluster, cluster(name));
+        assert_eq!(self.admin().group(&group("billing")).await.unwrap().cluster, cluster(name));
+        assert!(!self.brokers.topic(&cluster(name), &topic("orders")).unwrap().is_closed);
+        assert!(self.brokers.topic(&cluster(left), &topic("orders")).unwrap().is_closed);
+    }
+
+    /// `billing` has handled all that was on the source.
+    fn billing_handles_all(&self) {
+        self.brokers.change(&cluster("a"), &topic("orders"), |topic| {
+            let commits =
+                topic.ends.iter().map(|end| Some(zms_core::migration::Commit { offset: *end, tag: None }));
+            topic.commits.insert(group("billing"), commits.collect());
+        });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_moves_with_its_clients_and_what_was_left_is_closed() {
+    let estate = Estate::new().await;
+    let _clients = (
+        producer(&estate.registry, &topic("orders"), "p1"),
+        producer(&estate.registry, &topic("orders"), "p2"),
+        member(&estate.registry, &estate.brokers, (&topic("orders"), &group("billing"))),
+    );
+    let report = estate.moves().start(&topic("orders"), to_b()).end().await.unwrap();
+    assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b")));
+    assert_eq!((report.rounds, report.stragglers), (1, 0));
+    assert!(report.longest_hold > std::time::Duration::ZERO);
+    assert_eq!(
+        report.followed.iter().map(|followed| &followed.group).collect::<Vec<_>>(),
+        [&group("billing")]
+    );
+    estate.assert_on("b", "a").await;
+    let past = estate.moves().history(&topic("orders")).await.unwrap();
+    assert_eq!(past.len(), 1);
+    assert_eq!(past[0].outcome, PastOutcome::Moved);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plan_names_what_stands_in_the_way_and_writes_nothing() {
+    let estate = Estate::new().await;
+    let moves = estate.moves();
+    let plan = moves.plan(&topic("orders"), &to_b()).await.unwrap();
+    assert_eq!(plan.refusals, []);
+    let warnings: Vec<String> = plan.warnings.iter().map(ToString::to_string).collect();
+    assert!(warnings.iter().any(|warning| warning.contains("will be created on b with 2 partitions")));
+    assert!(warnings.iter().any(|warning| warning.contains("billing")), "{warnings:?}");
+
+    estate.brokers.add(&cluster("b"), &topic("orders"), &[0]);
+    let plan = moves.plan(&topic("orders"), &to_b()).await.unwrap();
+    assert!(matches!(plan.refusals[..], [Blocker::FewerPartitions { .. }]), "{plan:?}");
+    let refused = moves.start(&topic("orders"), to_b()).end().await;
+    assert!(matches!(refused, Err(MigrationError::Refused(ref reasons)) if *reasons == plan.refusals));
+    let stay = moves.plan(&topic("orders"), &MigrationOptions::to(cluster("a"))).await.unwrap();
+    assert!(matches!(stay.refusals[..], [Blocker::AlreadyThere { .. }]), "{stay:?}");
+    assert_eq!(moves.status(&topic("orders")).await.unwrap(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_whose_members_do_not_all_share_its_messages_is_named_with_what_to_do() {
+    let estate = Estate::new().await;
+    let members = [
+        ("one", r#"{"proto":1,"role":"member"}"#),
+        ("two", r#"{"proto":1,"role":"member","broadcast":true}"#),
+    ];
+    for (name, data) in members {
+        let path = format!("/zms/consumergroup/billing/{name}");
+        crate::registry::port::Registry::register(&estate.registry, &path, data.into()).await.unwrap();
+    }
+    let plan = estate.moves().plan(&topic("orders"), &to_b()).await.unwrap();
+    let [mixed @ Blocker::MixedGroup { handles_all, shares, .. }] = &plan.refusals[..] else {
+        panic!("{plan:?}")
+    };
+    assert_eq!((&handles_all[..], &shares[..]), ("two", "one"));
+    assert!(mixed.to_string().contains("zmsctl group set billing --broadcast"), "{mixed}");
+
+    let all_do = |meta: &mut crate::admin::GroupMeta| meta.broadcast = true;
+    estate.admin().set_group(&group("billing"), crate::admin::Safety::Forced, all_do).await.unwrap();
+    assert_eq!(estate.moves().plan(&topic("orders"), &to_b()).await.unwrap().refusals, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_keeps_a_move_waiting_is_named_and_it_can_be_aborted_until_the_topic_has_gone() {
+    let estate = Estate::new().await;
+    let silent = r#"{"proto":1,"role":"producer"}"#;
+    let registry = &estate.registry;
+    crate::registry::port::Registry::register(registry, "/zms/topic/orders/late", silent.into())
+        .await
+        .unwrap();
+    let moves = estate.moves();
+    let mut run = moves.start(&topic("orders"), to_b());
+    let waiting = loop {
+        let progress = run.changed().await.expect("it waits");
+        if !progress.waits_for.is_empty() {
+            break progress;
+        }
+    };
+    assert_eq!(waiting.phase, Phase::Prepare);
+    assert_eq!(waiting.waits_for, [Blocker::ProducerNotReady { client: "late".to_owned() }]);
+    let late: Vec<_> = waiting.clients.iter().filter(|client| client.is_late()).collect();
+    assert_eq!(late.len(), 1);
+    assert_eq!(moves.running().await.unwrap(), [waiting]);
+
+    let aborted = estate.moves().abort(&topic("orders")).end().await.unwrap();
+    assert_eq!(aborted.ending, MigrationOutcome::Aborted(None));
+    assert_eq!(run.end().await.unwrap().ending, MigrationOutcome::Aborted(None));
+    assert_eq!(estate.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("a"));
+    assert_eq!(moves.running().await.unwrap(), []);
+    assert_eq!(
+        estate.moves().abort(&topic("orders")).end().await.unwrap().ending,
+        MigrationOutcome::NothingToDo
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_without_members_is_waited_for_unless_it_is_skipped() {
+    let estate = Estate::new().await;
+    let mut run = estate.moves().start(&topic("orders"), to_b());
+    let behind = loop {
+        let progress = run.changed().await.expect("it waits");
+        if !progress.waits_for.is_empty() && progress.phase == Phase::Drain {
+            break progress;
+        }
+    };
+    assert_eq!(behind.groups[0].behind, Some(10));
+    let words = behind.waits_for[0].to_string();
+    assert!(words.contains("billing") && words.contains("10"), "{words}");
+    drop(run);
+
+    let permits = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
+    let report = estate.moves().resume(&topic("orders"), permits).end().await.unwrap();
+    assert_eq!(report.skipped, [group("billing")]);
+    estate.assert_on("b", "a").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn producers_that_nobody_can_hold_keep_no_move_from_ending_where_they_are_accepted() {
+    for wanted in [to_b().mode(Mode::Strict), to_b().accept_legacy()] {
+        let estate = Estate::new().await;
+        let register = crate::registry::port::Registry::register(
+            &estate.registry,
+            "/zms/topic/orders/10.0.0.1||java||1||t||2",
+            bytes::Bytes::new(),
+        );
+        register.await.unwrap();
+        let brokers = estate.brokers.clone();
+        let java = tokio::spawn(async move {
+            loop {
+                brokers.change(&cluster("a"), &topic("orders"), |topic| {
+                    topic.ends[1] += i64::from(!topic.is_closed);
+                });
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            }
+        });
+        let member = member(&estate.registry, &estate.brokers, (&topic("orders"), &group("billing")));
+        let report = estate.moves().start(&topic("orders"), wanted).end().await.unwrap();
+        assert_eq!((report.ending, report.rounds), (MigrationOutcome::Moved(cluster("b")), 1));
+        java.abort();
+        drop(member);
+        estate.assert_on("b", "a").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_cannot_be_read_of_a_move_is_not_taken_for_nothing() {
+    let estate = Estate::new().await;
+    let mut run = estate.moves().start(&topic("orders"), to_b());
+    while run.changed().await.expect("it waits for billing").phase != Phase::Drain {}
+    drop(run);
+    let registry: SharedRegistry = estate.registry.shared();
+    let path = "/zms/migration/orders/offsets";
+    let marks = registry.read(path).await.unwrap().unwrap();
+    for (damage, words) in [("what?", "cannot be understood"), ("", "lacks its marks")] {
+        let version = registry.read(path).await.unwrap().unwrap().version;
+        registry.set(path, damage.into(), version).await.unwrap();
+        let status = estate.moves().status(&topic("orders")).await.unwrap().unwrap();
+        assert!(status.waits_for[0].to_string().contains(words), "{status:?}");
+    }
+    let version = registry.read(path).await.unwrap().unwrap().version;
+    registry.set(path, marks.data, version).await.unwrap();
+    estate.billing_handles_all();
+    let report = estate.moves().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap();
+    assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_that_is_stopped_tells_how_the_move_stands_by_then() {
+    let estate = Estate::new().await;
+    let orders = topic("orders");
+    let early = estate.moves().start(&orders, to_b()).stop().await.unwrap();
+    assert_eq!((early.phase, early.id.as_str()), (Phase::Idle, ""));
+
+    let mut run = estate.moves().start(&orders, to_b());
+    while run.changed().await.expect("it waits for billing").phase != Phase::Drain {}
+    let left = run.stop().await.unwrap();
+    assert_eq!((left.phase, left.from, left.to), (Phase::Drain, Some(cluster("a")), Some(cluster("b"))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_ends_at_once_when_late_messages_are_given_up() {
+    let estate = Estate::new().await;
+    estate.billing_handles_all();
+    let mut run = estate.moves().start(&topic("orders"), to_b());
+    while run.changed().await.expect("the source stays watched").phase != Phase::Closing {}
+    drop(run);
+    let permits = SafetyOverrides { accept_stragglers: true, ..SafetyOverrides::default() };
+    let report = estate.moves().resume(&topic("orders"), permits).end().await.unwrap();
+    assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b")));
+    assert!(report.took < Settings::default().linger, "{report}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_cooldown_shows_the_requested_migration() {
+    let (estate, orders) = (Estate::new().await, topic("orders"));
+    estate.billing_handles_all();
+    estate.moves().start(&orders, to_b()).end().await.unwrap();
+    let mut run = estate.moves().start(&orders, MigrationOptions::to(cluster("a")).mode(Mode::Fast));
+    let Progress { id, from, to, mode, waits_for, .. } = run.changed().await.unwrap();
+    assert!(matches!(waits_for[..], [Blocker::TooSoon { .. }]), "{waits_for:?}");
+    assert_eq!((from, to, mode, &*id), (Some(cluster("b")), Some(cluster("a")), Mode::Fast, ""));
+}

@@ -1,0 +1,108 @@
+//! What moves notice while they run: other credentials, and records that nobody can read.
+
+use zms_core::migration::{BrokerQuery, Phase};
+
+use super::*;
+use crate::{migration::clusters::Clusters, registry::port::Registry};
+
+#[tokio::test]
+async fn a_changed_password_file_replaces_the_client() {
+    let estate = Estate::new().await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "old").unwrap();
+    let reference = format!("${{file:{}}}", file.path().display());
+    let with_password = |meta: &mut crate::admin::ClusterMeta| {
+        meta.properties.insert("sasl.password".to_owned(), reference.clone());
+    };
+    estate.admin().set_cluster(&cluster("a"), with_password).await.unwrap();
+    let clusters = Clusters::new(estate.registry.shared(), Arc::new(estate.brokers.clone()));
+    let ask =
+        async || clusters.ask(&topic("orders"), vec![BrokerQuery::Ends { cluster: cluster("a") }]).await;
+    ask().await;
+    ask().await;
+    assert_eq!(estate.brokers.opened(), 1);
+    std::fs::write(file.path(), "new").unwrap();
+    ask().await;
+    assert_eq!(estate.brokers.opened(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_that_cannot_be_read_hides_no_other_move() {
+    let estate = Estate::new().await;
+    estate.add("refunds", &[1]).await;
+    let broken = "/zms/migration/refunds";
+    // The estate's edits have made it, or not.
+    if let Some(node) = estate.registry.read(broken).await.unwrap() {
+        estate.registry.set(broken, "{".into(), node.version).await.unwrap();
+    } else {
+        estate.registry.create(broken, "{".into()).await.unwrap();
+    }
+    let moves = estate.moves();
+    let run = moves.start(&topic("orders"), to_b());
+    let found = loop {
+        let found = moves.running().await.unwrap();
+        if found.len() == 2 {
+            break found;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    };
+    assert_eq!(
+        found.iter().map(|progress| progress.topic.as_str()).collect::<Vec<_>>(),
+        ["orders", "refunds"]
+    );
+    drop(run);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_of_several_topics_stands_in_the_way_of_those_only() {
+    let estate = Estate::new().await;
+    estate.billing_handles_all();
+    for name in ["x", "orders2"] {
+        estate.add(name, &[1]).await;
+    }
+    estate
+        .registry
+        .create("/zms/consumergroup/java", "clusterName=a\nbindingTopic=x,y".into())
+        .await
+        .unwrap();
+    let plan = estate.moves().plan(&topic("orders"), &to_b()).await.unwrap();
+    assert_eq!(plan.refusals, []);
+    let plan = estate.moves().plan(&topic("x"), &to_b()).await.unwrap();
+    assert!(plan.refusals.iter().any(|refusal| refusal.to_string().contains("java")), "{:?}", plan.refusals);
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_an_aborted_move_has_fixed_holds_up_no_later_one() {
+    let estate = Estate::new().await;
+    estate.billing_handles_all();
+    estate.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
+    let tag = zms_core::consumer::commit_metadata::StartTag::new("m1").ok();
+    let fixed = vec![Some(zms_core::migration::Commit { offset: 0, tag }); 2];
+    estate
+        .brokers
+        .change(&cluster("b"), &topic("orders"), |it| drop(it.commits.insert(group("billing"), fixed)));
+    let record = r#"{"schema":1,"phase":"idle","history":[{"id":"m1","end":"aborted","at":1}]}"#;
+    let node = estate.registry.read("/zms/migration/orders").await.unwrap().unwrap();
+    estate.registry.set("/zms/migration/orders", record.into(), node.version).await.unwrap();
+    let ended = estate.moves().start(&topic("orders"), to_b());
+    let ended = tokio::time::timeout(std::time::Duration::from_secs(3600), ended.end()).await;
+    assert_eq!(ended.expect("it goes on for ever").unwrap().ending, MigrationOutcome::Moved(cluster("b")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_order_is_not_given_up_for_a_java_producer_that_comes_while_others_hold() {
+    let estate = Estate::new().await;
+    estate.billing_handles_all();
+    let _producer = producer(&estate.registry, &topic("orders"), "p1");
+    let moves = estate.moves();
+    let run = moves.start(&topic("orders"), to_b());
+    while moves.status(&topic("orders")).await.unwrap().is_none_or(|it| it.phase != Phase::Fence) {
+        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+    }
+    let java = "/zms/topic/orders/java";
+    estate.registry.create(java, bytes::Bytes::new()).await.unwrap();
+    tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+    assert_eq!(estate.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("a"));
+    estate.registry.delete(java, 0).await.unwrap();
+    assert_eq!(run.end().await.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
+}

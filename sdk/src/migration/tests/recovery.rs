@@ -1,0 +1,263 @@
+//! Refusals and timeouts at exact points of a migration.
+
+use std::time::Duration;
+
+use zms_core::migration::{BrokerAction, BrokerQuery};
+
+use super::{failing::Request, *};
+use crate::engine::FailureKind;
+
+/// Decides from a request and the state of the source whether it fails. A query has no action.
+type Fault = fn(&ClusterName, Option<&BrokerAction>, bool) -> bool;
+
+async fn strict(kind: FailureKind, fault: Fault) -> (Estate, Run) {
+    let estate = Estate::new().await;
+    estate.billing_handles_all();
+    let moves = estate.failing(kind, move |request, source| match request {
+        Request::Query(fact) => fault(fact.cluster(), None, source.is_closed),
+        Request::Action(action) => fault(action.cluster(), Some(action), source.is_closed),
+    });
+    let run = moves.start(&topic("orders"), to_b().mode(Mode::Strict));
+    (estate, run)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_creation_ends_the_run() {
+    for kind in [FailureKind::Denied, FailureKind::Unsuited, FailureKind::Rejected] {
+        let (_estate, run) = strict(kind, |_, action, _| action.is_some()).await;
+        let error = run.end().await.unwrap_err().to_string();
+        assert!(error.contains("cluster b refused creating the topic"), "{error}");
+        assert_eq!(error.contains("needs Create on topic orders"), kind == FailureKind::Denied, "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closed_source_that_refuses_queries_is_reopened() {
+    let (estate, run) =
+        strict(FailureKind::Denied, |_, action, is_closed| is_closed && action.is_none()).await;
+    let error = run.end().await.unwrap_err().to_string();
+    assert!(
+        error.contains("producers write to a") && error.ends_with("zmsctl migrate abort orders"),
+        "{error}"
+    );
+    assert!(!estate.brokers.topic(&cluster("a"), &topic("orders")).unwrap().is_closed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn producers_leave_a_closed_source_that_refuses_or_ignores_every_request() {
+    for kind in [FailureKind::Denied, FailureKind::Unreachable] {
+        let (estate, mut run) = strict(kind, |asked, _, is_closed| is_closed && asked.as_str() == "a").await;
+        while run.changed().await.is_some_and(|progress| progress.phase != Phase::Settle) {}
+        if kind == FailureKind::Denied {
+            let error = run.end().await.unwrap_err().to_string();
+            assert!(error.contains("ordered mode") && error.ends_with("--source-is-dead"), "{error}");
+        } else {
+            assert_eq!(run.progress().warnings, [Warning::Downgraded]);
+            drop(run);
+        }
+        let error =
+            estate.moves().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap_err();
+        assert!(error.to_string().contains("may be out of order"), "{error}");
+        estate.assert_on("b", "a").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_close_that_times_out_is_rolled_back_and_retried() {
+    let closes: Fault = |_, action, _| matches!(action, Some(BrokerAction::Close { .. }));
+    let (_estate, mut run) = strict(FailureKind::Unreachable, closes).await;
+    let mut backed_off = false;
+    while run.progress().round < 2 {
+        let progress = run.changed().await.expect("a timeout does not end the run");
+        backed_off |= matches!(progress.waits_for[..], [Blocker::BackOff { .. }]);
+    }
+    assert!(backed_off);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_can_be_skipped_in_closing() {
+    let estate = Estate::new().await;
+    estate.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
+    let mut run = estate.moves().start(&topic("orders"), to_b().mode(Mode::Forced));
+    while run.changed().await.expect("it waits for billing").phase != Phase::Closing {}
+    drop(run);
+    let permits = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
+    let report = estate.moves().resume(&topic("orders"), permits).end().await.unwrap();
+    assert_eq!(report.skipped, [group("billing")]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_transaction_has_to_hold_all_groups() {
+    for source_is_dead in [false, true] {
+        let (estate, orders) = (Estate::new().await, topic("orders"));
+        estate.brokers.add(&cluster("a"), &orders, &[0, 0]);
+        // Written as ZMS's console does, which also adds groups during a migration.
+        let add_groups = async |prefix: &str| {
+            let entry = crate::admin::GroupMeta::new("/", Format::Json, orders.clone(), cluster("a"));
+            for number in 0..40 {
+                let path = path::group(&group(&format!("{prefix}-{number}")));
+                estate.registry.shared().create(&path, entry.encode()).await.unwrap();
+            }
+        };
+        let moves = || {
+            let registry = Arc::new(Mortal::limited(30, &estate.registry));
+            Migrator::on(registry, Arc::new(estate.brokers.clone()), Settings::default())
+        };
+        add_groups("early").await;
+        let mut run = moves().start(&orders, to_b());
+        while run.changed().await.expect("it pauses producers").phase != Phase::Fence {}
+        drop(run);
+        add_groups("late").await;
+        moves()
+            .resume(&orders, SafetyOverrides { source_is_dead, ..SafetyOverrides::default() })
+            .end()
+            .await
+            .unwrap();
+        estate.assert_on("b", "a").await;
+        for entry in estate.admin().groups().await.unwrap() {
+            let path = format!("{}/{}", path::GROUPS, entry.name);
+            let node = estate.registry.shared().read(&path).await.unwrap().unwrap();
+            assert_eq!(node.version, 2, "{path} is switched once and rewritten once");
+        }
+    }
+}
+
+async fn await_progress(run: &mut Run, holds: impl Fn(&Progress) -> bool) {
+    let reached = async { while !holds(&run.changed().await.expect("the run continues")) {} };
+    tokio::time::timeout(Duration::from_secs(60), reached).await.expect("the migration advances");
+}
+
+fn without_read(estate: &Estate) -> Migrator {
+    estate.failing(FailureKind::Denied, |request, _| {
+        matches!(request, Request::Query(BrokerQuery::Remainder { .. }))
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lagging_group_with_members_is_awaited_without_read_on_the_source() {
+    for is_registered in [true, false] {
+        let estate = Estate::new().await;
+        if is_registered {
+            let path = "/zms/consumergroup/billing/10.0.0.1||java||1||t||2";
+            estate.registry.shared().register(path, bytes::Bytes::new()).await.unwrap();
+        } else {
+            estate.brokers.change(&cluster("a"), &topic("orders"), |source| {
+                source.members.insert((group("billing"), "java".to_owned()));
+            });
+        }
+        let mut run = without_read(&estate).start(&topic("orders"), to_b().accept_legacy());
+        await_progress(&mut run, |progress| {
+            matches!(&progress.waits_for[..], [cause, Blocker::GroupBehind { .. }] if cause.to_string().contains("injected"))
+        })
+        .await;
+        estate.billing_handles_all();
+        while run.changed().await.is_some() {}
+        estate.assert_on("b", "a").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_stopped_group_is_skipped_without_read_on_the_source() {
+    let (estate, orders) = (Estate::new().await, topic("orders"));
+    let error = without_read(&estate).start(&orders, to_b()).end().await.unwrap_err().to_string();
+    assert!(error.contains("needs Read on topic orders"), "{error}");
+    assert!(error.ends_with("zmsctl migrate resume orders --skip-group=billing"), "{error}");
+    let permits = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
+    without_read(&estate).resume(&orders, permits).end().await.unwrap();
+    estate.assert_on("b", "a").await;
+}
+
+/// A request to close the source has timed out, and takes effect after the rollback has released the producers.
+async fn closed_during_rollback() -> Estate {
+    let closes: Fault = |_, action, _| matches!(action, Some(BrokerAction::Close { .. }));
+    let (estate, mut run) = strict(FailureKind::Unreachable, closes).await;
+    await_progress(&mut run, |progress| progress.phase == Phase::Prepare && progress.round == 1).await;
+    drop(run);
+    estate.brokers.change(&cluster("a"), &topic("orders"), |source| source.is_closed = true);
+    estate
+}
+
+async fn has_saved_fence(estate: &Estate) -> bool {
+    let record = estate.admin().migration(&topic("orders")).await.unwrap().unwrap();
+    record.closed.previous.contains_key(&cluster("a"))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_reopens_a_source_whose_settings_cannot_be_read() {
+    for kind in [FailureKind::Denied, FailureKind::Unreachable] {
+        let (estate, orders) = (closed_during_rollback().await, topic("orders"));
+        let moves = estate.failing(kind, |request, _| matches!(request, Request::Query(_)));
+        let mut run = moves.abort(&orders);
+        await_progress(&mut run, |progress| matches!(progress.waits_for[..], [Blocker::RollingBack { .. }]))
+            .await;
+        estate.brokers.change(&cluster("a"), &orders, |source| source.is_closed = true);
+        assert_eq!(run.end().await.unwrap().ending, MigrationOutcome::Aborted(None));
+        assert!(!estate.brokers.topic(&cluster("a"), &orders).unwrap().is_closed);
+        assert!(!has_saved_fence(&estate).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_abort_keeps_the_saved_fence_of_a_source_that_may_be_closed() {
+    for kind in [FailureKind::Unreachable, FailureKind::Denied] {
+        let (estate, orders) = (closed_during_rollback().await, topic("orders"));
+        let moves = estate.failing(kind, |_, _| true);
+        if kind == FailureKind::Denied {
+            let error =
+                moves.resume(&orders, SafetyOverrides::default()).end().await.unwrap_err().to_string();
+            assert!(
+                error.contains("may still be closed") && error.ends_with("migrate abort orders"),
+                "{error}"
+            );
+        }
+        let error = moves.abort(&orders).end().await.unwrap_err().to_string();
+        assert!(error.contains("may still be closed"), "{error}");
+        assert_eq!(estate.moves().running().await.unwrap(), []);
+        assert!(has_saved_fence(&estate).await);
+        assert_eq!(estate.moves().reopen(&orders, &cluster("a")).await.unwrap(), ReopenOutcome::Reopened);
+        assert!(!has_saved_fence(&estate).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn producers_leave_a_source_that_reports_its_fence_but_does_not_reopen() {
+    let estate = Estate::new().await;
+    let moves = estate.failing(FailureKind::Unreachable, |request, source| {
+        source.is_closed && matches!(request, Request::Query(BrokerQuery::Ends { .. }) | Request::Action(_))
+    });
+    let mut run = moves.start(&topic("orders"), to_b().mode(Mode::Strict));
+    await_progress(&mut run, |progress| progress.phase == Phase::Settle).await;
+    assert_eq!(estate.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("b"));
+}
+
+/// Runs in real time, because a paused clock does not wait for the copier's thread.
+async fn assert_copy_is_abandoned(kind: FailureKind, end_offsets_fail: bool) {
+    let (estate, orders) = (Estate::new().await, topic("orders"));
+    estate.brokers.add(&cluster("a"), &orders, &[0, 0]);
+    let moves = estate.failing(kind, move |request, source| {
+        // One record arrives just before the source is closed.
+        source.ends[0] = source.is_closed.into();
+        match request {
+            Request::Query(BrokerQuery::Ends { cluster }) => {
+                end_offsets_fail && source.is_closed && cluster.as_str() == "a"
+            }
+            request => matches!(request, Request::Action(BrokerAction::Open { .. })),
+        }
+    });
+    let options = to_b().mode(Mode::Strict).copy_history().hold_limit(Duration::from_secs(1));
+    let mut run = moves.start(&orders, options);
+    await_progress(&mut run, |progress| matches!(progress.phase, Phase::Settle | Phase::Drain)).await;
+    assert_eq!(estate.admin().topic(&orders).await.unwrap().cluster, cluster("b"));
+    let record = estate.admin().migration(&orders).await.unwrap().unwrap();
+    assert!(record.history_copy().unwrap().is_abandoned);
+}
+
+#[tokio::test]
+async fn an_interrupted_copy_is_abandoned_when_the_source_refuses_to_reopen() {
+    assert_copy_is_abandoned(FailureKind::Denied, false).await;
+}
+
+#[tokio::test]
+async fn a_copy_is_abandoned_when_the_closed_source_times_out() {
+    assert_copy_is_abandoned(FailureKind::Unreachable, true).await;
+}

@@ -1,0 +1,73 @@
+//! Whoever runs a move may be killed at any moment, and need not be alone.
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow: ./dev test full"]
+async fn a_move_whose_run_is_killed_at_any_write_is_seen_through_by_another() {
+    for mode in [Mode::Ordered, Mode::Strict, Mode::Fast] {
+        let mut writes = 0;
+        while is_killed_after(writes, &mode).await {
+            writes += 1;
+        }
+        assert!(writes > 6, "{mode}: only {writes} writes");
+    }
+}
+
+/// Has a run end after so many writes and another one go on; `false` when the first one got to the end.
+async fn is_killed_after(writes: usize, mode: &Mode) -> bool {
+    let estate = Estate::new().await;
+    estate.billing_handles_all();
+    let _producer = producer(&estate.registry, &topic("orders"), "p1");
+    let registry = Arc::new(Mortal::after(writes, &estate.registry));
+    let brokers = Arc::new(estate.brokers.clone());
+    let moves = Migrator::on(Arc::clone(&registry) as SharedRegistry, brokers, Settings::default());
+    let run = moves.start(&topic("orders"), to_b().mode(mode.clone()));
+    let is_killed = tokio::select! {
+        () = registry.death() => true,
+        report = run.end() => {
+            assert_eq!(report.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
+            false
+        }
+    };
+    let again = estate.moves().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap();
+    if writes == 0 {
+        assert_eq!(again.ending, MigrationOutcome::NothingToDo, "it had not begun");
+        return true;
+    }
+    let expected =
+        if is_killed { MigrationOutcome::Moved(cluster("b")) } else { MigrationOutcome::NothingToDo };
+    assert_eq!(again.ending, expected, "{mode}, killed after {writes} writes");
+    estate.assert_on("b", "a").await;
+    is_killed
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_runs_at_once_do_what_one_does() {
+    let estate = Estate::new().await;
+    estate.billing_handles_all();
+    let _producer = producer(&estate.registry, &topic("orders"), "p1");
+    let mut first = estate.moves().start(&topic("orders"), to_b());
+    while first.changed().await.expect("it begins").phase == Phase::Idle {}
+    let second = estate.moves().resume(&topic("orders"), SafetyOverrides::default());
+    let (first, second) = tokio::join!(first.end(), second.end());
+    assert_eq!(first.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
+    assert_eq!(second.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
+    estate.assert_on("b", "a").await;
+    assert_eq!(estate.moves().history(&topic("orders")).await.unwrap().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_outlasts_a_registry_that_is_away() {
+    let estate = Estate::new().await;
+    estate.billing_handles_all();
+    let registry = estate.registry.connect();
+    let moves = Migrator::on(registry.shared(), Arc::new(estate.brokers.clone()), Settings::default());
+    let mut run = moves.start(&topic("orders"), to_b());
+    while run.changed().await.expect("it gets there").phase != Phase::Drain {}
+    registry.disconnect();
+    while run.changed().await.expect("it stays").trouble.is_none() {}
+    registry.reconnect();
+    assert_eq!(run.end().await.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
+    estate.assert_on("b", "a").await;
+}

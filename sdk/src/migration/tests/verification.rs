@@ -1,0 +1,247 @@
+//! The verification of a migration with a Java group.
+
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+
+use tokio::time::{Instant, sleep, timeout};
+use zms_core::migration::Commit;
+
+use super::{admin::AdminEngine, *};
+use crate::registry::port::Registry;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+struct JavaGroup {
+    estate: Estate,
+    engine: AdminEngine,
+}
+
+impl JavaGroup {
+    async fn new(consumers: u32) -> Self {
+        let estate = Estate::new().await;
+        estate.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
+        let engine = AdminEngine { brokers: estate.brokers.clone(), hides_commits: Arc::default() };
+        let java = Self { estate, engine };
+        for consumer in 0..consumers {
+            java.register(consumer).await;
+        }
+        java
+    }
+
+    /// Runs a migration until the group's entry names the target and consumer 0 has joined there.
+    async fn switched(consumers: u32) -> (Self, Run) {
+        let java = Self::new(consumers).await;
+        java.estate.billing_handles_all();
+        let run = java.moves().start(&topic("orders"), to_b().accept_legacy());
+        java.await_group_on("b").await;
+        java.set_member(0, true);
+        (java, run)
+    }
+
+    fn moves(&self) -> Migrator {
+        Migrator::on(
+            self.estate.registry.connect().shared(),
+            Arc::new(self.engine.clone()),
+            Settings::default(),
+        )
+    }
+
+    async fn register(&self, consumer: u32) {
+        self.estate.registry.register(&registration(consumer), bytes::Bytes::new()).await.unwrap();
+    }
+
+    async fn unregister(&self, consumer: u32) {
+        self.estate.registry.unregister(&registration(consumer)).await.unwrap();
+    }
+
+    fn change(&self, name: &str, change: impl FnOnce(&mut brokers::Topic)) {
+        self.estate.brokers.change(&cluster(name), &topic("orders"), change);
+    }
+
+    fn set_member(&self, consumer: u32, is_member: bool) {
+        let member = (group("billing"), format!("billing--10.0.0.1--{consumer}"));
+        self.change("b", |topic| {
+            topic.members.remove(&member);
+            topic.members.extend(is_member.then_some(member));
+        });
+    }
+
+    /// Sets the offsets of partition 0 on the target.
+    fn set_offsets(&self, committed: i64, end: i64) {
+        self.change("b", |topic| {
+            topic.ends[0] = end;
+            let commits = [committed, 0].map(|offset| Some(Commit { offset, tag: None }));
+            topic.commits.insert(group("billing"), commits.into());
+        });
+    }
+
+    async fn point_topic_at(&self, name: &str) {
+        let (registry, path) = (&self.estate.registry, "/zms/topic/orders");
+        let version = registry.read(path).await.unwrap().unwrap().version;
+        registry.set(path, format!("clusterName={name}").into(), version).await.unwrap();
+    }
+
+    async fn await_group_on(&self, name: &str) {
+        let admin = self.estate.admin();
+        until(async || admin.group(&group("billing")).await.unwrap().cluster == cluster(name)).await;
+    }
+
+    async fn await_verification(&self) {
+        let moves = self.moves();
+        until(async || !moves.history(&topic("orders")).await.unwrap().is_empty()).await;
+    }
+
+    async fn consumer_status(&self) -> CheckStatus {
+        let checks = self.moves().verify(&topic("orders")).await.unwrap().unwrap();
+        checks.iter().find(|check| check.name == "consumers").unwrap().status
+    }
+
+    async fn assert_verified_in_one_round(&self, run: Run) {
+        self.await_verification().await;
+        let started = Instant::now();
+        assert_eq!(run.end().await.unwrap().followed.len(), 1);
+        assert!(started.elapsed() < 6 * SECOND);
+    }
+}
+
+fn registration(consumer: u32) -> String {
+    format!("/zms/consumergroup/billing/10.0.0.1||DEFAULT_CONSUMER||1.0.0||t||{consumer}")
+}
+
+async fn until(condition: impl AsyncFn() -> bool) {
+    let poll = async {
+        while !condition().await {
+            sleep(SECOND / 10).await;
+        }
+    };
+    timeout(600 * SECOND, poll).await.unwrap();
+}
+
+async fn assert_unverified(run: Run, words: &str) {
+    let error = run.end().await.unwrap_err();
+    assert!(
+        matches!(error, MigrationError::Unverified { .. }) && error.to_string().contains(words),
+        "{error}"
+    );
+}
+
+async fn assert_warns(mut run: Run, words: &str) {
+    while run.changed().await.is_some() {}
+    let warnings = run.progress().warnings;
+    assert!(warnings.iter().any(|warning| warning.to_string().contains(words)), "{warnings:?}");
+    assert_eq!(run.end().await.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_the_console_switches_back_is_unverified() {
+    // A second consumer never joins, so the switch follows a failed round instead of overlapping a successful one.
+    for consumers in [2, 1] {
+        let (java, run) = JavaGroup::switched(consumers).await;
+        java.await_verification().await;
+        sleep(SECOND).await;
+        java.point_topic_at("a").await;
+        assert_unverified(run, "set the entry to cluster b").await;
+        assert_eq!(java.moves().verify(&topic("orders")).await.unwrap(), None);
+
+        java.point_topic_at("b").await;
+        java.set_member(1, true);
+        assert_eq!(java.consumer_status().await, CheckStatus::Pass);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_migration_ends_the_verification_with_a_warning() {
+    let java = JavaGroup::new(1).await;
+    java.estate.billing_handles_all();
+    let run = java.moves().verify_timeout(600 * SECOND).start(&topic("orders"), to_b().accept_legacy());
+    java.await_verification().await;
+    sleep(300 * SECOND).await;
+    let _back =
+        java.estate.moves().start(&topic("orders"), MigrationOptions::to(cluster("a")).accept_legacy());
+    assert_warns(run, "another migration").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreadable_commits_are_retried_and_never_pass() {
+    let (java, run) = JavaGroup::switched(1).await;
+    java.assert_verified_in_one_round(run).await;
+    java.engine.hides_commits.store(true, Relaxed);
+    assert_eq!(java.consumer_status().await, CheckStatus::Block);
+
+    let recover = async {
+        sleep(10 * SECOND).await;
+        java.engine.hides_commits.store(false, Relaxed);
+    };
+    assert_eq!(tokio::join!(java.consumer_status(), recover).0, CheckStatus::Pass);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_consumer_is_found_without_its_registration() {
+    let (java, run) = JavaGroup::switched(1).await;
+    java.unregister(0).await;
+    java.set_offsets(0, 5);
+    assert_unverified(run, "has committed none").await;
+    java.set_offsets(1, 5);
+    assert_eq!(java.consumer_status().await, CheckStatus::Pass);
+}
+
+#[tokio::test(start_paused = true)]
+async fn commits_from_before_a_return_to_the_source_are_no_progress() {
+    let java = JavaGroup::new(1).await;
+    java.change("a", |topic| topic.is_down = true);
+    let run = java.moves().start(&topic("orders"), to_b().mode(Mode::Forced).accept_legacy());
+    java.await_group_on("b").await;
+    java.set_member(0, true);
+    java.set_offsets(2, 5);
+    java.change("a", |topic| topic.is_down = false);
+    java.await_group_on("a").await;
+    java.set_offsets(3, 5);
+    java.set_member(0, false);
+    sleep(SECOND).await;
+    java.estate.billing_handles_all();
+    java.await_group_on("b").await;
+    java.set_member(0, true);
+    assert_unverified(run, "has committed none").await;
+    assert_eq!(java.consumer_status().await, CheckStatus::Block);
+    java.set_offsets(4, 5);
+    assert_eq!(java.consumer_status().await, CheckStatus::Pass);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_that_restarts_slowly_is_still_verified() {
+    for survives in [false, true] {
+        let (java, run) = JavaGroup::switched(2).await;
+        java.unregister(1).await;
+        java.await_verification().await;
+        sleep(20 * SECOND).await;
+        java.register(2).await;
+        java.set_member(2, survives);
+        if survives {
+            assert_eq!(run.end().await.unwrap().followed.len(), 1);
+        } else {
+            assert_unverified(run, "not members on b").await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scale_down_during_the_switch_is_a_warning() {
+    let (java, run) = JavaGroup::switched(2).await;
+    java.unregister(1).await;
+    assert_warns(run, "only 1 of the 2 Java consumers").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scale_down_before_or_after_the_switch_causes_no_wait() {
+    let java = JavaGroup::new(3).await;
+    let run = java.moves().start(&topic("orders"), to_b().accept_legacy());
+    until(async || run.progress().phase == Phase::Drain).await;
+    java.unregister(2).await;
+    java.estate.billing_handles_all();
+    java.await_group_on("b").await;
+    java.set_member(0, true);
+    java.set_member(1, true);
+    sleep(6 * SECOND).await;
+    java.unregister(1).await;
+    java.set_member(1, false);
+    java.assert_verified_in_one_round(run).await;
+}

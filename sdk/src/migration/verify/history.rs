@@ -1,0 +1,45 @@
+//! Reports records that a history copy has left on the source.
+
+use zms_core::migration::{BrokerQuery, BrokerResponse, Check};
+
+use super::Migration;
+
+pub(super) const NAME: &str = "history";
+
+/// Only warns, because waiting cannot change the result. The caller decides whether the warning is a failure.
+pub(super) async fn check(migration: &Migration<'_>) -> Option<Check> {
+    let (copy, source) = (migration.record.history_copy()?, migration.source);
+    let incomplete = |reason: String| {
+        let remedy = format!(
+            "keep the topic on {source} until the missing keys have been sent again or are not needed; `zmsctl cluster drain` then takes --accept-history-loss"
+        );
+        Some(Check::warn(NAME, format!("the copied history is incomplete: {reason}"), remedy))
+    };
+    if copy.is_abandoned {
+        return incomplete(format!("the copy was abandoned before it had reached the end of {source}"));
+    }
+    let marks = &migration.world.marks.content()?.value;
+    // An unfenced source can grow after the migration, and `finish` can end it before the final offsets are stored.
+    let ends = match migration.ask(BrokerQuery::Ends { cluster: source.clone() }).await {
+        BrokerResponse::Ends(ends) => ends.iter().map(|ends| ends.high).collect(),
+        _ if marks.final_to.is_empty() => {
+            return incomplete(format!("{source} could not be checked for records after the cutover"));
+        }
+        _ => marks.final_to.clone(),
+    };
+    let mut late = Vec::new();
+    for (partition, &to) in ends.iter().enumerate() {
+        let from = marks.drain_to.get(partition).copied().unwrap_or(0);
+        let range = BrokerQuery::Remainder { cluster: source.clone(), partition, from, to };
+        if from < to
+            && migration.shared.clusters.answer(migration.topic, range).await.1
+                != BrokerResponse::Remainder(false)
+        {
+            late.push(format!("partition {partition}, offsets {from} to {}", to - 1));
+        }
+    }
+    if late.is_empty() {
+        return Some(Check::pass(NAME, format!("the records of {source} were copied up to the cutover")));
+    }
+    incomplete(format!("records reached {source} after the cutover ({})", late.join("; ")))
+}

@@ -1,0 +1,42 @@
+//! Finds records that reached the source after the migration's last reading of its end offsets.
+
+use zms_core::{
+    metadata::name::GroupName,
+    migration::{BrokerQuery, BrokerResponse, Check, GroupKind, GroupState, Risk},
+};
+
+use super::Migration;
+
+const NAME: &str = "late-records";
+
+pub(super) async fn check(migration: &Migration<'_>, group: &GroupName) -> Option<Check> {
+    let Migration { topic, source, record, world, .. } = *migration;
+    let marks = &world.marks.content()?.value;
+    let rejects_all = record.write_fence(source).map_or(record.closed.from, |fence| fence.config.is_some());
+    if rejects_all
+        || marks.id != record.id
+        || marks.final_to.is_empty()
+        || migration.part(group)?.value.kind == GroupKind::Broadcast
+        || migration.part(group)?.value.state == GroupState::Skipped
+    {
+        return None;
+    }
+    let remedy = format!("zmsctl doctor --topic {topic}");
+    let ends = migration.ask(BrokerQuery::Ends { cluster: source.clone() }).await;
+    let commits =
+        migration.ask(BrokerQuery::Committed { cluster: source.clone(), group: group.clone() }).await;
+    let (BrokerResponse::Ends(ends), BrokerResponse::Committed(commits)) = (ends, commits) else {
+        return Some(Check::unknown(NAME, format!("cannot check {source} for late records"), remedy));
+    };
+    for (partition, (ends, commit)) in ends.iter().zip(commits).enumerate() {
+        let consumed = commit.map(|commit| commit.offset).max(marks.final_to.get(partition).copied());
+        let from = consumed.unwrap_or(0).max(ends.start);
+        let unread = BrokerQuery::Remainder { cluster: source.clone(), partition, from, to: ends.high };
+        if from < ends.high && migration.ask(unread).await != BrokerResponse::Remainder(false) {
+            let detail = format!("records have reached {source} since group {group} left it");
+            let remedy = format!("stop their producer, then run the commands from: {remedy}");
+            return Some(Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedProducers));
+        }
+    }
+    None
+}

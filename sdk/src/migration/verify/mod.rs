@@ -1,0 +1,317 @@
+//! Confirms at the brokers that a migrated topic accepts writes and that its consumers have followed.
+
+mod consumers;
+mod history;
+mod late_records;
+mod observer;
+mod unregistered;
+mod writes;
+
+use std::time::Duration;
+
+use futures_util::future::{join_all, join3};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+use zms_core::{
+    metadata::name::{ClusterName, GroupName, TopicName},
+    migration::{
+        self, Blocker, Check, CheckStatus, GroupRecord, Mode, ObservedState, PastOutcome, Record, Risk,
+        Versioned, Warning,
+    },
+};
+
+pub(super) use self::observer::ConsumerObserver;
+use super::{
+    MigrationError, MigrationOptions, MigrationOutcome, Migrator, Progress, Report, Shared, reader::Reader,
+};
+use crate::registry::port::RegistryError;
+
+/// Longer than Kafka's default session timeout, after which the brokers drop a crashed consumer.
+pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const TOPIC_ENTRY: &str = "topic-entry";
+
+impl Migrator {
+    /// Sets how long a run, and [`verify`](Self::verify), wait for the target to accept writes and for consumers to join
+    /// it. 60 s by default.
+    #[must_use]
+    pub fn verify_timeout(mut self, timeout: Duration) -> Self {
+        self.verify_timeout = timeout;
+        self
+    }
+
+    /// Repeats the checks that end a migration, until none has [`CheckStatus::Block`] or the timeout expires. Returns `None`
+    /// unless the topic's last migration has ended with the topic on its current cluster. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn verify(&self, topic: &TopicName) -> Result<Option<Vec<Check>>, MigrationError> {
+        let verification = poll(&self.shared, topic, self.verify_timeout, false, |_| ()).await?;
+        Ok(verification.map(|mut verification| {
+            verification.require_complete_history();
+            verification.require_strict_order();
+            verification.checks
+        }))
+    }
+
+    /// Verifies the result of a run.
+    pub(super) async fn verified(
+        &self,
+        mut report: Report,
+        progress: &watch::Sender<Progress>,
+    ) -> Result<Report, MigrationError> {
+        if let MigrationOutcome::Aborted(_) = report.ending {
+            return Ok(report);
+        }
+        let started = Instant::now();
+        let show = |verification: &Verification| {
+            let waits_for = verification
+                .with(CheckStatus::Block)
+                .chain(verification.pending_restarts())
+                .map(|check| Blocker::Unverified { reason: check.detail });
+            progress.send_modify(|progress| progress.waits_for = waits_for.collect());
+        };
+        let has_just_ended = report.ending != MigrationOutcome::NothingToDo;
+        let Some(mut verification) =
+            poll(&self.shared, &report.topic, self.verify_timeout, has_just_ended, show).await?
+        else {
+            if has_just_ended {
+                let check = Check::unknown(
+                    TOPIC_ENTRY,
+                    "another migration of the topic began before this one was verified",
+                    format!("zmsctl migrate status {}", report.topic),
+                );
+                progress.send_modify(|progress| {
+                    progress.waits_for.clear();
+                    progress.warnings.push(Warning::Check(Box::new(check)));
+                });
+            }
+            return Ok(report);
+        };
+        // No later action can change these results, so resuming a finished migration does not fail on them.
+        if has_just_ended {
+            verification.require_strict_order();
+            verification.require_complete_history();
+        }
+        let warnings = verification.with(CheckStatus::Warn).chain(verification.with(CheckStatus::Unknown));
+        let warnings = warnings.map(|check| Warning::Check(Box::new(check)));
+        progress.send_modify(|progress| {
+            progress.waits_for.clear();
+            progress.warnings.extend(warnings);
+        });
+        report.took += started.elapsed();
+        report.followed.retain(|followed| !verification.missing.contains(&followed.group));
+        verification.into_result(report)
+    }
+
+    /// Verifies a topic again if its last migration went from `source` to the target of `options` and has ended.
+    pub(super) async fn verify_earlier(
+        &self,
+        topic: &TopicName,
+        source: &ClusterName,
+        options: &MigrationOptions,
+    ) -> Result<(), MigrationError> {
+        let target = &options.to;
+        let record = match self.record(topic).await {
+            Err(MigrationError::Unreadable(_)) => None,
+            record => record?.map(|record| record.value),
+        };
+        if record
+            .is_some_and(|record| record.from.as_ref() == Some(source) && record.to.as_ref() == Some(target))
+        {
+            let report =
+                Report::new(topic, migration::TaskOutcome::NothingToDo, &self.reader().read(topic).await?);
+            if let Some(mut verification) =
+                poll(&self.shared, topic, self.verify_timeout, false, |_| ()).await?
+            {
+                if !options.accepts(Risk::HistoryLoss) {
+                    verification.require_complete_history();
+                }
+                verification.into_result(report)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns `None` if the topic's latest migration is running or was aborted. Unless the migration `has_just_ended`, it also
+/// does so for a topic that left the target before the call, and does not wait for unregistered Java consumers.
+async fn poll(
+    shared: &Shared,
+    topic: &TopicName,
+    timeout: Duration,
+    has_just_ended: bool,
+    show: impl Fn(&Verification),
+) -> Result<Option<Verification>, MigrationError> {
+    let started = Instant::now();
+    let mut observer = ConsumerObserver::default();
+    let mut was_on_target = has_just_ended;
+    let mut result = None;
+    loop {
+        match Reader::new(&shared.registry, &shared.groups, None).read(topic).await {
+            Ok(mut world) => {
+                let Some(migration) = Migration::new(shared, topic, &world).filter(Migration::has_moved)
+                else {
+                    return Ok(result);
+                };
+                if let Some(failure) = migration.left_target() {
+                    return Ok(was_on_target.then_some(failure));
+                }
+                if result.is_some() {
+                    return Ok(result);
+                }
+                was_on_target = true;
+                observer.update(shared, topic, &mut world).await;
+                let Some(migration) = Migration::new(shared, topic, &world) else { return Ok(None) };
+                let verification = migration.verify().await;
+                let awaits_restarts = has_just_ended && !migration.record.accepts(Risk::StrandedConsumers);
+                let is_pending = verification.with(CheckStatus::Block).next().is_some()
+                    || (awaits_restarts && verification.pending_restarts().next().is_some());
+                if !is_pending || started.elapsed() >= timeout {
+                    // A round can take seconds, so the topic's entry is read once more.
+                    result = Some(verification);
+                    continue;
+                }
+                show(&verification);
+            }
+            Err(RegistryError::Unavailable { .. }) if started.elapsed() < timeout => {}
+            Err(error) => return Err(error.into()),
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The results of one round of checks.
+struct Verification {
+    target: ClusterName,
+    checks: Vec<Check>,
+    /// The groups that have not fully followed, even if the operator accepts that.
+    missing: Vec<GroupName>,
+    is_downgraded: bool,
+}
+
+impl Verification {
+    fn with(&self, status: CheckStatus) -> impl Iterator<Item = Check> {
+        self.checks.iter().filter(move |check| check.status == status).cloned()
+    }
+
+    fn pending_restarts(&self) -> impl Iterator<Item = Check> {
+        self.with(CheckStatus::Warn).filter(|check| check.name == consumers::JAVA_RESTARTS)
+    }
+
+    fn require_complete_history(&mut self) {
+        for check in &mut self.checks {
+            if check.name == history::NAME && check.status == CheckStatus::Warn {
+                check.status = CheckStatus::Block;
+            }
+        }
+    }
+
+    fn require_strict_order(&mut self) {
+        if self.is_downgraded {
+            let remedy = "check the order of their messages around the cutover";
+            self.checks.push(Check::block("strict-order", Warning::Downgraded.to_string(), remedy));
+        }
+    }
+
+    fn into_result(self, report: Report) -> Result<Report, MigrationError> {
+        let failures: Vec<_> = self.with(CheckStatus::Block).collect();
+        if failures.is_empty() {
+            return Ok(report);
+        }
+        Err(MigrationError::Unverified {
+            report: Box::new(Report { ending: MigrationOutcome::Moved(self.target), ..report }),
+            failures,
+        })
+    }
+}
+
+/// A topic's current or last migration.
+struct Migration<'a> {
+    shared: &'a Shared,
+    topic: &'a TopicName,
+    world: &'a ObservedState,
+    record: &'a Record,
+    source: &'a ClusterName,
+    target: &'a ClusterName,
+}
+
+impl<'a> Migration<'a> {
+    fn new(shared: &'a Shared, topic: &'a TopicName, world: &'a ObservedState) -> Option<Self> {
+        let record = &world.current()?.value;
+        Some(Self {
+            shared,
+            topic,
+            world,
+            record,
+            source: record.from.as_ref()?,
+            target: record.to.as_ref()?,
+        })
+    }
+
+    /// Whether it has ended with the topic on the target.
+    fn has_moved(&self) -> bool {
+        self.record.past.iter().any(|past| past.id == self.record.id && past.outcome == PastOutcome::Moved)
+    }
+
+    /// Returns a failure if the topic's entry no longer names the target.
+    fn left_target(&self) -> Option<Verification> {
+        let target = self.target;
+        let detail = match self.world.topic.as_ref().map(|entry| &entry.value.cluster) {
+            Some(cluster) if cluster == target => return None,
+            Some(cluster) => format!("the topic's entry has since been changed to cluster {cluster}"),
+            None => "the topic's entry has since become missing or unreadable".to_owned(),
+        };
+        let remedy =
+            format!("set the entry to cluster {target} with the tool that changed it, such as ZMS's console");
+        Some(Verification {
+            target: target.clone(),
+            checks: vec![Check::block(TOPIC_ENTRY, detail, remedy)],
+            missing: self.world.groups.keys().cloned().collect(),
+            is_downgraded: self.record.is_downgraded(),
+        })
+    }
+
+    fn is_forced(&self) -> bool {
+        self.record.mode == Mode::Forced
+    }
+
+    fn part(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
+        self.world.parts.get(group)?.content().filter(|part| part.value.belongs_to(&self.record.id))
+    }
+
+    async fn verify(&self) -> Verification {
+        let groups = join_all(
+            self.world
+                .groups
+                .keys()
+                .map(|group| async move { (group, consumers::checks(self, group).await) }),
+        );
+        let (mut checks, groups, unregistered) =
+            join3(writes::checks(self), groups, unregistered::checks(self)).await;
+        let mut missing = Vec::new();
+        for (group, results) in groups {
+            if results.iter().any(|check| matches!(check.status, CheckStatus::Block | CheckStatus::Warn)) {
+                missing.push(group.clone());
+            }
+            checks.extend(results);
+            checks.extend(late_records::check(self, group).await);
+        }
+        checks.extend(unregistered);
+        checks.extend(history::check(self).await);
+        for check in &mut checks {
+            // No flag overrides a result after the fact, so the risk is not passed on.
+            if check.risk.take().is_some_and(|risk| self.record.accepts(risk)) {
+                check.status = CheckStatus::Warn;
+            }
+        }
+        Verification {
+            target: self.target.clone(),
+            checks,
+            missing,
+            is_downgraded: self.record.is_downgraded(),
+        }
+    }
+}

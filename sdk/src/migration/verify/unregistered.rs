@@ -1,0 +1,31 @@
+//! Finds unregistered groups with members on the source, such as those that started after the preflight checks.
+
+use std::time::Duration;
+
+use zms_core::migration::{Check, Risk};
+
+use super::{Migration, consumers::NAME};
+use crate::migration::inventory::first_few;
+
+const MAX_SCAN_AGE: Duration = Duration::from_secs(5);
+
+pub(super) async fn checks(migration: &Migration<'_>) -> Vec<Check> {
+    let Migration { shared, topic, world, source, target, .. } = *migration;
+    if migration.is_forced() {
+        return Vec::new();
+    }
+    let scan = shared.scans.get(&shared.clusters, source, MAX_SCAN_AGE).await;
+    let unregistered =
+        scan.groups.iter().filter(|(name, _)| world.groups.keys().all(|group| group.as_str() != *name));
+    let stranded = unregistered.filter_map(|(name, group)| {
+        let members = group.members_on(topic.as_str()).into_iter();
+        let names = first_few(
+            members.map(|member| format!("{} at {}", member.client_id, member.host.trim_start_matches('/'))),
+        );
+        let detail = format!("the unregistered group {name} still has members on {source}: {names}");
+        let check =
+            Check::block(NAME, detail, format!("restart {names} with the bootstrap servers of {target}"));
+        (!names.is_empty()).then(|| check.unless_accepted(Risk::StrandedConsumers))
+    });
+    stranded.chain(scan.unknown.iter().cloned()).collect()
+}

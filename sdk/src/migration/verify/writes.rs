@@ -1,0 +1,116 @@
+//! Checks that the target accepts writes. It sends no record, because consumers would receive it.
+
+use futures_util::future::join;
+use zms_core::migration::{Access, Acl, BrokerQuery, BrokerResponse, Check, Operation, Right, Risk, Writes};
+
+use super::Migration;
+use crate::{
+    engine::EngineError,
+    migration::{
+        inventory::first_few,
+        target::{MinInSyncRule, min_in_sync},
+    },
+};
+
+const WRITES: &str = "target-writes";
+const ACCESS: &str = "client-access";
+
+pub(super) async fn checks(migration: &Migration<'_>) -> Vec<Check> {
+    let (partitions, access) = join(partitions(migration), access(migration)).await;
+    vec![partitions, access]
+}
+
+async fn partitions(migration: &Migration<'_>) -> Check {
+    let Migration { topic, target, .. } = *migration;
+    let unreadable = |reason: &str| {
+        Check::block(
+            WRITES,
+            format!("cannot confirm that {target} accepts writes: {reason}"),
+            format!("zmsctl doctor --topic {topic}"),
+        )
+    };
+    // Every leader responds for itself, so this also fails for a partition without one.
+    match migration.ask(BrokerQuery::Writes { cluster: target.clone() }).await {
+        BrokerResponse::Writes(Writes::Open { .. }) => {
+            replicas(migration).await.unwrap_or_else(|error| unreadable(&error.reason))
+        }
+        BrokerResponse::Unreadable(reason) => unreadable(&reason),
+        _ => Check::block(
+            WRITES,
+            format!("the topic is fenced on {target}, so every send fails"),
+            format!("zmsctl topic reopen {topic} --cluster {target}"),
+        ),
+    }
+}
+
+async fn replicas(migration: &Migration<'_>) -> Result<Check, EngineError> {
+    let (topic, target) = (migration.topic.clone(), migration.target);
+    let state = migration.shared.clusters.query(target, move |client, timeout| {
+        let replicas = client.inspector().map(|brokers| brokers.replicas(&topic, timeout)).transpose()?;
+        Ok(replicas.zip(client.topic_config(&topic, timeout)?))
+    });
+    let Some((replicas, config)) = state.await? else {
+        return Ok(Check::pass(WRITES, format!("the topic is not fenced on {target}")));
+    };
+    let minimum = min_in_sync(&config.settings);
+    let is_capped = MinInSyncRule::of(&config.settings) == MinInSyncRule::Capped;
+    let short =
+        replicas.iter().filter(|it| it.in_sync < if is_capped { minimum.min(it.assigned) } else { minimum });
+    let short = first_few(short.map(|it| it.partition));
+    Ok(if short.is_empty() {
+        Check::pass(
+            WRITES,
+            format!("on {target}, every partition has a leader, enough replicas in sync, and no fence"),
+        )
+    } else {
+        let detail = format!(
+            "partitions on {target} have fewer replicas in sync than the min.insync.replicas={minimum} that acks=all needs: {short}"
+        );
+        Check::block(WRITES, detail, "restore the replicas, or lower min.insync.replicas")
+            .unless_accepted(Risk::UnderMinIsr)
+    })
+}
+
+async fn access(migration: &Migration<'_>) -> Check {
+    let Migration { topic, target, .. } = *migration;
+    let denied = |whom: &str| {
+        let remedy = format!(
+            "allow the producers Write on topic {topic} on {target}, and remove any ACL that denies it"
+        );
+        Check::block(ACCESS, format!("{target} denies Write on the topic to {whom}"), remedy)
+            .unless_accepted(Risk::DeniedClients)
+    };
+    let acls = match migration.ask(BrokerQuery::Access { cluster: target.clone() }).await {
+        BrokerResponse::Access(Access::Unchecked) => {
+            return Check::pass(ACCESS, format!("{target} has no authorizer"));
+        }
+        BrokerResponse::Access(Access::Acls(acls)) => acls,
+        _ => Vec::new(),
+    };
+    let has_producers = !migration.world.producers.is_empty();
+    let name = topic.clone();
+    let shared = migration.shared.clusters.inspect(target, move |brokers, timeout| {
+        Ok(brokers.shared_principal().zip(brokers.may_write(&name, timeout)?))
+    });
+    let everyone =
+        Right { principal: "User:*".to_owned(), host: "*".to_owned(), operation: Operation::Write };
+    let writers =
+        acls.iter().filter(|acl| acl.right.operation == Operation::Write && !denies(&acls, &acl.right));
+    let writers = first_few(writers.map(|acl| &acl.right.principal));
+    match shared.await {
+        Ok(Some((principal, true))) => Check::pass(ACCESS, format!("{principal} has Write on {target}")),
+        _ if denies(&acls, &everyone) => denied("every user"),
+        Ok(Some((principal, false))) if has_producers => denied(&principal),
+        _ if !writers.is_empty() => Check::pass(ACCESS, format!("Write on {target} is allowed to {writers}")),
+        Ok(_) if has_producers && !acls.is_empty() => denied("all but super users"),
+        _ => Check::unknown(
+            ACCESS,
+            format!("no readable ACL shows which principals have Write on {target}"),
+            "confirm that the producers' sends succeed",
+        ),
+    }
+}
+
+fn denies(acls: &[Acl], right: &Right) -> bool {
+    acls.iter().any(|acl| !acl.allows && right.is_part_of(&acl.right))
+}
