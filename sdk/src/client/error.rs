@@ -25,6 +25,8 @@ pub enum ConnectError {
     Producer(#[from] ProducerConfigError),
 }
 
+crate::util::error::debug_as_display!(ConnectError);
+
 /// What a [`Zms::close`](super::Zms::close) had to give up at its deadline.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -37,4 +39,20 @@ pub struct CloseError {
     pub undelivered: usize,
     /// Subscriptions with handlers still running; their messages are handled again.
     pub subscriptions: usize,
+}
+
+crate::util::error::debug_as_display!(CloseError);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{consumer::SubscribeError, routing::ResolveError};
+
+    #[test]
+    fn an_error_returned_from_main_names_the_fix() {
+        let unknown = ResolveError::UnknownGroup { group: "billing".to_owned(), waited: Duration::ZERO };
+        let error: Box<dyn std::error::Error> = SubscribeError::from(unknown).into();
+        let shown = format!("{error:?}");
+        assert!(shown.contains("add it with `zmsctl group add billing --topic <topic>`"), "{shown}");
+    }
 }

@@ -1,15 +1,15 @@
 //! The handle: one for a process.
 
 mod builder;
-mod configured;
+mod config_keys;
 mod dead_letters;
 mod error;
-mod error_debug;
+
 mod handle;
 mod health;
+mod send;
 mod status;
 mod subscriptions;
-mod ways;
 
 pub use builder::ZmsBuilder;
 pub use error::{CloseError, ConnectError};

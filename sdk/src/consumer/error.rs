@@ -49,6 +49,8 @@ pub enum SubscribeError {
     },
 }
 
+crate::util::error::debug_as_display!(SubscribeError);
+
 /// Why a subscription is not ready.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
@@ -72,6 +74,8 @@ pub enum NotReady {
     #[error(transparent)]
     Failed(#[from] Fault),
 }
+
+crate::util::error::debug_as_display!(NotReady);
 
 /// Why a subscription ended by itself.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -123,3 +127,5 @@ pub enum ShutdownError {
         limit: Duration,
     },
 }
+
+crate::util::error::debug_as_display!(ShutdownError);

@@ -170,6 +170,8 @@ pub enum SendError {
     },
 }
 
+crate::util::error::debug_as_display!(SendError);
+
 /// Whether a message whose send failed may have arrived all the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SendOutcome {

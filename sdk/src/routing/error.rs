@@ -80,3 +80,5 @@ pub enum ResolveError {
     #[error("the ZMS handle is closed")]
     Closed,
 }
+
+crate::util::error::debug_as_display!(ResolveError);

@@ -45,7 +45,7 @@ pub struct Sandbox {
     handles: Mutex<Vec<Handle>>,
     clusters: BTreeMap<String, MockCluster>,
     admin: Admin,
-    moves: Migrator,
+    migrator: Migrator,
 }
 
 type Handle = Box<dyn Fn() -> Option<MemoryRegistry> + Send + Sync>;
@@ -94,8 +94,8 @@ impl Sandbox {
             clusters.insert(name.to_owned(), cluster);
         }
         let engine = Arc::new(SandboxEngine::default());
-        let moves = Migrator::on(store.connect().shared(), engine, migration::settings());
-        Ok(Self { store, handles: Mutex::default(), clusters, admin, moves })
+        let migrator = Migrator::on(store.connect().shared(), engine, migration::settings());
+        Ok(Self { store, handles: Mutex::default(), clusters, admin, migrator })
     }
 
     /// Creates a topic on every cluster, so that it can move, and registers it as living on `cluster`.
@@ -139,12 +139,17 @@ impl Sandbox {
     pub async fn migrate(&self, topic: &str, to: &str) -> Result<Report, SandboxError> {
         self.cluster(to)?;
         let wanted = MigrationOptions::to(ClusterName::new(to)?);
-        Ok(self.moves.start(&TopicName::new(topic)?, wanted).end().await?)
+        Ok(self.migrator.start(&TopicName::new(topic)?, wanted).end().await?)
     }
 
     /// What runs moves here: to begin, watch and abort them.
+    pub fn migrator(&self) -> &Migrator {
+        &self.migrator
+    }
+
+    #[doc(hidden)] // The name of version 0.1.0.
     pub fn moves(&self) -> &Migrator {
-        &self.moves
+        self.migrator()
     }
 
     /// Moves a topic, then its groups, to another cluster, as an operator who edits the registry by hand does. See also
@@ -152,7 +157,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// [`SandboxError`] when the topic or the cluster does not exist.
-    pub async fn move_topic(&self, topic: &str, to: &str) -> Result<(), SandboxError> {
+    pub async fn switch_topic(&self, topic: &str, to: &str) -> Result<(), SandboxError> {
         self.cluster(to)?;
         let (topic, to) = (TopicName::new(topic)?, ClusterName::new(to)?);
         self.admin.set_topic(&topic, Safety::Forced, |meta| meta.cluster = to.clone()).await?;
@@ -163,6 +168,11 @@ impl Sandbox {
             }
         }
         Ok(())
+    }
+
+    #[doc(hidden)] // The name of version 0.1.0.
+    pub async fn move_topic(&self, topic: &str, to: &str) -> Result<(), SandboxError> {
+        self.switch_topic(topic, to).await
     }
 
     /// A handle with a session of its own, as another process would have.

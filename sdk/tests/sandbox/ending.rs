@@ -176,7 +176,7 @@ async fn for_ever_is_a_limit_like_others() {
     let send = || zms.send("orders", Message::new(vec![7; 2_000]));
     let sends = || futures_util::future::join_all(std::iter::repeat_with(send).take(200));
     assert!(sends().await.iter().all(Result::is_ok));
-    sandbox.move_topic("orders", "b").await.unwrap();
+    sandbox.switch_topic("orders", "b").await.unwrap();
     let moved = async { while send().await.unwrap().cluster.as_str() != "b" {} };
     tokio::time::timeout(LIMIT, moved).await.expect("the topic did not change its cluster");
     assert!(sends().await.iter().all(Result::is_ok));

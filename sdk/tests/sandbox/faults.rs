@@ -330,7 +330,7 @@ async fn a_first_send_that_is_given_up_while_the_client_opens_leaves_no_topic_th
     }
     engine.opens.store(true, SeqCst);
     until("the client is there", || zms.status().sends.clients == 1).await;
-    sandbox.move_topic("orders", "b").await.unwrap();
+    sandbox.switch_topic("orders", "b").await.unwrap();
     within("it follows the topic", async {
         while zms.send("orders", Message::new("two")).await.unwrap().cluster.as_str() != "b" {}
     })

@@ -61,7 +61,7 @@ async fn a_further_topic_is_followed_from_its_first_message_on() {
     assert_eq!(receipt.unwrap().offset, Some(1));
 
     // Where it is by then, however it got there.
-    sandbox.move_topic(by_hand.topic().as_str(), "b").await.unwrap();
+    sandbox.switch_topic(by_hand.topic().as_str(), "b").await.unwrap();
     within("the move", sandbox.migrate(planned.topic().as_str(), "b")).await.unwrap();
     for producer in [by_hand, planned] {
         let receipt = within("a first message", producer.send(Message::new("one"))).await.unwrap();

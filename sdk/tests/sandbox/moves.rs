@@ -71,7 +71,7 @@ async fn each_mode_goes_there_and_back_with_all_messages_once_and_in_order() {
             sent.push((send(&zms, &payload).await, payload));
         }
         let wanted = MigrationOptions::to(ClusterName::new(to).unwrap()).mode(mode);
-        let run = sandbox.moves().start(&TopicName::new("orders").unwrap(), wanted);
+        let run = sandbox.migrator().start(&TopicName::new("orders").unwrap(), wanted);
         let report = tokio::time::timeout(LIMIT, run.end()).await.expect("it ends").unwrap();
         assert_eq!(report.ending, MigrationOutcome::Moved(ClusterName::new(to).unwrap()));
         let payload = sent.len().to_string();

@@ -165,7 +165,7 @@ async fn garbage_in_any_node_stops_nothing_and_good_data_is_followed_again() {
         write(registry, path, good).await;
     }
     until("no complaint", || zms.status().troubles.is_empty()).await;
-    sandbox.move_topic("orders", "b").await.unwrap();
+    sandbox.switch_topic("orders", "b").await.unwrap();
     sent_to(&zms, "b").await;
     until("the group moves too", || subscription.inspect().cluster.as_str() == "b").await;
     zms.close(LIMIT).await.unwrap();
@@ -185,7 +185,7 @@ async fn garbage_in_the_migration_record_stops_nothing() {
         assert_eq!(sent(&zms).await, "a");
     }
     write(sandbox.registry(), "/zms/migration/orders", r#"{"schema":1,"phase":"idle"}"#).await;
-    sandbox.move_topic("orders", "b").await.unwrap();
+    sandbox.switch_topic("orders", "b").await.unwrap();
     sent_to(&zms, "b").await;
     zms.close(LIMIT).await.unwrap();
 }
@@ -281,7 +281,7 @@ async fn one_registration_stands_whatever_becomes_of_the_session() {
             }
             _ => {}
         }
-        let moving = sandbox.move_topic("orders", to);
+        let moving = sandbox.switch_topic("orders", to);
         if round % 2 == 0 {
             session.expire_session();
         }
@@ -310,7 +310,7 @@ async fn a_long_outage_costs_no_send_and_the_change_behind_it_is_followed() {
     let (sandbox, session, zms, _subscription) = world().await;
     sent(&zms).await;
     session.disconnect();
-    sandbox.move_topic("orders", "b").await.unwrap();
+    sandbox.switch_topic("orders", "b").await.unwrap();
     for _ in 0..100 {
         assert_eq!(sent(&zms).await, "a");
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -4,7 +4,7 @@
 //! They go out through producers of their own, with a buffer of their own: whatever becomes of them, no message of the
 //! service waits for it. Where the registry has no topic for them nothing is sent, and nothing is said.
 
-mod post;
+mod publisher;
 mod writer;
 
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-pub(crate) use post::Post;
+pub(crate) use publisher::Post;
 pub(crate) use writer::{Clients, Writer};
 
 /// Sends statistics until it is closed or dropped.
