@@ -19,7 +19,7 @@ use rdkafka::{
 use zms_integration_tests::services::KafkaCluster;
 use zms_sdk::{
     TopicName,
-    migration::{MigrationOptions, Migrator, Phase, Settings},
+    migration::{CoordinatorConfig, MigrationOptions, Migrator, Phase},
     registry::{ZooKeeper, ZooKeeperOptions},
 };
 
@@ -113,7 +113,8 @@ pub(crate) fn run(arguments: &CopyArgs) -> Result<(), Failure> {
 /// Migrates the topic, and returns the duration of the phase that opens the copier and copies all records.
 async fn migrate(registry: &Registry, topic: &str) -> Result<Duration, Failure> {
     let registry = ZooKeeper::connect(ZooKeeperOptions::new(registry.connect_string())).await?;
-    let settings = Settings { lag: Duration::ZERO, linger: Duration::ZERO, ..Settings::default() };
+    let settings =
+        CoordinatorConfig { lag: Duration::ZERO, linger: Duration::ZERO, ..CoordinatorConfig::default() };
     let options = MigrationOptions::to(cluster_name(1)?).copy_history();
     let mut run = Migrator::with(Arc::new(registry), settings).start(&TopicName::new(topic)?, options);
     let (mut started, mut took) = (None, None);

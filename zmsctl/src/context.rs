@@ -8,7 +8,7 @@ use zms_sdk::{
     ClusterName, Zms, ZmsBuilder,
     admin::{Admin, AdminError, ClusterMeta},
     kafka::KafkaEngine,
-    migration::{Migrator, Settings},
+    migration::{CoordinatorConfig, Migrator},
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
     spi::{ClusterAdmin, Engine, SharedRegistry},
 };
@@ -75,7 +75,7 @@ impl Context {
     }
 
     /// What runs moves, with these times to wait.
-    pub(crate) async fn moves(&self, settings: Settings) -> Result<Migrator, Failure> {
+    pub(crate) async fn moves(&self, settings: CoordinatorConfig) -> Result<Migrator, Failure> {
         Ok(Migrator::with(self.registry().await?, settings))
     }
 

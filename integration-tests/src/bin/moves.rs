@@ -13,7 +13,7 @@ use zms_integration_tests::fleet::{Order, Standstill};
 use zms_integration_tests::moving::{Kind, Load, Plan, Switch, attack, drain, java_pause, there_and_back};
 use zms_integration_tests::services::{KafkaCluster, KafkaVersion, Shared};
 use zms_sdk::admin::Format;
-use zms_sdk::migration::{Mode, Settings};
+use zms_sdk::migration::{CoordinatorConfig, Mode};
 
 type Outcome = Result<(), Box<dyn Error>>;
 
@@ -156,7 +156,7 @@ fn spread(mut times: Vec<Duration>) -> String {
 
 async fn empty(topics: usize, busy: usize) -> Outcome {
     let estate = Estate::shared().await;
-    let drained = drain(&estate, topics, busy, Settings::default()).await;
+    let drained = drain(&estate, topics, busy, CoordinatorConfig::default()).await;
     println!("{drained}");
     if drained.left.is_empty() && drained.broken.is_empty() { Ok(()) } else { Err("not clean".into()) }
 }

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use zms_sdk::migration::{MigrationOptions, Migrator, Mode, Run, SafetyOverrides, Settings};
+use zms_sdk::migration::{
+    CoordinatorConfig, MigrationHandle, MigrationOptions, Migrator, Mode, SafetyOverrides,
+};
 use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
 use zms_sdk::{ClusterName, TopicName};
 
@@ -30,15 +32,15 @@ pub enum Errand {
 }
 
 /// Shorter than for people's clusters: brokers here are single, and requests end in milliseconds.
-fn settings(name: &str) -> Settings {
+fn settings(name: &str) -> CoordinatorConfig {
     let second = Duration::from_secs(1);
-    Settings {
+    CoordinatorConfig {
         name: name.to_owned(),
         lag: second,
         linger: second,
         rest: second,
         back_off: second,
-        ..Settings::default()
+        ..CoordinatorConfig::default()
     }
 }
 
@@ -63,7 +65,7 @@ impl Errand {
         Ok(())
     }
 
-    fn begin(&self, moves: &Migrator, topic: &TopicName) -> Result<Run, Box<dyn Error>> {
+    fn begin(&self, moves: &Migrator, topic: &TopicName) -> Result<MigrationHandle, Box<dyn Error>> {
         Ok(match self {
             Self::To { cluster, mode, legacy } => {
                 let mode = [Mode::Ordered, Mode::Strict, Mode::Fast, Mode::Forced]
@@ -79,7 +81,7 @@ impl Errand {
     }
 }
 
-async fn follow(run: Run, end: oneshot::Receiver<()>) {
+async fn follow(run: MigrationHandle, end: oneshot::Receiver<()>) {
     tokio::select! {
         _ = end => {}
         outcome = run.end() => match outcome {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
 use zms_sdk::migration::{
-    DrainOptions, MigrationOptions, MigrationOutcome, Migrator, Settings, TopicDrain, TopicState,
+    CoordinatorConfig, DrainOptions, MigrationOptions, MigrationOutcome, Migrator, TopicDrain, TopicState,
 };
 use zms_sdk::{ClusterName, Subscription, Zms};
 
@@ -37,7 +37,7 @@ pub struct Drained {
 ///
 /// # Panics
 /// When the estate refuses, or a client does not work.
-pub async fn drain(estate: &Estate, topics: usize, busy: usize, settings: Settings) -> Drained {
+pub async fn drain(estate: &Estate, topics: usize, busy: usize, settings: CoordinatorConfig) -> Drained {
     let idle = stream::iter(busy..topics).map(|_| estate.topic("idle", PARTITIONS));
     let _: Vec<_> = idle.buffer_unordered(AT_ONCE).collect().await;
     let handles = [estate.open("senders").await, estate.open("members").await];
@@ -77,7 +77,12 @@ async fn begin(estate: &Estate, [senders, members]: &[Zms; 2], number: usize) ->
     Busy { trial, sender, member }
 }
 
-async fn empty(estate: &Estate, from: &ClusterName, to: &ClusterName, settings: Settings) -> Vec<TopicDrain> {
+async fn empty(
+    estate: &Estate,
+    from: &ClusterName,
+    to: &ClusterName,
+    settings: CoordinatorConfig,
+) -> Vec<TopicDrain> {
     let moves = Migrator::with(Arc::clone(estate.registry()), settings);
     let drain = moves.drain_cluster(from, DrainOptions::new(MigrationOptions::to(to.clone())));
     drain.end().await.expect("the cluster's topics can be listed").topics

@@ -4,7 +4,7 @@ use std::{fmt, ops::Range, time::Duration};
 
 use zms_core::{
     metadata::name::{GroupName, TopicName},
-    migration::Access,
+    migration::TopicAccess,
 };
 
 use super::{CommittedOffset, EngineError, GroupDescription, LogRange};
@@ -60,12 +60,12 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
         Ok(Vec::new())
     }
 
-    /// Who may read and write a topic, which need not exist; [`Access::Untold`] where the engine cannot tell.
+    /// Who may read and write a topic, which need not exist; [`TopicAccess::Untold`] where the engine cannot tell.
     ///
     /// # Errors
     /// [`EngineError`] when no broker answers, with [`FailureKind::Denied`](super::FailureKind::Denied) when they do not tell this client.
-    fn access(&self, _topic: &TopicName, _limit: Duration) -> Result<Access, EngineError> {
-        Ok(Access::Untold)
+    fn access(&self, _topic: &TopicName, _limit: Duration) -> Result<TopicAccess, EngineError> {
+        Ok(TopicAccess::Untold)
     }
 
     /// The log of each partition, up to the high watermark.

@@ -12,7 +12,9 @@ use zms_core::{
         ClusterSpec,
         name::{GroupName, TopicName},
     },
-    migration::{BrokerAction, BrokerQuery, BrokerResponse, FenceQuery, FenceSupport, WriteFence, Writes},
+    migration::{
+        BrokerAction, BrokerQuery, BrokerResponse, FenceQuery, FenceSupport, WriteFence, WriteState,
+    },
 };
 
 pub use super::copy::{CopyError, CopyOffsets, HistoryCopier};
@@ -183,7 +185,7 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
         _topic: &TopicName,
         _fence: &WriteFence,
         _timeout: Duration,
-    ) -> Result<Option<Writes>, EngineError> {
+    ) -> Result<Option<WriteState>, EngineError> {
         Ok(None)
     }
 

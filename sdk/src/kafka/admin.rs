@@ -18,7 +18,7 @@ use zms_core::{
         ClusterSpec,
         name::{GroupName, TopicName},
     },
-    migration::Access,
+    migration::TopicAccess,
 };
 
 use super::{
@@ -258,20 +258,22 @@ impl ClusterAdmin for KafkaAdmin {
         }
     }
 
-    fn access(&self, topic: &TopicName, limit: Duration) -> Result<Access, EngineError> {
+    fn access(&self, topic: &TopicName, limit: Duration) -> Result<TopicAccess, EngineError> {
         let deadline = deadline(limit);
         let left = || deadline.saturating_duration_since(Instant::now());
         let acls =
             self.request(limit, |client, left| topic_acls(client, topic.as_str(), left).map_err(coded))?;
         if !acls.is_empty() {
-            return Ok(Access::Acls(acls));
+            return Ok(TopicAccess::Acls(acls));
         }
         // Why there are none has to be asked: nobody is checked, or we may not know, or there are none.
         let settings = self.broker_settings(left())?;
         let authorizer = settings.iter().find_map(|broker| broker.settings.get("authorizer.class.name"));
         match authorizer.map(String::as_str) {
-            Some("") => Ok(Access::Unchecked),
-            Some(_) if may_describe_cluster(self.client(), left()).map_err(coded)? => Ok(Access::Acls(acls)),
+            Some("") => Ok(TopicAccess::Unchecked),
+            Some(_) if may_describe_cluster(self.client(), left()).map_err(coded)? => {
+                Ok(TopicAccess::Acls(acls))
+            }
             _ => Err(coded(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)),
         }
     }

@@ -20,7 +20,8 @@ use zms_core::{
 };
 
 use super::{
-    MigrationError, MigrationOptions, Migrator, Preflight, Progress, Report, Run, preflight::Batch, shown,
+    MigrationError, MigrationHandle, MigrationOptions, MigrationProgress, MigrationReport, Migrator,
+    Preflight, json, preflight::Batch,
 };
 use crate::admin::{Admin, AdminError};
 
@@ -62,7 +63,7 @@ pub struct DrainProgress {
 #[serde(rename_all = "camelCase")]
 pub struct TopicDrain {
     /// Its name.
-    #[serde(serialize_with = "shown::text")]
+    #[serde(serialize_with = "json::text")]
     pub topic: TopicName,
     /// How far it is.
     pub state: TopicState,
@@ -75,11 +76,11 @@ pub enum TopicState {
     /// Its turn has not come.
     Waiting,
     /// It moves.
-    Moving(Box<Progress>),
+    Moving(Box<MigrationProgress>),
     /// Its move has ended.
-    Ended(Box<Report>),
+    Ended(Box<MigrationReport>),
     /// It could not be moved, or failed verification ([`MigrationError::Unverified`]). The others go on.
-    Failed(#[serde(serialize_with = "shown::text")] MigrationError),
+    Failed(#[serde(serialize_with = "json::text")] MigrationError),
 }
 
 /// What emptying a cluster would do with one of its topics.
@@ -88,12 +89,12 @@ pub struct TopicPlan {
     /// The topic.
     pub topic: TopicName,
     /// The move that is under way already and would be resumed; `None` if one would begin.
-    pub resumes: Option<Box<Progress>>,
+    pub resumes: Option<Box<MigrationProgress>>,
     /// What a move that begins would meet.
     pub survey: MigrationPlan,
 }
 
-/// A cluster as it is emptied. As with a [`Run`], dropping it stops everything where it is; to go on, begin again.
+/// A cluster as it is emptied. As with a [`MigrationHandle`], dropping it stops everything where it is; to go on, begin again.
 #[derive(Debug)]
 #[must_use = "the run ends when it is dropped"]
 pub struct ClusterDrain {
@@ -241,7 +242,11 @@ pub(super) async fn plan(
 }
 
 /// Sees one move to its end; its turn is over once the topic is on the target.
-async fn follow<T>(mut run: Run, turn: T, tell: &impl Fn(TopicState)) -> Result<Report, MigrationError> {
+async fn follow<T>(
+    mut run: MigrationHandle,
+    turn: T,
+    tell: &impl Fn(TopicState),
+) -> Result<MigrationReport, MigrationError> {
     let mut turn = Some(turn);
     while let Some(progress) = run.changed().await {
         if matches!(progress.phase, Phase::Drain | Phase::Closing) {
@@ -257,7 +262,7 @@ async fn follow<T>(mut run: Run, turn: T, tell: &impl Fn(TopicState)) -> Result<
 enum Todo {
     Move,
     /// Its move is under way already: somebody began to empty the cluster before.
-    Resume(Box<Progress>),
+    Resume(Box<MigrationProgress>),
     /// It may be on the cluster, and nobody can tell: this node cannot be understood.
     Nothing {
         path: String,
@@ -293,7 +298,7 @@ async fn topics_of(
                 Todo::Move
             }
             (Ok(Some(record)), _) if leaves(&record.value) => {
-                Todo::Resume(Box::new(Progress::of(&topic, Some(&record.value))))
+                Todo::Resume(Box::new(MigrationProgress::of(&topic, Some(&record.value))))
             }
             (Err(MigrationError::Registry(error)), _) => return Err(error.into()),
             (_, Err(error)) => Todo::Nothing { path: path::topic(&topic), error: error.into() },

@@ -12,18 +12,18 @@ use tokio::{
 use zms_core::{
     metadata::{name::TopicName, path},
     migration::{
-        Blocker, BrokerAction, Coordinator, FenceKind, Found, ObservedState, Phase, Record, Step, Task,
+        Blocker, BrokerAction, Coordinator, FenceKind, NodeState, ObservedState, Phase, Record, Step, Task,
         Warning, Write, WriteOp,
     },
 };
 
 use super::{
-    MigrationError, MigrationOptions, Migrator, Progress, Report, Shared, copy,
-    facts::look_up,
-    following::Following,
-    holds::HoldTimer,
+    MigrationError, MigrationOptions, MigrationProgress, MigrationReport, Migrator, Shared, copy,
+    group_timer::Following,
+    pause_timer::HoldTimer,
     preflight::{Gate, recheck_java_entries},
     progress::{begins_fence, warnings},
+    queries::look_up,
     reader::Reader,
     refusals::action_ended,
     standby::{Standbys, waiting_java_groups},
@@ -49,7 +49,7 @@ pub(super) struct Driver {
     shared: Arc<Shared>,
     topic: TopicName,
     coordinator: Coordinator,
-    progress: watch::Sender<Progress>,
+    progress: watch::Sender<MigrationProgress>,
     wake: Arc<Wake>,
     gate: Option<Gate>,
     /// The right to have this topic's senders hold.
@@ -70,7 +70,7 @@ impl Driver {
         shared: Arc<Shared>,
         topic: &TopicName,
         coordinator: Coordinator,
-        progress: watch::Sender<Progress>,
+        progress: watch::Sender<MigrationProgress>,
     ) -> Self {
         let wake = Arc::new(Wake::default());
         shared.registry.listen(Arc::downgrade(&wake) as Weak<dyn ChangeListener>);
@@ -98,7 +98,7 @@ impl Driver {
     }
 
     /// Runs the task, then verifies the result unless the task is an abort.
-    pub(super) async fn run_verified(mut self, moves: Migrator) -> Result<Report, MigrationError> {
+    pub(super) async fn run_verified(mut self, moves: Migrator) -> Result<MigrationReport, MigrationError> {
         let (progress, is_abort) = (self.progress.clone(), self.is_abort());
         let report = self.run().await;
         std::mem::take(&mut self.standbys).leave().await;
@@ -112,7 +112,7 @@ impl Driver {
     }
 
     /// Until the task is done, or cannot be.
-    async fn run(&mut self) -> Result<Report, MigrationError> {
+    async fn run(&mut self) -> Result<MigrationReport, MigrationError> {
         let begun = Instant::now();
         let mut world = self.read().await?;
         let options = self.gate.as_ref().map(|gate| gate.options.clone());
@@ -153,9 +153,9 @@ impl Driver {
                 Step::Broker { action, record_version } => self.act(action, record_version).await?,
                 Step::Wait(obstacles) => self.wait(&world, &obstacles).await,
                 Step::Done(ending) => {
-                    let report = Report::new(&self.topic, ending, &world)
+                    let report = MigrationReport::new(&self.topic, ending, &world)
                         .followed(std::mem::take(&mut self.following));
-                    return Ok(Report {
+                    return Ok(MigrationReport {
                         longest_hold: self.holds.longest(report.rounds),
                         took: begun.elapsed(),
                         ..report
@@ -217,7 +217,7 @@ impl Driver {
             }
             self.holds.start();
         }
-        if world.record == Found::Missing {
+        if world.record == NodeState::Missing {
             self.make_parent().await?;
         }
         tracing::info!(topic = %self.topic, write = %write.purpose, "taking a move on");
@@ -346,7 +346,7 @@ impl Driver {
         if let Some(warnings) = warnings(world, world.current().map(|record| &record.value)) {
             self.warnings = warnings;
         }
-        let mut progress = Progress::new(&self.topic, world, step);
+        let mut progress = MigrationProgress::new(&self.topic, world, step);
         if let Task::Move(wanted) = self.coordinator.task()
             && progress.phase == Phase::Idle
             && !matches!(step, Step::Done(_))

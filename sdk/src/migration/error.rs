@@ -5,7 +5,7 @@ use zms_core::{
     migration::{Blocker, Check},
 };
 
-use super::Report;
+use super::MigrationReport;
 use crate::registry::port::RegistryError;
 
 /// Why a run of a move ended without one, or a question about moves has no answer.
@@ -31,7 +31,7 @@ pub enum MigrationError {
     #[non_exhaustive]
     Unverified {
         /// The run's report. Its list of groups that followed omits those that failed.
-        report: Box<Report>,
+        report: Box<MigrationReport>,
         /// The checks that failed.
         failures: Vec<Check>,
     },

@@ -69,21 +69,21 @@ mod copy;
 mod drain;
 mod driver;
 mod error;
-mod facts;
-mod following;
+mod group_timer;
 mod groups;
-mod holds;
+mod handle;
+mod history;
 mod inventory;
+mod json;
 mod options;
-mod past;
+mod pause_timer;
 mod preflight;
 mod progress;
+mod queries;
 mod reader;
 mod refusals;
 mod reopen;
 mod report;
-mod run;
-mod shown;
 mod standby;
 mod target;
 #[cfg(test)]
@@ -103,8 +103,8 @@ use tokio::{
     time::Instant,
 };
 pub use zms_core::migration::{
-    Access, Acl, Blocker, Check, CheckStatus, FenceKind, GroupState, MigrationPlan, Mode, Operation,
-    PastOutcome, Phase, Right, Risk, SafetyOverrides, Settings, Stopped, Warning,
+    Acl, AclGrant, AclOperation, Blocker, Check, CheckStatus, CoordinatorConfig, FenceKind, GroupState,
+    MigrationPlan, Mode, PastOutcome, Phase, Risk, SafetyOverrides, StoppedMigration, TopicAccess, Warning,
 };
 use zms_core::{
     metadata::{
@@ -124,23 +124,25 @@ use self::{
 pub use self::{
     drain::{ClusterDrain, DrainOptions, DrainProgress, TopicDrain, TopicPlan, TopicState},
     error::MigrationError,
+    handle::MigrationHandle,
+    history::PastMigration,
     inventory::Inventory,
     options::MigrationOptions,
-    past::PastMigration,
     preflight::Preflight,
-    progress::{Answer, ClientProgress, CopyProgress, GroupProgress, Progress, Role},
+    progress::{AckStatus, ClientProgress, ClientRole, CopyProgress, GroupProgress, MigrationProgress},
     reopen::ReopenOutcome,
-    report::{Followed, MigrationOutcome, Report},
-    run::Run,
+    report::{GroupCutover, MigrationOutcome, MigrationReport},
 };
 use crate::{engine::migration::MigrationEngine, kafka::KafkaEngine, registry::port::SharedRegistry};
 
 // Names of version 0.1.0.
 #[doc(hidden)]
 pub use self::{
-    Blocker as Obstacle, MigrationError as MoveError, MigrationOptions as MoveOptions,
-    MigrationOutcome as Ending, MigrationPlan as Survey, Migrator as Moves, PastMigration as PastMove,
-    SafetyOverrides as Permits,
+    AckStatus as Answer, AclGrant as Right, AclOperation as Operation, Blocker as Obstacle,
+    ClientRole as Role, CoordinatorConfig as Settings, GroupCutover as Followed, MigrationError as MoveError,
+    MigrationHandle as Run, MigrationOptions as MoveOptions, MigrationOutcome as Ending,
+    MigrationPlan as Survey, MigrationProgress as Progress, MigrationReport as Report, Migrator as Moves,
+    PastMigration as PastMove, SafetyOverrides as Permits, TopicAccess as Access,
 };
 
 /// Topics that one program holds senders of at the same time. Each costs its senders some tenths of a second, and room in
@@ -166,7 +168,7 @@ struct Shared {
     scans: inventory::ScanCache,
     fences: Arc<Semaphore>,
     copies: copy::CopyLimits,
-    settings: Settings,
+    settings: CoordinatorConfig,
     begun: Instant,
 }
 
@@ -181,16 +183,20 @@ impl Shared {
 impl Migrator {
     /// Moves of the topics in this registry, between Kafka clusters.
     pub fn new(registry: SharedRegistry) -> Self {
-        Self::with(registry, Settings::default())
+        Self::with(registry, CoordinatorConfig::default())
     }
 
     /// The same with other times to wait, and a name by which people know who runs a move.
-    pub fn with(registry: SharedRegistry, settings: Settings) -> Self {
+    pub fn with(registry: SharedRegistry, settings: CoordinatorConfig) -> Self {
         Self::on(registry, Arc::new(KafkaEngine::new()), settings)
     }
 
     /// The same on any kind of cluster.
-    pub fn on(registry: SharedRegistry, engine: Arc<dyn MigrationEngine>, settings: Settings) -> Self {
+    pub fn on(
+        registry: SharedRegistry,
+        engine: Arc<dyn MigrationEngine>,
+        settings: CoordinatorConfig,
+    ) -> Self {
         let clusters = Clusters::new(Arc::clone(&registry), engine);
         let groups = Groups::new(Arc::clone(&registry));
         let fences = Arc::new(Semaphore::new(FENCED));
@@ -256,12 +262,12 @@ impl Migrator {
         Ok(preflight::run(&self.shared, topic, wanted, &coordinator, world, batch).await)
     }
 
-    /// Begins a move and sees it through. What refuses it is in the error of [`Run::end`].
-    pub fn start(&self, topic: &TopicName, wanted: MigrationOptions) -> Run {
+    /// Begins a move and sees it through. What refuses it is in the error of [`MigrationHandle::end`].
+    pub fn start(&self, topic: &TopicName, wanted: MigrationOptions) -> MigrationHandle {
         self.start_in(topic, wanted, Arc::default())
     }
 
-    fn start_in(&self, topic: &TopicName, wanted: MigrationOptions, batch: Arc<Batch>) -> Run {
+    fn start_in(&self, topic: &TopicName, wanted: MigrationOptions, batch: Arc<Batch>) -> MigrationHandle {
         let task = Task::Move(wanted.to_move());
         let coordinator = self
             .coordinator(topic, task, wanted.permits.clone())
@@ -271,12 +277,12 @@ impl Migrator {
         let gate = Gate { options: wanted, batch, results };
         let driver =
             |progress| Driver::new(Arc::clone(&self.shared), topic, coordinator, progress).gated(gate);
-        Run::begin(self, topic, driver).with_preflight(preflight)
+        MigrationHandle::begin(self, topic, driver).with_preflight(preflight)
     }
 
     /// Goes on with the move of this topic that is under way, whoever began it. With permits it may pass what it waits
     /// for; they hold as long as the run lives, and need be given once.
-    pub fn resume(&self, topic: &TopicName, permits: SafetyOverrides) -> Run {
+    pub fn resume(&self, topic: &TopicName, permits: SafetyOverrides) -> MigrationHandle {
         self.run(topic, Task::Resume, permits)
     }
 
@@ -287,16 +293,16 @@ impl Migrator {
         topic: &TopicName,
         permits: SafetyOverrides,
         groups: Vec<GroupName>,
-    ) -> Run {
+    ) -> MigrationHandle {
         let coordinator = self.coordinator(topic, Task::Resume, permits).without_offsets(groups);
-        Run::begin(self, topic, |progress| {
+        MigrationHandle::begin(self, topic, |progress| {
             Driver::new(Arc::clone(&self.shared), topic, coordinator, progress)
         })
     }
 
     /// Ends the move of this topic that is under way with the topic where it is. Possible until senders have gone to the
     /// target: later it is refused, and the way back is another move.
-    pub fn abort(&self, topic: &TopicName) -> Run {
+    pub fn abort(&self, topic: &TopicName) -> MigrationHandle {
         self.run(topic, Task::Abort, SafetyOverrides::default())
     }
 
@@ -305,7 +311,7 @@ impl Migrator {
     ///
     /// # Errors
     /// [`MigrationError::Registry`].
-    pub async fn status(&self, topic: &TopicName) -> Result<Option<Progress>, MigrationError> {
+    pub async fn status(&self, topic: &TopicName) -> Result<Option<MigrationProgress>, MigrationError> {
         let mut world = self.reader().read(topic).await?;
         let was_never_moved = world.current().is_none_or(|record| record.value.id.is_empty());
         if was_never_moved && !world.unreadable.contains_key(&path::migration(topic)) {
@@ -316,9 +322,9 @@ impl Migrator {
         loop {
             match coordinator.step(self.shared.now(), &world) {
                 Step::Look(facts) => {
-                    facts::look_up(&self.shared.clusters, topic, facts, &mut coordinator, &mut world).await;
+                    queries::look_up(&self.shared.clusters, topic, facts, &mut coordinator, &mut world).await;
                 }
-                step => return Ok(Some(Progress::new(topic, &world, &step))),
+                step => return Ok(Some(MigrationProgress::new(topic, &world, &step))),
             }
         }
     }
@@ -327,7 +333,7 @@ impl Migrator {
     ///
     /// # Errors
     /// [`MigrationError::Registry`].
-    pub async fn running(&self) -> Result<Vec<Progress>, MigrationError> {
+    pub async fn running(&self) -> Result<Vec<MigrationProgress>, MigrationError> {
         let mut found = Vec::new();
         for name in self.shared.registry.children(path::MIGRATIONS).await?.unwrap_or_default() {
             let Ok(topic) = TopicName::new(&name) else { continue };
@@ -354,7 +360,7 @@ impl Migrator {
         let node = self.shared.registry.read(&path).await?;
         // It only adds the clusters: what is unreadable there hides no outcome.
         let history = node.and_then(|node| History::parse(&path, &node.data).ok().flatten());
-        Ok(past::moves(&record.value, &history.unwrap_or_default()))
+        Ok(history::moves(&record.value, &history.unwrap_or_default()))
     }
 
     /// Moves every topic of a cluster to another one, several at a time.
@@ -396,9 +402,9 @@ impl Migrator {
         inventory::read(self, cluster).await
     }
 
-    fn run(&self, topic: &TopicName, task: Task, permits: SafetyOverrides) -> Run {
+    fn run(&self, topic: &TopicName, task: Task, permits: SafetyOverrides) -> MigrationHandle {
         let coordinator = self.coordinator(topic, task, permits);
-        Run::begin(self, topic, |progress| {
+        MigrationHandle::begin(self, topic, |progress| {
             Driver::new(Arc::clone(&self.shared), topic, coordinator, progress)
         })
     }

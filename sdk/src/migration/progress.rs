@@ -11,45 +11,45 @@ use zms_core::{
     },
 };
 
-use super::shown;
+use super::json;
 
 /// How far a move is. All clusters and phases are those of the registry when it was last read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Progress {
+pub struct MigrationProgress {
     /// The topic.
-    #[serde(serialize_with = "shown::text")]
+    #[serde(serialize_with = "json::text")]
     pub topic: TopicName,
     /// The move's id; empty before it has begun.
     pub id: String,
     /// Its phase; [`Phase::Idle`] before it has begun and once it has ended.
-    #[serde(serialize_with = "shown::text")]
+    #[serde(serialize_with = "json::text")]
     pub phase: Phase,
     /// What it promises.
-    #[serde(serialize_with = "shown::text")]
+    #[serde(serialize_with = "json::text")]
     pub mode: Mode,
     /// How often senders were asked to hold.
     pub round: u64,
     /// The cluster that the topic leaves.
-    #[serde(serialize_with = "shown::text_if_any")]
+    #[serde(serialize_with = "json::text_if_any")]
     pub from: Option<ClusterName>,
     /// The cluster that it goes to.
-    #[serde(serialize_with = "shown::text_if_any")]
+    #[serde(serialize_with = "json::text_if_any")]
     pub to: Option<ClusterName>,
     /// The cluster that is closed for writes and handled to its end in [`Phase::Closing`]: the source; of a move that was
     /// aborted after the target had been opened, the target.
-    #[serde(serialize_with = "shown::text_if_any")]
+    #[serde(serialize_with = "json::text_if_any")]
     pub left: Option<ClusterName>,
     /// Who began it, as he called himself.
     pub begun_by: String,
     /// When it began, in milliseconds since the Unix epoch.
     pub started_at_ms: u64,
     /// What it waits for now, each in a sentence with what to do about it; empty while it goes on.
-    #[serde(serialize_with = "shown::texts")]
+    #[serde(serialize_with = "json::texts")]
     pub waits_for: Vec<Blocker>,
     /// Who may use the topic on the source, by the clusters' ACLs, and not on the target, each in a sentence. Compared right
     /// before senders go over; the move does not wait for it.
-    #[serde(serialize_with = "shown::texts")]
+    #[serde(serialize_with = "json::texts")]
     pub warnings: Vec<Warning>,
     /// Why the run cannot go on just now, if it is not for the move itself: the registry does not answer, or refuses.
     pub trouble: Option<String>,
@@ -64,10 +64,10 @@ pub struct Progress {
 #[serde(rename_all = "camelCase")]
 pub struct GroupProgress {
     /// Its name.
-    #[serde(serialize_with = "shown::text")]
+    #[serde(serialize_with = "json::text")]
     pub name: GroupName,
     /// The cluster that it is on.
-    #[serde(serialize_with = "shown::text")]
+    #[serde(serialize_with = "json::text")]
     pub cluster: ClusterName,
     /// Offsets up to which it has yet to handle the cluster left behind, all partitions together; `None` while there are
     /// no marks, or nobody has asked.
@@ -87,9 +87,9 @@ pub struct ClientProgress {
     /// The name of its node: address, instance, version and start of the client.
     pub node: String,
     /// What it does.
-    pub role: Role,
+    pub role: ClientRole,
     /// Its answer.
-    pub answer: Answer,
+    pub answer: AckStatus,
     /// The age of its oldest send in flight when it last said so, in milliseconds.
     pub oldest_in_flight_ms: u64,
 }
@@ -97,17 +97,17 @@ pub struct ClientProgress {
 /// What a client does with the topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Role {
+pub enum ClientRole {
     /// It sends.
     Producer,
     /// It is a member of this group.
-    Member(#[serde(serialize_with = "shown::text")] GroupName),
+    Member(#[serde(serialize_with = "json::text")] GroupName),
 }
 
 /// What a client has said to what the present phase asks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Answer {
+pub enum AckStatus {
     /// Done.
     Given,
     /// The move waits for it.
@@ -121,7 +121,7 @@ pub enum Answer {
 impl ClientProgress {
     /// Whether the move waits for this client.
     pub fn is_late(&self) -> bool {
-        self.answer == Answer::Awaited
+        self.answer == AckStatus::Awaited
     }
 }
 
@@ -135,7 +135,7 @@ pub struct CopyProgress {
     pub total: u64,
 }
 
-impl Progress {
+impl MigrationProgress {
     /// Returns the progress of the history copy while the migration waits for it.
     pub fn copy(&self) -> Option<CopyProgress> {
         self.waits_for.iter().find_map(|obstacle| match *obstacle {
@@ -209,7 +209,7 @@ fn groups(world: &ObservedState, record: Option<&Record>) -> Vec<GroupProgress> 
         name: name.clone(),
         cluster: node.value.cluster.clone(),
         behind: record.and_then(|record| behind(world, record, name)),
-        was_skipped: world.parts.get(name).and_then(migration::Found::content).is_some_and(|part| {
+        was_skipped: world.parts.get(name).and_then(migration::NodeState::content).is_some_and(|part| {
             record.is_some_and(|record| record.id == part.value.id) && part.value.state == GroupState::Skipped
         }),
         is_suspended: node.value.suspend,
@@ -238,33 +238,35 @@ fn behind(world: &ObservedState, record: &Record, group: &GroupName) -> Option<u
 fn clients(world: &ObservedState, record: Option<&Record>) -> Vec<ClientProgress> {
     let running = record.filter(|record| record.is_running());
     let producers =
-        world.producers.iter().map(|(node, client)| answered(node, client, running, Role::Producer));
+        world.producers.iter().map(|(node, client)| answered(node, client, running, ClientRole::Producer));
     let members = world.members.iter().flat_map(|(group, members)| {
-        members.iter().map(|(node, client)| answered(node, client, running, Role::Member(group.clone())))
+        members
+            .iter()
+            .map(|(node, client)| answered(node, client, running, ClientRole::Member(group.clone())))
     });
     producers.chain(members).collect()
 }
 
-fn answered(node: &str, client: &Client, record: Option<&Record>, role: Role) -> ClientProgress {
+fn answered(node: &str, client: &Client, record: Option<&Record>, role: ClientRole) -> ClientProgress {
     let party = client.as_ref().filter(|client| client.takes_part());
     let answer = match (party, record) {
-        (None, _) => Answer::Impossible,
-        (Some(_), None) => Answer::NotNeeded,
+        (None, _) => AckStatus::Impossible,
+        (Some(_), None) => AckStatus::NotNeeded,
         (Some(party), Some(record)) => answer(party, record, &role),
     };
     let oldest_in_flight_ms = client.as_ref().map_or(0, |client| client.oldest_in_flight_ms);
     ClientProgress { node: node.to_owned(), role, answer, oldest_in_flight_ms }
 }
 
-fn answer(client: &RegistrationData, record: &Record, role: &Role) -> Answer {
+fn answer(client: &RegistrationData, record: &Record, role: &ClientRole) -> AckStatus {
     let ack = client.ack.as_ref();
     let given = match (&record.phase, role) {
         (Phase::Prepare, _) => ack.is_some_and(|ack| ack.is_ready(&record.id)),
-        (Phase::Fence, Role::Producer) => ack.is_some_and(|ack| ack.is_of(record, AckPhase::Fence)),
-        (Phase::Settle, Role::Producer) => ack.is_some_and(|ack| ack.is_of(record, AckPhase::Settle)),
-        _ => return Answer::NotNeeded,
+        (Phase::Fence, ClientRole::Producer) => ack.is_some_and(|ack| ack.is_of(record, AckPhase::Fence)),
+        (Phase::Settle, ClientRole::Producer) => ack.is_some_and(|ack| ack.is_of(record, AckPhase::Settle)),
+        _ => return AckStatus::NotNeeded,
     };
-    if given { Answer::Given } else { Answer::Awaited }
+    if given { AckStatus::Given } else { AckStatus::Awaited }
 }
 
 /// Whether a write has senders hold that did not before.

@@ -10,7 +10,7 @@ use zms_core::{
         path,
     },
     migration::{
-        Client, CutoverOffsets, Found, GroupRecord, History, ObservedState, Record, Versioned,
+        Client, CutoverOffsets, GroupRecord, History, NodeState, ObservedState, Record, Versioned,
         registration::RegistrationData,
     },
 };
@@ -94,19 +94,19 @@ impl<'a> Reader<'a> {
         path: String,
         parse: impl FnOnce(&str, &[u8]) -> Result<Option<T>, MetaError>,
         unreadable: &mut BTreeMap<String, String>,
-    ) -> Result<Found<T>, RegistryError> {
-        let Some(node) = self.node(&path).await? else { return Ok(Found::Missing) };
+    ) -> Result<NodeState<T>, RegistryError> {
+        let Some(node) = self.node(&path).await? else { return Ok(NodeState::Missing) };
         let (parsed, node) = match settings::restore(&**self.registry, &path, node.clone()).await {
             Ok(entry) => (parse(&path, &entry.node.data), entry.node),
             Err(ReadError::Unreadable(error)) => (Err(error), node),
             Err(ReadError::Registry(error)) => return Err(error),
         };
         Ok(match parsed {
-            Ok(Some(value)) => Found::There(Versioned::new(value, node.version)),
-            Ok(None) => Found::Empty(node.version),
+            Ok(Some(value)) => NodeState::There(Versioned::new(value, node.version)),
+            Ok(None) => NodeState::Empty(node.version),
             Err(error) => {
                 unreadable.insert(path, error.to_string());
-                Found::Empty(node.version)
+                NodeState::Empty(node.version)
             }
         })
     }

@@ -7,7 +7,7 @@ use zms_core::{
     },
     migration::{
         Blocker, BrokerAction, BrokerQuery, BrokerResponse, ConfigFence, ObservedState, Phase, Record, Write,
-        WriteOp, Writes,
+        WriteOp, WriteState,
     },
 };
 
@@ -37,7 +37,7 @@ impl Migrator {
     /// [`MigrationError::Refused`] if the brokers or the topic's record cannot be read.
     pub async fn is_fenced(&self, topic: &TopicName, cluster: &ClusterName) -> Result<bool, MigrationError> {
         let answer = self.required_answer(topic, BrokerQuery::Writes { cluster: cluster.clone() }).await?;
-        Ok(!matches!(answer, BrokerResponse::Writes(Writes::Open { .. })))
+        Ok(!matches!(answer, BrokerResponse::Writes(WriteState::Open { .. })))
     }
 
     /// Removes the topic's write fence on `cluster` and restores the settings that it replaced. The topic's route stays as

@@ -8,11 +8,11 @@ use zms_core::{
     migration::{self, CutoverOffsets, GroupState, ObservedState, Record},
 };
 
-use super::{following::Following, shown};
+use super::{group_timer::Following, json};
 
 /// What a run of a move came to. Counts cover the whole move; times, what this run has seen of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Report {
+pub struct MigrationReport {
     /// The topic.
     pub topic: TopicName,
     /// How it ended.
@@ -27,7 +27,7 @@ pub struct Report {
     pub took: Duration,
     /// How long after the topic each group went to the target. What was sent there meanwhile waited for it. Only of groups
     /// that this run has seen go, and the topic before them.
-    pub followed: Vec<Followed>,
+    pub followed: Vec<GroupCutover>,
     /// Messages that came to the source after its senders had gone, from clients that nobody could reach: handled, but
     /// perhaps not in order. An upper bound: the marks of transactions count too.
     pub stragglers: u64,
@@ -38,9 +38,9 @@ pub struct Report {
 /// How long a group took.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Followed {
+pub struct GroupCutover {
     /// The group.
-    #[serde(serialize_with = "shown::text")]
+    #[serde(serialize_with = "json::text")]
     pub group: GroupName,
     /// From when the topic was on the target until the group was.
     #[serde(serialize_with = "milliseconds")]
@@ -52,7 +52,7 @@ pub struct Followed {
 #[serde(rename_all = "camelCase")]
 pub enum MigrationOutcome {
     /// The topic moved to this cluster.
-    Moved(#[serde(serialize_with = "shown::text")] ClusterName),
+    Moved(#[serde(serialize_with = "json::text")] ClusterName),
     /// The topic stays where it was: somebody aborted the move, or changed the topic or a group by hand meanwhile, with
     /// what was found.
     Aborted(Option<String>),
@@ -60,7 +60,7 @@ pub enum MigrationOutcome {
     NothingToDo,
 }
 
-impl Report {
+impl MigrationReport {
     /// Whether this run measured every pause of the producers. It misses one that began before the run did, or during which
     /// the registry was unavailable.
     pub fn is_hold_measured(&self) -> bool {
@@ -93,9 +93,9 @@ impl Report {
     }
 }
 
-impl Report {
+impl MigrationReport {
     pub(super) fn followed(self, seen: Following) -> Self {
-        let followed = seen.groups.into_iter().map(|(group, after)| Followed { group, after });
+        let followed = seen.groups.into_iter().map(|(group, after)| GroupCutover { group, after });
         Self { followed: followed.collect(), ..self }
     }
 }
@@ -115,7 +115,7 @@ fn milliseconds<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::O
     to.serialize_u64(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
-impl Serialize for Report {
+impl Serialize for MigrationReport {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let mut fields = serializer.serialize_struct("Report", 9)?;
@@ -132,7 +132,7 @@ impl Serialize for Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for MigrationReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let topic = &self.topic;
         match &self.ending {
@@ -147,7 +147,7 @@ impl fmt::Display for Report {
         } else if !self.longest_hold.is_zero() {
             write!(f, ", producers paused for {} ms at most", self.longest_hold.as_millis())?;
         }
-        for Followed { group, after } in &self.followed {
+        for GroupCutover { group, after } in &self.followed {
             write!(f, ", group {group} followed after {:.1} s", after.as_secs_f32())?;
         }
         if self.stragglers > 0 {

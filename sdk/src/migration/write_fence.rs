@@ -9,8 +9,8 @@ use zms_core::{
         path,
     },
     migration::{
-        Access, BrokerAction, BrokerQuery, BrokerResponse, FenceQuery, FenceResponse, ObservedState, Record,
-        WriteFence,
+        BrokerAction, BrokerQuery, BrokerResponse, FenceQuery, FenceResponse, ObservedState, Record,
+        TopicAccess, WriteFence,
     },
 };
 
@@ -39,7 +39,7 @@ impl RecordedFence {
             return writes.map(BrokerResponse::Writes).ok_or_else(unsupported);
         }
         let mut answer = client.answer(topic, fact, timeout)?;
-        if let (BrokerResponse::Access(Access::Acls(acls)), Some(own)) = (&mut answer, fence.acl) {
+        if let (BrokerResponse::Access(TopicAccess::Acls(acls)), Some(own)) = (&mut answer, fence.acl) {
             own.remove_from(acls);
         }
         Ok(answer)

@@ -12,7 +12,10 @@ use zms_core::{
         ClusterSpec,
         name::{ClusterName, GroupName, TopicName},
     },
-    migration::{Access, BrokerAction, BrokerQuery, BrokerResponse, Members, Settings, TopicFacts, Writes},
+    migration::{
+        BrokerAction, BrokerQuery, BrokerResponse, CoordinatorConfig, GroupMembers, TopicAccess, TopicFacts,
+        WriteState,
+    },
 };
 
 use crate::{
@@ -24,8 +27,8 @@ use crate::{
 };
 
 /// A real cluster's brokers may be behind one another, and strangers may write to it. Nothing of that is in a sandbox.
-pub(super) fn settings() -> Settings {
-    Settings {
+pub(super) fn settings() -> CoordinatorConfig {
+    CoordinatorConfig {
         name: "the test".to_owned(),
         quiet: Duration::from_millis(20),
         lag: Duration::from_millis(20),
@@ -69,11 +72,11 @@ impl SandboxCluster {
         self.closed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn writes(&self, topic: &TopicName) -> Writes {
+    fn writes(&self, topic: &TopicName) -> WriteState {
         if self.closed().contains(&(self.name.clone(), topic.clone())) {
-            Writes::Closed
+            WriteState::Closed
         } else {
-            Writes::Open { previous: None }
+            WriteState::Open { previous: None }
         }
     }
 
@@ -115,8 +118,8 @@ impl MigrationClient for SandboxCluster {
         match fact {
             BrokerQuery::Topic { .. } => self.topic(topic, limit).map(BrokerResponse::Topic),
             BrokerQuery::Writes { .. } => Ok(BrokerResponse::Writes(self.writes(topic))),
-            BrokerQuery::Members { .. } => Ok(BrokerResponse::Members(Members::default())),
-            BrokerQuery::Access { .. } => Ok(BrokerResponse::Access(Access::Unchecked)),
+            BrokerQuery::Members { .. } => Ok(BrokerResponse::Members(GroupMembers::default())),
+            BrokerQuery::Access { .. } => Ok(BrokerResponse::Access(TopicAccess::Unchecked)),
             BrokerQuery::Identity { .. }
             | BrokerQuery::Ends { .. }
             | BrokerQuery::Committed { .. }

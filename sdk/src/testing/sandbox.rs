@@ -16,7 +16,7 @@ use super::{
 use crate::{
     ClusterName, ConnectError, GroupName, NameError, TopicName, Zms, ZmsBuilder,
     admin::{Admin, AdminError, Format, Safety},
-    migration::{MigrationError, MigrationOptions, Migrator, Report},
+    migration::{MigrationError, MigrationOptions, MigrationReport, Migrator},
     registry::MemoryRegistry,
 };
 
@@ -136,7 +136,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// [`SandboxError::Move`] when something stands in its way; [`SandboxError::NoCluster`].
-    pub async fn migrate(&self, topic: &str, to: &str) -> Result<Report, SandboxError> {
+    pub async fn migrate(&self, topic: &str, to: &str) -> Result<MigrationReport, SandboxError> {
         self.cluster(to)?;
         let wanted = MigrationOptions::to(ClusterName::new(to)?);
         Ok(self.migrator.start(&TopicName::new(topic)?, wanted).end().await?)

@@ -10,7 +10,7 @@ use zms_core::{
 use zms_sdk::{
     ClusterName, TopicName,
     admin::AdminError,
-    migration::Settings,
+    migration::CoordinatorConfig,
     producer::FailureKind,
     spi::{ClusterAdmin, EngineError},
 };
@@ -96,7 +96,7 @@ async fn past_migrations(context: &Context, topic: &TopicName) -> Result<Option<
 
 async fn acl_fence(context: &Context, topic: &TopicName, cluster: &ClusterName) -> Option<Finding> {
     let is_fenced = async {
-        Ok::<_, Failure>(context.moves(Settings::default()).await?.is_fenced(topic, cluster).await?)
+        Ok::<_, Failure>(context.moves(CoordinatorConfig::default()).await?.is_fenced(topic, cluster).await?)
     };
     match is_fenced.await {
         Ok(is_fenced) => {

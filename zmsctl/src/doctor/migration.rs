@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use zms_sdk::{
     ClusterName,
-    migration::{Check, CheckStatus, Inventory, MigrationOptions, Migrator, Settings},
+    migration::{Check, CheckStatus, CoordinatorConfig, Inventory, MigrationOptions, Migrator},
 };
 
 use super::{DoctorArgs, estate::Estate, finding::Finding};
@@ -20,7 +20,7 @@ pub(super) async fn check(
     args: &DoctorArgs,
     clusters: &[ClusterName],
 ) -> Result<Vec<Finding>, Failure> {
-    let moves = context.moves(Settings::default()).await?;
+    let moves = context.moves(CoordinatorConfig::default()).await?;
     let mut compared = clusters.to_vec();
     if let (Some(topic), None) = (&args.topic, &args.cluster) {
         // An unreadable migration record is already a finding.

@@ -5,7 +5,7 @@ use zms_core::migration::Record;
 use zms_sdk::{
     TopicName,
     admin::AdminError,
-    migration::{Migrator, Phase, Preflight, Run, SafetyOverrides},
+    migration::{MigrationHandle, Migrator, Phase, Preflight, SafetyOverrides},
 };
 
 use super::{
@@ -62,7 +62,7 @@ impl MigrateArgs {
         Ok(Plan { topic: self.name, from, to, mode, resumes, preflight }.view())
     }
 
-    async fn start_or_resume(&self, context: &Context) -> Result<Run, Failure> {
+    async fn start_or_resume(&self, context: &Context) -> Result<MigrationHandle, Failure> {
         let moves = self.moves(context).await?;
         let Some(record) = self.unfinished(context).await? else {
             return Ok(moves.start(&self.name, self.how.options()));

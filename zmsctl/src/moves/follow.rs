@@ -5,7 +5,7 @@ use std::{future::Future, time::Duration};
 use tokio::time::timeout;
 use zms_sdk::{
     TopicName,
-    migration::{Blocker, MigrationError, MigrationOutcome, Phase, Progress, Run},
+    migration::{Blocker, MigrationError, MigrationHandle, MigrationOutcome, MigrationProgress, Phase},
 };
 
 use super::{
@@ -38,7 +38,7 @@ pub(super) enum Wish {
 /// Sees a move through that is about to run, to its end or to the operator's Ctrl-C.
 pub(super) async fn follow(
     topic: &TopicName,
-    run: impl Future<Output = Result<Run, Failure>>,
+    run: impl Future<Output = Result<MigrationHandle, Failure>>,
     wish: Wish,
     output: Output,
 ) -> Result<View, Failure> {
@@ -106,12 +106,12 @@ pub(super) async fn follow(
 }
 
 /// Nobody else may end these phases before a limit: whoever runs the move had better see them through.
-fn has_senders_hold(progress: &Progress) -> bool {
+fn has_senders_hold(progress: &MigrationProgress) -> bool {
     matches!(progress.phase, Phase::Fence | Phase::Cut)
 }
 
 /// Stops a run, and says how things stand then: what was seen last may be out of date.
-async fn stop(run: Run, seen: &Progress) -> Failure {
+async fn stop(run: MigrationHandle, seen: &MigrationProgress) -> Failure {
     let what = match timeout(ANSWER, run.stop()).await {
         Ok(Ok(now)) => stopped(seen, &now),
         _ => format!(

@@ -5,7 +5,7 @@ use std::{num::NonZeroU64, time::Duration};
 use clap::{Args, ValueEnum};
 use zms_sdk::{
     ClusterName,
-    migration::{FenceKind, MigrationOptions, Migrator, Mode, Risk, Settings},
+    migration::{CoordinatorConfig, FenceKind, MigrationOptions, Migrator, Mode, Risk},
 };
 
 use crate::{context::Context, failure::Failure, text::duration};
@@ -178,8 +178,13 @@ impl PatienceArgs {
         Ok(context.moves(self.settings()).await?.verify_timeout(self.verify.verify_timeout))
     }
 
-    fn settings(&self) -> Settings {
-        Settings { name: operator(), lag: self.replica_lag, linger: self.linger, ..Settings::default() }
+    fn settings(&self) -> CoordinatorConfig {
+        CoordinatorConfig {
+            name: operator(),
+            lag: self.replica_lag,
+            linger: self.linger,
+            ..CoordinatorConfig::default()
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use zms_core::metadata::name::shell_quoted;
-use zms_sdk::migration::{Answer, Blocker, GroupProgress, Phase, Progress, Role};
+use zms_sdk::migration::{AckStatus, Blocker, ClientRole, GroupProgress, MigrationProgress, Phase};
 
 use super::words::{now, remedy_in_phase};
 use crate::text::{counted, visible};
@@ -12,8 +12,8 @@ use crate::text::{counted, visible};
 const OBSTACLES: usize = 6;
 
 /// The first line: the topic, its way, and what happens now.
-pub(super) fn headline(progress: &Progress) -> String {
-    let Progress { topic, from, to, mode, .. } = progress;
+pub(super) fn headline(progress: &MigrationProgress) -> String {
+    let MigrationProgress { topic, from, to, mode, .. } = progress;
     match (from, to) {
         (Some(from), Some(to)) => format!("{topic}  {from} -> {to}  {mode}  {}", now(progress)),
         _ => format!("{topic}  {}", now(progress)),
@@ -21,14 +21,14 @@ pub(super) fn headline(progress: &Progress) -> String {
 }
 
 /// How many clients have done what the phase asks, of how many; `None` where it asks nothing.
-pub(super) fn answers(progress: &Progress) -> Option<(usize, usize)> {
+pub(super) fn answers(progress: &MigrationProgress) -> Option<(usize, usize)> {
     let count = |wanted| progress.clients.iter().filter(|client| client.answer == wanted).count();
-    let (given, awaited) = (count(Answer::Given), count(Answer::Awaited));
+    let (given, awaited) = (count(AckStatus::Given), count(AckStatus::Awaited));
     (given + awaited > 0).then_some((given, given + awaited))
 }
 
 /// How far a group is, without its name.
-pub(super) fn group(progress: &Progress, group: &GroupProgress) -> String {
+pub(super) fn group(progress: &MigrationProgress, group: &GroupProgress) -> String {
     let mut text = format!("on {}", group.cluster);
     let left = progress.left.as_ref().or(progress.from.as_ref());
     match (group.behind, left) {
@@ -48,7 +48,7 @@ pub(super) fn group(progress: &Progress, group: &GroupProgress) -> String {
 }
 
 /// What it waits for, each with what to do, and what keeps the run from going on.
-pub(super) fn waits(progress: &Progress) -> Vec<String> {
+pub(super) fn waits(progress: &MigrationProgress) -> Vec<String> {
     let mut lines: Vec<String> = progress.trouble.iter().map(|trouble| visible(trouble)).collect();
     let obstacles = progress.waits_for.iter().filter(|obstacle| !matches!(obstacle, Blocker::Copying { .. }));
     lines.extend(obstacles.clone().take(OBSTACLES).map(|obstacle| with_remedy(progress, obstacle)));
@@ -59,7 +59,7 @@ pub(super) fn waits(progress: &Progress) -> Vec<String> {
     lines
 }
 
-fn with_remedy(progress: &Progress, obstacle: &Blocker) -> String {
+fn with_remedy(progress: &MigrationProgress, obstacle: &Blocker) -> String {
     let words = visible(&obstacle.to_string());
     if let Blocker::GroupBehind { group, suspended: false, .. } = obstacle
         && progress.groups.iter().any(|of| of.name == *group && of.members == 0)
@@ -82,7 +82,7 @@ pub(super) fn copied(copied: u64, total: u64) -> String {
 }
 
 /// All of it, for programs.
-pub(super) fn value(progress: &Progress) -> serde_json::Value {
+pub(super) fn value(progress: &MigrationProgress) -> serde_json::Value {
     let mut value = serde_json::json!(progress);
     if let Some(copy) = progress.copy() {
         value["copy"] = serde_json::json!(copy);
@@ -91,7 +91,7 @@ pub(super) fn value(progress: &Progress) -> serde_json::Value {
 }
 
 /// All of it, as lines.
-pub(super) fn lines(progress: &Progress) -> Vec<String> {
+pub(super) fn lines(progress: &MigrationProgress) -> Vec<String> {
     let mut lines = vec![headline(progress)];
     if progress.phase != Phase::Idle {
         lines.extend(progress.copy().map(|copy| format!("  history  {}", copied(copy.copied, copy.total))));
@@ -106,19 +106,19 @@ pub(super) fn lines(progress: &Progress) -> Vec<String> {
 }
 
 /// A client's part, for lists.
-pub(super) fn role(role: &Role) -> String {
+pub(super) fn role(role: &ClientRole) -> String {
     match role {
-        Role::Producer => "producer".to_owned(),
-        Role::Member(group) => format!("consumer in {group}"),
+        ClientRole::Producer => "producer".to_owned(),
+        ClientRole::Member(group) => format!("consumer in {group}"),
     }
 }
 
 /// What a client has said to what the phase asks.
-pub(super) fn answer(answer: Answer) -> &'static str {
+pub(super) fn answer(answer: AckStatus) -> &'static str {
     match answer {
-        Answer::Given => "ready",
-        Answer::Awaited => "waited for",
-        Answer::NotNeeded => "-",
-        Answer::Impossible => "takes no part: a Java client, or an old SDK",
+        AckStatus::Given => "ready",
+        AckStatus::Awaited => "waited for",
+        AckStatus::NotNeeded => "-",
+        AckStatus::Impossible => "takes no part: a Java client, or an old SDK",
     }
 }

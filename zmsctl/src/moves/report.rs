@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
-use zms_sdk::migration::{MigrationOutcome, Report};
+use zms_sdk::migration::{MigrationOutcome, MigrationReport};
 
 use crate::{
     failure::Failure,
@@ -12,13 +12,13 @@ use crate::{
 };
 
 /// Shown whatever came of it; a failure unless it is what the operator wanted.
-pub(super) fn view(report: &Report, is_wished: bool) -> View {
+pub(super) fn view(report: &MigrationReport, is_wished: bool) -> View {
     let failure = (!is_wished).then(|| Failure::Found { what: summary(report), code: 31 });
     View::Report { value: json!(report), text: text(report), failure }
 }
 
 /// How it ended, in a sentence.
-pub(super) fn summary(report: &Report) -> String {
+pub(super) fn summary(report: &MigrationReport) -> String {
     let topic = &report.topic;
     match &report.ending {
         MigrationOutcome::Moved(to) => format!("{topic} is on {to}"),
@@ -33,7 +33,7 @@ pub(super) fn summary(report: &Report) -> String {
 }
 
 /// What this run has seen or counted, and nothing else.
-pub(super) fn text(report: &Report) -> String {
+pub(super) fn text(report: &MigrationReport) -> String {
     let mut lines = vec![summary(report)];
     if report.ending != MigrationOutcome::NothingToDo {
         let mut line = |name: &str, value: String| lines.push(format!("  {name:18} {value}"));
@@ -59,7 +59,7 @@ pub(super) fn text(report: &Report) -> String {
     lines.join("\n")
 }
 
-fn held(report: &Report) -> String {
+fn held(report: &MigrationReport) -> String {
     let times = counted(report.rounds, "time");
     if report.is_hold_measured() {
         format!("{times}, {} at most", seconds(report.longest_hold))

@@ -10,7 +10,7 @@ use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use serde_json::json;
 use zms_sdk::{
     GroupName,
-    migration::{Blocker, Phase, Progress, Warning},
+    migration::{Blocker, MigrationProgress, Phase, Warning},
 };
 
 use super::picture::{answers, copied, group, headline, lines, value, waits};
@@ -40,7 +40,7 @@ impl Screen {
         }
     }
 
-    pub(super) fn show(&mut self, progress: &Progress) {
+    pub(super) fn show(&mut self, progress: &MigrationProgress) {
         if progress.phase == Phase::Idle && progress.waits_for.is_empty() && progress.trouble.is_none() {
             // Not begun, or over: what came of it is said elsewhere.
             return;
@@ -87,7 +87,7 @@ impl Bars {
         Self { all, head, copy: None, clients, groups: BTreeMap::new(), waits }
     }
 
-    fn show(&mut self, progress: &Progress) {
+    fn show(&mut self, progress: &MigrationProgress) {
         self.head.set_message(escape(&headline(progress)));
         if let Some(copy) = progress.copy() {
             let bar = self.copy.get_or_insert_with(|| {
@@ -161,12 +161,12 @@ impl Lines {
         Self { output, told: None }
     }
 
-    fn show(&mut self, progress: &Progress) {
+    fn show(&mut self, progress: &MigrationProgress) {
         self.news(progress, Instant::now()).iter().for_each(|line| note(line));
     }
 
     /// Each phase at once. What it waits for is worth a line when it still does after a while, and then once.
-    pub(super) fn news(&mut self, progress: &Progress, now: Instant) -> Vec<String> {
+    pub(super) fn news(&mut self, progress: &MigrationProgress, now: Instant) -> Vec<String> {
         let mut news = lines(&without_times(progress));
         let told = self.told.as_ref().filter(|told| told.lines.first() == news.first());
         // Everybody is waited for at first. Nobody shall restart a service for that.
@@ -186,7 +186,7 @@ impl Lines {
 }
 
 /// The same without the times that are left: that they pass is no news.
-fn without_times(progress: &Progress) -> Progress {
+fn without_times(progress: &MigrationProgress) -> MigrationProgress {
     let mut progress = progress.clone();
     for obstacle in &mut progress.waits_for {
         if let Blocker::TooSoon { left }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
-    migration::{PastMigration, PastOutcome, Phase, Progress, Settings},
+    migration::{CoordinatorConfig, MigrationProgress, PastMigration, PastOutcome, Phase},
 };
 
 use super::{picture, words::way_back};
@@ -21,14 +21,14 @@ const CLIENTS: &[&str] = &["client", "role", "answer"];
 
 /// All moves under way.
 pub(super) async fn all(context: &Context) -> Result<View, Failure> {
-    let moves = context.moves(Settings::default()).await?;
+    let moves = context.moves(CoordinatorConfig::default()).await?;
     let running = moves.running().await?;
     Ok(View::Many { columns: MOVES, rows: running.iter().map(value).collect() })
 }
 
 /// One topic's move, in full.
 pub(super) async fn one(context: &Context, topic: &TopicName) -> Result<View, Failure> {
-    let moves = context.moves(Settings::default()).await?;
+    let moves = context.moves(CoordinatorConfig::default()).await?;
     let Some(progress) = moves.status(topic).await? else {
         let cluster = context.admin().await?.topic(topic).await?.cluster;
         let value = json!({ "topic": topic.as_str(), "phase": "idle", "cluster": cluster.as_str() });
@@ -43,7 +43,7 @@ pub(super) async fn one(context: &Context, topic: &TopicName) -> Result<View, Fa
 
 /// How the last moves ended.
 pub(super) async fn history(context: &Context, topic: &TopicName) -> Result<View, Failure> {
-    let moves = context.moves(Settings::default()).await?;
+    let moves = context.moves(CoordinatorConfig::default()).await?;
     let past = moves.history(topic).await?;
     if past.is_empty() {
         context.admin().await?.topic(topic).await?;
@@ -59,13 +59,13 @@ pub(super) async fn history(context: &Context, topic: &TopicName) -> Result<View
     Ok(View::Many { columns: PAST, rows: past.iter().map(row).collect() })
 }
 
-fn value(progress: &Progress) -> Value {
+fn value(progress: &MigrationProgress) -> Value {
     let mut value = picture::value(progress);
     value["startedAt"] = json!(utc(progress.started_at_ms));
     value
 }
 
-fn text(progress: &Progress) -> String {
+fn text(progress: &MigrationProgress) -> String {
     let mut text = picture::lines(progress).join("\n") + "\n";
     if progress.phase == Phase::Idle {
         return text + &format!("zmsctl migrate history {} tells how its moves ended\n", progress.topic);

@@ -2,7 +2,9 @@ use std::time::{Duration, Instant};
 
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    migration::{Answer, Blocker, ClientProgress, GroupProgress, Mode, Phase, Progress, Role},
+    migration::{
+        AckStatus, Blocker, ClientProgress, ClientRole, GroupProgress, MigrationProgress, Mode, Phase,
+    },
 };
 
 use super::{
@@ -21,8 +23,8 @@ fn billing() -> GroupName {
 }
 
 /// `orders` on its way from a to b.
-fn in_phase(phase: Phase) -> Progress {
-    Progress {
+fn in_phase(phase: Phase) -> MigrationProgress {
+    MigrationProgress {
         topic: TopicName::new("orders").unwrap(),
         id: "m1".to_owned(),
         phase,
@@ -41,14 +43,14 @@ fn in_phase(phase: Phase) -> Progress {
     }
 }
 
-fn client(node: &str, answer: Answer) -> ClientProgress {
-    ClientProgress { node: node.to_owned(), role: Role::Producer, answer, oldest_in_flight_ms: 0 }
+fn client(node: &str, answer: AckStatus) -> ClientProgress {
+    ClientProgress { node: node.to_owned(), role: ClientRole::Producer, answer, oldest_in_flight_ms: 0 }
 }
 
 #[test]
 fn who_is_waited_for_is_named_with_what_to_do() {
     let mut progress = in_phase(Phase::Prepare);
-    progress.clients = vec![client("p1", Answer::Given), client("p2", Answer::Awaited)];
+    progress.clients = vec![client("p1", AckStatus::Given), client("p2", AckStatus::Awaited)];
     progress.waits_for = vec![Blocker::ProducerNotReady { client: "p2\u{1b}[31m".to_owned() }];
     assert_eq!(
         lines(&progress),
@@ -121,11 +123,12 @@ fn what_a_move_waits_for_is_told_once_and_that_time_passes_is_not() {
     let waiting = |left: u32| {
         let dead = Blocker::NotYet { cluster: cluster("a"), wanted: "closed" };
         let waits_for = vec![dead, Blocker::Linger { left: left * second }];
-        Progress { waits_for, ..in_phase(Phase::Closing) }
+        MigrationProgress { waits_for, ..in_phase(Phase::Closing) }
     };
     for (output, later) in [(Output::Json, 0), (Output::Table, 3)] {
         let (mut screen, begun) = (Lines::new(output), Instant::now());
-        let mut told = |after: u32, progress: &Progress| screen.news(progress, begun + after * second).len();
+        let mut told =
+            |after: u32, progress: &MigrationProgress| screen.news(progress, begun + after * second).len();
         assert_eq!(told(0, &waiting(30)), 1);
         assert_eq!(told(1, &waiting(29)), 0, "nobody shall restart a service for that");
         assert_eq!(told(10, &waiting(20)), later);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 use zms_sdk::{
     TopicName,
-    migration::{Check, CheckStatus, Report, Settings},
+    migration::{Check, CheckStatus, CoordinatorConfig, MigrationReport},
 };
 
 use super::{checklist::Checklist, report};
@@ -16,7 +16,7 @@ pub(super) const UNVERIFIED: u8 = 33;
 
 pub(super) async fn run(context: &Context, topic: &TopicName, timeout: Duration) -> Result<View, Failure> {
     context.admin().await?.topic(topic).await?;
-    let moves = context.moves(Settings::default()).await?.verify_timeout(timeout);
+    let moves = context.moves(CoordinatorConfig::default()).await?.verify_timeout(timeout);
     let checks = moves.verify(topic).await?.ok_or_else(|| {
         Failure::Refused(format!(
             "{topic} has no completed migration to verify; do: zmsctl migrate status {topic}"
@@ -30,7 +30,7 @@ pub(super) async fn run(context: &Context, topic: &TopicName, timeout: Duration)
     Ok(View::Report { value, text: format!("Checks:\n{}\n", checklist.lines().join("\n")), failure })
 }
 
-pub(super) fn unverified(report: &Report, failures: Vec<Check>) -> View {
+pub(super) fn unverified(report: &MigrationReport, failures: Vec<Check>) -> View {
     let failure = Some(failure(&report.topic, &failures));
     let mut value = json!(report);
     value["unverified"] = Checklist(failures).value();

@@ -3,7 +3,7 @@
 use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{
     TopicName,
-    migration::{Blocker, Mode, Phase, Progress},
+    migration::{Blocker, MigrationProgress, Mode, Phase},
 };
 
 /// The phases in which a migration can be aborted.
@@ -48,7 +48,7 @@ pub(super) fn what_happens((mode, phase): (&Mode, &Phase), from: &str, to: &str)
 }
 
 /// What happens now, with the place on the way: `drain (4 of 5): …`.
-pub(super) fn now(progress: &Progress) -> String {
+pub(super) fn now(progress: &MigrationProgress) -> String {
     let name = |cluster: &Option<_>| cluster.as_ref().map_or_else(|| "?".to_owned(), ToString::to_string);
     let (from, to) = (name(&progress.from), name(&progress.to));
     if let [Blocker::Unverified { .. }, ..] = progress.waits_for[..] {
@@ -67,12 +67,12 @@ pub(super) fn now(progress: &Progress) -> String {
 }
 
 /// An aborted move that had opened the target closes it again.
-fn stays(progress: &Progress) -> bool {
+fn stays(progress: &MigrationProgress) -> bool {
     progress.phase == Phase::Closing && progress.left.is_some() && progress.left == progress.to
 }
 
 /// How a move stands that nobody watches any more, and how to go on. `seen` is how it stood before.
-pub(super) fn stopped(seen: &Progress, now: &Progress) -> String {
+pub(super) fn stopped(seen: &MigrationProgress, now: &MigrationProgress) -> String {
     let (topic, phase) = (&now.topic, &now.phase);
     let name = |cluster: &Option<_>| cluster.as_ref().map_or_else(|| "?".to_owned(), ToString::to_string);
     let stays = match phase {
@@ -100,7 +100,7 @@ pub(super) fn stopped(seen: &Progress, now: &Progress) -> String {
 }
 
 /// How to have a topic that is being moved on its old cluster again.
-pub(super) fn way_back(progress: &Progress) -> String {
+pub(super) fn way_back(progress: &MigrationProgress) -> String {
     let topic = &progress.topic;
     match (&progress.phase, &progress.from) {
         (phase, _) if ABORTABLE.contains(phase) => format!("zmsctl migrate abort {topic}"),
@@ -110,7 +110,7 @@ pub(super) fn way_back(progress: &Progress) -> String {
 }
 
 /// Returns the remedy for a running migration. The way past brokers that do not answer depends on its phase.
-pub(super) fn remedy_in_phase(progress: &Progress, obstacle: &Blocker) -> Option<String> {
+pub(super) fn remedy_in_phase(progress: &MigrationProgress, obstacle: &Blocker) -> Option<String> {
     let topic = &progress.topic;
     let check = remedy(topic, obstacle)?;
     let cluster = match obstacle {

@@ -5,7 +5,7 @@ use serde_json::json;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::AdminError,
-    migration::{Blocker, MigrationError, ReopenOutcome, Settings},
+    migration::{Blocker, CoordinatorConfig, MigrationError, ReopenOutcome},
 };
 
 use crate::{context::Context, failure::Failure, print::note, view::View};
@@ -30,7 +30,7 @@ pub(crate) struct ReopenArgs {
 impl ReopenArgs {
     pub(super) async fn run(self, context: &Context) -> Result<View, Failure> {
         let (admin, topic) = (context.admin().await?, &self.name);
-        let moves = context.moves(Settings::default()).await?;
+        let moves = context.moves(CoordinatorConfig::default()).await?;
         let (cluster, live) = match (self.cluster, admin.topic(topic).await) {
             (cluster, Ok(entry)) => (cluster.unwrap_or_else(|| entry.cluster.clone()), Some(entry.cluster)),
             // The migration record outlives the topic's entry.

@@ -11,7 +11,7 @@ use rdkafka::message::{DeliveryResult, Message as _};
 use rdkafka::producer::{BaseRecord, Producer as _, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 use zms_core::metadata::{ChangeId, ClusterSpec};
-use zms_core::migration::{BrokerQuery, BrokerResponse, PartitionEnds, Writes};
+use zms_core::migration::{BrokerQuery, BrokerResponse, PartitionEnds, WriteState};
 use zms_integration_tests::services::KafkaCluster;
 use zms_sdk::kafka::KafkaEngine;
 use zms_sdk::spi::{MigrationClient, MigrationEngine as _};
@@ -53,7 +53,7 @@ pub(crate) fn ends(client: &dyn MigrationClient, name: &str) -> Vec<PartitionEnd
     }
 }
 
-pub(crate) fn writes(client: &dyn MigrationClient, name: &str) -> Writes {
+pub(crate) fn writes(client: &dyn MigrationClient, name: &str) -> WriteState {
     match client.answer(&topic(name), &BrokerQuery::Writes { cluster: cluster() }, LIMIT).unwrap() {
         BrokerResponse::Writes(writes) => writes,
         other => panic!("{other:?}"),

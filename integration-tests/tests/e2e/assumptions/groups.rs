@@ -5,7 +5,7 @@ use std::time::Duration;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
 use rdkafka::{Offset, TopicPartitionList};
 use zms_core::consumer::commit_metadata::StartTag;
-use zms_core::migration::{BrokerAction, BrokerQuery, BrokerResponse, Commit, Members};
+use zms_core::migration::{BrokerAction, BrokerQuery, BrokerResponse, Commit, GroupMembers};
 use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
 use zms_integration_tests::wait::await_that;
 use zms_sdk::GroupName;
@@ -26,7 +26,7 @@ fn a_group_with_members_takes_commits_of_them_alone_and_an_empty_one_of_anybody(
     kafka.create_topic(COMMITS_TOPIC, 2).unwrap();
     assert_eq!(send(kafka, COMMITS_TOPIC, &[("acks", "all")], &[Some("message"); 9]), vec![Ok(()); 9]);
     let broker = open(kafka);
-    assert_eq!(members(&*broker), Members::default(), "a group that nobody has heard of");
+    assert_eq!(members(&*broker), GroupMembers::default(), "a group that nobody has heard of");
     assert_eq!(committed(&*broker), [None, None]);
 
     commit_from_outside(kafka, 2).unwrap();
@@ -104,7 +104,7 @@ fn start(broker: &dyn MigrationClient, offsets: [i64; 2]) -> Result<(), String> 
     broker.carry_out(&topic(COMMITS_TOPIC), &action, LIMIT).map_err(|error| error.to_string())
 }
 
-fn members(broker: &dyn MigrationClient) -> Members {
+fn members(broker: &dyn MigrationClient) -> GroupMembers {
     match answer(broker, &BrokerQuery::Members { cluster: cluster(), group: billing() }) {
         BrokerResponse::Members(members) => members,
         other => panic!("{other:?}"),

@@ -7,7 +7,7 @@ use rdkafka::admin::{AdminClient, AdminOptions, ConfigSource, ResourceSpecifier}
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::RDKafkaErrorCode;
-use zms_core::migration::{BrokerAction, Writes};
+use zms_core::migration::{BrokerAction, WriteState};
 use zms_integration_tests::services::{KafkaCluster, require_services};
 use zms_integration_tests::wait::await_that;
 
@@ -35,12 +35,12 @@ fn a_closed_topic_takes_no_record_while_reading_and_replication_go_on_and_it_ope
     let kafka = KafkaCluster::start(3).unwrap();
     kafka.create_topic_with(NAME, 2, &SETTINGS).unwrap();
     let broker = open(&kafka);
-    assert_eq!(writes(&*broker, NAME), Writes::Open { previous: Some("70000".to_owned()) });
+    assert_eq!(writes(&*broker, NAME), WriteState::Open { previous: Some("70000".to_owned()) });
     assert_eq!(send(&kafka, NAME, &[("acks", "all")], &[Some("before"); 10]), [Ok(()); 10]);
     let before = own_settings(&kafka);
 
     broker.carry_out(&topic(NAME), &BrokerAction::Close { cluster: cluster() }, LIMIT).unwrap();
-    await_that("every leader says that it is closed", || writes(&*broker, NAME) == Writes::Closed);
+    await_that("every leader says that it is closed", || writes(&*broker, NAME) == WriteState::Closed);
 
     for producer in PRODUCERS {
         // A value, an empty one, and none: the smallest record that there is.
@@ -65,13 +65,15 @@ fn a_closed_topic_takes_no_record_while_reading_and_replication_go_on_and_it_ope
 
     let open = BrokerAction::Open { cluster: cluster(), previous: Some("70000".to_owned()) };
     broker.carry_out(&topic(NAME), &open, LIMIT).unwrap();
-    await_that("it is open again", || matches!(writes(&*broker, NAME), Writes::Open { .. }));
+    await_that("it is open again", || matches!(writes(&*broker, NAME), WriteState::Open { .. }));
     assert_eq!(own_settings(&kafka), before);
     assert_eq!(send(&kafka, NAME, PRODUCERS[2], &[Some("after")]), [Ok(())]);
 
     let default = BrokerAction::Open { cluster: cluster(), previous: None };
     broker.carry_out(&topic(NAME), &default, LIMIT).unwrap();
-    await_that("it has the cluster's limit", || writes(&*broker, NAME) == Writes::Open { previous: None });
+    await_that("it has the cluster's limit", || {
+        writes(&*broker, NAME) == WriteState::Open { previous: None }
+    });
 }
 
 /// A broker that was away while the topic was closed replicates it and counts as in sync.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use zms_integration_tests::estate::{Estate, Sent};
 use zms_integration_tests::moving::drain;
 use zms_integration_tests::services::require_services;
-use zms_sdk::migration::Settings;
+use zms_sdk::migration::CoordinatorConfig;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_topics_leave_a_cluster_and_busy_ones_notice_nothing() {
@@ -14,7 +14,7 @@ async fn all_topics_leave_a_cluster_and_busy_ones_notice_nothing() {
     }
     let estate = Estate::shared().await;
     let second = Duration::from_secs(1);
-    let settings = Settings { lag: second, linger: second, ..Settings::default() };
+    let settings = CoordinatorConfig { lag: second, linger: second, ..CoordinatorConfig::default() };
     let drained = drain(&estate, 16, 4, settings).await;
     println!("{drained}");
     let none = Vec::<String>::new();

@@ -6,7 +6,9 @@ use zms_integration_tests::estate::{CLOSE_LIMIT, Estate, Sender, Sent, Trial};
 use zms_integration_tests::guarantees::Kept;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::consumer::Ordering;
-use zms_sdk::migration::{MigrationOptions, MigrationOutcome, Migrator, Mode, Report, Run, Settings};
+use zms_sdk::migration::{
+    CoordinatorConfig, MigrationHandle, MigrationOptions, MigrationOutcome, MigrationReport, Migrator, Mode,
+};
 use zms_sdk::{ClusterName, Subscription, Zms};
 
 /// Handled on a cluster before and after a move, so that each meets running traffic.
@@ -27,12 +29,12 @@ pub(crate) fn cluster(name: &str) -> ClusterName {
 
 /// What an operator's program has. Clusters of one broker have no replica that lags behind.
 pub(crate) fn moves(estate: &Estate) -> Migrator {
-    let settings = Settings {
+    let settings = CoordinatorConfig {
         name: "operator".to_owned(),
         lag: Duration::from_secs(2),
         linger: Duration::from_secs(2),
         rest: Duration::ZERO,
-        ..Settings::default()
+        ..CoordinatorConfig::default()
     };
     Migrator::with(estate.registry().clone(), settings)
 }
@@ -57,7 +59,7 @@ impl Running {
     }
 
     /// Moves the topic and its group, and shows how it went.
-    pub(crate) async fn go(&self, estate: &Estate, (to, mode): (&str, Mode)) -> Report {
+    pub(crate) async fn go(&self, estate: &Estate, (to, mode): (&str, Mode)) -> MigrationReport {
         let moves = moves(estate);
         let wanted = MigrationOptions::to(cluster(to)).mode(mode);
         let plan = moves.plan(self.trial.topic(), &wanted).await.unwrap();
@@ -98,7 +100,7 @@ impl Running {
 }
 
 /// Shows each step of a run.
-pub(crate) async fn told(mut run: Run) -> Report {
+pub(crate) async fn told(mut run: MigrationHandle) -> MigrationReport {
     let begun = std::time::Instant::now();
     while let Some(progress) = run.changed().await {
         let waits: Vec<String> = progress.waits_for.iter().map(ToString::to_string).collect();

@@ -5,7 +5,9 @@
 
 use bytes::Bytes;
 
-use super::{Found, GroupKind, GroupRecord, GroupState, ObservedState, OtherFields, Record, Write, WriteOp};
+use super::{
+    GroupKind, GroupRecord, GroupState, NodeState, ObservedState, OtherFields, Record, Write, WriteOp,
+};
 use crate::metadata::{
     name::{GroupName, TopicName},
     path,
@@ -32,7 +34,7 @@ impl Write {
     #[must_use]
     pub fn guarded(mut self, topic: &TopicName, world: &ObservedState) -> Self {
         let (Some(record), Ok(name)) = (self.stored_record(topic), GroupName::new(NAME)) else { return self };
-        let node = world.parts.get(&name).unwrap_or(&Found::Missing);
+        let node = world.parts.get(&name).unwrap_or(&NodeState::Missing);
         let is_needed = record.needs_guard();
         if is_needed != node.content().is_some() {
             let path = path::migration_group(topic, &name);

@@ -3,7 +3,7 @@
 use super::{
     Ack, AckPhase, COPY_PROTO, GroupRecord, GroupState, GroupView, Phase, Placement, Record, StartRule,
     Versioned, Write, WriteOp, Written,
-    coordinator::{Fix, without},
+    coordinator::{Safeguard, without},
     member_plan,
 };
 use crate::{
@@ -342,7 +342,7 @@ pub(super) fn group_moves(
             version: part.version,
         },
     ];
-    if without(Fix::CheckedGroupMove) {
+    if without(Safeguard::CheckedGroupMove) {
         ops.remove(0);
     }
     Some(Write { purpose: format!("group {group} goes to {}", meta.cluster), ops })

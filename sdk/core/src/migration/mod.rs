@@ -41,9 +41,9 @@ mod codec;
 mod consumers;
 mod coordinator;
 mod copy;
-mod group_part;
+mod cutover_offsets;
+mod group_record;
 mod guard;
-mod marks;
 mod member;
 #[cfg(test)]
 #[cfg(not(loom))]
@@ -58,23 +58,24 @@ mod view;
 mod write;
 mod write_fence;
 
+pub use self::cutover_offsets::{CutoverOffsets, History, PastCutoverOffsets};
+pub use self::group_record::{GroupKind, GroupRecord, GroupState};
 pub use ack::{Ack, AckPhase, Round};
 pub use check::{Check, CheckStatus, Risk};
 pub use codec::OtherFields;
 pub use consumers::ObservedConsumers;
 pub use coordinator::{
-    Access, Acl, Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, Coordinator, FenceQuery,
-    FenceResponse, Found, Members, MigrationPlan, MigrationRequest, Now, ObservedState, Operation,
-    PartitionEnds, Right, SafetyOverrides, Settings, Step, Task, TaskOutcome, TopicFacts, Warning, Writes,
+    Acl, AclGrant, AclOperation, Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit,
+    Coordinator, CoordinatorConfig, FenceQuery, FenceResponse, GroupMembers, MigrationPlan, MigrationRequest,
+    NodeState, Now, ObservedState, PartitionEnds, SafetyOverrides, Step, Task, TaskOutcome, TopicAccess,
+    TopicFacts, Warning, WriteState,
 };
-pub use coordinator::{Refusal, ReplicationQuery, Stopped};
+pub use coordinator::{Refusal, ReplicationQuery, StoppedMigration};
 pub use copy::{COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};
-pub use group_part::{GroupKind, GroupRecord, GroupState};
-pub use marks::{CutoverOffsets, History, PastCutoverOffsets};
 pub use member::{ConsumerParticipant, MemberEffect, Membership, Watch};
 pub use phase::{Mode, Phase};
 pub use producer::{ProducerEffect, ProducerParticipant};
-pub use record::{Closed, Past, PastOutcome, Record};
+pub use record::{ClosedCluster, FinishedMigration, PastOutcome, Record};
 pub use start::StartRule;
 pub use view::{
     ActiveMigration, ClusterPlacement, GroupView, Placement, ProducerRoute, TopicView, member_plan,
@@ -86,17 +87,19 @@ pub use write_fence::{AclFence, ConfigFence, FenceKind, FenceSupport, WriteFence
 #[cfg(all(test, not(loom)))]
 pub(crate) use coordinator::take_away;
 #[cfg(all(test, not(loom)))]
-pub(crate) use coordinator::{Fix, without};
+pub(crate) use coordinator::{Safeguard, without};
 pub(crate) use view::{names_no_clusters, not_understood};
 
 // Names of version 0.1.0.
 #[doc(hidden)]
 pub use self::{
-    ActiveMigration as Moving, Blocker as Obstacle, BrokerQuery as Fact, BrokerResponse as Answer,
-    ClusterPlacement as Guest, ConsumerParticipant as MemberPart, CutoverOffsets as Marks,
-    GroupRecord as GroupPart, MigrationPlan as Survey, MigrationRequest as Move, ObservedState as World,
-    PastCutoverOffsets as PastMarks, Placement as Standing, ProducerParticipant as ProducerPart,
-    SafetyOverrides as Permits, TaskOutcome as Ending,
+    AclGrant as Right, AclOperation as Operation, ActiveMigration as Moving, Blocker as Obstacle,
+    BrokerQuery as Fact, BrokerResponse as Answer, ClosedCluster as Closed, ClusterPlacement as Guest,
+    ConsumerParticipant as MemberPart, CoordinatorConfig as Settings, CutoverOffsets as Marks,
+    FinishedMigration as Past, GroupMembers as Members, GroupRecord as GroupPart, MigrationPlan as Survey,
+    MigrationRequest as Move, NodeState as Found, ObservedState as World, PastCutoverOffsets as PastMarks,
+    Placement as Standing, ProducerParticipant as ProducerPart, SafetyOverrides as Permits,
+    TaskOutcome as Ending, TopicAccess as Access, WriteState as Writes,
 };
 
 /// A record as clients read it.

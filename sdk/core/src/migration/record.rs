@@ -84,7 +84,7 @@ pub struct Record {
     /// In [`Phase::Closing`], the cluster that is being closed.
     pub tail: Option<ClusterName>,
     /// What is closed for writes at the brokers.
-    pub closed: Closed,
+    pub closed: ClosedCluster,
     /// `to` was closed when the move was created: the topic comes back to a cluster that it has left before.
     pub was_closed: bool,
     /// The operator accepts that Java producers send without acknowledging anything.
@@ -99,14 +99,14 @@ pub struct Record {
     pub touched: bool,
     /// Moves of this topic that have ended, oldest first, at most [`MAX_PAST`](Self::MAX_PAST). Their offsets stand in
     /// [`History`](super::History).
-    pub past: Vec<Past>,
+    pub past: Vec<FinishedMigration>,
     /// Fields that this version does not know.
     pub others: OtherFields,
 }
 
 /// What is closed for writes at the brokers.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub struct Closed {
+pub struct ClosedCluster {
     /// `from` is, and its brokers have confirmed it.
     pub from: bool,
     /// `to` is, and its brokers have confirmed it.
@@ -118,7 +118,7 @@ pub struct Closed {
 
 /// A move that has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Past {
+pub struct FinishedMigration {
     /// Its id.
     pub id: String,
     /// How it ended.
@@ -167,7 +167,7 @@ impl Record {
             .iter()
             .map(|(cluster, value)| (cluster.to_string(), value.as_deref().into()));
         let previous = Value::Object(previous.collect());
-        let past: Vec<Value> = self.past.iter().map(Past::to_value).collect();
+        let past: Vec<Value> = self.past.iter().map(FinishedMigration::to_value).collect();
         Writing::new()
             .put("id", self.id.as_str())
             .put("phase", self.phase.to_string())
@@ -244,14 +244,14 @@ impl Record {
             topic_version: i32::try_from(document.number(&TOPIC_VERSION)?)
                 .map_err(|_| document.wrong("topicVersion", "a node's version"))?,
             tail: cluster(&TAIL)?,
-            closed: Closed::read(document),
+            closed: ClosedCluster::read(document),
             was_closed: document.flag(&WAS_CLOSED)?,
             legacy: document.flag(&LEGACY)?,
             hold_limit_ms: document.number(&HOLD_LIMIT_MS)?,
             coordinator: document.text(&COORDINATOR)?.unwrap_or_default(),
             started_at_ms: document.number(&STARTED_AT_MS)?,
             touched: document.flag(&TOUCHED)?,
-            past: Past::read_all(document),
+            past: FinishedMigration::read_all(document),
             others: OtherFields::of(document, KNOWN),
         })
     }
@@ -275,7 +275,7 @@ impl Record {
             to_kafka_id: None,
             topic_version: 0,
             tail: None,
-            closed: Closed::default(),
+            closed: ClosedCluster::default(),
             was_closed: false,
             legacy: false,
             hold_limit_ms: 0,
@@ -288,7 +288,7 @@ impl Record {
     }
 }
 
-impl Closed {
+impl ClosedCluster {
     /// Nothing here decides where traffic goes, so what makes no sense counts as absent.
     fn read(document: &Document) -> Self {
         let value = document.value("closed");
@@ -301,7 +301,7 @@ impl Closed {
     }
 }
 
-impl Past {
+impl FinishedMigration {
     fn to_value(&self) -> Value {
         let outcome = match self.outcome {
             PastOutcome::Moved => "moved",
@@ -349,7 +349,7 @@ mod tests {
             from: name("a"),
             to: name("b"),
             tail: name("a"),
-            closed: Closed { from: true, ..Closed::default() },
+            closed: ClosedCluster { from: true, ..ClosedCluster::default() },
             ..Record::empty()
         };
         assert_eq!(record, expected);

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use super::{Acl, Operation, Record, Right};
+use super::{Acl, AclGrant, AclOperation, Record};
 use crate::metadata::{
     ChangeId,
     json_tree::{Map, Value, object},
@@ -110,12 +110,12 @@ impl AclFence {
     /// Removes the fence's own entries from a topic's ACLs. An equal entry for a prefix or for all topics stays.
     pub fn remove_from(self, acls: &mut Vec<Acl>) {
         let added = [
-            (self.adds_deny, Operation::Write, false),
-            (self.adds_allow, Operation::Write, true),
-            (self.adds_allow, Operation::Read, true),
+            (self.adds_deny, AclOperation::Write, false),
+            (self.adds_allow, AclOperation::Write, true),
+            (self.adds_allow, AclOperation::Read, true),
         ];
         for (_, operation, allows) in added.into_iter().filter(|(is_added, ..)| *is_added) {
-            let right = Right { principal: "User:*".to_owned(), host: "*".to_owned(), operation };
+            let right = AclGrant { principal: "User:*".to_owned(), host: "*".to_owned(), operation };
             let own = Acl { right, allows };
             if let Some(index) = acls.iter().position(|acl| *acl == own) {
                 acls.remove(index);

@@ -4,11 +4,11 @@ use std::{ffi::CString, ptr, slice, time::Duration};
 
 use rdkafka::client::{Client, ClientContext};
 use sys::{
-    rd_kafka_AclOperation_t as AclOperation, rd_kafka_AclPermissionType_t as Permission,
+    rd_kafka_AclOperation_t as RawOperation, rd_kafka_AclPermissionType_t as Permission,
     rd_kafka_ResourceType_t::{RD_KAFKA_RESOURCE_GROUP as GROUP, RD_KAFKA_RESOURCE_TOPIC as TOPIC},
     rd_kafka_admin_op_t::{RD_KAFKA_ADMIN_OP_DESCRIBEACLS, RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER},
 };
-use zms_core::migration::{Acl, Operation, Right};
+use zms_core::migration::{Acl, AclGrant, AclOperation};
 
 use super::{
     ErrorCode,
@@ -91,15 +91,15 @@ unsafe fn read(acl: *const sys::rd_kafka_AclBinding_t) -> Vec<Acl> {
             sys::rd_kafka_AclBinding_permission_type(acl),
         )
     };
-    let operations: &[Operation] = match operation {
-        AclOperation::RD_KAFKA_ACL_OPERATION_ALL => &[Operation::Read, Operation::Write],
-        AclOperation::RD_KAFKA_ACL_OPERATION_READ => &[Operation::Read],
-        AclOperation::RD_KAFKA_ACL_OPERATION_WRITE => &[Operation::Write],
+    let operations: &[AclOperation] = match operation {
+        RawOperation::RD_KAFKA_ACL_OPERATION_ALL => &[AclOperation::Read, AclOperation::Write],
+        RawOperation::RD_KAFKA_ACL_OPERATION_READ => &[AclOperation::Read],
+        RawOperation::RD_KAFKA_ACL_OPERATION_WRITE => &[AclOperation::Write],
         _ => &[],
     };
     let allows = permission == Permission::RD_KAFKA_ACL_PERMISSION_TYPE_ALLOW;
-    let acl = |operation: &Operation| Acl {
-        right: Right { principal: principal.clone(), host: host.clone(), operation: *operation },
+    let acl = |operation: &AclOperation| Acl {
+        right: AclGrant { principal: principal.clone(), host: host.clone(), operation: *operation },
         allows,
     };
     operations.iter().map(acl).collect()
@@ -145,8 +145,8 @@ impl ClusterRight {
             (!operations.is_null()).then(|| slice::from_raw_parts(operations, count))
         };
         let operation = match self {
-            Self::Describe => AclOperation::RD_KAFKA_ACL_OPERATION_DESCRIBE,
-            Self::ClusterAction => AclOperation::RD_KAFKA_ACL_OPERATION_CLUSTER_ACTION,
+            Self::Describe => RawOperation::RD_KAFKA_ACL_OPERATION_DESCRIBE,
+            Self::ClusterAction => RawOperation::RD_KAFKA_ACL_OPERATION_CLUSTER_ACTION,
         };
         Ok(operations.map(|operations| operations.contains(&operation)))
     }
@@ -167,7 +167,7 @@ impl Filter {
                 sys::rd_kafka_ResourcePatternType_t::RD_KAFKA_RESOURCE_PATTERN_MATCH,
                 ptr::null(),
                 ptr::null(),
-                AclOperation::RD_KAFKA_ACL_OPERATION_ANY,
+                RawOperation::RD_KAFKA_ACL_OPERATION_ANY,
                 Permission::RD_KAFKA_ACL_PERMISSION_TYPE_ANY,
                 ptr::null_mut(),
                 0,

@@ -23,8 +23,8 @@ use zms_core::{
         name::{GroupName, TopicName},
     },
     migration::{
-        BrokerAction, BrokerQuery, BrokerResponse, Commit, FenceQuery, FenceSupport, Members, PartitionEnds,
-        TopicFacts, WriteFence, Writes,
+        BrokerAction, BrokerQuery, BrokerResponse, Commit, FenceQuery, FenceSupport, GroupMembers,
+        PartitionEnds, TopicFacts, WriteFence, WriteState,
     },
 };
 
@@ -109,19 +109,19 @@ impl KafkaMoves {
         Ok(commits)
     }
 
-    fn members(&self, group: &GroupName, limit: Duration) -> Result<Members, EngineError> {
+    fn members(&self, group: &GroupName, limit: Duration) -> Result<GroupMembers, EngineError> {
         let found = self.admin.group_request(limit, |client, left| {
             ffi::describe_group(client, group.as_str(), None, left).map_err(coded)
         })?;
         let names = found.iter().map(|member| format!("{} at {}", member.client_id, member.host));
-        Ok(Members { count: found.len(), names: names.collect() })
+        Ok(GroupMembers { count: found.len(), names: names.collect() })
     }
 
     /// Returns the members other than coordinators.
-    fn consumers(&self, group: &GroupName, timeout: Duration) -> Result<Members, EngineError> {
+    fn consumers(&self, group: &GroupName, timeout: Duration) -> Result<GroupMembers, EngineError> {
         let mut names = self.members(group, timeout)?.names;
         names.retain(|name| !name.starts_with(&format!("{MIGRATION_CLIENT_ID} at ")));
-        Ok(Members { count: names.len(), names })
+        Ok(GroupMembers { count: names.len(), names })
     }
 
     /// One that is there already is fine, also when it came just now.
@@ -226,7 +226,7 @@ impl MigrationClient for KafkaMoves {
         topic: &TopicName,
         fence: &WriteFence,
         timeout: Duration,
-    ) -> Result<Option<Writes>, EngineError> {
+    ) -> Result<Option<WriteState>, EngineError> {
         self.writes(topic, fence, timeout).map(Some)
     }
 

@@ -8,7 +8,7 @@ use std::{
 
 use zms_core::{
     metadata::name::TopicName,
-    migration::{ConfigFence, WriteFence, Writes},
+    migration::{ConfigFence, WriteFence, WriteState},
 };
 
 use super::{
@@ -47,7 +47,7 @@ impl BrokerView {
         self.has_fence_config || (is_set && self.own_limit != config.previous_limit)
     }
 
-    fn writes(&self, fence: &WriteFence) -> Writes {
+    fn writes(&self, fence: &WriteFence) -> WriteState {
         let is_complete = match fence.acl {
             None => self.has_fence_config,
             Some(_) => self.has_deny && (fence.config.is_none() || self.has_fence_config),
@@ -58,9 +58,9 @@ impl BrokerView {
                     (acl.adds_deny && self.has_deny) || (acl.adds_allow && self.has_allow)
                 });
         match (is_complete, has_part) {
-            (true, _) => Writes::Closed,
-            (false, true) => Writes::Changing,
-            (false, false) => Writes::Open { previous: self.own_limit.clone() },
+            (true, _) => WriteState::Closed,
+            (false, true) => WriteState::Changing,
+            (false, false) => WriteState::Open { previous: self.own_limit.clone() },
         }
     }
 }
@@ -72,7 +72,7 @@ impl KafkaMoves {
         topic: &TopicName,
         fence: &WriteFence,
         timeout: Duration,
-    ) -> Result<Writes, EngineError> {
+    ) -> Result<WriteState, EngineError> {
         Ok(agreed(&self.views(topic, fence, timeout)?, fence))
     }
 
@@ -99,7 +99,7 @@ impl KafkaMoves {
         if let Some(config) = &fence.config {
             self.alter(topic, &fence_settings(config), left(deadline)?)?;
         }
-        self.await_leaders(topic, fence, deadline, |view| view.writes(fence) == Writes::Closed)
+        self.await_leaders(topic, fence, deadline, |view| view.writes(fence) == WriteState::Closed)
     }
 
     /// Undoes [`fence`](Self::fence) in reverse order. Keeps settings that an operator has replaced since.
@@ -139,7 +139,9 @@ impl KafkaMoves {
                 delete(FenceAcl::AllowAll)?;
             }
         }
-        self.await_leaders(topic, fence, deadline, |view| matches!(view.writes(fence), Writes::Open { .. }))
+        self.await_leaders(topic, fence, deadline, |view| {
+            matches!(view.writes(fence), WriteState::Open { .. })
+        })
     }
 
     /// Checks the rights that [`unfence`](Self::unfence) needs.
@@ -290,9 +292,9 @@ pub(super) fn fence_settings(config: &ConfigFence) -> Vec<(&'static str, Option<
     config.settings().iter().map(|(name, value)| (*name, Some(*value))).collect()
 }
 
-fn agreed(views: &[BrokerView], fence: &WriteFence) -> Writes {
+fn agreed(views: &[BrokerView], fence: &WriteFence) -> WriteState {
     let mut states = views.iter().map(|view| view.writes(fence));
-    states.next().filter(|first| states.all(|other| other == *first)).unwrap_or(Writes::Changing)
+    states.next().filter(|first| states.all(|other| other == *first)).unwrap_or(WriteState::Changing)
 }
 
 /// No request may start after the deadline, because the record may have changed by then.
@@ -331,12 +333,12 @@ mod tests {
     fn a_topic_is_closed_once_every_leader_says_so() {
         let (open, fence) = (BrokerView::default(), WriteFence::default());
         for closed in [view("0", None), view("1", None), view("78", Some("gzip"))] {
-            assert_eq!(agreed(&[closed.clone(), closed.clone()], &fence), Writes::Closed);
-            assert_eq!(agreed(&[closed, open.clone()], &fence), Writes::Changing);
+            assert_eq!(agreed(&[closed.clone(), closed.clone()], &fence), WriteState::Closed);
+            assert_eq!(agreed(&[closed, open.clone()], &fence), WriteState::Changing);
         }
-        assert_eq!(agreed(&[open.clone(), open], &fence), Writes::Open { previous: None });
-        assert_eq!(agreed(&[view("78", None)], &fence), Writes::Open { previous: Some("78".to_owned()) });
-        assert_eq!(agreed(&[], &fence), Writes::Changing);
+        assert_eq!(agreed(&[open.clone(), open], &fence), WriteState::Open { previous: None });
+        assert_eq!(agreed(&[view("78", None)], &fence), WriteState::Open { previous: Some("78".to_owned()) });
+        assert_eq!(agreed(&[], &fence), WriteState::Changing);
     }
 
     #[test]
@@ -344,14 +346,17 @@ mod tests {
         let (mut fence, mut acl) = (WriteFence::default(), AclFence::default());
         (fence.config, fence.acl) = (Some(ConfigFence::default()), Some(acl));
         let denied = BrokerView { has_deny: true, ..BrokerView::default() };
-        assert_eq!(denied.writes(&fence), Writes::Open { previous: None }, "the operator's own ACL");
+        assert_eq!(denied.writes(&fence), WriteState::Open { previous: None }, "the operator's own ACL");
 
         (acl.adds_deny, acl.adds_allow) = (true, true);
         fence.acl = Some(acl);
         let allowed = BrokerView { has_allow: true, ..BrokerView::default() };
         for partial in [allowed, denied, view("78", Some("gzip")), view("78", None)] {
-            assert_eq!(partial.writes(&fence), Writes::Changing, "{partial:?}");
+            assert_eq!(partial.writes(&fence), WriteState::Changing, "{partial:?}");
         }
-        assert_eq!(BrokerView { has_deny: true, ..view("78", Some("gzip")) }.writes(&fence), Writes::Closed);
+        assert_eq!(
+            BrokerView { has_deny: true, ..view("78", Some("gzip")) }.writes(&fence),
+            WriteState::Closed
+        );
     }
 }

@@ -7,7 +7,9 @@
 use futures_util::future::{join, join_all};
 use zms_core::{
     metadata::name::{ClusterName, GroupName},
-    migration::{Access, Acl, BrokerQuery, BrokerResponse, Check, CheckStatus, Operation, Right, Risk},
+    migration::{
+        Acl, AclGrant, AclOperation, BrokerQuery, BrokerResponse, Check, CheckStatus, Risk, TopicAccess,
+    },
 };
 
 use super::Context;
@@ -36,10 +38,10 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let cluster = context.target;
     let access = context.ask(BrokerQuery::Access { cluster: cluster.clone() }).await;
     let acls = match &access {
-        BrokerResponse::Access(Access::Unchecked) => {
+        BrokerResponse::Access(TopicAccess::Unchecked) => {
             return vec![Check::pass(NAME, format!("{cluster} does not enforce ACLs"))];
         }
-        BrokerResponse::Access(Access::Acls(acls)) => Some(acls.as_slice()),
+        BrokerResponse::Access(TopicAccess::Acls(acls)) => Some(acls.as_slice()),
         _ => None,
     };
     let principal = context.inspect(cluster, |brokers, _, _| Ok(brokers.shared_principal())).await;
@@ -61,7 +63,7 @@ impl Target<'_> {
             (Some(principal), Some(false)) if self.may_write(context.source).await != Some(false) => {
                 Verdict::Denied(format!("it is denied to {principal}"))
             }
-            _ => by_acls(self.acls, Operation::Write, !context.world.producers.is_empty()),
+            _ => by_acls(self.acls, AclOperation::Write, !context.world.producers.is_empty()),
         };
         self.result("producers", &format!("Write on topic {}", context.topic), verdict)
     }
@@ -95,15 +97,15 @@ impl Target<'_> {
         let is_granted =
             |operation| granted(acls, operation).iter().any(|it| [principal, "User:*"].contains(it));
         let everywhere =
-            Right { principal: principal.clone(), host: "*".to_owned(), operation: Operation::Write };
-        if is_granted(Operation::Write) && !is_denied(acls, &everywhere) {
+            AclGrant { principal: principal.clone(), host: "*".to_owned(), operation: AclOperation::Write };
+        if is_granted(AclOperation::Write) && !is_denied(acls, &everywhere) {
             return Some(true);
         }
         // A super user needs no ACL, and neither does anyone under `allow.everyone.if.no.acl.found`. Both pass this probe.
         if context.may_consume(context.target, PROBE_GROUP).await.ok()? != ReadAccess::Allowed {
             return Some(false);
         }
-        if !is_granted(Operation::Read) {
+        if !is_granted(AclOperation::Read) {
             return Some(true);
         }
         // If ACLs explain the access to the group as well, nothing suggests a super user.
@@ -141,7 +143,7 @@ impl Target<'_> {
         }
         let is_running = context.world.members.get(group).is_some_and(|members| !members.is_empty());
         let mut checks =
-            vec![self.result("consumers", &on_topic, by_acls(self.acls, Operation::Read, is_running))];
+            vec![self.result("consumers", &on_topic, by_acls(self.acls, AclOperation::Read, is_running))];
         if joins {
             checks.push(self.result("consumers", &on_group, self.by_group_acls(group, is_running).await));
         }
@@ -164,7 +166,7 @@ impl Target<'_> {
         // A refused listing looks like an empty one, so it counts only if the topic's ACLs could be listed.
         let acls = acls.await.ok().filter(|_| self.acls.is_some());
         if is_running
-            && acls.as_ref().is_some_and(|acls| granted(acls, Operation::Read).is_empty())
+            && acls.as_ref().is_some_and(|acls| granted(acls, AclOperation::Read).is_empty())
             && matches!(
                 context.may_consume(context.target, group.as_str()).await,
                 Ok(ReadAccess::GroupDenied)
@@ -172,7 +174,7 @@ impl Target<'_> {
         {
             return Verdict::Denied(NO_ACL.to_owned());
         }
-        by_acls(acls.as_deref(), Operation::Read, is_running)
+        by_acls(acls.as_deref(), AclOperation::Read, is_running)
     }
 
     fn result(&self, clients: &str, right: &str, verdict: Verdict) -> Check {
@@ -200,7 +202,7 @@ impl Target<'_> {
 const NO_ACL: &str = "no ACL allows it to any principal";
 
 /// Judges an operation of clients whose principals are unknown.
-fn by_acls(acls: Option<&[Acl]>, operation: Operation, has_clients: bool) -> Verdict {
+fn by_acls(acls: Option<&[Acl]>, operation: AclOperation, has_clients: bool) -> Verdict {
     let Some(acls) = acls else {
         return Verdict::Unknown(
             "listing the ACLs takes Describe and DescribeConfigs on the cluster".to_owned(),
@@ -217,12 +219,12 @@ fn by_acls(acls: Option<&[Acl]>, operation: Operation, has_clients: bool) -> Ver
 }
 
 /// Returns the principals that an ACL allows the operation from at least one host.
-fn granted(acls: &[Acl], operation: Operation) -> std::collections::BTreeSet<&str> {
+fn granted(acls: &[Acl], operation: AclOperation) -> std::collections::BTreeSet<&str> {
     let allowed = acls.iter().filter(|acl| acl.right.operation == operation && !is_denied(acls, &acl.right));
     allowed.map(|acl| acl.right.principal.as_str()).collect()
 }
 
-fn is_denied(acls: &[Acl], right: &Right) -> bool {
+fn is_denied(acls: &[Acl], right: &AclGrant) -> bool {
     acls.iter().any(|acl| !acl.allows && right.is_part_of(&acl.right))
 }
 
@@ -230,19 +232,20 @@ fn is_denied(acls: &[Acl], right: &Right) -> bool {
 mod tests {
     use super::*;
 
-    fn acl(user: &str, operation: Operation, allows: bool) -> Acl {
-        Acl { right: Right { principal: format!("User:{user}"), host: "*".to_owned(), operation }, allows }
+    fn acl(user: &str, operation: AclOperation, allows: bool) -> Acl {
+        Acl { right: AclGrant { principal: format!("User:{user}"), host: "*".to_owned(), operation }, allows }
     }
 
     #[test]
     fn unknown_principals_are_denied_only_if_they_run_and_no_acl_allows_anyone() {
-        let write = |acls: &[Acl], has_clients| by_acls(Some(acls), Operation::Write, has_clients);
-        let (reader, writer) = ([acl("billing", Operation::Read, true)], acl("web", Operation::Write, true));
+        let write = |acls: &[Acl], has_clients| by_acls(Some(acls), AclOperation::Write, has_clients);
+        let (reader, writer) =
+            ([acl("billing", AclOperation::Read, true)], acl("web", AclOperation::Write, true));
         assert!(matches!(write(&reader, true), Verdict::Denied(_)));
         assert!(matches!(write(&reader, false), Verdict::Unknown(_)));
         assert!(matches!(write(&[], true), Verdict::Unknown(_)));
         assert!(matches!(
-            write(&[writer.clone(), acl("*", Operation::Write, false)], true),
+            write(&[writer.clone(), acl("*", AclOperation::Write, false)], true),
             Verdict::Denied(_)
         ));
         assert!(matches!(write(&[writer], true), Verdict::Allowed(_)));

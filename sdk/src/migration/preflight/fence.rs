@@ -5,7 +5,7 @@ use zms_core::{
     metadata::name::ClusterName,
     migration::{
         BrokerQuery, BrokerResponse, Check, ConfigFence, FenceKind, FenceQuery, FenceSupport, Mode,
-        WriteFence, Writes,
+        WriteFence, WriteState,
     },
 };
 
@@ -203,7 +203,7 @@ async fn target_fence(context: &Context<'_>) -> Option<Check> {
         Check::block(FENCE, format!("cannot reopen the topic on {target}: {reason}"), remedy)
     };
     match context.ask(BrokerQuery::Writes { cluster: (*target).clone() }).await {
-        BrokerResponse::Writes(Writes::Closed | Writes::Changing) => {}
+        BrokerResponse::Writes(WriteState::Closed | WriteState::Changing) => {}
         BrokerResponse::Unreadable(reason) => return Some(block(reason)),
         _ => return None,
     }

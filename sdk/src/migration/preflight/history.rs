@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 use zms_core::{
     metadata::name::ClusterName,
     migration::{
-        Access, BrokerQuery, BrokerResponse, Check, CheckStatus, CopyError, HistoryCopy, Mode, Risk, Writes,
+        BrokerQuery, BrokerResponse, Check, CheckStatus, CopyError, HistoryCopy, Mode, Risk, TopicAccess,
+        WriteState,
     },
 };
 
@@ -115,7 +116,7 @@ async fn existing_target(context: &Context<'_>) -> Vec<Check> {
     if checks.is_empty()
         && matches!(
             context.ask(BrokerQuery::Writes { cluster: target.clone() }).await,
-            BrokerResponse::Writes(Writes::Closed | Writes::Changing)
+            BrokerResponse::Writes(WriteState::Closed | WriteState::Changing)
         )
     {
         checks.push(closed);
@@ -177,7 +178,7 @@ async fn target_rights(context: &Context<'_>) -> Vec<Check> {
         Err(_) => unknown(format!("Read on group {group} and topic {topic}")),
     };
     let write = if context.ask(BrokerQuery::Access { cluster: target.clone() }).await
-        == BrokerResponse::Access(Access::Unchecked)
+        == BrokerResponse::Access(TopicAccess::Unchecked)
     {
         None
     } else {

@@ -9,10 +9,10 @@ mod history;
 mod java;
 mod java_entries;
 mod members;
+mod plan;
 mod producers;
 mod replicas;
 mod rights;
-mod survey;
 mod target;
 mod target_contents;
 mod transactions;
@@ -112,10 +112,10 @@ pub(super) async fn run(
         world.facts.extend(shared.clusters.ask(topic, survey.look).await);
     };
     for refusal in &mut survey.refusals {
-        survey::name_missing_right(topic, refusal);
+        plan::name_missing_right(topic, refusal);
     }
-    let is_checkable = !survey.refusals.iter().any(survey::prevents_checks);
-    let mut preflight = Preflight { checks: survey::results(topic, &survey), survey, fence: None };
+    let is_checkable = !survey.refusals.iter().any(plan::prevents_checks);
+    let mut preflight = Preflight { checks: plan::results(topic, &survey), survey, fence: None };
     let Some(entry) = world.topic.as_ref().filter(|_| is_checkable) else { return preflight };
     let (source, target) = (&entry.value.cluster, &options.to);
     let context = Context {
@@ -142,7 +142,7 @@ pub(super) async fn run(
         // Not a warning of the survey, where it would appear for every migration of a sandbox.
         let detail = "this engine does not report groups, writers, rights or replicas";
         preflight.checks.push(Check::unknown(
-            survey::OTHERS,
+            plan::OTHERS,
             detail,
             "check them with the cluster's own tools",
         ));

@@ -1,6 +1,6 @@
 //! The settings that a new topic inherits from a cluster's brokers.
 
-use super::{MinInSyncRule, Settings, number};
+use super::{CoordinatorConfig, MinInSyncRule, number};
 use crate::engine::{BrokerSettings, EngineError};
 
 /// Topic settings that affect clients or durability, each with the broker setting that provides its default.
@@ -24,7 +24,7 @@ const SYNONYMS: [(&str, &str); 14] = [
 /// A cluster's defaults for topics.
 pub(super) struct TopicDefaults {
     /// The defaults on which the brokers agree, under their topic-level names.
-    pub(super) settings: Settings,
+    pub(super) settings: CoordinatorConfig,
     pub(super) rule: MinInSyncRule,
     /// Why there are none.
     pub(super) error: Option<String>,
@@ -32,8 +32,11 @@ pub(super) struct TopicDefaults {
 
 impl TopicDefaults {
     pub(super) fn new(brokers: &Result<Vec<BrokerSettings>, EngineError>) -> Self {
-        let unknown =
-            |error| Self { settings: Settings::new(), rule: MinInSyncRule::Unknown, error: Some(error) };
+        let unknown = |error| Self {
+            settings: CoordinatorConfig::new(),
+            rule: MinInSyncRule::Unknown,
+            error: Some(error),
+        };
         let (first, others) = match brokers.as_deref() {
             Ok([first, others @ ..]) => (first, others),
             Ok([]) => return unknown("no broker reports its settings".to_owned()),
@@ -52,7 +55,7 @@ pub(super) fn is_significant(name: &str) -> bool {
     name == "retention.ms" || SYNONYMS.iter().any(|(setting, _)| *setting == name)
 }
 
-fn inherited(broker: &Settings) -> Settings {
+fn inherited(broker: &CoordinatorConfig) -> CoordinatorConfig {
     let retention =
         [("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)]
             .into_iter()

@@ -2,7 +2,7 @@
 
 use zms_core::{metadata::name::ClusterName, migration::Check};
 
-use super::{SETTINGS, Settings, TOPIC, cleans_up_by, number};
+use super::{CoordinatorConfig, SETTINGS, TOPIC, cleans_up_by, number};
 use crate::engine::{EngineError, FailureKind, NewTopic, migration::TopicConfig};
 
 /// Settings that keep their effective value even if the source inherits it. The target must accept them.
@@ -33,7 +33,7 @@ pub(super) const TIMESTAMP_BOUNDS: [&str; 2] =
 pub(super) type Validate<'a> = &'a dyn Fn(&NewTopic) -> Result<(), EngineError>;
 
 /// Returns the source's own settings, and the preserved ones that the target's defaults would or might change.
-pub(super) fn overrides(source: &TopicConfig, defaults: &Settings) -> Settings {
+pub(super) fn overrides(source: &TopicConfig, defaults: &CoordinatorConfig) -> CoordinatorConfig {
     let is_compacted = cleans_up_by(&source.settings, "compact");
     let mut settings = source.settings.clone();
     settings.retain(|name, value| {
@@ -56,7 +56,7 @@ impl Definition {
     /// Reduces `topic` to the settings that the target accepts. `source` holds the source's effective settings.
     pub(super) fn negotiate(
         topic: NewTopic,
-        source: &Settings,
+        source: &CoordinatorConfig,
         validate: Validate<'_>,
     ) -> Result<Self, EngineError> {
         let mut definition = Self { topic, omitted: Vec::new() };
@@ -67,16 +67,17 @@ impl Definition {
                     .push((format!("{name}={value}"), "it names brokers of the source".to_owned()));
             }
         }
-        if definition.try_add(Settings::new(), validate)?.is_ok() {
+        if definition.try_add(CoordinatorConfig::new(), validate)?.is_ok() {
             return Ok(definition);
         }
         // Brokers name one invalid setting at most, in words that vary by version, so each is tried separately.
         let is_required = |name: &str| {
             PRESERVED.contains(&name) || (cleans_up_by(source, "compact") && COMPACTION[..2].contains(&name))
         };
-        let (required, optional): (Settings, Settings) = std::mem::take(&mut definition.topic.settings)
-            .into_iter()
-            .partition(|(name, _)| is_required(name));
+        let (required, optional): (CoordinatorConfig, CoordinatorConfig) =
+            std::mem::take(&mut definition.topic.settings)
+                .into_iter()
+                .partition(|(name, _)| is_required(name));
         definition.try_add(required, validate)??;
         for (name, value) in optional {
             let Err(rejection) = definition.try_add([(name.clone(), value.clone())].into(), validate)? else {
@@ -96,7 +97,7 @@ impl Definition {
     /// Adds settings if the target accepts them. The inner error is its rejection; the outer one leaves that open.
     fn try_add(
         &mut self,
-        settings: Settings,
+        settings: CoordinatorConfig,
         validate: Validate<'_>,
     ) -> Result<Result<(), EngineError>, EngineError> {
         let mut topic = self.topic.clone();
@@ -112,7 +113,7 @@ impl Definition {
     }
 
     /// Predicts the configuration of the created topic.
-    pub(super) fn config(&self, source: &TopicConfig, defaults: &Settings) -> TopicConfig {
+    pub(super) fn config(&self, source: &TopicConfig, defaults: &CoordinatorConfig) -> TopicConfig {
         TopicConfig {
             replication: self.topic.replication.unwrap_or(source.replication),
             settings: defaults.clone().into_iter().chain(self.topic.settings.clone()).collect(),
@@ -138,7 +139,7 @@ impl Definition {
 }
 
 /// Translates a setting for another Kafka version, so that the target accepts every timestamp that the source accepts.
-fn renamed(name: &str, source: &Settings) -> Settings {
+fn renamed(name: &str, source: &CoordinatorConfig) -> CoordinatorConfig {
     let bounds =
         TIMESTAMP_BOUNDS.into_iter().filter_map(|bound| Some((bound, timestamp_bound(source, bound)?)));
     if name == TIMESTAMP_DIFFERENCE {
@@ -147,16 +148,16 @@ fn renamed(name: &str, source: &Settings) -> Settings {
         let widest = bounds.map(|(_, ms)| ms).max();
         widest.map(|ms| (TIMESTAMP_DIFFERENCE.to_owned(), ms.to_string())).into_iter().collect()
     } else {
-        Settings::new()
+        CoordinatorConfig::new()
     }
 }
 
 /// Returns the effective value of one of [`TIMESTAMP_BOUNDS`] on any Kafka version.
-pub(super) fn timestamp_bound(settings: &Settings, bound: &str) -> Option<i64> {
+pub(super) fn timestamp_bound(settings: &CoordinatorConfig, bound: &str) -> Option<i64> {
     let value = number(settings, bound);
     value.filter(|ms| *ms != i64::MAX).or_else(|| number(settings, TIMESTAMP_DIFFERENCE)).or(value)
 }
 
-fn list(settings: &Settings) -> String {
+fn list(settings: &CoordinatorConfig) -> String {
     settings.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(", ")
 }

@@ -1,11 +1,11 @@
 //! What is another on the two clusters: who may use the topic, and the topic itself.
 
-use zms_core::migration::{Acl, Operation, Right};
+use zms_core::migration::{Acl, AclGrant, AclOperation};
 
 use super::*;
 
-fn allowed(principal: &str, operation: Operation) -> Acl {
-    let right = Right { principal: principal.to_owned(), host: "*".to_owned(), operation };
+fn allowed(principal: &str, operation: AclOperation) -> Acl {
+    let right = AclGrant { principal: principal.to_owned(), host: "*".to_owned(), operation };
     Acl { right, allows: true }
 }
 
@@ -13,7 +13,7 @@ fn allowed(principal: &str, operation: Operation) -> Acl {
 async fn what_clients_may_run_into_is_named_before_the_move_and_before_senders_go_over() {
     let estate = Estate::new().await;
     let orders = topic("orders");
-    let source = [allowed("User:web", Operation::Write), allowed("User:billing", Operation::Read)];
+    let source = [allowed("User:web", AclOperation::Write), allowed("User:billing", AclOperation::Read)];
     estate.brokers.change(&cluster("a"), &orders, |topic| topic.acls = source.to_vec());
     estate.brokers.add(&cluster("b"), &orders, &[0, 0, 0]);
     estate.brokers.change(&cluster("b"), &orders, |topic| topic.acls = source[1..].to_vec());

@@ -15,8 +15,8 @@ use zms_core::{
         name::{ClusterName, GroupName, TopicName},
     },
     migration::{
-        Access, Acl, BrokerAction, BrokerQuery, BrokerResponse, Commit, Members, PartitionEnds, TopicFacts,
-        Writes,
+        Acl, BrokerAction, BrokerQuery, BrokerResponse, Commit, GroupMembers, PartitionEnds, TopicAccess,
+        TopicFacts, WriteState,
     },
 };
 
@@ -100,7 +100,7 @@ impl MigrationClient for Cluster {
             }
             BrokerQuery::Topic { .. } => return Ok(BrokerResponse::Topic(found.as_ref().map(facts))),
             BrokerQuery::Access { .. } => {
-                return Ok(BrokerResponse::Access(Access::Acls(
+                return Ok(BrokerResponse::Access(TopicAccess::Acls(
                     found.map_or_else(Vec::new, |found| found.acls),
                 )));
             }
@@ -112,8 +112,8 @@ impl MigrationClient for Cluster {
             BrokerQuery::Ends { .. } => {
                 BrokerResponse::Ends(found.ends.iter().map(|end| ends(*end)).collect())
             }
-            BrokerQuery::Writes { .. } if found.is_closed => BrokerResponse::Writes(Writes::Closed),
-            BrokerQuery::Writes { .. } => BrokerResponse::Writes(Writes::Open { previous: None }),
+            BrokerQuery::Writes { .. } if found.is_closed => BrokerResponse::Writes(WriteState::Closed),
+            BrokerQuery::Writes { .. } => BrokerResponse::Writes(WriteState::Open { previous: None }),
             BrokerQuery::Committed { group, .. } => {
                 let none = vec![None; found.ends.len()];
                 BrokerResponse::Committed(found.commits.get(group).cloned().unwrap_or(none))
@@ -121,7 +121,7 @@ impl MigrationClient for Cluster {
             BrokerQuery::Members { group, .. } => {
                 let members = found.members.iter().filter(|(of, _)| of == group);
                 let names: Vec<String> = members.map(|(_, name)| name.clone()).collect();
-                BrokerResponse::Members(Members { count: names.len(), names })
+                BrokerResponse::Members(GroupMembers { count: names.len(), names })
             }
             // Every offset holds a message.
             BrokerQuery::Remainder { from, to, .. } => BrokerResponse::Remainder(from < to),

@@ -29,7 +29,7 @@ impl Estate {
         fault: impl Fn(Request<'_>, &mut Topic) -> bool + Send + Sync + 'static,
     ) -> Migrator {
         let engine = FailingEngine { brokers: self.brokers.clone(), kind, fault: Arc::new(fault) };
-        Migrator::on(self.registry.connect().shared(), Arc::new(engine), Settings::default())
+        Migrator::on(self.registry.connect().shared(), Arc::new(engine), CoordinatorConfig::default())
     }
 }
 

@@ -44,7 +44,7 @@ impl Estate {
     }
 
     /// Starts a forced migration, and lets the Java group join the target while its backlog is on the dead source.
-    async fn force_java_group(&self) -> Run {
+    async fn force_java_group(&self) -> MigrationHandle {
         self.register_java_consumer().await;
         self.force_group(&self.moves(), "java").await
     }
@@ -53,7 +53,7 @@ impl Estate {
         self.registry.register(JAVA_CONSUMER, bytes::Bytes::new()).await.unwrap();
     }
 
-    async fn force_group(&self, moves: &Migrator, member: &str) -> Run {
+    async fn force_group(&self, moves: &Migrator, member: &str) -> MigrationHandle {
         self.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
         self.set_source_down(true);
         let run = moves.start(&topic("orders"), to_b().mode(Mode::Forced).accept_legacy());

@@ -8,9 +8,9 @@ mod clients;
 mod cluster;
 mod edits;
 mod failing;
+mod faulty_registry;
 mod groups;
 mod java;
-mod mortal;
 mod notice;
 mod recovery;
 mod resumption;
@@ -21,7 +21,7 @@ use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
 use self::{
     brokers::Brokers,
     clients::{member, producer},
-    mortal::Mortal,
+    faulty_registry::Mortal,
 };
 use super::*;
 use crate::{
@@ -78,7 +78,7 @@ impl Estate {
     /// What another operator's program has.
     fn moves(&self) -> Migrator {
         let registry = self.registry.connect().shared();
-        Migrator::on(registry, Arc::new(self.brokers.clone()), Settings::default())
+        Migrator::on(registry, Arc::new(self.brokers.clone()), CoordinatorConfig::default())
     }
 
     /// The topic and its group are on a cluster, and the other one takes nothing.
@@ -291,7 +291,7 @@ async fn a_move_ends_at_once_when_late_messages_are_given_up() {
     let permits = SafetyOverrides { accept_stragglers: true, ..SafetyOverrides::default() };
     let report = estate.moves().resume(&topic("orders"), permits).end().await.unwrap();
     assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b")));
-    assert!(report.took < Settings::default().linger, "{report}");
+    assert!(report.took < CoordinatorConfig::default().linger, "{report}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -300,7 +300,7 @@ async fn the_cooldown_shows_the_requested_migration() {
     estate.billing_handles_all();
     estate.moves().start(&orders, to_b()).end().await.unwrap();
     let mut run = estate.moves().start(&orders, MigrationOptions::to(cluster("a")).mode(Mode::Fast));
-    let Progress { id, from, to, mode, waits_for, .. } = run.changed().await.unwrap();
+    let MigrationProgress { id, from, to, mode, waits_for, .. } = run.changed().await.unwrap();
     assert!(matches!(waits_for[..], [Blocker::TooSoon { .. }]), "{waits_for:?}");
     assert_eq!((from, to, mode, &*id), (Some(cluster("b")), Some(cluster("a")), Mode::Fast, ""));
 }

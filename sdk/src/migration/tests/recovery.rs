@@ -10,7 +10,7 @@ use crate::engine::FailureKind;
 /// Decides from a request and the state of the source whether it fails. A query has no action.
 type Fault = fn(&ClusterName, Option<&BrokerAction>, bool) -> bool;
 
-async fn strict(kind: FailureKind, fault: Fault) -> (Estate, Run) {
+async fn strict(kind: FailureKind, fault: Fault) -> (Estate, MigrationHandle) {
     let estate = Estate::new().await;
     estate.billing_handles_all();
     let moves = estate.failing(kind, move |request, source| match request {
@@ -101,7 +101,7 @@ async fn no_transaction_has_to_hold_all_groups() {
         };
         let moves = || {
             let registry = Arc::new(Mortal::limited(30, &estate.registry));
-            Migrator::on(registry, Arc::new(estate.brokers.clone()), Settings::default())
+            Migrator::on(registry, Arc::new(estate.brokers.clone()), CoordinatorConfig::default())
         };
         add_groups("early").await;
         let mut run = moves().start(&orders, to_b());
@@ -122,7 +122,7 @@ async fn no_transaction_has_to_hold_all_groups() {
     }
 }
 
-async fn await_progress(run: &mut Run, holds: impl Fn(&Progress) -> bool) {
+async fn await_progress(run: &mut MigrationHandle, holds: impl Fn(&MigrationProgress) -> bool) {
     let reached = async { while !holds(&run.changed().await.expect("the run continues")) {} };
     tokio::time::timeout(Duration::from_secs(60), reached).await.expect("the migration advances");
 }

@@ -21,7 +21,7 @@ async fn is_killed_after(writes: usize, mode: &Mode) -> bool {
     let _producer = producer(&estate.registry, &topic("orders"), "p1");
     let registry = Arc::new(Mortal::after(writes, &estate.registry));
     let brokers = Arc::new(estate.brokers.clone());
-    let moves = Migrator::on(Arc::clone(&registry) as SharedRegistry, brokers, Settings::default());
+    let moves = Migrator::on(Arc::clone(&registry) as SharedRegistry, brokers, CoordinatorConfig::default());
     let run = moves.start(&topic("orders"), to_b().mode(mode.clone()));
     let is_killed = tokio::select! {
         () = registry.death() => true,
@@ -62,7 +62,8 @@ async fn a_run_outlasts_a_registry_that_is_away() {
     let estate = Estate::new().await;
     estate.billing_handles_all();
     let registry = estate.registry.connect();
-    let moves = Migrator::on(registry.shared(), Arc::new(estate.brokers.clone()), Settings::default());
+    let moves =
+        Migrator::on(registry.shared(), Arc::new(estate.brokers.clone()), CoordinatorConfig::default());
     let mut run = moves.start(&topic("orders"), to_b());
     while run.changed().await.expect("it gets there").phase != Phase::Drain {}
     registry.disconnect();

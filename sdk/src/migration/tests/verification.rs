@@ -28,7 +28,7 @@ impl JavaGroup {
     }
 
     /// Runs a migration until the group's entry names the target and consumer 0 has joined there.
-    async fn switched(consumers: u32) -> (Self, Run) {
+    async fn switched(consumers: u32) -> (Self, MigrationHandle) {
         let java = Self::new(consumers).await;
         java.estate.billing_handles_all();
         let run = java.moves().start(&topic("orders"), to_b().accept_legacy());
@@ -41,7 +41,7 @@ impl JavaGroup {
         Migrator::on(
             self.estate.registry.connect().shared(),
             Arc::new(self.engine.clone()),
-            Settings::default(),
+            CoordinatorConfig::default(),
         )
     }
 
@@ -95,7 +95,7 @@ impl JavaGroup {
         checks.iter().find(|check| check.name == "consumers").unwrap().status
     }
 
-    async fn assert_verified_in_one_round(&self, run: Run) {
+    async fn assert_verified_in_one_round(&self, run: MigrationHandle) {
         self.await_verification().await;
         let started = Instant::now();
         assert_eq!(run.end().await.unwrap().followed.len(), 1);
@@ -116,7 +116,7 @@ async fn until(condition: impl AsyncFn() -> bool) {
     timeout(600 * SECOND, poll).await.unwrap();
 }
 
-async fn assert_unverified(run: Run, words: &str) {
+async fn assert_unverified(run: MigrationHandle, words: &str) {
     let error = run.end().await.unwrap_err();
     assert!(
         matches!(error, MigrationError::Unverified { .. }) && error.to_string().contains(words),
@@ -124,7 +124,7 @@ async fn assert_unverified(run: Run, words: &str) {
     );
 }
 
-async fn assert_warns(mut run: Run, words: &str) {
+async fn assert_warns(mut run: MigrationHandle, words: &str) {
     while run.changed().await.is_some() {}
     let warnings = run.progress().warnings;
     assert!(warnings.iter().any(|warning| warning.to_string().contains(words)), "{warnings:?}");

@@ -24,7 +24,8 @@ use zms_core::{
 
 pub(super) use self::observer::ConsumerObserver;
 use super::{
-    MigrationError, MigrationOptions, MigrationOutcome, Migrator, Progress, Report, Shared, reader::Reader,
+    MigrationError, MigrationOptions, MigrationOutcome, MigrationProgress, MigrationReport, Migrator, Shared,
+    reader::Reader,
 };
 use crate::registry::port::RegistryError;
 
@@ -59,9 +60,9 @@ impl Migrator {
     /// Verifies the result of a run.
     pub(super) async fn verified(
         &self,
-        mut report: Report,
-        progress: &watch::Sender<Progress>,
-    ) -> Result<Report, MigrationError> {
+        mut report: MigrationReport,
+        progress: &watch::Sender<MigrationProgress>,
+    ) -> Result<MigrationReport, MigrationError> {
         if let MigrationOutcome::Aborted(_) = report.ending {
             return Ok(report);
         }
@@ -121,8 +122,11 @@ impl Migrator {
         if record
             .is_some_and(|record| record.from.as_ref() == Some(source) && record.to.as_ref() == Some(target))
         {
-            let report =
-                Report::new(topic, migration::TaskOutcome::NothingToDo, &self.reader().read(topic).await?);
+            let report = MigrationReport::new(
+                topic,
+                migration::TaskOutcome::NothingToDo,
+                &self.reader().read(topic).await?,
+            );
             if let Some(mut verification) =
                 poll(&self.shared, topic, self.verify_timeout, false, |_| ()).await?
             {
@@ -216,13 +220,13 @@ impl Verification {
         }
     }
 
-    fn into_result(self, report: Report) -> Result<Report, MigrationError> {
+    fn into_result(self, report: MigrationReport) -> Result<MigrationReport, MigrationError> {
         let failures: Vec<_> = self.with(CheckStatus::Block).collect();
         if failures.is_empty() {
             return Ok(report);
         }
         Err(MigrationError::Unverified {
-            report: Box::new(Report { ending: MigrationOutcome::Moved(self.target), ..report }),
+            report: Box::new(MigrationReport { ending: MigrationOutcome::Moved(self.target), ..report }),
             failures,
         })
     }

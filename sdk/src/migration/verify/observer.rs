@@ -8,7 +8,7 @@ use zms_core::{
         name::{GroupName, TopicName},
         path,
     },
-    migration::{Found, GroupRecord, GroupState, ObservedConsumers, ObservedState, Phase, Versioned},
+    migration::{GroupRecord, GroupState, NodeState, ObservedConsumers, ObservedState, Phase, Versioned},
 };
 
 use super::{
@@ -56,7 +56,9 @@ impl ConsumerObserver {
                 continue;
             };
             match shared.registry.set(&path::migration_group(topic, &group), value.encode(), version).await {
-                Ok(_) => drop(world.parts.insert(group, Found::There(Versioned::new(value, version + 1)))),
+                Ok(_) => {
+                    drop(world.parts.insert(group, NodeState::There(Versioned::new(value, version + 1))))
+                }
                 Err(error) => {
                     tracing::debug!(%topic, %group, %error, "cannot store the group's consumers yet");
                 }

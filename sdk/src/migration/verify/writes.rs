@@ -1,7 +1,9 @@
 //! Checks that the target accepts writes. It sends no record, because consumers would receive it.
 
 use futures_util::future::join;
-use zms_core::migration::{Access, Acl, BrokerQuery, BrokerResponse, Check, Operation, Right, Risk, Writes};
+use zms_core::migration::{
+    Acl, AclGrant, AclOperation, BrokerQuery, BrokerResponse, Check, Risk, TopicAccess, WriteState,
+};
 
 use super::Migration;
 use crate::{
@@ -31,7 +33,7 @@ async fn partitions(migration: &Migration<'_>) -> Check {
     };
     // Every leader responds for itself, so this also fails for a partition without one.
     match migration.ask(BrokerQuery::Writes { cluster: target.clone() }).await {
-        BrokerResponse::Writes(Writes::Open { .. }) => {
+        BrokerResponse::Writes(WriteState::Open { .. }) => {
             replicas(migration).await.unwrap_or_else(|error| unreadable(&error.reason))
         }
         BrokerResponse::Unreadable(reason) => unreadable(&reason),
@@ -81,10 +83,10 @@ async fn access(migration: &Migration<'_>) -> Check {
             .unless_accepted(Risk::DeniedClients)
     };
     let acls = match migration.ask(BrokerQuery::Access { cluster: target.clone() }).await {
-        BrokerResponse::Access(Access::Unchecked) => {
+        BrokerResponse::Access(TopicAccess::Unchecked) => {
             return Check::pass(ACCESS, format!("{target} has no authorizer"));
         }
-        BrokerResponse::Access(Access::Acls(acls)) => acls,
+        BrokerResponse::Access(TopicAccess::Acls(acls)) => acls,
         _ => Vec::new(),
     };
     let has_producers = !migration.world.producers.is_empty();
@@ -93,9 +95,9 @@ async fn access(migration: &Migration<'_>) -> Check {
         Ok(brokers.shared_principal().zip(brokers.may_write(&name, timeout)?))
     });
     let everyone =
-        Right { principal: "User:*".to_owned(), host: "*".to_owned(), operation: Operation::Write };
+        AclGrant { principal: "User:*".to_owned(), host: "*".to_owned(), operation: AclOperation::Write };
     let writers =
-        acls.iter().filter(|acl| acl.right.operation == Operation::Write && !denies(&acls, &acl.right));
+        acls.iter().filter(|acl| acl.right.operation == AclOperation::Write && !denies(&acls, &acl.right));
     let writers = first_few(writers.map(|acl| &acl.right.principal));
     match shared.await {
         Ok(Some((principal, true))) => Check::pass(ACCESS, format!("{principal} has Write on {target}")),
@@ -111,6 +113,6 @@ async fn access(migration: &Migration<'_>) -> Check {
     }
 }
 
-fn denies(acls: &[Acl], right: &Right) -> bool {
+fn denies(acls: &[Acl], right: &AclGrant) -> bool {
     acls.iter().any(|acl| !acl.allows && right.is_part_of(&acl.right))
 }

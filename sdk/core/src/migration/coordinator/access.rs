@@ -7,7 +7,7 @@ use crate::metadata::name::ClusterName;
 
 /// Who may read and write a topic on a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum Access {
+pub enum TopicAccess {
     /// Everybody: its brokers check nobody.
     Unchecked,
     /// Whom these ACLs let, and super users, whom no cluster names.
@@ -20,25 +20,25 @@ pub enum Access {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Acl {
     /// What it is about.
-    pub right: Right,
+    pub right: AclGrant,
     /// It allows this; else it denies it, whatever others allow.
     pub allows: bool,
 }
 
 /// Somebody's right at a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Right {
+pub struct AclGrant {
     /// Who, as Kafka writes it: `User:billing`; `User:*` is everybody.
     pub principal: String,
     /// The address that he comes from; `*` is any.
     pub host: String,
     /// What he does.
-    pub operation: Operation,
+    pub operation: AclOperation,
 }
 
 /// What services do with a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Operation {
+pub enum AclOperation {
     /// Kafka's `READ`.
     Read,
     /// Kafka's `WRITE`.
@@ -48,7 +48,7 @@ pub enum Operation {
 const EVERYBODY: &str = "User:*";
 const ANYWHERE: &str = "*";
 
-impl Right {
+impl AclGrant {
     /// Returns `true` if `other` includes this right.
     pub fn is_part_of(&self, other: &Self) -> bool {
         self.operation == other.operation
@@ -62,12 +62,12 @@ impl Right {
     }
 }
 
-impl fmt::Display for Right {
+impl fmt::Display for AclGrant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { principal, host, operation } = self;
         let what = match operation {
-            Operation::Read => "read",
-            Operation::Write => "write",
+            AclOperation::Read => "read",
+            AclOperation::Write => "write",
         };
         match host.as_str() {
             ANYWHERE => write!(f, "{principal} may {what} from any host"),
@@ -77,11 +77,11 @@ impl fmt::Display for Right {
 }
 
 /// Rights that the source gives and the target does not, the widest of each.
-fn lost(source: &[Acl], target: &[Acl]) -> Vec<Right> {
-    let named: BTreeSet<&Right> = source.iter().chain(target).map(|acl| &acl.right).collect();
-    let lost: Vec<&Right> =
+fn lost(source: &[Acl], target: &[Acl]) -> Vec<AclGrant> {
+    let named: BTreeSet<&AclGrant> = source.iter().chain(target).map(|acl| &acl.right).collect();
+    let lost: Vec<&AclGrant> =
         named.into_iter().filter(|right| right.is_given_by(source) && !right.is_given_by(target)).collect();
-    let is_widest = |right: &&&Right| !lost.iter().any(|other| other != *right && right.is_part_of(other));
+    let is_widest = |right: &&&AclGrant| !lost.iter().any(|other| other != *right && right.is_part_of(other));
     lost.iter().filter(is_widest).map(|right| (*right).clone()).collect()
 }
 
@@ -95,7 +95,7 @@ impl ObservedState {
     pub(super) fn warnings_of_access(&self, from: &ClusterName, to: &ClusterName) -> Option<Vec<Warning>> {
         let [source, target] = facts_of_access(from, to).map(|fact| self.facts.get(&fact));
         let (source, target) = (source?, target?);
-        if matches!(target, BrokerResponse::Access(Access::Unchecked)) {
+        if matches!(target, BrokerResponse::Access(TopicAccess::Unchecked)) {
             return Some(Vec::new());
         }
         let unknown =
@@ -107,10 +107,16 @@ impl ObservedState {
             });
         let mut found: Vec<Warning> = unknown.collect();
         match (source, target) {
-            (BrokerResponse::Access(Access::Acls(source)), BrokerResponse::Access(Access::Acls(target))) => {
+            (
+                BrokerResponse::Access(TopicAccess::Acls(source)),
+                BrokerResponse::Access(TopicAccess::Acls(target)),
+            ) => {
                 found.extend(lost(source, target).into_iter().map(|right| Warning::AccessLost { right }));
             }
-            (BrokerResponse::Access(Access::Unchecked), BrokerResponse::Access(Access::Acls(_))) => {
+            (
+                BrokerResponse::Access(TopicAccess::Unchecked),
+                BrokerResponse::Access(TopicAccess::Acls(_)),
+            ) => {
                 found.push(Warning::AccessChecked { cluster: to.clone() });
             }
             _ => {}
@@ -128,8 +134,8 @@ mod tests {
         let (sign, right) = text.split_at(1);
         let (who, what) = right.split_once(' ').unwrap();
         let (principal, host) = who.split_once('@').unwrap();
-        let operation = if what == "read" { Operation::Read } else { Operation::Write };
-        let right = Right { principal: principal.to_owned(), host: host.to_owned(), operation };
+        let operation = if what == "read" { AclOperation::Read } else { AclOperation::Write };
+        let right = AclGrant { principal: principal.to_owned(), host: host.to_owned(), operation };
         Acl { right, allows: sign == "+" }
     }
 
@@ -179,11 +185,11 @@ mod tests {
     #[test]
     fn nothing_is_said_where_the_target_checks_nobody() {
         let refused = || BrokerResponse::Unreadable("refused".to_owned());
-        let acls = || BrokerResponse::Access(Access::Acls(vec![acl("+User:a@* write")]));
-        for source in [BrokerResponse::Access(Access::Unchecked), refused(), acls()] {
-            assert_eq!(warnings(source, BrokerResponse::Access(Access::Unchecked)), [""; 0]);
+        let acls = || BrokerResponse::Access(TopicAccess::Acls(vec![acl("+User:a@* write")]));
+        for source in [BrokerResponse::Access(TopicAccess::Unchecked), refused(), acls()] {
+            assert_eq!(warnings(source, BrokerResponse::Access(TopicAccess::Unchecked)), [""; 0]);
         }
         assert_eq!(warnings(acls(), refused()), ["who may use the topic on cluster b is not known: refused"]);
-        assert_eq!(warnings(BrokerResponse::Access(Access::Unchecked), acls()).len(), 1);
+        assert_eq!(warnings(BrokerResponse::Access(TopicAccess::Unchecked), acls()).len(), 1);
     }
 }

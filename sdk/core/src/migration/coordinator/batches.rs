@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Step, refusal::Refusal, scene::Scene};
+use super::{Step, context::StepContext, refusal::Refusal};
 use crate::{
     metadata::{json_tree::object, name::TopicName, path},
     migration::{History, Record, Write, WriteOp},
@@ -86,7 +86,7 @@ impl WriteLimit {
     }
 }
 
-impl Scene<'_> {
+impl StepContext<'_> {
     /// Replaces a write that is too large with its first batch. The next step decides on the rest again.
     pub(super) fn fit(&self, step: Step) -> Result<Step, Box<Refusal>> {
         let Step::Commit(write) = step else { return Ok(step) };

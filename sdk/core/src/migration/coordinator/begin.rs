@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::{
-    Blocker, BrokerAction, BrokerQuery, BrokerResponse, MigrationPlan, MigrationRequest, Now, ObservedState,
-    Settings, Step, TopicFacts, Warning, Writes,
+    Blocker, BrokerAction, BrokerQuery, BrokerResponse, CoordinatorConfig, MigrationPlan, MigrationRequest,
+    Now, ObservedState, Step, TopicFacts, Warning, WriteState,
     access::facts_of_access,
+    context::{Decision, put, wait},
     memory::Memory,
-    scene::{Decision, put, wait},
 };
 use crate::{
     metadata::{
@@ -16,7 +16,7 @@ use crate::{
         path,
     },
     migration::{
-        Closed, ConfigFence, Mode, Phase, Record, Versioned, Write, WriteOp, write_fence::FencePlan,
+        ClosedCluster, ConfigFence, Mode, Phase, Record, Versioned, Write, WriteOp, write_fence::FencePlan,
     },
     stats::statistics::is_internal,
 };
@@ -25,7 +25,7 @@ use crate::{
 pub(super) struct Beginning<'a> {
     pub(super) copy: super::copy::CopySettings,
     pub(super) topic: &'a TopicName,
-    pub(super) settings: &'a Settings,
+    pub(super) settings: &'a CoordinatorConfig,
     pub(super) now: Now,
     pub(super) world: &'a ObservedState,
     pub(super) wanted: &'a MigrationRequest,
@@ -54,10 +54,10 @@ impl Beginning<'_> {
             return Ok(self.create_topic(from, memory));
         }
         let was_closed = match self.world.writes(&self.wanted.to)? {
-            Writes::Open { .. } => false,
-            Writes::Closed => true,
-            Writes::Changing if self.target_fence().is_some() => true,
-            Writes::Changing => {
+            WriteState::Open { .. } => false,
+            WriteState::Closed => true,
+            WriteState::Changing if self.target_fence().is_some() => true,
+            WriteState::Changing => {
                 let cluster = self.wanted.to.clone();
                 return Ok(wait(Blocker::NotYet { cluster, wanted: "open or closed" }));
             }
@@ -263,7 +263,7 @@ impl Beginning<'_> {
             _ => {}
         }
         found.extend(self.world.warnings_of_access(from, to).into_iter().flatten());
-        if matches!(self.world.writes(to), Ok(Writes::Closed)) {
+        if matches!(self.world.writes(to), Ok(WriteState::Closed)) {
             found.push(Warning::WillBeOpened { cluster: to.clone() });
         }
         found
@@ -284,7 +284,7 @@ impl Beginning<'_> {
             to: Some(self.wanted.to.clone()),
             topic_version: node.version,
             tail: None,
-            closed: Closed { from: false, to: was_closed, previous: last.closed.previous },
+            closed: ClosedCluster { from: false, to: was_closed, previous: last.closed.previous },
             was_closed,
             legacy: self.wanted.legacy,
             hold_limit_ms: u64::try_from(self.wanted.hold_limit.as_millis()).unwrap_or(u64::MAX),
@@ -298,7 +298,7 @@ impl Beginning<'_> {
         let record = record.with_history_copy(self.copy.initial());
         let mut ops = vec![put(path::migration(self.topic), &self.world.record, record.encode())];
         // Somebody may have moved the topic, or one of its groups, since they were read.
-        if !super::without(super::Fix::CheckedBeginning) {
+        if !super::without(super::Safeguard::CheckedBeginning) {
             ops.push(WriteOp::Check { path: path::topic(self.topic), version: node.version });
             let groups = self.world.groups.iter();
             ops.extend(

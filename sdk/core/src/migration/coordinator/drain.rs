@@ -2,8 +2,8 @@
 
 use super::{
     Blocker, Step,
+    context::{Decision, StepContext, wait},
     memory::Memory,
-    scene::{Decision, Scene, wait},
 };
 use crate::{
     metadata::{GroupMeta, name::GroupName},
@@ -18,7 +18,7 @@ pub(super) struct Mover<'a> {
     pub(super) part: &'a Versioned<GroupRecord>,
 }
 
-impl<'a> Scene<'a> {
+impl<'a> StepContext<'a> {
     pub(super) fn drain(&self, memory: &mut Memory) -> Decision {
         if !self.groups_without_part().is_empty() {
             return self.adopt_late_groups();
@@ -83,7 +83,7 @@ impl<'a> Scene<'a> {
         if self.world.is_java_group(group.name) {
             self.starts_committed(group, memory)?;
             // The wait for the source runs while the group consumes its backlog, not during its pause.
-            if !self.permits.accept_stragglers && !super::without(super::Fix::FinalEndBeforeMove) {
+            if !self.permits.accept_stragglers && !super::without(super::Safeguard::FinalEndBeforeMove) {
                 self.switch_offsets(group.name, memory)?;
             }
         }
@@ -92,7 +92,7 @@ impl<'a> Scene<'a> {
             self.members_have_started(group)?;
             return self.group_goes(group, GroupState::Moved);
         }
-        if super::without(super::Fix::CoordinatorMoves) {
+        if super::without(super::Safeguard::CoordinatorMoves) {
             return Err(Step::Wait(vec![self.about_to_move(group)]));
         }
         self.move_without_members(group, memory)
@@ -100,7 +100,7 @@ impl<'a> Scene<'a> {
 
     /// Only SDK consumers keep reading the source after the switch, so any other group must consume all of it first.
     fn move_without_members(&self, group: Mover<'_>, memory: &mut Memory) -> Decision {
-        if !self.permits.accept_stragglers && !super::without(super::Fix::FinalEndBeforeMove) {
+        if !self.permits.accept_stragglers && !super::without(super::Safeguard::FinalEndBeforeMove) {
             self.handled(group.name, self.from, &self.switch_offsets(group.name, memory)?)?;
         }
         self.starts_committed(group, memory)?;

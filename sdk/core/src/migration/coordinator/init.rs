@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 
 use super::{
     Blocker, BrokerAction, BrokerQuery, PartitionEnds, Step,
+    context::{Decision, StepContext},
     memory::Memory,
-    scene::{Decision, Scene},
 };
 use crate::{
     metadata::name::GroupName,
     migration::{CutoverOffsets, GroupKind, GroupRecord, GroupState, Mode, OtherFields, Phase, Record},
 };
 
-impl<'a> Scene<'a> {
+impl<'a> StepContext<'a> {
     pub(super) fn init(&self, memory: &mut Memory) -> Decision {
         let foreign = self.foreign_groups(&[self.from]);
         if !foreign.is_empty() {
@@ -38,7 +38,7 @@ impl<'a> Scene<'a> {
     /// A target that was closed is opened as late as the mode allows: in strict mode with the cut, since whoever cannot
     /// be reached might otherwise write there before the source has ended.
     fn may_open_now(&self) -> bool {
-        self.move_().mode != Mode::Strict || super::without(super::Fix::LateOpening)
+        self.move_().mode != Mode::Strict || super::without(super::Safeguard::LateOpening)
     }
 
     pub(super) fn open_target(&self, memory: &mut Memory) -> Step {
@@ -121,14 +121,14 @@ impl<'a> Scene<'a> {
             let commit =
                 committed.get(partition).and_then(Option::as_ref).filter(|commit| self.is_valid(commit));
             match commit {
-                Some(commit) if !super::without(super::Fix::OwnStart) => within(commit.offset, ends),
+                Some(commit) if !super::without(super::Safeguard::OwnStart) => within(commit.offset, ends),
                 _ => ends.high,
             }
         };
         let starts = ends.iter().enumerate().map(start);
         Ok(self.new_part(
             group,
-            if super::without(super::Fix::FixedStart) { Vec::new() } else { starts.collect() },
+            if super::without(super::Safeguard::FixedStart) { Vec::new() } else { starts.collect() },
         ))
     }
 

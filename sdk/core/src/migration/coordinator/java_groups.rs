@@ -7,10 +7,10 @@
 use std::{net::IpAddr, time::Duration};
 
 use super::{
-    Blocker, BrokerQuery, Commit, Coordinator, Fix, ObservedState, Step,
+    Blocker, BrokerQuery, Commit, Coordinator, ObservedState, Safeguard, Step,
+    context::{Decision, StepContext, wait},
     drain::Mover,
     memory::Memory,
-    scene::{Decision, Scene, wait},
     without,
 };
 use crate::{
@@ -76,7 +76,7 @@ impl ObservedState {
     }
 }
 
-impl Scene<'_> {
+impl StepContext<'_> {
     /// Returns the offsets up to which a group without SDK consumers must consume the source before it switches.
     pub(super) fn switch_offsets(&self, group: &GroupName, memory: &mut Memory) -> Decision<Vec<i64>> {
         match self.final_end(self.from, memory) {
@@ -93,12 +93,13 @@ impl Scene<'_> {
     fn replicated_ends(&self, left: Duration, memory: &mut Memory) -> Decision<Vec<i64>> {
         // An ACL alone does not stop super users.
         let rejects_all = self.move_().write_fence(self.from).is_some_and(|fence| fence.config.is_some());
-        let quiet = if rejects_all || without(Fix::JavaFlush) { self.settings.quiet } else { JAVA_FLUSH };
+        let quiet =
+            if rejects_all || without(Safeguard::JavaFlush) { self.settings.quiet } else { JAVA_FLUSH };
         let (cluster, inputs) = (self.from.clone(), &mut memory.fence_inputs);
         let is_due = inputs.is_enabled && self.settings.lag.saturating_sub(left) >= quiet;
         let high_watermarks = self.ends_now()?;
         match inputs.is_replicated {
-            Some(is_replicated) if is_replicated || without(Fix::ReplicatedEnds) => Ok(high_watermarks),
+            Some(is_replicated) if is_replicated || without(Safeguard::ReplicatedEnds) => Ok(high_watermarks),
             None if is_due => {
                 inputs.replication_query =
                     Some(ReplicationQuery { cluster: cluster.clone(), high_watermarks });
@@ -110,12 +111,14 @@ impl Scene<'_> {
 
     /// Points a Java group at the source again if it has unread records below the final end offsets.
     pub(super) fn return_for_unread(&self) -> Decision<Option<Step>> {
-        let Some(marks) = self.marks().filter(|_| !without(Fix::JavaGroupReturns)) else { return Ok(None) };
+        let Some(marks) = self.marks().filter(|_| !without(Safeguard::JavaGroupReturns)) else {
+            return Ok(None);
+        };
         let may_be_java = |group: &Mover<'_>| {
             self.world.is_java_group(group.name)
                 || (self.world.members_of(group.name).next().is_none()
                     && !self.is_broadcast(group.name)
-                    && !without(Fix::UnregisteredGroupReturns))
+                    && !without(Safeguard::UnregisteredGroupReturns))
         };
         let mut queries = Vec::new();
         for group in self.movers().filter(may_be_java) {
@@ -149,7 +152,7 @@ impl Scene<'_> {
         }
         match members {
             Err(look @ Step::Look(_)) => Err(look),
-            Ok(members) if !without(Fix::JavaClientId) => {
+            Ok(members) if !without(Safeguard::JavaClientId) => {
                 Ok(members.names.iter().any(|name| has_java_client_id(name, group.name)))
             }
             _ => Ok(false),
@@ -208,7 +211,7 @@ impl Scene<'_> {
             Err(_) => return handled,
         };
         let previous = memory.stalls.remove(group.name);
-        if !is_unchecked || without(Fix::StalledGroupLeaves) {
+        if !is_unchecked || without(Safeguard::StalledGroupLeaves) {
             return handled;
         }
         let (now, entry_version) = (self.now.monotonic, group.node.version);
@@ -222,7 +225,7 @@ impl Scene<'_> {
 
     /// Java producers follow the topic's entry, so no Java group may switch while ZMS's console points it elsewhere.
     pub(super) fn await_topic_on_target(&self) -> Decision<()> {
-        let conflict = self.topic_elsewhere(self.to).filter(|_| !without(Fix::GroupStaysWithTopic));
+        let conflict = self.topic_elsewhere(self.to).filter(|_| !without(Safeguard::GroupStaysWithTopic));
         conflict.map_or(Ok(()), |conflict| Err(wait(conflict)))
     }
 }

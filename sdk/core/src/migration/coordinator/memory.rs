@@ -15,7 +15,7 @@ pub(super) struct Memory {
     pub(super) copy: super::copy::CopyMemory,
     /// The fence that goes on, and since when it has been seen.
     fence: Option<(Round, Duration)>,
-    pub(super) fence_inputs: super::fence_choice::FenceInputs,
+    pub(super) fence_inputs: super::broker_fence_choice::FenceInputs,
     /// The ends that stand still, and since when.
     ends: Option<Still>,
     /// Fences of this move that have ended without a flip, and when the next may begin.

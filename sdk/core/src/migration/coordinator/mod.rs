@@ -3,52 +3,53 @@
 mod access;
 mod batches;
 mod begin;
-mod closing;
+mod blocker;
+mod broker_fence;
+mod broker_fence_choice;
+mod context;
 mod copy;
+mod dead_source;
 mod drain;
-mod fence;
-mod fence_choice;
-mod final_end;
-mod fix;
-mod force;
-mod groups;
+mod final_offsets;
+mod finish;
+mod group_offsets;
 mod init;
 mod java_groups;
 mod memory;
-mod obstacle;
+mod observed;
+mod pause_producers;
 mod prepare;
 mod recovery;
 mod refusal;
-mod scene;
+mod safeguard;
 mod step;
 mod unread;
-mod world;
-mod write_fence;
 
-pub use access::{Access, Acl, Operation, Right};
-pub use fence_choice::{FenceQuery, FenceResponse};
-pub use java_groups::ReplicationQuery;
-pub use obstacle::{Blocker, Warning};
-pub use refusal::{Refusal, Stopped};
-pub use step::{
-    BrokerAction, MigrationPlan, MigrationRequest, Now, SafetyOverrides, Settings, Step, Task, TaskOutcome,
+pub use self::blocker::{Blocker, Warning};
+pub use self::broker_fence_choice::{FenceQuery, FenceResponse};
+pub use self::observed::{
+    BrokerQuery, BrokerResponse, Client, Commit, GroupMembers, NodeState, ObservedState, PartitionEnds,
+    TopicFacts, WriteState,
 };
-pub use world::{
-    BrokerQuery, BrokerResponse, Client, Commit, Found, Members, ObservedState, PartitionEnds, TopicFacts,
-    Writes,
+pub use access::{Acl, AclGrant, AclOperation, TopicAccess};
+pub use java_groups::ReplicationQuery;
+pub use refusal::{Refusal, StoppedMigration};
+pub use step::{
+    BrokerAction, CoordinatorConfig, MigrationPlan, MigrationRequest, Now, SafetyOverrides, Step, Task,
+    TaskOutcome,
 };
 
 #[cfg(all(test, not(loom)))]
-pub(crate) use fix::take_away;
-pub(crate) use fix::{Fix, without};
+pub(crate) use self::safeguard::take_away;
+pub(crate) use self::safeguard::{Safeguard, without};
 #[cfg(all(test, not(loom)))]
 pub(crate) use refusal::{Overrides, Remedy};
 
 use self::{
     batches::WriteLimit,
     begin::Beginning,
+    context::{Decision, StepContext},
     memory::Memory,
-    scene::{Decision, Scene},
 };
 use super::{PastOutcome, Phase, Record, Versioned, Write, Written};
 use crate::metadata::{
@@ -74,7 +75,7 @@ pub struct Coordinator {
     topic: TopicName,
     task: Task,
     permits: SafetyOverrides,
-    settings: Settings,
+    settings: CoordinatorConfig,
     copy: copy::CopySettings,
     memory: Memory,
     without_offsets: Vec<GroupName>,
@@ -84,7 +85,7 @@ pub struct Coordinator {
 
 impl Coordinator {
     /// A coordinator for `topic`.
-    pub fn new(topic: TopicName, task: Task, settings: Settings) -> Self {
+    pub fn new(topic: TopicName, task: Task, settings: CoordinatorConfig) -> Self {
         Self {
             topic,
             task,
@@ -133,7 +134,7 @@ impl Coordinator {
     fn decide(&mut self, now: Now, world: &ObservedState) -> Step {
         if let Some(reason) = world.unreadable.get(&path::migration(&self.topic)) {
             let path = path::migration(&self.topic);
-            return scene::wait(Blocker::Unreadable { path, reason: reason.clone() });
+            return context::wait(Blocker::Unreadable { path, reason: reason.clone() });
         }
         match world.current().filter(|record| record.value.is_running()) {
             None => self.while_idle(now, world),
@@ -237,7 +238,7 @@ impl Coordinator {
                 refusals => refusals,
             },
         };
-        Step::Refused(vec![Blocker::Stopped(Box::new(Stopped::before_start(&self.topic, refusals)))])
+        Step::Refused(vec![Blocker::Stopped(Box::new(StoppedMigration::before_start(&self.topic, refusals)))])
     }
 
     /// How the move ended that this coordinator was about, if it has.
@@ -308,10 +309,10 @@ impl Coordinator {
         now: Now,
         world: &'a ObservedState,
         (record, from, to): (&'a Versioned<Record>, &'a ClusterName, &'a ClusterName),
-    ) -> Scene<'a> {
+    ) -> StepContext<'a> {
         let (topic, settings, permits) = (&self.topic, &self.settings, &self.permits);
         let (without_offsets, write_limit) = (&self.without_offsets, &self.write_limit);
-        Scene {
+        StepContext {
             copy: self.copy,
             topic,
             settings,
@@ -332,7 +333,7 @@ fn another_move(record: &Record) -> Blocker {
     Blocker::AnotherMove { id: record.id.clone(), phase: record.phase.to_string() }
 }
 
-impl Scene<'_> {
+impl StepContext<'_> {
     fn step(&self, task: &Task, memory: &mut Memory) -> Decision {
         let can_abort = matches!(self.move_().phase, Phase::Init | Phase::Prepare | Phase::Fence);
         if *task == Task::Abort {

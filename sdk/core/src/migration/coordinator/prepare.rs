@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use super::{
-    Blocker, BrokerQuery, BrokerResponse, Step, Writes,
+    Blocker, BrokerQuery, BrokerResponse, Step, WriteState,
     access::facts_of_access,
+    context::{Decision, StepContext, wait},
     memory::Memory,
-    scene::{Decision, Scene, wait},
 };
 use crate::{
     metadata::name::ClusterName,
     migration::{GroupRecord, Mode, Phase, Record, WriteOp, registration::RegistrationData},
 };
 
-impl Scene<'_> {
+impl StepContext<'_> {
     pub(super) fn prepare(&self, memory: &mut Memory) -> Decision {
         memory.fence_is_over(self.settings.back_off, self.now.monotonic);
         if !self.groups_without_part().is_empty() {
@@ -48,7 +48,7 @@ impl Scene<'_> {
     }
 
     fn fast_flip(&self, record: Record) -> Decision {
-        if super::without(super::Fix::Settling) {
+        if super::without(super::Safeguard::Settling) {
             let ends: Vec<i64> = self.world.ends(self.from)?.iter().map(|ends| ends.high).collect();
             let record = Record { phase: Phase::Drain, ..record };
             return self.flip(self.purpose("go to the target without settling"), record, &ends);
@@ -97,7 +97,7 @@ impl Scene<'_> {
         }
         for group in self.world.groups.keys() {
             let late = self.world.parties_of(group).filter(|(_, data)| !is_ready(data));
-            let late = late.filter(|_| !super::without(super::Fix::ReadyMembers));
+            let late = late.filter(|_| !super::without(super::Safeguard::ReadyMembers));
             found.extend(
                 late.map(|(client, _)| Blocker::MemberNotReady {
                     group: group.clone(),
@@ -140,9 +140,9 @@ impl Scene<'_> {
         let opens_later = self.move_().mode == Mode::Strict && self.move_().was_closed;
         // Asked in any case: a target that does not answer now could not be opened once the source is closed.
         let is_fit = match self.world.writes(self.to)? {
-            Writes::Open { .. } => true,
-            Writes::Closed => opens_later,
-            Writes::Changing => opens_later && self.move_().write_fence(self.to).is_some(),
+            WriteState::Open { .. } => true,
+            WriteState::Closed => opens_later,
+            WriteState::Changing => opens_later && self.move_().write_fence(self.to).is_some(),
         };
         if !is_fit {
             found.push(Blocker::NotYet { cluster: self.to.clone(), wanted: "open" });

@@ -13,10 +13,10 @@
 use std::time::Duration;
 
 use super::{
-    Blocker, BrokerAction, Fix, SafetyOverrides, Step, Task, Writes,
+    Blocker, BrokerAction, Safeguard, SafetyOverrides, Step, Task, WriteState,
+    context::{Decision, StepContext, wait},
     memory::Memory,
-    refusal::{Overrides, Refusal, Remedy, Stopped},
-    scene::{Decision, Scene, wait},
+    refusal::{Overrides, Refusal, Remedy, StoppedMigration},
     without,
 };
 use crate::{
@@ -131,7 +131,7 @@ impl Recovery {
     }
 }
 
-impl Scene<'_> {
+impl StepContext<'_> {
     /// Takes the next step of the migration, or a step that recovers from its failure.
     pub(super) fn step_or_recover(&self, task: &Task, memory: &mut Memory) -> Decision {
         let record = self.move_();
@@ -169,16 +169,16 @@ impl Scene<'_> {
             Err(refusal) => (vec![*refusal], Step::Wait(Vec::new())),
         };
         let record = self.move_();
-        if refusals.is_empty() || without(Fix::StopOnRefusal) {
+        if refusals.is_empty() || without(Safeguard::StopOnRefusal) {
             let is_overdue = record.phase == Phase::Cut
                 && !self.is_forced()
                 && is_failing(&step)
                 && self.elapsed(memory) >= self.hold_limit()
-                && !without(Fix::CutTimeout);
+                && !without(Safeguard::CutTimeout);
             return if is_overdue { self.leave_cut(&step) } else { Ok(step) };
         }
         let is_paused = matches!(record.phase, Phase::Fence | Phase::Cut) || record.rollback().is_some();
-        if !is_paused || without(Fix::ReleaseOnRefusal) {
+        if !is_paused || without(Safeguard::ReleaseOnRefusal) {
             return Ok(self.stop(task, refusals));
         }
         memory.recovery.cause = Some((record.round, refusals));
@@ -197,7 +197,7 @@ impl Scene<'_> {
         ));
         if lacks_only_ends
             && self.may_release_to_target()
-            && matches!(self.world.writes(self.from), Ok(Writes::Closed))
+            && matches!(self.world.writes(self.from), Ok(WriteState::Closed))
             && self.has_opened_target()?
         {
             return self.release_to_target(self.move_().clone());
@@ -206,7 +206,9 @@ impl Scene<'_> {
     }
 
     pub(super) fn begin_rollback(&self, rollback: Rollback) -> Decision {
-        if without(Fix::RollbackMark) && matches!(self.world.writes(self.from)?, Writes::Open { .. }) {
+        if without(Safeguard::RollbackMark)
+            && matches!(self.world.writes(self.from)?, WriteState::Open { .. })
+        {
             return Ok(self.end_round());
         }
         let record = self.move_().clone().with_rollback(Some(rollback));
@@ -237,7 +239,7 @@ impl Scene<'_> {
             match target {
                 Ok(()) if self.move_().is_copying() => {
                     let waited = memory.recovery.final_copy_for(self.move_().round, self.now.monotonic);
-                    let is_overdue = waited >= self.hold_limit() && !without(Fix::FinalCopyTimeout);
+                    let is_overdue = waited >= self.hold_limit() && !without(Safeguard::FinalCopyTimeout);
                     if let Some(step) = self.finish_copy_unfenced(is_overdue, memory) {
                         if is_overdue && is_failing(&step) {
                             memory.recovery.set_releasing(false);
@@ -259,7 +261,7 @@ impl Scene<'_> {
     fn finish_rollback(&self, task: &Task, memory: &mut Memory) -> Decision {
         let unreadable = match self.world.writes(self.from) {
             Err(look @ Step::Look(_)) => return Err(look),
-            Ok(Writes::Closed | Writes::Changing) if self.may_have_closed_source() => {
+            Ok(WriteState::Closed | WriteState::Changing) if self.may_have_closed_source() => {
                 let step = self.open(self.from, memory);
                 let refusals = memory.recovery.blocking(&step);
                 return Ok(if refusals.is_empty() { step } else { self.stop(task, refusals) });
@@ -290,10 +292,11 @@ impl Scene<'_> {
         }
         if aborts {
             let cause = memory.recovery.cause.clone();
-            memory.conflict = cause
-                .map(|(_, refusals)| Blocker::Stopped(Box::new(Stopped::before_start(self.topic, refusals))));
+            memory.conflict = cause.map(|(_, refusals)| {
+                Blocker::Stopped(Box::new(StoppedMigration::before_start(self.topic, refusals)))
+            });
             let record = Versioned::new(record, self.record.version);
-            return Scene { record: &record, ..*self }.abort();
+            return StepContext { record: &record, ..*self }.abort();
         }
         Ok(self.commit(self.purpose("end the rollback"), record, Vec::new()))
     }
@@ -326,7 +329,7 @@ impl Scene<'_> {
     }
 
     fn reopen_source(&self, memory: &mut Memory) -> Decision<()> {
-        if !self.may_have_closed_source() || without(Fix::ReopenSource) {
+        if !self.may_have_closed_source() || without(Safeguard::ReopenSource) {
             return Ok(());
         }
         self.ensure_open(self.from, true, memory)
@@ -336,7 +339,7 @@ impl Scene<'_> {
     fn ensure_open(&self, cluster: &ClusterName, may_be_closed: bool, memory: &mut Memory) -> Decision<()> {
         let opened_for = memory.recovery.opened_for(cluster, self.now.monotonic);
         match (self.world.writes(cluster), opened_for) {
-            (Ok(Writes::Open { .. }), _) => Ok(()),
+            (Ok(WriteState::Open { .. }), _) => Ok(()),
             (Err(step), _) if memory.recovery.blocking(&step).is_empty() => Err(step),
             (Err(_), _) if !may_be_closed => Ok(()),
             (_, None) => Err(self.open(cluster, memory)),
@@ -361,13 +364,13 @@ impl Scene<'_> {
     fn has_opened_target(&self) -> Decision<bool> {
         match self.move_().was_closed.then(|| self.world.writes(self.to)) {
             Some(Err(look @ Step::Look(_))) => Err(look),
-            writes => Ok(matches!(writes, Some(Ok(Writes::Open { .. })))),
+            writes => Ok(matches!(writes, Some(Ok(WriteState::Open { .. })))),
         }
     }
 
     fn may_release_to_target(&self) -> bool {
         let cluster = self.world.topic.as_ref().map(|node| &node.value.cluster);
-        [Some(self.from), Some(self.to)].contains(&cluster) && !without(Fix::ReleaseToTarget)
+        [Some(self.from), Some(self.to)].contains(&cluster) && !without(Safeguard::ReleaseToTarget)
     }
 
     fn release_to_target(&self, record: Record) -> Decision {
@@ -381,7 +384,7 @@ impl Scene<'_> {
         Step::Refused(vec![Blocker::Stopped(Box::new(self.stopped(task, refusals)))])
     }
 
-    fn stopped(&self, task: &Task, refusals: Vec<Refusal>) -> Stopped {
+    fn stopped(&self, task: &Task, refusals: Vec<Refusal>) -> StoppedMigration {
         let current = match task {
             Task::Abort => Remedy::Abort,
             Task::Move(_) | Task::Resume => Remedy::Resume(Overrides {
@@ -394,7 +397,7 @@ impl Scene<'_> {
                 without_offsets: self.without_offsets.to_vec(),
             }),
         };
-        Stopped::new(self.topic, refusals, self.move_(), current)
+        StoppedMigration::new(self.topic, refusals, self.move_(), current)
     }
 
     fn too_late(&self) -> Step {
@@ -412,7 +415,7 @@ impl Scene<'_> {
         Duration::from_millis(self.move_().hold_limit_ms())
     }
 
-    /// `Settings::rest` is the upper bound for any broker request.
+    /// `CoordinatorConfig::rest` is the upper bound for any broker request.
     fn propagation(&self) -> Duration {
         PROPAGATION.min(self.hold_limit() / 2).min(self.settings.rest)
     }
@@ -423,7 +426,7 @@ fn is_failing(step: &Step) -> bool {
     match step {
         Step::Broker { .. } => true,
         Step::Wait(obstacles) => obstacles.iter().any(|obstacle| {
-            super::fence::ends_the_round(obstacle)
+            super::pause_producers::ends_the_round(obstacle)
                 || matches!(
                     obstacle,
                     Blocker::Failed { .. }

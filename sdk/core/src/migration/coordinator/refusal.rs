@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{Blocker, BrokerAction, BrokerQuery, SafetyOverrides, Warning, obstacle::asked, scene::said};
+use super::{Blocker, BrokerAction, BrokerQuery, SafetyOverrides, Warning, blocker::asked, context::said};
 use crate::{
     metadata::name::{ClusterName, GroupName, TopicName, shell_quoted},
     migration::{Phase, Record},
@@ -264,7 +264,7 @@ impl Remedy {
 
 /// The reason why a coordinator stopped: the refused requests, the state of the migration, and how to continue.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Stopped {
+pub struct StoppedMigration {
     topic: TopicName,
     refusals: Vec<Refusal>,
     state: String,
@@ -273,7 +273,7 @@ pub struct Stopped {
     pub(crate) alternative: Option<Remedy>,
 }
 
-impl Stopped {
+impl StoppedMigration {
     /// The number of refusals that the message lists.
     const LISTED: usize = 5;
 
@@ -335,7 +335,7 @@ impl Stopped {
     }
 }
 
-impl fmt::Display for Stopped {
+impl fmt::Display for StoppedMigration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.lines().join("; "))
     }

@@ -134,7 +134,7 @@ pub struct SafetyOverrides {
 
 /// How long a coordinator waits, each by its own clock.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Settings {
+pub struct CoordinatorConfig {
     /// Who it is, for people: goes into the record.
     pub name: String,
     /// The source's ends have to stand still for so long in a fence. 100 ms by default.
@@ -152,7 +152,7 @@ pub struct Settings {
     pub back_off: Duration,
 }
 
-impl Default for Settings {
+impl Default for CoordinatorConfig {
     fn default() -> Self {
         Self {
             name: String::new(),

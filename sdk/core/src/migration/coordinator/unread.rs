@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     BrokerQuery, Coordinator, ObservedState,
-    scene::{Decision, Scene},
+    context::{Decision, StepContext},
 };
 use crate::{
     metadata::{
@@ -58,7 +58,7 @@ fn source(world: &ObservedState) -> Option<&ClusterName> {
     world.current()?.value.from.as_ref()
 }
 
-impl Scene<'_> {
+impl StepContext<'_> {
     /// Returns the group's offset, or the log start if the offset is beyond the log end and a consumer would reset it.
     pub(super) fn resume_offset(
         &self,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::state::{A, B, GAP, OLD, State};
-use crate::migration::{CopyError, CopyOffsets, CopyOrder, CopyOutcome, Fix, Phase, Record, without};
+use crate::migration::{CopyError, CopyOffsets, CopyOrder, CopyOutcome, Phase, Record, Safeguard, without};
 
 /// The part of a scenario that concerns the copy. Only the first migration copies history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -69,7 +69,7 @@ impl CopyScenario {
             }
             CopierStage::Written(ordered) => {
                 let is_allowed = state.record().is_some_and(|record| record.value.allows_copier_of(&ordered));
-                if is_allowed || without(Fix::CheckedCopyCommit) {
+                if is_allowed || without(Safeguard::CheckedCopyCommit) {
                     return Err(CopierStage::Confirmed);
                 }
                 state.end_transaction();

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     metadata::ChangeId,
     migration::{
-        ConfigFence, FenceKind, FenceResponse, FenceSupport, Fix, Mode, Phase, Record, Step, WriteOp,
+        ConfigFence, FenceKind, FenceResponse, FenceSupport, Mode, Phase, Record, Safeguard, Step, WriteOp,
     },
 };
 
@@ -74,14 +74,14 @@ fn an_unfenced_migration_consumes_late_records() {
     let scenario = Scenario { offline_producers: 1, ..with(FenceKind::Unfenced) };
     holds("unfenced", scenario.clone());
     holds("unfenced, Java group", Scenario { java_members: 1, ..scenario.clone() });
-    fails("unfenced", (Fix::FinalEndReadAgain, "the move ended with messages"), scenario);
+    fails("unfenced", (Safeguard::FinalEndReadAgain, "the move ended with messages"), scenario);
 }
 
 #[test]
 fn the_config_fence_waits_for_java_producers() {
     let scenario = Scenario { java_producers: 1, ..with(FenceKind::Config) };
     holds("Java producer", scenario.clone());
-    fails("Java producer", (Fix::JavaProducersLeave, CLOSED_UNDER_JAVA), scenario);
+    fails("Java producer", (Safeguard::JavaProducersLeave, CLOSED_UNDER_JAVA), scenario);
 }
 
 #[test]

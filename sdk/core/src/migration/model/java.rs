@@ -7,7 +7,7 @@ use super::{
     state::{A, Budgets, State},
     tests::{fails, holds, tell},
 };
-use crate::migration::{FenceKind, Fix, Mode, Phase, Step, WriteOp};
+use crate::migration::{FenceKind, Mode, Phase, Safeguard, Step, WriteOp};
 
 pub(super) const REPLICA_LAG: Duration = Duration::from_secs(35);
 const LEFT_EARLY: &str = "a Java group left the source before its last record";
@@ -93,7 +93,7 @@ fn one_migration() -> Budgets {
 }
 
 /// Checks that the scenario holds, and that it can get stuck without `fix`.
-fn ends_only_with(name: &str, fix: Fix, scenario: Scenario) {
+fn ends_only_with(name: &str, fix: Safeguard, scenario: Scenario) {
     holds(name, scenario.clone());
     assert!(
         tell(name, Scenario { without: Some(fix), ..scenario }, false).is_some(),
@@ -111,19 +111,19 @@ fn a_group_switches_once_no_record_awaits_replication() {
     ] {
         let scenario = Scenario { acks_one: true, mode, ..java_only(fence) };
         holds("acks=1", scenario.clone());
-        fails("acks=1", (Fix::ReplicatedEnds, LEFT_EARLY), scenario);
+        fails("acks=1", (Safeguard::ReplicatedEnds, LEFT_EARLY), scenario);
     }
 }
 
 #[test]
 fn a_group_stays_on_an_unfenced_source_while_producers_flush() {
-    fails("flush", (Fix::JavaFlush, LEFT_EARLY), java_only(FenceKind::Unfenced));
+    fails("flush", (Safeguard::JavaFlush, LEFT_EARLY), java_only(FenceKind::Unfenced));
 }
 
 #[test]
 fn a_group_returns_for_a_late_record() {
     let scenario = Scenario { java_producers: 0, offline_producers: 1, ..java_only(FenceKind::Unfenced) };
-    ends_only_with("late record", Fix::JavaGroupReturns, scenario);
+    ends_only_with("late record", Safeguard::JavaGroupReturns, scenario);
 }
 
 #[test]
@@ -138,16 +138,16 @@ fn a_rewrite_in_any_phase_does_not_abort_the_migration() {
     let budgets = Budgets { moves: 1, rewrites: 1, ..Budgets::default() };
     let scenario = Scenario { budgets, ..java_only(FenceKind::Config) };
     holds("rewrite", scenario.clone());
-    fails("rewrite", (Fix::TolerateRewrite, ABORTED), scenario);
+    fails("rewrite", (Safeguard::TolerateRewrite, ABORTED), scenario);
 }
 
 #[test]
 fn a_group_returns_after_losing_its_registration() {
     let losing = |member_losses| forced(FenceKind::Config, Budgets { member_losses, ..one_migration() });
-    ends_only_with("one expiry", Fix::UnregisteredGroupReturns, losing(1));
+    ends_only_with("one expiry", Safeguard::UnregisteredGroupReturns, losing(1));
     // After an expiry before the migration, the restart at the switch registers the consumer again.
-    holds("one expiry, no client id", Scenario { without: Some(Fix::JavaClientId), ..losing(1) });
-    ends_only_with("two expiries", Fix::JavaClientId, losing(2));
+    holds("one expiry, no client id", Scenario { without: Some(Safeguard::JavaClientId), ..losing(1) });
+    ends_only_with("two expiries", Safeguard::JavaClientId, losing(2));
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn a_returned_group_leaves_a_source_that_fails_permanently() {
     let scenario = forced(FenceKind::Config, Budgets { deaths: 1, ..one_migration() });
     // The model has no timeout for a Java producer that sends to a dead cluster.
     let scenario = Scenario { for_good: true, java_producers: 0, ..scenario };
-    ends_only_with("second failure", Fix::StalledGroupLeaves, scenario);
+    ends_only_with("second failure", Safeguard::StalledGroupLeaves, scenario);
 }
 
 #[test]
@@ -173,6 +173,6 @@ fn a_group_stays_on_the_source_while_the_console_points_its_topic_there() {
     ] {
         let scenario = Scenario { switch_back: Some(SwitchBack { phase, includes_group }), ..scenario };
         holds(name, scenario.clone());
-        fails(name, (Fix::GroupStaysWithTopic, LEFT_TOPIC), scenario);
+        fails(name, (Safeguard::GroupStaysWithTopic, LEFT_TOPIC), scenario);
     }
 }

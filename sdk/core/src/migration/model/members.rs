@@ -11,7 +11,7 @@ use super::{
     state::{A, B, GAP, OLD, RecordRead, State, cluster, group_name, index},
 };
 use crate::migration::{
-    ConsumerParticipant, Fix, GroupView, MemberEffect, Membership, Phase, Record, StartRule, Versioned,
+    ConsumerParticipant, GroupView, MemberEffect, Membership, Phase, Record, Safeguard, StartRule, Versioned,
     Write, registration::RegistrationData, without,
 };
 
@@ -507,5 +507,5 @@ impl State {
 
 /// Without the rule that a coordinator commits as a member, nothing but an empty group is asked for.
 pub(super) fn commits_plainly() -> bool {
-    without(Fix::MemberCommit)
+    without(Safeguard::MemberCommit)
 }

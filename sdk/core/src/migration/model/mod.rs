@@ -1,12 +1,12 @@
 //! The protocol in every order of events: the machines of this module, driven through their inputs and outputs against a
 //! small modelled world.
 
-mod chiefs;
+mod coordinators;
 mod copy;
 mod fences;
-mod graph;
+mod invariants;
 mod java;
-mod judge;
+mod liveness;
 mod members;
 mod nodes;
 mod placeholders;

@@ -8,7 +8,7 @@ use super::{
     state::{A, RecordRead, State, cluster, index, topic_name},
 };
 use crate::migration::{
-    Fix, Mode, Phase, ProducerEffect, ProducerParticipant, Record, Round, TopicView, Versioned, Write,
+    Mode, Phase, ProducerEffect, ProducerParticipant, Record, Round, Safeguard, TopicView, Versioned, Write,
     registration::RegistrationData, without,
 };
 
@@ -178,7 +178,7 @@ impl Scenario {
         if state.budgets.losses > 0 {
             may(Does::LosesSession);
         }
-        if state.budgets.leaves > 0 && (is_idle || without(Fix::LeavingLast)) && !producer.java {
+        if state.budgets.leaves > 0 && (is_idle || without(Safeguard::LeavingLast)) && !producer.java {
             may(Does::Leaves);
         }
     }
@@ -320,7 +320,7 @@ impl Scenario {
 
     /// The record first, then the node, adopted together; or without that rule each adopted as it is read.
     fn read_half(&self, state: &mut State, who: usize) {
-        if without(Fix::ReadingOrder) {
+        if without(Safeguard::ReadingOrder) {
             return self.read_apart(state, who);
         }
         match state.producers[who].half_read.take() {

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::migration::{
     BrokerAction, BrokerQuery, Phase,
-    coordinator::{Overrides, Stopped},
+    coordinator::{Overrides, StoppedMigration},
 };
 
 /// A set of kinds of request: the low byte for cluster A, the high byte for B.
@@ -126,7 +126,7 @@ impl State {
     }
 
     /// A coordinator stops with producers released and a remedy that needs no new right, unless it may open neither cluster.
-    pub(super) fn judge_stop(&mut self, stopped: &Stopped) {
+    pub(super) fn judge_stop(&mut self, stopped: &StoppedMigration) {
         let Some(record) = self.running() else { return };
         let both = on(A, OPEN) | on(B, OPEN);
         let is_powerless = record.value.was_closed && self.outage.failing & both == both;

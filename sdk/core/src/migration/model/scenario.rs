@@ -3,22 +3,20 @@
 use stateright::{Model, Property};
 
 use super::{
-    chiefs,
+    coordinators,
     copy::{CopyScenario, Transactions},
-    graph::Recorder,
     java::SwitchBack,
-    members,
-    members::Member,
+    liveness::Recorder,
+    members::{self, Member},
     nodes::{GROUP, TOPIC},
-    producers,
-    producers::Producer,
+    producers::{self, Producer},
     refusals::{Outage, Requests},
     shared::Shared,
     state::{A, B, Broker, Budgets, GAP, State, cluster, topic_name},
 };
 use crate::{
     metadata::{Format, GroupMeta, TopicMeta},
-    migration::{Fix, Mode, Phase, take_away},
+    migration::{Mode, Phase, Safeguard, take_away},
 };
 
 /// A set of producers or members, by number.
@@ -87,7 +85,7 @@ pub(super) struct Scenario {
     pub(super) smallest_batches: bool,
     /// The registry is `ZooKeeper` 3.4.
     pub(super) uses_placeholders: bool,
-    pub(super) without: Option<Fix>,
+    pub(super) without: Option<Safeguard>,
     /// Only this counts as wrong, by how it begins.
     pub(super) expects: Option<&'static str>,
     pub(super) recorder: Option<Recorder>,
@@ -150,7 +148,7 @@ impl Default for Scenario {
 pub(super) enum Action {
     Producer(usize, producers::Does),
     Member(usize, members::Does),
-    Chief(usize, chiefs::Does),
+    Chief(usize, coordinators::Does),
     /// A send of unknown outcome arrives after all, or does not.
     GhostArrives(usize),
     GhostVanishes(usize),
@@ -182,7 +180,7 @@ impl Action {
                 matches!(does, Crashes | LosesSession | Stops)
             }
             Self::Chief(_, does) => {
-                use chiefs::Does::{Begins, BeginsToAbort, Dies, GrantsRights};
+                use coordinators::Does::{Begins, BeginsToAbort, Dies, GrantsRights};
                 matches!(does, Begins | BeginsToAbort | Dies | GrantsRights)
             }
             Self::GhostArrives(_)
@@ -252,7 +250,7 @@ impl Scenario {
             members: (0..self.members)
                 .map(|who| Shared::new(Member::new(is_in(self.java_members, who))))
                 .collect(),
-            chiefs: vec![Shared::new(chiefs::Chief::default()); self.chiefs],
+            chiefs: vec![Shared::new(coordinators::CoordinatorActor::default()); self.chiefs],
             acked: 0,
             handled: 0,
             unknown: 0,
@@ -304,7 +302,7 @@ impl Scenario {
     /// Without faults, and before anybody sends, by the first coordinator alone.
     fn lead_on(&self, mut state: State) -> State {
         if self.begins_in != Phase::Idle {
-            self.chief_does(&mut state, 0, &chiefs::Does::Begins);
+            self.chief_does(&mut state, 0, &coordinators::Does::Begins);
         }
         while self.begins_in != Phase::Idle && !state.is_in(&self.begins_in) {
             let mut actions = Vec::new();

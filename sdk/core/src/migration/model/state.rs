@@ -3,7 +3,7 @@
 use std::{hash::Hash, sync::Arc};
 
 use super::{
-    chiefs::Chief,
+    coordinators::CoordinatorActor,
     members::Member,
     nodes::{GROUP, Node, TOPIC, node_of},
     producers::Producer,
@@ -62,7 +62,7 @@ pub(super) struct State {
     pub(super) brokers: [Shared<Broker>; 2],
     pub(super) producers: Vec<Shared<Producer>>,
     pub(super) members: Vec<Shared<Member>>,
-    pub(super) chiefs: Vec<Shared<Chief>>,
+    pub(super) chiefs: Vec<Shared<CoordinatorActor>>,
     /// By message: acknowledged to its sender; handled; of unknown outcome.
     pub(super) acked: u8,
     pub(super) handled: u8,
@@ -167,7 +167,7 @@ impl State {
     /// The operator begins again with what he knows now.
     pub(super) fn source_dies(&mut self) {
         self.down = true;
-        *self.chiefs[0] = Chief::default();
+        *self.chiefs[0] = CoordinatorActor::default();
     }
 
     /// A console of another kind moves the topic and its group.

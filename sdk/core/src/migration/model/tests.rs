@@ -1,12 +1,12 @@
 use stateright::{Checker, HasDiscoveries, Model};
 
 use super::{
-    graph::Recorder,
+    liveness::Recorder,
     refusals::{ALL, CLOSE, CONFIGS, ENDS, OPEN, Requests, each_request, on},
     scenario::{Action, Scenario},
     state::{A, B, Budgets, State},
 };
-use crate::migration::{FenceKind, Fix, Mode, Phase};
+use crate::migration::{FenceKind, Mode, Phase, Safeguard};
 
 /// Tells a story in every order of events. Panics with the shortest one that goes wrong, or cannot end well.
 pub(super) fn holds(name: &str, scenario: Scenario) {
@@ -39,7 +39,7 @@ fn told(path: stateright::Path<State, Action>) -> String {
 }
 
 /// Takes a part of the protocol away, and expects that then this goes wrong.
-pub(super) fn fails(name: &str, (fix, expected): (Fix, &'static str), scenario: Scenario) {
+pub(super) fn fails(name: &str, (fix, expected): (Safeguard, &'static str), scenario: Scenario) {
     let scenario = Scenario { without: Some(fix), expects: Some(expected), ..scenario };
     let checker = scenario.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     println!("{name}: {} states, depth {}", checker.unique_state_count(), checker.max_depth());
@@ -90,7 +90,7 @@ macro_rules! mutations {
         #[test]
         $(#[$attribute])*
         fn $name() {
-            fails(stringify!($name), (Fix::$fix, $expected), $scenario);
+            fails(stringify!($name), (Safeguard::$fix, $expected), $scenario);
         }
     )*};
 }
@@ -188,13 +188,13 @@ mutations! {
 
 #[test]
 fn refusals_are_a_dead_end_unless_the_coordinator_stops() {
-    let scenario = Scenario { without: Some(Fix::StopOnRefusal), ..strict_refusing(CLOSE) };
+    let scenario = Scenario { without: Some(Safeguard::StopOnRefusal), ..strict_refusing(CLOSE) };
     assert!(tell("a refused close", scenario, false).is_some());
 }
 
 #[test]
 fn timeouts_are_a_dead_end_unless_cut_has_a_limit() {
-    let scenario = Scenario { times_out: true, without: Some(Fix::CutTimeout), ..strict_refusing(ALL) };
+    let scenario = Scenario { times_out: true, without: Some(Safeguard::CutTimeout), ..strict_refusing(ALL) };
     assert!(tell("a silent source", scenario, false).is_some());
 }
 
@@ -322,7 +322,7 @@ mutations! {
 
 #[test]
 fn a_group_of_java_members_is_stuck_unless_the_coordinator_moves_it() {
-    let scenario = Scenario { java_members: 1, without: Some(Fix::CoordinatorMoves), ..one() };
+    let scenario = Scenario { java_members: 1, without: Some(Safeguard::CoordinatorMoves), ..one() };
     assert!(tell("a group of Java members", scenario, false).is_some());
 }
 
@@ -333,7 +333,7 @@ fn a_group_of_java_members_is_stuck_unless_the_coordinator_moves_it() {
 fn the_record_check_in_a_groups_move_is_not_shown_to_be_needed() {
     holds(
         "group move",
-        Scenario { budgets: budgets(2), without: Some(Fix::CheckedGroupMove), ..no_producer() },
+        Scenario { budgets: budgets(2), without: Some(Safeguard::CheckedGroupMove), ..no_producer() },
     );
 }
 
@@ -366,7 +366,7 @@ mod history_copy {
 
     #[test]
     fn timeouts_are_a_dead_end_unless_the_final_copy_has_a_limit() {
-        let scenario = Scenario { without: Some(Fix::FinalCopyTimeout), ..silent_source() };
+        let scenario = Scenario { without: Some(Safeguard::FinalCopyTimeout), ..silent_source() };
         assert!(tell("a silent source during a copy", scenario, false).is_some());
     }
 

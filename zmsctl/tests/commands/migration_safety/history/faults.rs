@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use zms_integration_tests::{services::require_services, wait::await_that};
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{MigrationOptions, Migrator, Settings},
+    migration::{CoordinatorConfig, MigrationOptions, Migrator},
     registry::{ZooKeeper, ZooKeeperOptions},
     spi::Registry,
 };
@@ -23,7 +23,12 @@ impl Fixture {
         block_on(async {
             let registry = ZooKeeper::connect(ZooKeeperOptions::new(&self.operator.registry)).await.unwrap();
             let second = Duration::from_secs(1);
-            let settings = Settings { rest: second, lag: second, linger: second, ..Settings::default() };
+            let settings = CoordinatorConfig {
+                rest: second,
+                lag: second,
+                linger: second,
+                ..CoordinatorConfig::default()
+            };
             let run = Migrator::with(Arc::new(registry), settings)
                 .start(&TopicName::new(&self.topic).unwrap(), options);
             tokio::time::timeout(super::LIMIT, run.end())

@@ -8,9 +8,9 @@ use std::{num::NonZeroU64, time::Duration};
 pub(super) use self::memory::CopyMemory;
 use self::memory::{Copier, distance};
 use super::{
-    Blocker, BrokerQuery, Coordinator, Fix, ObservedState, Step,
+    Blocker, BrokerQuery, Coordinator, ObservedState, Safeguard, Step,
+    context::{Decision, StepContext, wait},
     memory::Memory,
-    scene::{Decision, Scene, wait},
     without,
 };
 use crate::migration::{
@@ -87,7 +87,7 @@ impl ObservedState {
     }
 }
 
-impl Scene<'_> {
+impl StepContext<'_> {
     /// Returns a step of the copy that replaces the phase's own.
     pub(super) fn copy_step(&self, memory: &mut Memory) -> Decision<Option<Step>> {
         (memory.copy.order, memory.copy.claiming) = (None, None);
@@ -125,7 +125,7 @@ impl Scene<'_> {
         }
         let offsets = self.own_copier(memory)?;
         let until = self.with_drain_to(ends)?.drain_to;
-        if distance(&offsets.source, &until) > 0 && !without(Fix::CopyRemainder) {
+        if distance(&offsets.source, &until) > 0 && !without(Safeguard::CopyRemainder) {
             self.require_no_open_transaction()?;
             memory.copy.order_copy(until, true);
             return Err(wait(self.copy_progress(&offsets.source)?));
@@ -252,7 +252,7 @@ impl Scene<'_> {
     }
 
     fn owns_copy(copy: HistoryCopy, memory: &Memory) -> bool {
-        memory.copy.epoch == Some(copy.epoch) || without(Fix::CopyEpoch)
+        memory.copy.epoch == Some(copy.epoch) || without(Safeguard::CopyEpoch)
     }
 
     /// A new coordinator takes over at once. One that was superseded does so only when the copy has stalled.

@@ -1,20 +1,16 @@
 //! Start offsets of a migration that copies history: the target's log end offsets at the cutover.
 
 use super::{
-    super::{
-        Blocker, Fix, Step,
-        memory::Memory,
-        scene::{Decision, Scene, wait},
-        without,
-    },
+    super::{Blocker, Safeguard, Step, memory::Memory, without},
     memory::Copier,
 };
+use crate::migration::coordinator::context::{Decision, StepContext, wait};
 use crate::migration::{CopyOrder, CutoverOffsets, GroupRecord, HistoryCopy, Mode, Record, WriteOp};
 
-impl Scene<'_> {
+impl StepContext<'_> {
     /// Returns the writes of `marks` and, after a history copy, of the start offsets.
     pub(in super::super) fn put_cutover_offsets(&self, mut marks: CutoverOffsets) -> Decision<Vec<WriteOp>> {
-        if self.move_().is_copying() && !without(Fix::StartAfterCopy) {
+        if self.move_().is_copying() && !without(Safeguard::StartAfterCopy) {
             marks.base_start = self.world.ends(self.to)?.iter().map(|ends| ends.high).collect();
         }
         let mut writes = vec![self.put_marks(&marks)];

@@ -3,7 +3,7 @@
 use tokio::{sync::watch, task::JoinHandle};
 use zms_core::metadata::name::TopicName;
 
-use super::{MigrationError, Migrator, Preflight, Progress, Report, driver::Driver};
+use super::{MigrationError, MigrationProgress, MigrationReport, Migrator, Preflight, driver::Driver};
 
 /// A run of a move: it goes on by itself, on the runtime that it was begun on.
 ///
@@ -11,21 +11,21 @@ use super::{MigrationError, Migrator, Preflight, Progress, Report, driver::Drive
 /// themselves. Resume it soon all the same, as the move costs its clients a second connection.
 #[derive(Debug)]
 #[must_use = "the run ends when it is dropped"]
-pub struct Run {
+pub struct MigrationHandle {
     moves: Migrator,
     topic: TopicName,
-    progress: watch::Receiver<Progress>,
+    progress: watch::Receiver<MigrationProgress>,
     preflight: Option<watch::Receiver<Option<Preflight>>>,
-    task: JoinHandle<Result<Report, MigrationError>>,
+    task: JoinHandle<Result<MigrationReport, MigrationError>>,
 }
 
-impl Run {
+impl MigrationHandle {
     pub(super) fn begin(
         moves: &Migrator,
         topic: &TopicName,
-        driver: impl FnOnce(watch::Sender<Progress>) -> Driver,
+        driver: impl FnOnce(watch::Sender<MigrationProgress>) -> Driver,
     ) -> Self {
-        let (told, progress) = watch::channel(Progress::of(topic, None));
+        let (told, progress) = watch::channel(MigrationProgress::of(topic, None));
         let task = tokio::spawn(driver(told).run_verified(moves.clone()));
         Self { moves: moves.clone(), topic: topic.clone(), progress, preflight: None, task }
     }
@@ -46,13 +46,13 @@ impl Run {
     }
 
     /// How far it is.
-    pub fn progress(&self) -> Progress {
+    pub fn progress(&self) -> MigrationProgress {
         self.progress.borrow().clone()
     }
 
     /// Waits until something is different from the last call, and answers how far it is then; `None` once the run has
     /// ended. Passes over what was true in between. Cancel safe.
-    pub async fn changed(&mut self) -> Option<Progress> {
+    pub async fn changed(&mut self) -> Option<MigrationProgress> {
         self.progress.changed().await.ok()?;
         Some(self.progress.borrow_and_update().clone())
     }
@@ -61,7 +61,7 @@ impl Run {
     ///
     /// # Errors
     /// [`MigrationError`]: why the move was not begun, or not seen through. With [`MigrationError::Unverified`] the topic has migrated.
-    pub async fn end(mut self) -> Result<Report, MigrationError> {
+    pub async fn end(mut self) -> Result<MigrationReport, MigrationError> {
         let ended = (&mut self.task).await;
         ended.unwrap_or_else(|error| Err(MigrationError::BrokeOff(error.to_string())))
     }
@@ -71,16 +71,16 @@ impl Run {
     ///
     /// # Errors
     /// [`MigrationError::Registry`], [`MigrationError::Unreadable`].
-    pub async fn stop(mut self) -> Result<Progress, MigrationError> {
+    pub async fn stop(mut self) -> Result<MigrationProgress, MigrationError> {
         self.task.abort();
         // What it wrote last may be under way until it has ended, and stands before what is read after that.
         let _ended = (&mut self.task).await;
         let record = self.moves.record(&self.topic).await?;
-        Ok(Progress::of(&self.topic, record.as_ref().map(|record| &record.value)))
+        Ok(MigrationProgress::of(&self.topic, record.as_ref().map(|record| &record.value)))
     }
 }
 
-impl Drop for Run {
+impl Drop for MigrationHandle {
     fn drop(&mut self) {
         self.task.abort();
     }

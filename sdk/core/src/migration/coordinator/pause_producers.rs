@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use super::{
     Blocker, BrokerQuery, Step,
+    context::{Decision, StepContext, wait},
     memory::{Memory, Reading},
-    scene::{Decision, Scene, wait},
 };
 use crate::migration::{AckPhase, CutoverOffsets, Mode, Phase, Record, Risk, registration::RegistrationData};
 
-impl Scene<'_> {
+impl StepContext<'_> {
     pub(super) fn fence(&self, memory: &mut Memory) -> Decision {
         let since = memory.fence_since(&self.round(), self.now.monotonic);
         let limit = Duration::from_millis(self.move_().hold_limit_ms());
@@ -85,7 +85,7 @@ impl Scene<'_> {
 
     fn has_acknowledged(&self, data: &RegistrationData, phase: AckPhase) -> bool {
         let Some(ack) = &data.ack else { return false };
-        if super::without(super::Fix::AckOfRound) {
+        if super::without(super::Safeguard::AckOfRound) {
             return ack.phase == phase && ack.round.id == self.move_().id;
         }
         ack.is_of(self.move_(), phase)
@@ -166,7 +166,7 @@ impl Scene<'_> {
         let acked = self.world.parties().filter(|(_, data)| {
             let ack = data.ack.as_ref();
             ack.is_some_and(|ack| ack.round.id == self.move_().id)
-                && !super::without(super::Fix::AckedOffsets)
+                && !super::without(super::Safeguard::AckedOffsets)
         });
         for (_, data) in acked {
             for (mark, acked) in drain_to.iter_mut().zip(&data.max_acked) {

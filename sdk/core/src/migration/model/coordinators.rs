@@ -15,16 +15,17 @@ use super::{
 use crate::{
     consumer::commit_metadata::StartTag,
     migration::{
-        Access, Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, Coordinator, Fix, Found,
-        Members, MigrationRequest, Now, ObservedState, PartitionEnds, Phase, Refusal, SafetyOverrides,
-        Settings, Step, Task, TopicFacts, Versioned, Write, Writes, Written,
+        Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, Coordinator, CoordinatorConfig,
+        GroupMembers, MigrationRequest, NodeState, Now, ObservedState, PartitionEnds, Phase, Refusal,
+        Safeguard, SafetyOverrides, Step, Task, TopicAccess, TopicFacts, Versioned, Write, WriteState,
+        Written,
         coordinator::{Overrides, Remedy},
         without,
     },
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
-pub(super) struct Chief {
+pub(super) struct CoordinatorActor {
     machine: Option<Coordinator>,
     stage: Stage,
 }
@@ -112,8 +113,10 @@ impl Scenario {
             Does::Resumes => state.chiefs[who].machine = Some(self.coordinator(Task::Resume, state)),
             Does::BeginsToAbort => {
                 state.budgets.aborts -= 1;
-                *state.chiefs[who] =
-                    Chief { machine: Some(self.coordinator(Task::Abort, state)), stage: Stage::Rests };
+                *state.chiefs[who] = CoordinatorActor {
+                    machine: Some(self.coordinator(Task::Abort, state)),
+                    stage: Stage::Rests,
+                };
             }
             Does::Reads => self.decide(state, who, state.world()),
             Does::Looks => {
@@ -157,7 +160,7 @@ impl Scenario {
             Does::RunsRemedy | Does::GrantsRights => self.run_remedy(state, who, does),
             Does::Dies => {
                 state.budgets.crashes -= 1;
-                *state.chiefs[who] = Chief::default();
+                *state.chiefs[who] = CoordinatorActor::default();
             }
         }
     }
@@ -216,8 +219,14 @@ impl Scenario {
         let zero = Duration::ZERO;
         let lag = if self.acks_one { Duration::from_secs(1) } else { zero };
         let lag = if self.confirms_replication { super::java::REPLICA_LAG } else { lag };
-        let settings =
-            Settings { name: String::new(), quiet: zero, lag, linger: zero, rest: zero, back_off: zero };
+        let settings = CoordinatorConfig {
+            name: String::new(),
+            quiet: zero,
+            lag,
+            linger: zero,
+            rest: zero,
+            back_off: zero,
+        };
         let permits = SafetyOverrides {
             accept_stragglers: self.accepts_stragglers,
             source_is_dead: state.down,
@@ -269,7 +278,7 @@ impl Scenario {
                 let mut skip = retry.clone();
                 skip.permits.skip = vec![group_name()];
                 let remedies = (Remedy::Resume(retry), Some(Remedy::Resume(skip)));
-                **chief = Chief::default();
+                **chief = CoordinatorActor::default();
                 chief.stage = Stage::Stopped(Box::new(remedies));
             }
             Step::Wait(_) => {
@@ -282,9 +291,9 @@ impl Scenario {
                     state.outage.clock += Duration::from_secs(10);
                 }
             }
-            Step::Done(_) => **chief = Chief::default(),
+            Step::Done(_) => **chief = CoordinatorActor::default(),
             Step::Refused(obstacles) => {
-                **chief = Chief::default();
+                **chief = CoordinatorActor::default();
                 if let [Blocker::Stopped(stopped)] = &obstacles[..]
                     && let Some(retry) = stopped.retry.clone()
                 {
@@ -312,7 +321,7 @@ impl Scenario {
     fn commit_as_chief(&self, state: &mut State, write: &Write) -> Written {
         let _ = self;
         let written = state.commit(write);
-        if without(Fix::KeptRecord) && state.record().is_some() && state.running().is_none() {
+        if without(Safeguard::KeptRecord) && state.record().is_some() && state.running().is_none() {
             state.nodes[RECORD] = None;
             for node in [MARKS, PART, HISTORY] {
                 state.nodes[node] = None;
@@ -333,18 +342,18 @@ impl Scenario {
                 partitions: broker.logs.len(),
                 ..TopicFacts::default()
             })),
-            BrokerQuery::Access { .. } => BrokerResponse::Access(Access::Unchecked),
+            BrokerQuery::Access { .. } => BrokerResponse::Access(TopicAccess::Unchecked),
             BrokerQuery::Ends { .. } => {
                 let ends = |high: i64| PartitionEnds { start: 0, high, stable: high };
                 BrokerResponse::Ends(broker.ends().into_iter().map(ends).collect())
             }
             BrokerQuery::Writes { .. } if state.outage.half_closed == Some(at) => {
-                BrokerResponse::Writes(Writes::Changing)
+                BrokerResponse::Writes(WriteState::Changing)
             }
             BrokerQuery::Writes { .. } => BrokerResponse::Writes(if broker.closed {
-                Writes::Closed
+                WriteState::Closed
             } else {
-                Writes::Open { previous: None }
+                WriteState::Open { previous: None }
             }),
             BrokerQuery::Committed { .. } => {
                 let commit = |(offset, tag): (i64, Option<StartTag>)| Commit { offset, tag };
@@ -356,7 +365,7 @@ impl Scenario {
                 let members = state.members.iter().filter(|member| member.joined[at].is_some());
                 let java = members.clone().filter(|member| member.java);
                 let names = java.map(|_| "g--10.0.0.1--1 at /10.0.0.1".to_owned()).collect();
-                BrokerResponse::Members(Members { count: members.count(), names })
+                BrokerResponse::Members(GroupMembers { count: members.count(), names })
             }
             BrokerQuery::Remainder { partition, from, to, .. } => {
                 BrokerResponse::Remainder(broker.remains(*partition, *from, *to))
@@ -431,10 +440,13 @@ impl State {
     }
 }
 
-fn found<T: Clone>(node: Option<&Shared<Node>>, content: Option<std::sync::Arc<Versioned<T>>>) -> Found<T> {
+fn found<T: Clone>(
+    node: Option<&Shared<Node>>,
+    content: Option<std::sync::Arc<Versioned<T>>>,
+) -> NodeState<T> {
     match (node, content) {
-        (Some(_), Some(content)) => Found::There(content.as_ref().clone()),
-        (Some(node), None) => Found::Empty(node.version),
-        (None, _) => Found::Missing,
+        (Some(_), Some(content)) => NodeState::There(content.as_ref().clone()),
+        (Some(node), None) => NodeState::Empty(node.version),
+        (None, _) => NodeState::Missing,
     }
 }

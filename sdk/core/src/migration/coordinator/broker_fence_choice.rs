@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::{
     Blocker, BrokerQuery, Coordinator, Step,
     begin::Beginning,
+    context::{Decision, StepContext, wait},
     memory::Memory,
-    scene::{Decision, Scene, wait},
 };
 use crate::{
     metadata::{ChangeId, name::ClusterName},
@@ -160,7 +160,7 @@ impl Beginning<'_> {
     }
 }
 
-impl Scene<'_> {
+impl StepContext<'_> {
     /// Returns the fence chosen for `cluster`, or `None` if the engine offers no choice.
     ///
     /// A forced migration, one started by version 0.1.0 and an aborted way back choose only now. After `prepare` they can no

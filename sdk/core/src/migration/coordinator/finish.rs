@@ -2,18 +2,19 @@
 
 use super::{
     Blocker, Step,
+    context::{Decision, StepContext, put, wait},
     drain::Mover,
     memory::Memory,
-    scene::{Decision, Scene, put, wait},
 };
 use crate::{
     metadata::{name::ClusterName, path},
     migration::{
-        AckPhase, GroupState, History, Past, PastCutoverOffsets, PastOutcome, Phase, Record, WriteOp,
+        AckPhase, FinishedMigration, GroupState, History, PastCutoverOffsets, PastOutcome, Phase, Record,
+        WriteOp,
     },
 };
 
-impl Scene<'_> {
+impl StepContext<'_> {
     pub(super) fn closing(&self, memory: &mut Memory) -> Decision {
         let seen = memory.in_closing(&self.move_().id, self.now.monotonic);
         let (Some(tail), Some(kept)) = (self.move_().tail.as_ref(), self.move_().kept()) else {
@@ -26,7 +27,7 @@ impl Scene<'_> {
             {
                 return Ok(step);
             }
-            if !super::without(super::Fix::Closing)
+            if !super::without(super::Safeguard::Closing)
                 && let Some(step) = self.final_end(tail, memory)?
             {
                 return Ok(step);
@@ -151,7 +152,7 @@ impl Scene<'_> {
         let mut record = self.in_phase(Phase::Idle);
         record.tail = None;
         record.past.retain(|past| past.id != record.id);
-        record.past.push(Past { id: record.id.clone(), outcome, ended_at_ms: self.now.unix_ms });
+        record.past.push(FinishedMigration { id: record.id.clone(), outcome, ended_at_ms: self.now.unix_ms });
         record.past.drain(..record.past.len().saturating_sub(Record::MAX_PAST));
         record
     }
@@ -159,7 +160,7 @@ impl Scene<'_> {
     /// The topic stays. If the target may have been opened, somebody may have written there: then it is closed and
     /// handled to its end first.
     pub(super) fn abort(&self) -> Decision {
-        if self.may_have_opened()? && !super::without(super::Fix::CloseAfterAbort) {
+        if self.may_have_opened()? && !super::without(super::Safeguard::CloseAfterAbort) {
             let mut record = self.in_phase(Phase::Closing);
             record.tail = Some(self.to.clone());
             return Ok(self.commit(self.purpose("abort, closing the target again"), record, Vec::new()));
@@ -176,7 +177,7 @@ impl Scene<'_> {
             return Ok(true);
         }
         match self.world.writes(self.to) {
-            Ok(writes) => Ok(*writes != super::Writes::Closed),
+            Ok(writes) => Ok(*writes != super::WriteState::Closed),
             Err(Step::Look(facts)) => Err(Step::Look(facts)),
             Err(_) => Ok(true),
         }

@@ -6,7 +6,7 @@
     not(all(test, not(loom))),
     expect(dead_code, reason = "some are taken away in the model's world, not here")
 )]
-pub(crate) enum Fix {
+pub(crate) enum Safeguard {
     /// The remainder of the history is copied before the cutover.
     CopyRemainder,
     /// Only the coordinator that wrote the copy's epoch copies and cuts over.
@@ -91,23 +91,23 @@ pub(crate) enum Fix {
 
 /// Whether this part is taken away: never, outside of tests.
 #[cfg(not(all(test, not(loom))))]
-pub(crate) const fn without(_fix: Fix) -> bool {
+pub(crate) const fn without(_fix: Safeguard) -> bool {
     false
 }
 
 #[cfg(all(test, not(loom)))]
 thread_local! {
-    static WITHOUT: std::cell::Cell<Option<Fix>> = const { std::cell::Cell::new(None) };
+    static WITHOUT: std::cell::Cell<Option<Safeguard>> = const { std::cell::Cell::new(None) };
 }
 
 /// Whether this part is taken away on this thread.
 #[cfg(all(test, not(loom)))]
-pub(crate) fn without(fix: Fix) -> bool {
+pub(crate) fn without(fix: Safeguard) -> bool {
     WITHOUT.get() == Some(fix)
 }
 
 /// Takes a part away on this thread, or none.
 #[cfg(all(test, not(loom)))]
-pub(crate) fn take_away(fix: Option<Fix>) {
+pub(crate) fn take_away(fix: Option<Safeguard>) {
     WITHOUT.set(fix);
 }

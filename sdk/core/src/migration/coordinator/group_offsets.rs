@@ -2,16 +2,16 @@
 
 use super::{
     Blocker, BrokerAction, BrokerQuery, Step,
+    context::{Decision, StepContext, is_broadcast, wait},
     drain::Mover,
     memory::Memory,
-    scene::{Decision, Scene, is_broadcast, wait},
 };
 use crate::{
     metadata::name::{ClusterName, GroupName},
     migration::{AckPhase, member::covers},
 };
 
-impl Scene<'_> {
+impl StepContext<'_> {
     /// Whether the group has handled the cluster up to these marks; else what it waits for, by partition.
     ///
     /// Members of this SDK commit the marks themselves, whatever gaps the log has. Nobody does for a group without them:

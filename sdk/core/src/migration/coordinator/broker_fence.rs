@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::{
-    Blocker, BrokerAction, FenceResponse, Fix, Step, Writes,
+    Blocker, BrokerAction, FenceResponse, Safeguard, Step, WriteState,
+    context::{Decision, StepContext, wait},
     memory::Memory,
-    scene::{Decision, Scene, wait},
     without,
 };
 use crate::{
@@ -16,19 +16,19 @@ use crate::{
 /// Covers the usual flush of a Java producer that has deleted its registration.
 const FLUSH_GRACE: Duration = Duration::from_millis(500);
 
-impl Scene<'_> {
+impl StepContext<'_> {
     /// Returns the next step towards closing `cluster`, or `None` once every leader enforces the fence. After the cutover
     /// it also returns `None` for a cluster that stays unfenced.
     pub(super) fn close(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
         let mut record = self.move_().clone();
         match self.world.writes(cluster)? {
-            Writes::Closed => return Ok(None),
+            WriteState::Closed => return Ok(None),
             // A coordinator may have stopped between the parts of a fence.
-            Writes::Changing if record.write_fence(cluster).is_some() => {}
-            Writes::Changing => {
+            WriteState::Changing if record.write_fence(cluster).is_some() => {}
+            WriteState::Changing => {
                 return Err(wait(Blocker::NotYet { cluster: cluster.clone(), wanted: "closed" }));
             }
-            Writes::Open { previous } => {
+            WriteState::Open { previous } => {
                 if let Some(fence) = self.chosen_fence(cluster, memory)?
                     && let Some(current) = memory.fence_inputs.current(cluster, fence.kind())?
                 {
@@ -58,11 +58,11 @@ impl Scene<'_> {
     /// Returns the next step towards reopening the target, or `None` once every leader accepts writes.
     pub(super) fn reopen_target(&self, memory: &mut Memory) -> Decision<Option<Step>> {
         match self.world.writes(self.to)? {
-            Writes::Open { .. } => Ok(None),
-            Writes::Changing if self.move_().write_fence(self.to).is_none() => {
+            WriteState::Open { .. } => Ok(None),
+            WriteState::Changing if self.move_().write_fence(self.to).is_none() => {
                 Err(wait(Blocker::NotYet { cluster: self.to.clone(), wanted: "open" }))
             }
-            Writes::Closed | Writes::Changing => Ok(Some(self.open_target(memory))),
+            WriteState::Closed | WriteState::Changing => Ok(Some(self.open_target(memory))),
         }
     }
 
@@ -90,7 +90,7 @@ impl Scene<'_> {
         let record = self.move_();
         let applies = cluster == self.from && record.mode != Mode::Strict && record.phase != Phase::Cut;
         let have_left = self.marks().is_some_and(|marks| !marks.final_to.is_empty());
-        if !applies || have_left || without(Fix::JavaProducersLeave) {
+        if !applies || have_left || without(Safeguard::JavaProducersLeave) {
             return Ok(());
         }
         let plan = record.fence_plan().unwrap_or_default();

@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use super::{BrokerQuery, Right};
+use super::{AclGrant, BrokerQuery};
 use crate::{
     metadata::name::{ClusterName, GroupName},
     migration::Check,
@@ -158,7 +158,7 @@ pub enum Blocker {
 
     /// A request that the migration needs was refused permanently.
     #[error("{0}")]
-    Stopped(Box<super::Stopped>),
+    Stopped(Box<super::StoppedMigration>),
 
     /// The migration was aborted, but the source neither reported its state nor acknowledged a request to reopen it.
     #[error(
@@ -513,7 +513,7 @@ pub enum Warning {
     /// Somebody may read or write the topic on the source, by its ACLs, and not on the target.
     AccessLost {
         /// What he may there.
-        right: Right,
+        right: AclGrant,
     },
     /// The target checks who uses the topic, and the source does not.
     AccessChecked {

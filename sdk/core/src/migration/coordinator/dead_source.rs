@@ -2,13 +2,13 @@
 
 use super::{
     Step,
+    context::{Decision, StepContext},
     drain::Mover,
     memory::Memory,
-    scene::{Decision, Scene},
 };
 use crate::migration::{GroupRecord, GroupState, Mode, Phase, Record, WriteOp};
 
-impl Scene<'_> {
+impl StepContext<'_> {
     /// Whether the source counts as dead: by the move's own mode, or because an operator says so.
     pub(super) fn is_forced(&self) -> bool {
         self.move_().mode == Mode::Forced || self.permits.source_is_dead
@@ -92,7 +92,7 @@ impl Scene<'_> {
 
     /// Without this the move ends at once, and what the source holds is forgotten.
     pub(super) fn forget_the_source(&self) -> Option<Step> {
-        let forgets = super::without(super::Fix::ForcedTail)
+        let forgets = super::without(super::Safeguard::ForcedTail)
             && self.move_().mode == Mode::Forced
             && self.move_().phase == Phase::Closing;
         forgets.then(|| self.end(crate::migration::PastOutcome::Moved).unwrap_or_else(|early| early))

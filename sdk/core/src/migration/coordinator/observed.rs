@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Access;
+use super::TopicAccess;
 use crate::{
     consumer::commit_metadata::StartTag,
     metadata::{
@@ -14,7 +14,7 @@ use crate::{
 
 /// What stands at a path.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub enum Found<T> {
+pub enum NodeState<T> {
     /// No node.
     #[default]
     Missing,
@@ -24,7 +24,7 @@ pub enum Found<T> {
     There(Versioned<T>),
 }
 
-impl<T> Found<T> {
+impl<T> NodeState<T> {
     /// The content with its version.
     pub fn content(&self) -> Option<&Versioned<T>> {
         match self {
@@ -52,13 +52,13 @@ impl<T> Found<T> {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ObservedState {
     /// The topic's record.
-    pub record: Found<Record>,
+    pub record: NodeState<Record>,
     /// `R/offsets`.
-    pub marks: Found<CutoverOffsets>,
+    pub marks: NodeState<CutoverOffsets>,
     /// `R/history`.
-    pub history: Found<History>,
+    pub history: NodeState<History>,
     /// `R/g-<group>` of all groups that have one.
-    pub parts: BTreeMap<GroupName, Found<GroupRecord>>,
+    pub parts: BTreeMap<GroupName, NodeState<GroupRecord>>,
     /// The topic's node.
     pub topic: Option<Versioned<TopicMeta>>,
     /// The nodes of all groups bound to the topic.
@@ -163,15 +163,15 @@ pub enum BrokerResponse {
     /// To [`BrokerQuery::Topic`]; `None`: it does not exist.
     Topic(Option<TopicFacts>),
     /// To [`BrokerQuery::Access`].
-    Access(Access),
+    Access(TopicAccess),
     /// To [`BrokerQuery::Ends`], for each partition.
     Ends(Vec<PartitionEnds>),
     /// To [`BrokerQuery::Writes`].
-    Writes(Writes),
+    Writes(WriteState),
     /// To [`BrokerQuery::Committed`], for each partition.
     Committed(Vec<Option<Commit>>),
     /// To [`BrokerQuery::Members`].
-    Members(Members),
+    Members(GroupMembers),
     /// To [`BrokerQuery::Remainder`]: whether there is a message.
     Remainder(bool),
     /// Nobody answered, or not everybody who had to, or with an error. In words, for people.
@@ -203,7 +203,7 @@ pub struct PartitionEnds {
 
 /// Whether a topic can be written to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum Writes {
+pub enum WriteState {
     /// Yes.
     Open {
         /// The topic's own `max.message.bytes`; `None`: not set for the topic.
@@ -226,7 +226,7 @@ pub struct Commit {
 
 /// A group's live members on a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub struct Members {
+pub struct GroupMembers {
     /// Their number. A member with a static id that died counts until its session there has ended.
     pub count: usize,
     /// Their names, as `<client.id> at <host>`. The coordinator recognises unregistered Java consumers by the client id.

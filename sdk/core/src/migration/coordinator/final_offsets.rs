@@ -1,9 +1,9 @@
 //! Determines the final end offsets of the cluster that a migration leaves behind.
 
 use super::{
-    Blocker, BrokerQuery, Fix, Step, Writes,
+    Blocker, BrokerQuery, Safeguard, Step, WriteState,
+    context::{Decision, StepContext, wait},
     memory::{FINAL_END, Memory, Reading},
-    scene::{Decision, Scene, wait},
     without,
 };
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
     migration::{CutoverOffsets, FenceKind},
 };
 
-impl Scene<'_> {
+impl StepContext<'_> {
     /// Returns the next step towards the final end offsets of `cluster`, or `None` once they are stored.
     ///
     /// An unfenced cluster accepts later records, as an ACL fence does from super users. The offsets are then stored again.
@@ -38,7 +38,7 @@ impl Scene<'_> {
         let stored = self.marks().map(|marks| &marks.final_to).filter(|ends| !ends.is_empty());
         if let Some(stored) = stored.filter(|_| *is_closed || kind == Some(FenceKind::Unfenced))
             && (kind.is_none()
-                || without(Fix::FinalEndReadAgain)
+                || without(Safeguard::FinalEndReadAgain)
                 || !self.has_records_after(cluster, stored)?)
         {
             return Ok(None);
@@ -46,7 +46,7 @@ impl Scene<'_> {
         let purpose = format!("{FINAL_END} {cluster}, {}", self.move_().id);
         let ends = self.ends_without_markers(cluster, memory.ends_of(&purpose))?;
         // A record acknowledged with `acks=1` becomes visible only when the followers have it or have fallen out of sync.
-        if !without(Fix::StillFinalEnd) {
+        if !without(Safeguard::StillFinalEnd) {
             let young = |left| Err(wait(Blocker::EndsYoung { cluster: cluster.clone(), left }));
             match memory.ends_read(purpose, &ends, (self.now.monotonic, self.settings.lag)) {
                 Reading::Still => {}
@@ -57,7 +57,7 @@ impl Scene<'_> {
                 Reading::Moved { .. } => return young(self.settings.lag),
             }
         }
-        *is_closed = *self.world.writes(cluster)? == Writes::Closed;
+        *is_closed = *self.world.writes(cluster)? == WriteState::Closed;
         let marks = CutoverOffsets {
             id: record.id.clone(),
             final_to: ends,

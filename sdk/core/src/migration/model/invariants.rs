@@ -2,7 +2,7 @@
 
 use super::state::{A, B, State, index};
 use crate::migration::{
-    AckPhase, FenceKind, Fix, GroupState, Mode, PastOutcome, Phase, Record, Write, WriteOp, without,
+    AckPhase, FenceKind, GroupState, Mode, PastOutcome, Phase, Record, Safeguard, Write, WriteOp, without,
 };
 
 /// The steps between phases that there are, besides staying in one.
@@ -29,7 +29,7 @@ impl State {
         let record_path = crate::metadata::path::migration(&super::state::topic_name());
         let states_record = write.ops.iter().any(|op| op.path() == record_path);
         let moves = before.topic_on() != self.topic_on() || before.group_on() != self.group_on();
-        if moves && !states_record && !without(Fix::CheckedGroupMove) {
+        if moves && !states_record && !without(Safeguard::CheckedGroupMove) {
             self.blame("a node changed its cluster without the record being held to what was read");
         }
         self.judge_record(before, write);

@@ -3,8 +3,9 @@
 use std::borrow::Borrow;
 
 use super::{
-    Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, Found, Members, Now, ObservedState,
-    PartitionEnds, SafetyOverrides, Settings, Step, TopicFacts, Writes, memory::Memory,
+    Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, CoordinatorConfig, GroupMembers,
+    NodeState, Now, ObservedState, PartitionEnds, SafetyOverrides, Step, TopicFacts, WriteState,
+    memory::Memory,
 };
 use crate::{
     metadata::{
@@ -23,10 +24,10 @@ pub(super) type Decision<T = Step> = Result<T, Step>;
 
 /// A running move at one moment: what was read, and who looks at it.
 #[derive(Clone, Copy)]
-pub(super) struct Scene<'a> {
+pub(super) struct StepContext<'a> {
     pub(super) copy: super::copy::CopySettings,
     pub(super) topic: &'a TopicName,
-    pub(super) settings: &'a Settings,
+    pub(super) settings: &'a CoordinatorConfig,
     pub(super) permits: &'a SafetyOverrides,
     pub(super) time_offsets: &'a super::unread::TimeOffsets,
     pub(super) without_offsets: &'a [GroupName],
@@ -78,7 +79,7 @@ impl ObservedState {
         }
     }
 
-    pub(super) fn writes(&self, cluster: &ClusterName) -> Decision<&Writes> {
+    pub(super) fn writes(&self, cluster: &ClusterName) -> Decision<&WriteState> {
         let fact = BrokerQuery::Writes { cluster: cluster.clone() };
         match self.answer(fact.clone())? {
             BrokerResponse::Writes(writes) => Ok(writes),
@@ -94,7 +95,7 @@ impl ObservedState {
         }
     }
 
-    pub(super) fn live_members(&self, cluster: &ClusterName, group: &GroupName) -> Decision<&Members> {
+    pub(super) fn live_members(&self, cluster: &ClusterName, group: &GroupName) -> Decision<&GroupMembers> {
         let fact = BrokerQuery::Members { cluster: cluster.clone(), group: group.clone() };
         match self.answer(fact.clone())? {
             BrokerResponse::Members(members) => Ok(members),
@@ -171,14 +172,14 @@ fn misfit(fact: BrokerQuery) -> Step {
 }
 
 /// Writes a node, whether it exists or not.
-pub(super) fn put<T>(path: String, found: &Found<T>, data: bytes::Bytes) -> WriteOp {
+pub(super) fn put<T>(path: String, found: &NodeState<T>, data: bytes::Bytes) -> WriteOp {
     match found.version() {
         None => WriteOp::Create { path, data },
         Some(version) => WriteOp::Set { path, data, version },
     }
 }
 
-impl<'a> Scene<'a> {
+impl<'a> StepContext<'a> {
     pub(super) fn move_(&self) -> &'a Record {
         &self.record.value
     }
@@ -195,7 +196,7 @@ impl<'a> Scene<'a> {
 
     /// A group's part, if it is of this move.
     pub(super) fn part(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
-        let part = self.world.parts.get(group).and_then(Found::content);
+        let part = self.world.parts.get(group).and_then(NodeState::content);
         part.filter(|part| part.value.belongs_to(&self.move_().id))
     }
 
@@ -235,7 +236,7 @@ impl<'a> Scene<'a> {
 
     pub(super) fn put_part(&self, group: &GroupName, part: &GroupRecord) -> WriteOp {
         let path = path::migration_group(self.topic, group);
-        put(path, self.world.parts.get(group).unwrap_or(&Found::Missing), part.encode())
+        put(path, self.world.parts.get(group).unwrap_or(&NodeState::Missing), part.encode())
     }
 
     /// Sets the topic's node to the target.
@@ -274,7 +275,7 @@ impl<'a> Scene<'a> {
         node.value.cluster == *self.from
             && node.value.gate.is_none()
             && node.version == self.move_().topic_version + 1
-            && !super::without(super::Fix::TolerateRewrite)
+            && !super::without(super::Safeguard::TolerateRewrite)
     }
 
     /// Nodes of groups that say another cluster than any of `allowed`.
