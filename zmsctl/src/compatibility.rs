@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Arg, Command, CommandFactory};
 
-use crate::command::Cli;
+use crate::cli::Cli;
 
 #[test]
 fn released_subcommands_and_arguments_still_exist() {

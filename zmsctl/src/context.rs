@@ -13,7 +13,7 @@ use zms_sdk::{
     spi::{ClusterAdmin, Engine, SharedRegistry},
 };
 
-use crate::{command::RegistryArgs, failure::Failure, view::Output};
+use crate::{cli::RegistryArgs, error::CommandError, output::view::Output};
 
 /// What `zmsctl clients` and the brokers' logs show of a command.
 const INSTANCE: &str = "zmsctl";
@@ -65,23 +65,23 @@ impl Context {
     }
 
     /// Returns the connection to the registry, opening it on first use.
-    pub(crate) async fn registry(&self) -> Result<SharedRegistry, Failure> {
+    pub(crate) async fn registry(&self) -> Result<SharedRegistry, CommandError> {
         self.registry.get_or_try_init(|| self.connect()).await.cloned()
     }
 
     /// The registry's editor.
-    pub(crate) async fn admin(&self) -> Result<Admin, Failure> {
+    pub(crate) async fn admin(&self) -> Result<Admin, CommandError> {
         Ok(Admin::new(self.registry().await?))
     }
 
     /// What runs moves, with these times to wait.
-    pub(crate) async fn moves(&self, settings: CoordinatorConfig) -> Result<Migrator, Failure> {
+    pub(crate) async fn moves(&self, settings: CoordinatorConfig) -> Result<Migrator, CommandError> {
         Ok(Migrator::with(self.registry().await?, settings))
     }
 
     /// A handle as a service has it, with a session of its own. No snapshot: an operator wants to see the registry as
     /// it is. Whoever opens it closes it.
-    pub(crate) async fn zms(&self) -> Result<Zms, Failure> {
+    pub(crate) async fn zms(&self) -> Result<Zms, CommandError> {
         let builder = self.builder()?.instance(INSTANCE).without_snapshot().resolve_timeout(self.wait);
         Ok(builder.connect().await?)
     }
@@ -91,11 +91,11 @@ impl Context {
         &self,
         name: &ClusterName,
         meta: &ClusterMeta,
-    ) -> Result<Arc<dyn ClusterAdmin>, Failure> {
+    ) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
         match &self.source {
             Source::ZooKeeper(_) => open_cluster(name, meta),
             #[cfg(test)]
-            Source::Memory(_) => Err(Failure::Other("an in-memory registry has no brokers".to_owned())),
+            Source::Memory(_) => Err(CommandError::Other("an in-memory registry has no brokers".to_owned())),
         }
     }
 
@@ -107,7 +107,7 @@ impl Context {
         }
     }
 
-    async fn connect(&self) -> Result<SharedRegistry, Failure> {
+    async fn connect(&self) -> Result<SharedRegistry, CommandError> {
         match &self.source {
             Source::ZooKeeper(args) => {
                 let registry = ZooKeeper::connect(options(args)?).await.map_err(AdminError::from)?;
@@ -118,7 +118,7 @@ impl Context {
         }
     }
 
-    fn builder(&self) -> Result<ZmsBuilder, Failure> {
+    fn builder(&self) -> Result<ZmsBuilder, CommandError> {
         match &self.source {
             Source::ZooKeeper(args) => Ok(Zms::builder().zookeeper_with(options(args)?)),
             #[cfg(test)]
@@ -127,10 +127,10 @@ impl Context {
     }
 }
 
-fn options(args: &RegistryArgs) -> Result<ZooKeeperOptions, Failure> {
+fn options(args: &RegistryArgs) -> Result<ZooKeeperOptions, CommandError> {
     let Some(zk) = &args.zk else {
         let reason = "no registry given; use --zk <host:port,…[/chroot]> or set ZMS_ZK".to_owned();
-        return Err(Failure::Usage(reason));
+        return Err(CommandError::Usage(reason));
     };
     let mut options = ZooKeeperOptions::new(zk).connect_timeout(args.wait).request_timeout(args.wait);
     let mut acl = NodeAcl::open();
@@ -148,7 +148,7 @@ fn options(args: &RegistryArgs) -> Result<ZooKeeperOptions, Failure> {
     Ok(options.acl(args.acl.clone().unwrap_or(acl)))
 }
 
-fn certificates(args: &RegistryArgs) -> Result<Option<ZooKeeperTls>, Failure> {
+fn certificates(args: &RegistryArgs) -> Result<Option<ZooKeeperTls>, CommandError> {
     let file = |path: &String| format!("${{file:{path}}}");
     match (&args.zk_ca, &args.zk_certificate, &args.zk_key) {
         (None, None, None) => Ok(None),
@@ -156,7 +156,9 @@ fn certificates(args: &RegistryArgs) -> Result<Option<ZooKeeperTls>, Failure> {
         (Some(ca), Some(certificate), Some(key)) => {
             Ok(Some(ZooKeeperTls::new(file(ca)).identity(file(certificate), file(key))))
         }
-        _ => Err(Failure::Usage("--zk-certificate and --zk-key go together, and with --zk-ca".to_owned())),
+        _ => {
+            Err(CommandError::Usage("--zk-certificate and --zk-key go together, and with --zk-ca".to_owned()))
+        }
     }
 }
 
@@ -165,9 +167,9 @@ fn certificates(args: &RegistryArgs) -> Result<Option<ZooKeeperTls>, Failure> {
 pub(crate) struct Credential(String);
 
 impl Credential {
-    fn parts(&self, option: &str) -> Result<(&str, &str), Failure> {
+    fn parts(&self, option: &str) -> Result<(&str, &str), CommandError> {
         let parts = self.0.split_once(':').filter(|(user, _)| !user.is_empty());
-        parts.ok_or_else(|| Failure::Usage(format!("{option} is not of the form user:password")))
+        parts.ok_or_else(|| CommandError::Usage(format!("{option} is not of the form user:password")))
     }
 }
 
@@ -184,16 +186,21 @@ impl fmt::Debug for Credential {
 }
 
 /// A cluster to ask, as its entry describes it. Read `meta` with [`Admin::connectable_cluster`].
-pub(crate) fn open_cluster(name: &ClusterName, meta: &ClusterMeta) -> Result<Arc<dyn ClusterAdmin>, Failure> {
+pub(crate) fn open_cluster(
+    name: &ClusterName,
+    meta: &ClusterMeta,
+) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
     let described = cluster_spec(name, meta, ChangeId::default());
-    let described = described.map_err(|fault| Failure::Refused(fault.to_string()))?;
-    KafkaEngine::new().open_admin(&described.spec).map_err(|error| Failure::Refused(error.to_string()))
+    let described = described.map_err(|fault| CommandError::Refused(fault.to_string()))?;
+    KafkaEngine::new().open_admin(&described.spec).map_err(|error| CommandError::Refused(error.to_string()))
 }
 
 /// Asks a cluster, which blocks, away from the tasks.
 pub(crate) async fn ask<T: Send + 'static>(
-    question: impl FnOnce() -> Result<T, Failure> + Send + 'static,
-) -> Result<T, Failure> {
+    question: impl FnOnce() -> Result<T, CommandError> + Send + 'static,
+) -> Result<T, CommandError> {
     let answer = tokio::task::spawn_blocking(question).await;
-    answer.unwrap_or_else(|error| Err(Failure::Other(format!("a question to a cluster broke off: {error}"))))
+    answer.unwrap_or_else(|error| {
+        Err(CommandError::Other(format!("a question to a cluster broke off: {error}")))
+    })
 }

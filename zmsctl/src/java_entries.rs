@@ -11,10 +11,12 @@ use zms_sdk::{
 };
 
 use crate::{
-    argument::{ForceArgs, FormatArg},
-    failure::Failure,
-    print::note,
-    view::{PROBLEM, View, list},
+    args::{ForceArgs, FormatArg},
+    error::CommandError,
+    output::{
+        print::note,
+        view::{PROBLEM, View, list},
+    },
 };
 
 /// The number of entries that are checked at a time.
@@ -59,7 +61,7 @@ impl Command {
         self,
         admin: &Admin,
         kind: fn(N) -> EntryName,
-    ) -> Result<View, Failure> {
+    ) -> Result<View, CommandError> {
         let (entries, column, outcome) = match &self {
             Self::Convert { entries, format, .. } => {
                 (entries, "format", json!(Format::from(*format).to_string()))
@@ -69,7 +71,7 @@ impl Command {
         };
         let entries: Result<Vec<_>, NameError> =
             entries.names.iter().map(|name| name.parse().map(kind)).collect();
-        let entries = entries.map_err(|error| Failure::Usage(error.to_string()))?;
+        let entries = entries.map_err(|error| CommandError::Usage(error.to_string()))?;
         let (mut rows, mut changed, mut failure) = (Vec::new(), Vec::new(), None);
         for entry in &entries {
             match self.apply(admin, entry).await {
@@ -80,7 +82,7 @@ impl Command {
                 Err(error) if entries.len() == 1 => return Err(error.into()),
                 Err(error) => {
                     rows.push(json!({ "name": entry.name(), PROBLEM: error.to_string() }));
-                    failure.get_or_insert(Failure::from(error));
+                    failure.get_or_insert(CommandError::from(error));
                 }
             }
         }

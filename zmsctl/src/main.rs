@@ -9,44 +9,30 @@
     reason = "doc comments of arguments are the help text, which would show the backticks"
 )]
 
-mod argument;
-mod clients;
-mod cluster;
-mod command;
+mod args;
+mod cli;
+mod commands;
 #[cfg(test)]
 mod compatibility;
-mod config;
-mod consume;
 mod context;
-mod doctor;
-mod failure;
-mod group;
+mod error;
 mod java_entries;
-mod live;
-mod moves;
-mod print;
-mod produce;
-mod settings;
+mod metrics;
+mod output;
 mod signal;
 #[cfg(test)]
 mod tests;
-mod text;
 mod time;
-mod top;
-mod topic;
 mod unread;
-mod verify;
-mod view;
-mod watch;
 
 use std::{process::ExitCode, time::Duration};
 
 use clap::{CommandFactory, Parser};
 
-use command::{Cli, Command};
+use cli::{Cli, Command};
 use context::Context;
-use failure::Failure;
-use view::View;
+use error::CommandError;
+use output::{print, view::View};
 
 fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
@@ -54,7 +40,7 @@ fn main() -> ExitCode {
         // Usage errors quote the arguments.
         Err(error) if error.use_stderr() => {
             print::note(error.to_string().trim_end());
-            return Failure::Usage(error.to_string()).exit_code();
+            return CommandError::Usage(error.to_string()).exit_code();
         }
         Err(help) => help.exit(),
     };
@@ -77,13 +63,13 @@ fn main() -> ExitCode {
     }
 }
 
-fn show(answer: &str) -> Result<(), Failure> {
+fn show(answer: &str) -> Result<(), CommandError> {
     print::whole(answer).or_else(|gone| gone.outcome())
 }
 
-fn execute(cli: Cli) -> Result<View, Failure> {
+fn execute(cli: Cli) -> Result<View, CommandError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::Other(format!("no runtime: {error}")))?;
+    let runtime = runtime.map_err(|error| CommandError::Other(format!("no runtime: {error}")))?;
     let result = runtime.block_on(async {
         let context = Context::new(cli.registry, cli.output);
         let result = cli.command.run(&context).await;

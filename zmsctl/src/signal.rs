@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use crate::failure::Failure;
+use crate::error::CommandError;
 
 /// Watches for the wish to end. From its making on, these signals no longer kill the process.
 pub(crate) struct Interrupt {
@@ -14,10 +14,11 @@ pub(crate) struct Interrupt {
 
 impl Interrupt {
     #[cfg(unix)]
-    pub(crate) fn watch() -> Result<Self, Failure> {
+    pub(crate) fn watch() -> Result<Self, CommandError> {
         use tokio::signal::unix::{SignalKind, signal};
-        let watch =
-            |kind| signal(kind).map_err(|error| Failure::Other(format!("cannot watch for signals: {error}")));
+        let watch = |kind| {
+            signal(kind).map_err(|error| CommandError::Other(format!("cannot watch for signals: {error}")))
+        };
         Ok(Self { interrupt: watch(SignalKind::interrupt())?, terminate: watch(SignalKind::terminate())? })
     }
 
@@ -41,7 +42,7 @@ impl Interrupt {
 
     #[cfg(not(unix))]
     #[expect(clippy::unnecessary_wraps, reason = "as on Unix")]
-    pub(crate) fn watch() -> Result<Self, Failure> {
+    pub(crate) fn watch() -> Result<Self, CommandError> {
         Ok(Self {})
     }
 

@@ -6,10 +6,10 @@ use zms_integration_tests::documents::{Line, command_lines, options};
 use zms_sdk::{spi::Registry, testing::MemoryRegistry};
 
 use crate::{
-    command::Cli,
+    cli::Cli,
     context::Context,
-    failure::Failure,
-    view::{Output, View},
+    error::CommandError,
+    output::view::{Output, View},
 };
 
 /// Runs command lines on a registry in memory.
@@ -22,7 +22,7 @@ impl Operator {
         Self { registry: MemoryRegistry::new() }
     }
 
-    fn run(&self, line: &str) -> Result<View, Failure> {
+    fn run(&self, line: &str) -> Result<View, CommandError> {
         let cli =
             Cli::try_parse_from(line.split_whitespace()).unwrap_or_else(|error| panic!("{line}: {error}"));
         block_on(cli.command.run(&Context::memory(&self.registry, cli.output)))

@@ -20,11 +20,13 @@ use zms_sdk::{
 };
 
 use crate::{
+    commands::group::lag::Standing,
     context::{Context, ask},
-    failure::Failure,
-    group::lag::Standing,
-    print::note,
-    text::{counted, first_few},
+    error::CommandError,
+    output::{
+        print::note,
+        text::{counted, first_few},
+    },
 };
 
 /// The request timeout after a route change, which may be a failover from a dead cluster.
@@ -65,7 +67,7 @@ pub(crate) async fn warn_after_topic_change(context: &Context, topics: &BTreeMap
     if topics.values().all(|topic| topic.left.is_empty()) {
         return;
     }
-    let groups = match async { Ok::<_, Failure>(context.admin().await?.groups().await?) }.await {
+    let groups = match async { Ok::<_, CommandError>(context.admin().await?.groups().await?) }.await {
         Ok(groups) => groups,
         Err(failure) => return warn_unchecked(&failure),
     };
@@ -94,7 +96,7 @@ pub(crate) async fn warn_after_group_change(
     if left.is_empty() || before.topic != after.topic {
         return;
     }
-    match async { Ok::<_, Failure>(context.admin().await?.topic(&after.topic).await?) }.await {
+    match async { Ok::<_, CommandError>(context.admin().await?.topic(&after.topic).await?) }.await {
         Ok(topic) => warn(context, Query::for_clusters(group, after, &topic, &left)).await,
         Err(failure) => warn_unchecked(&failure),
     }
@@ -274,7 +276,7 @@ enum MigratedEnds {
 async fn migrated_ends(
     context: &Context,
     topic: &TopicName,
-) -> Result<Option<BTreeMap<ClusterName, MigratedEnds>>, Failure> {
+) -> Result<Option<BTreeMap<ClusterName, MigratedEnds>>, CommandError> {
     let Some(record) = context.admin().await?.migration(topic).await? else {
         return Ok(Some(BTreeMap::new()));
     };
@@ -304,15 +306,15 @@ async fn search_cluster(
     cluster: &ClusterName,
     queries: Vec<(Query, MigratedEnds)>,
     timeout: Duration,
-) -> Result<Vec<Result<Option<Unread>, EngineError>>, Failure> {
+) -> Result<Vec<Result<Option<Unread>, EngineError>>, CommandError> {
     let admin = context.admin().await?;
     let (meta, clusters) = (admin.connectable_cluster(cluster).await?, admin.clusters().await?);
     let client = context.cluster_admin(cluster, &meta)?;
     let probe = Probe { client, timeout, deadline: Instant::now() + timeout * TIMEOUTS_PER_CLUSTER };
     ask(move || {
-        let id = probe.client.cluster_id(timeout).map_err(|error| Failure::Other(error.to_string()))?;
+        let id = probe.client.cluster_id(timeout).map_err(|error| CommandError::Other(error.to_string()))?;
         if meta.kafka_id.as_ref().is_some_and(|expected| *expected != id) {
-            return Err(Failure::Other(format!("its address leads to another Kafka cluster, {id}")));
+            return Err(CommandError::Other(format!("its address leads to another Kafka cluster, {id}")));
         }
         // A group may read this Kafka cluster under another name.
         let is_same =

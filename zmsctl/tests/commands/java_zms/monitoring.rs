@@ -24,12 +24,12 @@ use zms_integration_tests::{
 
 use crate::{
     doctor::{assert_found, write},
-    live::{add_statistics_topics, row},
     migration_safety::{
         preflight::Repeating,
         route::{Background, client},
     },
     operator::Operator,
+    top_and_watch::{add_statistics_topics, row},
 };
 
 const TICK: Duration = Duration::from_millis(20);

@@ -1,0 +1,201 @@
+//! Reports an ACL fence on a topic's own cluster, and writes to a cluster that a topic has left.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::future::join_all;
+use zms_core::{
+    metadata::path,
+    migration::{ConfigFence, History, Record},
+};
+use zms_sdk::{
+    ClusterName, TopicName,
+    admin::AdminError,
+    migration::CoordinatorConfig,
+    producer::FailureKind,
+    spi::{ClusterAdmin, EngineError},
+};
+
+use super::{
+    DoctorArgs,
+    finding::Finding,
+    snapshot::{Estate, uses},
+};
+use crate::{
+    context::{Context, ask},
+    error::CommandError,
+    output::text::counted,
+};
+
+/// A topic on a cluster that it has left.
+struct FormerTopic {
+    name: TopicName,
+    /// The offsets up to which the migration had it consumed.
+    ends: Vec<i64>,
+    /// It was closed without a recorded fence, as version 0.1.0 does.
+    may_have_zero_limit: bool,
+}
+
+/// Filters by `args` because the estate's scope holds only the clusters that routes name.
+pub(super) async fn check(context: &Context, estate: &Estate, args: &DoctorArgs) -> Vec<Finding> {
+    let clusters = estate.clusters.keys().filter_map(|name| ClusterName::new(name).ok());
+    let clusters: Vec<_> =
+        clusters.filter(|name| args.cluster.as_ref().is_none_or(|only| only == name)).collect();
+    let topics = estate.topics.keys().filter_map(|name| TopicName::new(name).ok());
+    let (mut findings, mut former) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for topic in topics.filter(|name| args.topic.as_ref().is_none_or(|only| only == name)) {
+        // Other checks report unreadable nodes.
+        let (Some(entry), Ok(Some((record, history)))) =
+            (estate.topic(topic.as_str()), past_migrations(context, &topic).await)
+        else {
+            continue;
+        };
+        for cluster in &clusters {
+            let fence = record.write_fence(cluster);
+            if uses(entry, cluster.as_str()) {
+                if fence.is_some_and(|fence| fence.acl.is_some()) {
+                    findings.extend(acl_fence(context, &topic, cluster).await);
+                }
+            } else if let Some(past) = history.left(cluster)
+                && let Some(ends) = [&past.final_to, &past.drain_to].into_iter().find(|ends| !ends.is_empty())
+            {
+                let may_have_zero_limit = fence.is_none() && record.closed.previous.contains_key(cluster);
+                former.entry(cluster).or_default().push(FormerTopic {
+                    name: topic.clone(),
+                    ends: ends.clone(),
+                    may_have_zero_limit,
+                });
+            }
+        }
+    }
+    let checks = former.into_iter().map(|(cluster, topics)| async move {
+        let found = former_cluster(context, cluster.clone(), topics).await;
+        found.unwrap_or_else(|error| vec![unchecked(format!("cluster {cluster}"), cluster, &error)])
+    });
+    findings.extend(join_all(checks).await.into_iter().flatten());
+    findings
+}
+
+/// The finding for a write fence on a cluster that the topic's producers use.
+pub(super) fn fenced(topic: &str, cluster: &str, cause: &str) -> Finding {
+    Finding::error(format!("topic {topic}"), format!("is closed on cluster {cluster}: {cause}"))
+        .means("every send is refused; a migration fences a topic on the cluster that it leaves")
+        .todo(format!("if the topic belongs there, run `zmsctl topic reopen {topic} --cluster {cluster}`"))
+}
+
+/// Returns `None` if the topic was never migrated, or is being migrated.
+async fn past_migrations(
+    context: &Context,
+    topic: &TopicName,
+) -> Result<Option<(Record, History)>, CommandError> {
+    let record = context.admin().await?.migration(topic).await?;
+    let Some(record) = record.filter(|record| !record.is_running() && !record.id.is_empty()) else {
+        return Ok(None);
+    };
+    let path = path::migration_history(topic);
+    let node = context.registry().await?.read(&path).await.map_err(AdminError::from)?;
+    let history = node.map_or(Ok(None), |node| History::parse(&path, &node.data));
+    Ok(Some((record, history.map_err(AdminError::Unreadable)?.unwrap_or_default())))
+}
+
+async fn acl_fence(context: &Context, topic: &TopicName, cluster: &ClusterName) -> Option<Finding> {
+    let is_fenced = async {
+        Ok::<_, CommandError>(
+            context.moves(CoordinatorConfig::default()).await?.is_fenced(topic, cluster).await?,
+        )
+    };
+    match is_fenced.await {
+        Ok(is_fenced) => {
+            is_fenced.then(|| fenced(topic.as_str(), cluster.as_str(), "the acl fence is in place"))
+        }
+        Err(error) => Some(
+            Finding::warning(
+                format!("topic {topic}"),
+                format!("may have an acl fence on cluster {cluster}: {error}"),
+            )
+            .means("a migration has set one there, under which every send is refused")
+            .todo("fix the cause and run this again"),
+        ),
+    }
+}
+
+async fn former_cluster(
+    context: &Context,
+    cluster: ClusterName,
+    topics: Vec<FormerTopic>,
+) -> Result<Vec<Finding>, CommandError> {
+    let client =
+        context.cluster_admin(&cluster, &context.admin().await?.connectable_cluster(&cluster).await?)?;
+    let timeout = context.wait();
+    ask(move || {
+        let mut findings = Vec::new();
+        for topic in topics {
+            match topic.check(&*client, &cluster, timeout) {
+                Ok(finding) => findings.extend(finding),
+                Err(error) if error.kind == FailureKind::UnknownTopic => {}
+                // A dead cluster costs one timeout.
+                Err(error) if error.kind == FailureKind::Unreachable => {
+                    findings.push(unchecked(format!("cluster {cluster}"), &cluster, &error));
+                    break;
+                }
+                Err(error) => findings.push(unchecked(format!("topic {}", topic.name), &cluster, &error)),
+            }
+        }
+        Ok(findings)
+    })
+    .await
+}
+
+impl FormerTopic {
+    fn check(
+        &self,
+        client: &dyn ClusterAdmin,
+        cluster: &ClusterName,
+        timeout: Duration,
+    ) -> Result<Option<Finding>, EngineError> {
+        let (topic, subject) = (&self.name, format!("topic {}", self.name));
+        let mut records = 0;
+        for (index, (partition, log)) in (0..).zip(client.log_ranges(topic, timeout)?).enumerate() {
+            // A shorter log belongs to a topic that was created again.
+            let start =
+                self.ends.get(index).copied().filter(|end| *end <= log.high).unwrap_or(0).max(log.low);
+            // Transaction markers pass a fence. If the range cannot be fetched, its offsets count.
+            if start < log.high
+                && client.has_messages(topic, (partition, start..log.high), timeout).unwrap_or(true)
+            {
+                records += log.high.abs_diff(start);
+            }
+        }
+        if records > 0 {
+            let what = format!(
+                "received {} on cluster {cluster} after it was migrated away",
+                counted(records, "record")
+            );
+            return Ok(Some(
+                Finding::warning(subject, what)
+                    .means("a producer did not follow the migration, and groups do not consume that cluster")
+                    .todo("restart or reconfigure that producer; each group with unread records has a finding of its own"),
+            ));
+        }
+        let has_zero_limit = self.may_have_zero_limit
+            && client
+                .topic_settings(topic, timeout)?
+                .get(ConfigFence::LIMIT)
+                .is_some_and(|limit| limit == "0");
+        Ok(has_zero_limit.then(|| {
+            Finding::note(
+                subject,
+                format!("is fenced with max.message.bytes=0 on its former cluster {cluster}"),
+            )
+            .means("a transaction that touches it there cannot end, and can block other transactional ids")
+            .todo(format!(
+                "once no producer uses it there, run `zmsctl topic reopen {topic} --cluster {cluster}`"
+            ))
+        }))
+    }
+}
+
+fn unchecked(subject: String, cluster: &ClusterName, error: &dyn std::fmt::Display) -> Finding {
+    Finding::warning(subject, format!("writes to {cluster} after a migration are unknown: {error}"))
+        .means("a producer that did not follow may have left records there")
+        .todo("fix the cause and run this again, or remove a cluster that is no longer used")
+}

@@ -1,0 +1,141 @@
+//! What the doctor found.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::output::text::{first_few, visible};
+
+/// How bad it is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Severity {
+    /// Something does not work, or will not when it is needed.
+    Error,
+    /// Something works now and may stop, or does something else than it says.
+    Warning,
+    /// Worth knowing.
+    Note,
+}
+
+impl Severity {
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::Error => "error",
+            Self::Warning => "warning",
+            Self::Note => "note",
+        }
+    }
+}
+
+/// One finding: about what, what was found, what that means, and what to do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Finding {
+    pub(super) severity: Severity,
+    /// `registry`, or the kind and name of an entry: `topic orders`.
+    pub(super) subject: String,
+    pub(super) found: String,
+    pub(super) meaning: String,
+    pub(super) action: String,
+}
+
+impl Finding {
+    pub(super) fn error(subject: impl Into<String>, found: impl Into<String>) -> Self {
+        Self::new(Severity::Error, subject, found)
+    }
+
+    pub(super) fn warning(subject: impl Into<String>, found: impl Into<String>) -> Self {
+        Self::new(Severity::Warning, subject, found)
+    }
+
+    pub(super) fn note(subject: impl Into<String>, found: impl Into<String>) -> Self {
+        Self::new(Severity::Note, subject, found)
+    }
+
+    fn new(severity: Severity, subject: impl Into<String>, found: impl Into<String>) -> Self {
+        let (meaning, action) = (String::new(), String::new());
+        Self { severity, subject: subject.into(), found: found.into(), meaning, action }
+    }
+
+    pub(super) fn means(mut self, meaning: impl Into<String>) -> Self {
+        self.meaning = meaning.into();
+        self
+    }
+
+    pub(super) fn todo(mut self, action: impl Into<String>) -> Self {
+        self.action = action.into();
+        self
+    }
+
+    pub(super) fn json(&self) -> Value {
+        json!({
+            "severity": self.severity.as_str(),
+            "subject": self.subject,
+            "found": self.found,
+            "meaning": self.meaning,
+            "action": self.action,
+        })
+    }
+
+    /// Formats this finding once for all of `subjects`, of which its own is the first.
+    fn text(&self, subjects: &[&str]) -> String {
+        let shown = [&self.subject, &self.found, &self.meaning, &self.action].map(|text| visible(text));
+        let [subject, found, meaning, action] = shown;
+        let severity = self.severity.as_str();
+        if subjects.len() == 1 {
+            return format!("{severity:<8} {subject}: {found}\n         {meaning}\n         do: {action}\n");
+        }
+        let (kind, _) = kind_and_name(&subject);
+        let names: Vec<&str> = subjects.iter().map(|subject| kind_and_name(subject).1).collect();
+        let names =
+            visible(&if self.severity == Severity::Note { first_few(&names) } else { names.join(", ") });
+        format!(
+            "{severity:<8} each of {} {kind}s: {found}\n         {kind}s: {names}\n         {meaning}\n         \
+             do, for {subject} and likewise for the others: {action}\n",
+            subjects.len()
+        )
+    }
+}
+
+/// Formats findings in order, merging those that say the same about several entries of one kind.
+pub(super) fn list(findings: &[Finding]) -> String {
+    let mut merged: Vec<(&Finding, Vec<&str>)> = Vec::new();
+    let mut indexes = BTreeMap::new();
+    for finding in findings {
+        let key = (finding.severity, kind_and_name(&finding.subject).0, &finding.found, &finding.meaning);
+        let index = *indexes.entry(key).or_insert_with(|| {
+            merged.push((finding, Vec::new()));
+            merged.len() - 1
+        });
+        let (_, subjects) = &mut merged[index];
+        if subjects.last() != Some(&finding.subject.as_str()) {
+            subjects.push(&finding.subject);
+        }
+    }
+    merged.iter().map(|(finding, subjects)| finding.text(subjects) + "\n").collect()
+}
+
+fn kind_and_name(subject: &str) -> (&str, &str) {
+    subject.split_once(' ').unwrap_or((subject, ""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_findings_are_listed_once_and_errors_name_every_entry() {
+        let errors = (0..7).map(|number| Finding::error(format!("group g{number}"), "has no topic"));
+        let notes = (0..200).map(|number| Finding::note(format!("topic t{number}"), "has a single replica"));
+        let findings: Vec<_> = errors.chain(notes).chain([Finding::note("topic x", "is closed")]).collect();
+        let text = list(&findings);
+        assert_eq!(text.lines().count(), 14, "{text}");
+        for expected in [
+            "groups: g0, g1, g2, g3, g4, g5, g6\n",
+            "each of 200 topics: has a single replica\n",
+            "topics: t0, t1, t2, t3, t4 and 195 more\n",
+            "topic x: is closed\n",
+        ] {
+            assert!(text.contains(expected), "{text}");
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Entries that ZMS's Java clients or its console cannot use.
+
+use futures_util::{StreamExt, stream};
+use zms_core::migration::{Check, CheckStatus};
+use zms_sdk::admin::{Admin, AdminError, EntryName, Format};
+
+use super::{finding::Finding, snapshot::Estate};
+use crate::java_entries::CONCURRENCY;
+
+pub(super) async fn check(admin: &Admin, estate: &Estate) -> Vec<Finding> {
+    // A JSON topic or group is reported only if its cluster is not: that is the first entry to convert.
+    let is_checked = |format, cluster: &str| {
+        format == Format::Properties
+            || estate.cluster(cluster).is_some_and(|it| it.format() == Format::Properties)
+    };
+    let clusters = estate.scope.clusters.iter().filter_map(|name| name.parse().ok()).map(EntryName::Cluster);
+    let topics = estate.scope.topics.iter().filter_map(|name| {
+        estate.topic(name).filter(|it| is_checked(it.format(), it.cluster.as_str()))?;
+        name.parse().ok().map(EntryName::Topic)
+    });
+    let groups = estate.scope.groups.iter().filter_map(|name| {
+        estate.group(name).filter(|it| is_checked(it.format(), it.cluster.as_str()))?;
+        name.parse().ok().map(EntryName::Group)
+    });
+    let entries = stream::iter(clusters.chain(topics).chain(groups));
+    entries.map(|entry| check_entry(admin, entry)).buffered(CONCURRENCY).concat().await
+}
+
+async fn check_entry(admin: &Admin, entry: EntryName) -> Vec<Finding> {
+    match admin.check_java(&entry).await {
+        Ok(checks) => checks.into_iter().map(|check| finding(entry.to_string(), check)).collect(),
+        // The registry check reports these.
+        Err(AdminError::Missing { .. } | AdminError::Unreadable(_)) => Vec::new(),
+        Err(error) => vec![
+            Finding::warning(entry.to_string(), format!("was not checked for ZMS's Java clients: {error}"))
+                .means("its format or ACL may stop them")
+                .todo("run `zmsctl doctor` again"),
+        ],
+    }
+}
+
+fn finding(subject: String, check: Check) -> Finding {
+    let finding = match (check.name, check.status) {
+        ("console-access", _) => {
+            Finding::note(subject, check.detail).means("edits in the console fail; zmsctl works")
+        }
+        ("console-null", _) => Finding::note(subject, check.detail)
+            .means("newer clients are not affected; the fix can restart the group's Java members once"),
+        (_, CheckStatus::Block) => Finding::error(subject, check.detail).means(
+            "Java services fail or do not follow route changes; after the fix, restart those that missed one",
+        ),
+        _ => Finding::warning(subject, check.detail)
+            .means("this is harmless if no Java service of ZMS needs the entry"),
+    };
+    finding.todo(format!("`{}`", check.remedy.unwrap_or_default()))
+}

@@ -1,0 +1,148 @@
+//! Reports consumers that are registered but are not members of their group at the brokers.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep},
+};
+use zms_core::consumer::assignor::ASSIGNOR_PROPERTY;
+use zms_sdk::{
+    ClusterName, GroupName,
+    admin::{Admin, GroupMeta, LiveClient, absent_consumers},
+    producer::FailureKind,
+    spi::{ClusterAdmin, EngineError},
+};
+
+use super::{assignor, finding::Finding, snapshot::Estate};
+use crate::{
+    context::{ask, open_cluster},
+    error::CommandError,
+    unread::clusters_of,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) async fn check(admin: &Admin, estate: &Estate, timeout: Duration) -> Vec<Finding> {
+    let clusters = estate.clusters.keys().map(|name| (name.as_str(), Mutex::default())).collect();
+    let comparison = Comparison { admin, estate, timeout, clusters };
+    let groups = estate
+        .scope
+        .groups
+        .iter()
+        .map(async |name| [comparison.group(name).await, comparison.assignor(name).await]);
+    join_all(groups).await.into_iter().flatten().flatten().collect()
+}
+
+struct Comparison<'a> {
+    admin: &'a Admin,
+    estate: &'a Estate,
+    timeout: Duration,
+    /// The lock limits each cluster to one request at a time.
+    clusters: BTreeMap<&'a str, Mutex<Connection>>,
+}
+
+#[derive(Default)]
+enum Connection {
+    #[default]
+    Unopened,
+    Open(Arc<dyn ClusterAdmin>),
+    /// Further requests would only wait for the same timeout.
+    Unreachable,
+}
+
+impl Comparison<'_> {
+    /// Repeats the comparison until the timeout, because a consumer registers before it joins.
+    async fn group(&self, name: &str) -> Option<Finding> {
+        let (group, meta) = (GroupName::new(name).ok()?, self.estate.group(name)?);
+        let subject = format!("group {name}");
+        let started = Instant::now();
+        loop {
+            match self.absent(&group, meta).await.transpose()? {
+                Ok(_) if started.elapsed() < self.timeout => sleep(POLL_INTERVAL).await,
+                Ok(absent) => {
+                    let found = format!(
+                        "has registered consumers that are not members on cluster {}: {absent}",
+                        meta.cluster
+                    );
+                    return Some(
+                        Finding::error(subject, found)
+                            .means("they receive no messages: they have died, cannot join, or have missed a change of cluster")
+                            .todo(format!("read the log of {absent}, and restart it")),
+                    );
+                }
+                Err(failure) => {
+                    return Some(
+                        Finding::warning(subject, format!("its members cannot be read: {failure}"))
+                            .means("its registered consumers may not be receiving messages")
+                            .todo("check that the cluster responds and that this identity has Describe on the group"),
+                    );
+                }
+            }
+        }
+    }
+
+    /// Runs even if no consumer seems absent, because an unregistered member can take its place in the count.
+    /// [`Self::group`] reports a group that cannot be read.
+    async fn assignor(&self, name: &str) -> Option<Finding> {
+        let (group, meta) = (GroupName::new(name).ok()?, self.estate.group(name)?);
+        let mut registered = self.registered(&group, meta).await.ok()?;
+        registered.retain(|client| meta.gate.as_ref().is_none_or(|gate| !gate.admits(client.ip.as_slice())));
+        if registered.is_empty() && !meta.consumer.contains_key(ASSIGNOR_PROPERTY) {
+            return None;
+        }
+        let (id, timeout) = (group.clone(), self.timeout);
+        let live = self.request(&meta.cluster, move |client| client.describe_group(&id, timeout)).await;
+        assignor::check(&group, meta, &live.ok()??, &registered)
+    }
+
+    async fn registered(&self, group: &GroupName, meta: &GroupMeta) -> Result<Vec<LiveClient>, CommandError> {
+        // Java consumers, which register without data, join even a broadcast group.
+        let joins = |client: &LiveClient| {
+            client.data.as_ref().is_none_or(|data| !meta.broadcast && data["broadcast"] != true)
+        };
+        Ok(self.admin.members(group).await?.into_iter().filter(joins).collect())
+    }
+
+    async fn absent(&self, group: &GroupName, meta: &GroupMeta) -> Result<Option<String>, CommandError> {
+        let clients = self.registered(group, meta).await?;
+        let registered: Vec<_> = clients.iter().map(|client| client.node.as_str()).collect();
+        if registered.is_empty() {
+            return Ok(None);
+        }
+        let mut members = Vec::new();
+        for cluster in clusters_of(&meta.cluster, meta.gate.as_ref()) {
+            let (group, topic, timeout) = (group.clone(), meta.topic.clone(), self.timeout);
+            members
+                .extend(self.request(&cluster, move |client| client.members(&group, &topic, timeout)).await?);
+        }
+        Ok(absent_consumers(&registered, &members))
+    }
+
+    async fn request<T: Send + 'static>(
+        &self,
+        cluster: &ClusterName,
+        send: impl FnOnce(&dyn ClusterAdmin) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, CommandError> {
+        let known =
+            self.clusters.get(cluster.as_str()).zip(self.estate.connectable_cluster(cluster.as_str()));
+        let (connection, entry) =
+            known.ok_or_else(|| CommandError::Missing(format!("cluster {cluster} has no usable entry")))?;
+        let mut connection = connection.lock().await;
+        if let Connection::Unopened = *connection {
+            *connection = Connection::Open(open_cluster(cluster, entry)?);
+        }
+        if let Connection::Open(client) = &*connection {
+            let client = Arc::clone(client);
+            match ask(move || Ok(send(&*client))).await? {
+                Err(error) if error.kind == FailureKind::Unreachable => *connection = Connection::Unreachable,
+                response => {
+                    return response
+                        .map_err(|error| CommandError::Other(format!("cluster {cluster}: {error}")));
+                }
+            }
+        }
+        Err(CommandError::NoAnswer(format!("cluster {cluster} did not respond")))
+    }
+}

@@ -1,0 +1,219 @@
+//! What a move does, in words.
+
+use zms_core::metadata::name::shell_quoted;
+use zms_sdk::{
+    TopicName,
+    migration::{Blocker, MigrationProgress, Mode, Phase},
+};
+
+/// The phases in which a migration can be aborted.
+const ABORTABLE: [Phase; 4] = [Phase::Init, Phase::Prepare, Phase::Fence, Phase::Cut];
+
+/// The phases that a move of this mode goes through, in order.
+pub(super) fn way(mode: &Mode) -> &'static [Phase] {
+    use Phase::{Closing, Cut, Drain, Fence, Init, Prepare, Settle};
+    match mode {
+        Mode::Strict => &[Init, Prepare, Fence, Cut, Drain, Closing],
+        Mode::Fast => &[Init, Prepare, Settle, Drain, Closing],
+        Mode::Forced => &[Init, Prepare, Closing],
+        Mode::Ordered | Mode::Unknown(_) => &[Init, Prepare, Fence, Drain, Closing],
+    }
+}
+
+/// What happens in a phase of a move of this mode from one cluster to another.
+pub(super) fn what_happens((mode, phase): (&Mode, &Phase), from: &str, to: &str) -> String {
+    match phase {
+        Phase::Prepare if *mode == Mode::Forced => {
+            format!("all clients switch to {to} at once, without waiting for {from}")
+        }
+        Phase::Closing if *mode == Mode::Forced => {
+            format!("once {from} is back, it is closed for writes, and its backlog is consumed")
+        }
+        Phase::Idle => "no migration is in progress".to_owned(),
+        Phase::Init => format!("each group's start offsets on {to} are recorded"),
+        Phase::Prepare => format!("clients connect to {to}, and keep using {from}"),
+        Phase::Fence => {
+            format!("producers pause, finish their in-flight sends to {from}, and cut over to {to}")
+        }
+        Phase::Cut => format!("producers pause, {from} is closed for writes, and they cut over to {to}"),
+        Phase::Settle => format!("each producer cuts over to {to} once its sends to {from} have finished"),
+        Phase::Drain => {
+            format!("producers are on {to}; each group consumes its backlog on {from}, then follows")
+        }
+        Phase::Closing => {
+            format!("{from} is closed for writes if it can be fenced, and late messages are consumed")
+        }
+        Phase::Unknown(what) => format!("{what} is not known to this version"),
+    }
+}
+
+/// What happens now, with the place on the way: `drain (4 of 5): …`.
+pub(super) fn now(progress: &MigrationProgress) -> String {
+    let name = |cluster: &Option<_>| cluster.as_ref().map_or_else(|| "?".to_owned(), ToString::to_string);
+    let (from, to) = (name(&progress.from), name(&progress.to));
+    if let [Blocker::Unverified { .. }, ..] = progress.waits_for[..] {
+        return format!("verifying that {to} accepts writes and that the consumers have joined it");
+    }
+    let words = if stays(progress) {
+        format!("the topic stays on {from}; {}", what_happens((&Mode::Ordered, &Phase::Closing), &to, &from))
+    } else {
+        what_happens((&progress.mode, &progress.phase), &from, &to)
+    };
+    let way = way(&progress.mode);
+    match way.iter().position(|phase| *phase == progress.phase) {
+        Some(at) => format!("{} ({} of {}): {words}", progress.phase, at + 1, way.len()),
+        None => format!("{}: {words}", progress.phase),
+    }
+}
+
+/// An aborted move that had opened the target closes it again.
+fn stays(progress: &MigrationProgress) -> bool {
+    progress.phase == Phase::Closing && progress.left.is_some() && progress.left == progress.to
+}
+
+/// How a move stands that nobody watches any more, and how to go on. `seen` is how it stood before.
+pub(super) fn stopped(seen: &MigrationProgress, now: &MigrationProgress) -> String {
+    let (topic, phase) = (&now.topic, &now.phase);
+    let name = |cluster: &Option<_>| cluster.as_ref().map_or_else(|| "?".to_owned(), ToString::to_string);
+    let stays = match phase {
+        Phase::Idle if seen.phase == Phase::Idle => {
+            return format!("stopped; no migration of {topic} is in progress, and nothing has changed");
+        }
+        Phase::Idle => {
+            return format!(
+                "stopped watching; the migration of {topic} has ended\n  look:  zmsctl migrate history {topic}\n  \
+                 check: zmsctl migrate verify {topic}"
+            );
+        }
+        Phase::Fence => "producers are paused until the hold limit expires".to_owned(),
+        Phase::Cut => "producers are paused until the migration is resumed; resume it now".to_owned(),
+        Phase::Settle => {
+            format!("messages sent to {} are not consumed until it is resumed", name(&now.to))
+        }
+        _ => "it does not advance until it is resumed".to_owned(),
+    };
+    format!(
+        "stopped watching; the migration of {topic} is in phase {phase}: {stays}\n  \
+         resume:   zmsctl migrate resume {topic}\n  go back:  {}",
+        way_back(now)
+    )
+}
+
+/// How to have a topic that is being moved on its old cluster again.
+pub(super) fn way_back(progress: &MigrationProgress) -> String {
+    let topic = &progress.topic;
+    match (&progress.phase, &progress.from) {
+        (phase, _) if ABORTABLE.contains(phase) => format!("zmsctl migrate abort {topic}"),
+        (_, Some(from)) => format!("once it has ended, zmsctl topic migrate {topic} --to {from}"),
+        (_, None) => format!("zmsctl migrate status {topic}"),
+    }
+}
+
+/// Returns the remedy for a running migration. The way past brokers that do not answer depends on its phase.
+pub(super) fn remedy_in_phase(progress: &MigrationProgress, obstacle: &Blocker) -> Option<String> {
+    let topic = &progress.topic;
+    let check = remedy(topic, obstacle)?;
+    let cluster = match obstacle {
+        Blocker::NoAnswer { fact, .. } => fact.cluster(),
+        Blocker::NotYet { cluster, .. } | Blocker::Failed { cluster, .. } => cluster,
+        _ => return Some(check),
+    };
+    let is_source = progress.from.as_ref() == Some(cluster);
+    let alternative = match progress.phase {
+        Phase::Init | Phase::Prepare | Phase::Fence => format!("abort {topic}"),
+        Phase::Cut | Phase::Settle | Phase::Drain if is_source => format!("resume {topic} --source-is-dead"),
+        Phase::Closing if progress.left.as_ref() == Some(cluster) => {
+            format!("finish {topic} --accept-stragglers")
+        }
+        _ => return Some(check),
+    };
+    Some(format!("{check}; if {cluster} does not recover: zmsctl migrate {alternative}"))
+}
+
+/// What to do about something that stands in a move's way, where more can be said than it says itself.
+pub(super) fn remedy(topic: &TopicName, obstacle: &Blocker) -> Option<String> {
+    Some(match obstacle {
+        Blocker::AnotherMove { phase, .. } => {
+            let resume =
+                format!("zmsctl migrate resume {topic} (with --source-is-dead if the old cluster is down)");
+            if ABORTABLE.iter().any(|abortable| abortable.to_string() == *phase) {
+                format!("{resume}, or zmsctl migrate abort {topic}")
+            } else {
+                resume
+            }
+        }
+        Blocker::Check(check) => return super::preflight::remedy(check),
+        Blocker::TooLate { .. } => format!("zmsctl migrate resume {topic}"),
+        Blocker::NoTopic => "zmsctl topic list".to_owned(),
+        Blocker::GroupElsewhere { group, topic_on, .. } => {
+            format!("zmsctl group set {} --cluster {topic_on}", shell_quoted(group))
+        }
+        Blocker::Gated { path } => match path.rsplit_once('/') {
+            Some(("/zms/topic", name)) => format!("zmsctl topic set {name} --no-gate"),
+            Some((_, name)) => format!("zmsctl group set {} --no-gate", shell_quoted(name)),
+            None => return None,
+        },
+        Blocker::NoSuchTopic { cluster } => {
+            format!(
+                "create it with its usual --replication and --config: zmsctl topic create {topic} --cluster {cluster} --partitions <number>"
+            )
+        }
+        Blocker::FewerPartitions { to, from_count, .. } => {
+            format!("add partitions to the topic on {to} with Kafka's own tools: {from_count} in all")
+        }
+        Blocker::NoAnswer { fact, .. } => format!("zmsctl doctor --cluster {}", fact.cluster()),
+        Blocker::NotYet { cluster, .. } | Blocker::Failed { cluster, .. } => {
+            format!("zmsctl doctor --cluster {cluster}")
+        }
+        Blocker::ProducerNotReady { .. }
+        | Blocker::MemberNotReady { .. }
+        | Blocker::ProducerNotQuiet { .. }
+        | Blocker::ProducerNotLeft { .. } => "look at the log of that instance, or restart it".to_owned(),
+        Blocker::SlowProducer { .. } => {
+            "look at the brokers that it sends to, or begin again with a longer --hold-limit".to_owned()
+        }
+        Blocker::UnknownWriter { .. } => {
+            format!(
+                "stop that producer, or zmsctl migrate abort {topic} and use --mode strict --accept-stranded-producers, after which its sends fail until it uses the new cluster"
+            )
+        }
+        Blocker::NoFence { .. } => format!(
+            "choose another --mode or --fence; end a running migration first with zmsctl migrate abort {topic}"
+        ),
+        Blocker::JavaProducerNotLeft { .. } | Blocker::UnfencedWriter { .. } => {
+            format!(
+                "restart or stop that producer, or leave its records behind with zmsctl migrate finish {topic} --accept-stragglers"
+            )
+        }
+        Blocker::CopyRefused { .. } => {
+            format!("after the fix zmsctl migrate resume {topic}, or zmsctl migrate abort {topic}")
+        }
+        Blocker::CopyInterrupted { .. } => {
+            format!(
+                "if this repeats, check both clusters with zmsctl doctor, or zmsctl migrate abort {topic}"
+            )
+        }
+        Blocker::SourceUnconfirmed { cluster } => format!("zmsctl topic reopen {topic} --cluster {cluster}"),
+        Blocker::BacklogUnchecked { group, .. } => format!(
+            "wait for the group; if it stops advancing, fix the cause (the check needs Read on topic {topic}), or leave its \
+             backlog unread with zmsctl migrate skip-group {topic} {}",
+            shell_quoted(group)
+        ),
+        Blocker::Conflict { needed, .. } => {
+            format!("set the entry to {needed} with the tool that changed it, such as ZMS's console")
+        }
+        Blocker::TooOldToCopy { .. } => "update or stop that client".to_owned(),
+        Blocker::OpenTransaction { .. } => "end the transaction, or wait for its timeout".to_owned(),
+        Blocker::GroupBehind { group, suspended: true, .. } => {
+            format!("zmsctl group set {} --suspend false", shell_quoted(group))
+        }
+        Blocker::GroupBehind { group, cluster, .. } => {
+            format!(
+                "restart its consumers if this shows no member: zmsctl group lag {} --cluster {cluster}",
+                shell_quoted(group)
+            )
+        }
+        Blocker::ForeignMembers { .. } | Blocker::GroupBusy { .. } => "stop those consumers".to_owned(),
+        _ => return None,
+    })
+}

@@ -1,0 +1,100 @@
+//! The output of `--plan`: the steps of a migration and its preflight checks.
+
+use std::fmt::Display;
+
+use serde_json::{Value, json};
+use zms_sdk::{
+    ClusterName, TopicName,
+    migration::{Blocker, Mode, Phase, Preflight},
+};
+
+use super::{
+    messages::{remedy, way, what_happens},
+    preflight::Checklist,
+};
+use crate::{
+    error::CommandError,
+    output::{text::visible, view::View},
+};
+
+/// A move that has not begun, or that would be resumed.
+pub(super) struct Plan {
+    pub(super) topic: TopicName,
+    pub(super) from: ClusterName,
+    pub(super) to: ClusterName,
+    pub(super) mode: Mode,
+    /// The phase in which it would be resumed.
+    pub(super) resumes: Option<Phase>,
+    pub(super) preflight: Preflight,
+}
+
+impl Plan {
+    pub(super) fn can_begin(&self) -> bool {
+        self.preflight.can_begin()
+    }
+
+    /// For a list of plans.
+    pub(super) fn brief(&self) -> String {
+        match &self.resumes {
+            Some(phase) => format!("{}: would be resumed in phase {phase}.", self.topic),
+            None => self.checklist().brief(&self.topic),
+        }
+    }
+
+    pub(super) fn view(&self) -> View {
+        let why = format!("{} cannot be moved to {} as things stand", self.topic, self.to);
+        let failure = (!self.can_begin()).then_some(CommandError::Refused(why));
+        View::Report { value: self.value(), text: self.text(), failure }
+    }
+
+    pub(super) fn value(&self) -> Value {
+        let refusal = |refusal: &Blocker| json!({ "reason": refusal.to_string(), "remedy": remedy(&self.topic, refusal) });
+        let step = |(phase, what)| json!({ "phase": phase, "what": what });
+        json!({
+            "topic": self.topic.as_str(),
+            "from": self.from.as_str(),
+            "to": self.to.as_str(),
+            "mode": self.mode.to_string(),
+            "fence": self.preflight.fence.map(|kind| kind.to_string()),
+            "canBegin": self.can_begin(),
+            "resumes": self.resumes.as_ref().map(ToString::to_string),
+            "steps": self.steps().map(step).collect::<Vec<_>>(),
+            "refusals": self.preflight.survey.refusals.iter().map(refusal).collect::<Vec<_>>(),
+            "warnings": texts(&self.preflight.survey.warnings),
+            "checks": self.checklist().value(),
+        })
+    }
+
+    pub(super) fn checklist(&self) -> Checklist {
+        Checklist::new(&self.topic, &self.preflight)
+    }
+
+    fn steps(&self) -> impl Iterator<Item = (String, String)> {
+        let (from, to) = (self.from.as_str(), self.to.as_str());
+        way(&self.mode)
+            .iter()
+            .skip_while(|phase| self.resumes.as_ref().is_some_and(|resumes| resumes != *phase))
+            .map(move |phase| (phase.to_string(), what_happens((&self.mode, phase), from, to)))
+    }
+
+    fn text(&self) -> String {
+        let Self { topic, from, to, mode, .. } = self;
+        let mut lines =
+            vec![format!("{topic}  {from} -> {to}  {mode}; nothing was changed"), "What happens:".to_owned()];
+        lines.extend(
+            self.steps().enumerate().map(|(at, (phase, what))| format!("  {}. {phase:8} {what}", at + 1)),
+        );
+        lines.push(match &self.resumes {
+            Some(phase) => {
+                format!("This migration has already started, and would be resumed in phase {phase}.")
+            }
+            None => self.checklist().text(),
+        });
+        lines.push(String::new());
+        lines.join("\n")
+    }
+}
+
+fn texts(of: &[impl Display]) -> Vec<String> {
+    of.iter().map(|text| visible(&text.to_string())).collect()
+}

@@ -1,0 +1,85 @@
+//! What a move came to.
+
+use std::time::Duration;
+
+use serde_json::json;
+use zms_sdk::migration::{MigrationOutcome, MigrationReport};
+
+use crate::{
+    error::CommandError,
+    output::{
+        text::{counted, visible},
+        view::View,
+    },
+};
+
+/// Shown whatever came of it; a failure unless it is what the operator wanted.
+pub(super) fn view(report: &MigrationReport, is_wished: bool) -> View {
+    let failure = (!is_wished).then(|| CommandError::Found { what: summary(report), code: 31 });
+    View::Report { value: json!(report), text: text(report), failure }
+}
+
+/// How it ended, in a sentence.
+pub(super) fn summary(report: &MigrationReport) -> String {
+    let topic = &report.topic;
+    match &report.ending {
+        MigrationOutcome::Moved(to) => format!("{topic} is on {to}"),
+        MigrationOutcome::Aborted(None) => format!("{topic} stays where it was: the migration was aborted"),
+        MigrationOutcome::Aborted(Some(conflict)) => {
+            format!("{topic} stays where it was: {}", visible(conflict))
+        }
+        MigrationOutcome::NothingToDo => {
+            format!("no migration of {topic} is in progress; zmsctl migrate history {topic} lists past ones")
+        }
+    }
+}
+
+/// What this run has seen or counted, and nothing else.
+pub(super) fn text(report: &MigrationReport) -> String {
+    let mut lines = vec![summary(report)];
+    if report.ending != MigrationOutcome::NothingToDo {
+        let mut line = |name: &str, value: String| lines.push(format!("  {name:18} {value}"));
+        line("took", seconds(report.took));
+        if report.rounds > 0 {
+            line("producers paused", held(report));
+        }
+        for followed in &report.followed {
+            let after = seconds(followed.after);
+            line(
+                "group followed",
+                format!("{} after {after}; newer messages waited for that", followed.group),
+            );
+        }
+        for group in &report.skipped {
+            line("group skipped", format!("{group}: its backlog on the old cluster stays unread"));
+        }
+        if let MigrationOutcome::Moved(_) = report.ending {
+            line("late messages", stragglers(report.stragglers));
+        }
+    }
+    lines.push(String::new());
+    lines.join("\n")
+}
+
+fn held(report: &MigrationReport) -> String {
+    let times = counted(report.rounds, "time");
+    if report.is_hold_measured() {
+        format!("{times}, {} at most", seconds(report.longest_hold))
+    } else {
+        format!(
+            "{times}; a pause was not measured, because the registry was unavailable or it began before this run"
+        )
+    }
+}
+
+fn stragglers(number: u64) -> String {
+    match number {
+        0 => "none".to_owned(),
+        _ => format!("{} came to the old cluster late, and were handled", counted(number, "message")),
+    }
+}
+
+/// `0.21 s`
+fn seconds(duration: Duration) -> String {
+    format!("{:.2} s", duration.as_secs_f64())
+}

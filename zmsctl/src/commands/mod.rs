@@ -1,0 +1,15 @@
+//! One module per subcommand. Each has a clap type for its arguments and a `run` method that returns a `View`.
+
+pub(crate) mod clients;
+pub(crate) mod cluster;
+pub(crate) mod config;
+pub(crate) mod consume;
+pub(crate) mod doctor;
+pub(crate) mod group;
+pub(crate) mod migration;
+pub(crate) mod produce;
+pub(crate) mod settings;
+pub(crate) mod top;
+pub(crate) mod topic;
+pub(crate) mod verify;
+pub(crate) mod watch;

@@ -1,0 +1,100 @@
+//! Turns lines of stdin into messages.
+
+use zms_sdk::Message;
+
+use super::ProduceArgs;
+use crate::error::CommandError;
+
+const UTF8_BOM: &[u8] = b"\xEF\xBB\xBF";
+
+/// Parses the lines of one input, in order.
+#[derive(Default)]
+pub(super) struct LineParser {
+    /// The key, partition and headers of all messages.
+    frame: Message,
+    separator: Option<String>,
+    verbatim: bool,
+    /// The number of lines seen.
+    pub(super) read: u64,
+    /// The number of blank lines skipped.
+    pub(super) skipped: u64,
+}
+
+impl LineParser {
+    pub(super) fn new(args: &ProduceArgs) -> Self {
+        let separator = args.key_separator.as_ref().map(|text| text.replace(r"\t", "\t"));
+        Self { frame: args.frame(), separator, verbatim: args.verbatim, ..Self::default() }
+    }
+
+    /// Parses a line without its terminator. Returns `None` for a line that is skipped.
+    pub(super) fn parse(&mut self, mut line: &[u8]) -> Result<Option<Message>, CommandError> {
+        self.read += 1;
+        if !self.verbatim {
+            if self.read == 1 {
+                check_encoding(line)?;
+            }
+            // Concatenated files have one at the start of each file.
+            line = line.strip_prefix(UTF8_BOM).unwrap_or(line);
+            if line.trim_ascii().is_empty() {
+                self.skipped += 1;
+                return Ok(None);
+            }
+        }
+        let frame = self.frame.clone();
+        let Some(separator) = &self.separator else { return Ok(Some(frame.with_payload(line.to_vec()))) };
+        let Some(at) = line.windows(separator.len()).position(|window| window == separator.as_bytes()) else {
+            return Err(CommandError::Usage(format!(
+                "line {} of stdin has no key separator {separator:?}; only the lines before it were sent",
+                self.read
+            )));
+        };
+        Ok(Some(frame.key(line[..at].to_vec()).with_payload(line[at + separator.len()..].to_vec())))
+    }
+}
+
+/// Refuses text that cannot be split into lines at LF bytes.
+fn check_encoding(first_line: &[u8]) -> Result<(), CommandError> {
+    let (problem, fix) = match first_line {
+        [0xFF, 0xFE, 0, 0, ..] | [0, 0, 0xFE, 0xFF, ..] => ("is UTF-32", "iconv -f UTF-32 -t UTF-8"),
+        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => ("is UTF-16", "iconv -f UTF-16 -t UTF-8"),
+        line if str::from_utf8(line).is_ok_and(|text| text.contains('\r')) => {
+            ("has lines that end in CR without LF", r"tr '\r' '\n'")
+        }
+        _ => return Ok(()),
+    };
+    Err(CommandError::Usage(format!(
+        "stdin {problem}; nothing was sent. Convert it with `{fix}`, or add --verbatim"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_ends_at_the_first_separator() {
+        let frame = Message::default().header("h", "v");
+        let mut parser = LineParser { frame, separator: Some("::".to_owned()), ..LineParser::default() };
+        assert_eq!(parser.parse(b"k::a::b").unwrap(), Some(Message::new("a::b").key("k").header("h", "v")));
+        assert_eq!(parser.parse(b"k::").unwrap(), Some(Message::new("").key("k").header("h", "v")));
+        assert_eq!(parser.parse(b"").unwrap(), None);
+        assert!(parser.parse(b"no separator").unwrap_err().to_string().starts_with("line 4 "));
+    }
+
+    #[test]
+    fn text_that_would_be_split_wrongly_is_refused_unless_verbatim() {
+        for (line, problem) in [
+            (&b"\xFF\xFEa\0"[..], "UTF-16"),
+            (b"\xFE\xFF\0a\0", "UTF-16"),
+            (b"\xFF\xFE\0\0a\0\0\0", "UTF-32"),
+            (b"one\rtwo\r", "CR without LF"),
+        ] {
+            assert!(
+                LineParser::default().parse(line).unwrap_err().to_string().contains(problem),
+                "{problem}"
+            );
+            let mut verbatim = LineParser { verbatim: true, ..LineParser::default() };
+            assert_eq!(verbatim.parse(line).unwrap(), Some(Message::new(line.to_vec())));
+        }
+    }
+}

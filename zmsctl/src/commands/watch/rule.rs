@@ -1,0 +1,275 @@
+//! The rules' language: `lag(billing) > 10000 for 2m`.
+
+use std::{fmt, str::FromStr, time::Duration};
+
+use zms_sdk::{GroupName, TopicName};
+
+use crate::{metrics::Kind, output::text::duration};
+
+/// What to watch, and when to speak up.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Rule {
+    /// As it was written.
+    text: String,
+    pub(super) metric: Metric,
+    /// The topic's or the group's name.
+    pub(super) of: String,
+    comparison: Comparison,
+    /// In messages, messages per second, or seconds.
+    pub(super) threshold: f64,
+    /// How long it has to hold.
+    pub(super) lasting: Duration,
+}
+
+/// What is measured.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Metric {
+    Lag,
+    Age,
+    Rate(Kind),
+    Failures(Kind),
+}
+
+/// With the words that name them.
+const METRICS: [(&str, Metric); 6] = [
+    ("lag", Metric::Lag),
+    ("age", Metric::Age),
+    ("rate", Metric::Rate(Kind::Group)),
+    ("failures", Metric::Failures(Kind::Group)),
+    ("send_rate", Metric::Rate(Kind::Topic)),
+    ("send_failures", Metric::Failures(Kind::Topic)),
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Comparison {
+    Above,
+    AtLeast,
+    Below,
+    AtMost,
+}
+
+/// The longer signs first, for the others begin like them.
+const COMPARISONS: [(&str, Comparison); 4] = [
+    (">=", Comparison::AtLeast),
+    ("<=", Comparison::AtMost),
+    (">", Comparison::Above),
+    ("<", Comparison::Below),
+];
+
+/// What was measured.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Value {
+    Known(f64),
+    /// It may be any more.
+    AtLeast(f64),
+}
+
+impl Value {
+    pub(super) fn number(self) -> f64 {
+        match self {
+            Self::Known(number) | Self::AtLeast(number) => number,
+        }
+    }
+}
+
+/// A place in a rule where something else was expected.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Unexpected {
+    rule: String,
+    at: usize,
+    expected: String,
+}
+
+impl fmt::Display for Unexpected {
+    /// The rule, and below it a mark at the place.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let before = self.rule[..self.at].chars().count();
+        write!(f, "\n  {}\n  {:before$}^ expected {}", self.rule, "", self.expected)
+    }
+}
+
+impl std::error::Error for Unexpected {}
+
+impl Rule {
+    /// Whether it holds, if that value tells.
+    pub(super) fn judge(&self, value: Value) -> Option<bool> {
+        let holds = self.holds(value.number());
+        let is_certain = matches!(value, Value::Known(_)) || self.holds(f64::INFINITY) == holds;
+        is_certain.then_some(holds)
+    }
+
+    fn holds(&self, value: f64) -> bool {
+        match self.comparison {
+            Comparison::Above => value > self.threshold,
+            Comparison::AtLeast => value >= self.threshold,
+            Comparison::Below => value < self.threshold,
+            Comparison::AtMost => value <= self.threshold,
+        }
+    }
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl FromStr for Rule {
+    type Err = Unexpected;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.replace(char::is_whitespace, " ");
+        let mut parser = Parser { rule: &text, at: 0 };
+        let metric = parser.metric()?;
+        let of = parser.name(metric)?;
+        let comparison = parser.one_of(&COMPARISONS, || "one of > >= < <=".to_owned())?;
+        let threshold = parser.threshold(metric)?;
+        let lasting = parser.lasting()?;
+        Ok(Self { text, metric, of, comparison, threshold, lasting })
+    }
+}
+
+struct Parser<'a> {
+    rule: &'a str,
+    at: usize,
+}
+
+impl<'a> Parser<'a> {
+    fn metric(&mut self) -> Result<Metric, Unexpected> {
+        let start = self.skip_blanks();
+        let word = self.word(|char| char.is_ascii_lowercase() || char == '_');
+        let known = METRICS.iter().find(|(name, _)| *name == word);
+        known.map(|(_, metric)| *metric).ok_or_else(|| {
+            let names: Vec<_> = METRICS.iter().map(|(name, _)| *name).collect();
+            self.unexpected(start, format!("one of {}", names.join(", ")))
+        })
+    }
+
+    fn name(&mut self, metric: Metric) -> Result<String, Unexpected> {
+        let is_topic = matches!(metric, Metric::Rate(Kind::Topic) | Metric::Failures(Kind::Topic));
+        let what = if is_topic { "a topic" } else { "a group" };
+        self.one_of(&[("(", ())], || format!("( and {what}"))?;
+        let start = self.skip_blanks();
+        let name = self.word(|char| char != ')').trim_end().to_owned();
+        let is_name = if is_topic { TopicName::new(&name).is_ok() } else { GroupName::new(&name).is_ok() };
+        if !is_name {
+            return Err(self.unexpected(start, format!("the name of {what}")));
+        }
+        self.one_of(&[(")", ())], || ")".to_owned())?;
+        Ok(name)
+    }
+
+    fn threshold(&mut self, metric: Metric) -> Result<f64, Unexpected> {
+        let start = self.skip_blanks();
+        let word = self.word(|char| char != ' ');
+        if metric == Metric::Age {
+            let age = duration(word).map(|age| age.as_secs_f64());
+            return age.map_err(|_| self.unexpected(start, "a duration such as 30s or 5m".to_owned()));
+        }
+        let number = word.parse::<f64>().ok().filter(|number| number.is_finite() && *number >= 0.0);
+        number.ok_or_else(|| self.unexpected(start, "a number such as 10000 or 0.5".to_owned()))
+    }
+
+    /// Nothing, or `for` and a duration, and then the end.
+    fn lasting(&mut self) -> Result<Duration, Unexpected> {
+        let start = self.skip_blanks();
+        if start == self.rule.len() {
+            return Ok(Duration::ZERO);
+        }
+        if self.word(|char| char != ' ') != "for" {
+            return Err(self.unexpected(start, "the end, or for and a duration".to_owned()));
+        }
+        let start = self.skip_blanks();
+        let lasting = duration(self.word(|char| char != ' '));
+        let lasting =
+            lasting.map_err(|_| self.unexpected(start, "a duration such as 30s or 5m".to_owned()))?;
+        let end = self.skip_blanks();
+        if end < self.rule.len() {
+            return Err(self.unexpected(end, "the end: give each rule a --rule of its own".to_owned()));
+        }
+        Ok(lasting)
+    }
+
+    fn one_of<T: Copy>(
+        &mut self,
+        signs: &[(&str, T)],
+        expected: impl Fn() -> String,
+    ) -> Result<T, Unexpected> {
+        let start = self.skip_blanks();
+        let found = signs.iter().find(|(sign, _)| self.rule[start..].starts_with(sign));
+        let (sign, meaning) = found.ok_or_else(|| self.unexpected(start, expected()))?;
+        self.at += sign.len();
+        Ok(*meaning)
+    }
+
+    fn word(&mut self, belongs: impl Fn(char) -> bool) -> &'a str {
+        let rest = &self.rule[self.at..];
+        let length = rest.find(|char| !belongs(char)).unwrap_or(rest.len());
+        self.at += length;
+        &rest[..length]
+    }
+
+    fn skip_blanks(&mut self) -> usize {
+        self.word(|char| char == ' ');
+        self.at
+    }
+
+    fn unexpected(&self, at: usize, expected: String) -> Unexpected {
+        Unexpected { rule: self.rule.to_owned(), at, expected }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rule_says_what_how_much_and_how_long() {
+        let rule: Rule = "lag(billing) > 10000 for 2m".parse().unwrap();
+        assert_eq!((rule.metric, rule.of.as_str()), (Metric::Lag, "billing"));
+        assert_eq!((rule.threshold, rule.lasting), (10_000.0, Duration::from_secs(120)));
+        assert!(rule.holds(10_001.0) && !rule.holds(10_000.0));
+        let rule: Rule = " send_rate( orders )<=0.5".parse().unwrap();
+        assert_eq!((rule.metric, rule.of.as_str()), (Metric::Rate(Kind::Topic), "orders"));
+        assert!(rule.holds(0.5) && rule.lasting.is_zero());
+        let rule: Rule = "age(billing) >= 5m".parse().unwrap();
+        assert_eq!((rule.metric, rule.threshold), (Metric::Age, 300.0));
+    }
+
+    #[test]
+    fn a_value_that_may_be_more_tells_only_what_more_would_not_change() {
+        let judge = |rule: &str, value| rule.parse::<Rule>().unwrap().judge(value);
+        assert_eq!(judge("age(billing) > 5m", Value::AtLeast(300.0)), None);
+        assert_eq!(judge("age(billing) > 5m", Value::AtLeast(301.0)), Some(true));
+        assert_eq!(judge("age(billing) > 5m", Value::Known(0.0)), Some(false));
+        assert_eq!(judge("age(billing) < 5m", Value::AtLeast(0.0)), None);
+        assert_eq!(judge("age(billing) < 5m", Value::AtLeast(300.0)), Some(false));
+    }
+
+    #[test]
+    fn an_error_points_at_the_place() {
+        for (rule, at, expected) in [
+            ("", 0, "one of lag, age,"),
+            ("lagg(billing) > 1", 0, "one of lag, age,"),
+            ("lag billing > 1", 4, "( and a group"),
+            ("lag() > 1", 4, "the name of a group"),
+            ("send_rate(a b) > 1", 10, "the name of a topic"),
+            ("lag(billing > 1", 15, ")"),
+            ("lag(billing) 1", 13, "one of > >= < <="),
+            ("lag(billing) > many for 2m", 15, "a number"),
+            ("age(billing) > 5", 15, "a duration"),
+            ("lag(billing) > 1 during 2m", 17, "the end, or for"),
+            ("lag(billing) > 1 for 2", 21, "a duration"),
+            ("lag(billing) > 1 for 2m and more", 24, "the end"),
+        ] {
+            let error = rule.parse::<Rule>().unwrap_err();
+            assert_eq!(error.at, at, "{rule}");
+            assert!(error.expected.starts_with(expected), "{rule}: {error}");
+        }
+        let shown = "lag(ä) >> 1".parse::<Rule>().unwrap_err().to_string();
+        assert!(
+            shown.starts_with("\n  lag(ä) >> 1\n") && shown.contains("\n          ^ expected"),
+            "{shown}"
+        );
+    }
+}

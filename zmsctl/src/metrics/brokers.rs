@@ -1,0 +1,213 @@
+//! Reads offsets from the clusters, with a bounded number of requests in flight.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use futures_util::{
+    future::{join, join_all},
+    stream::{self, StreamExt},
+};
+use tokio::{sync::Mutex, time::Instant};
+use zms_sdk::{
+    ClusterName, GroupName, TopicName,
+    admin::{Admin, ClusterMeta},
+    producer::FailureKind,
+    spi::{ClusterAdmin, EngineError},
+};
+
+use super::{
+    Target, Unknown,
+    rate::{Offsets, Sample},
+};
+use crate::{
+    commands::group::lag::{Standing, no_position},
+    context::{ask, open_cluster},
+    error::CommandError,
+};
+
+/// Groups queried at a time on each cluster.
+const CONCURRENT_GROUPS: usize = 8;
+
+/// Offsets, with the time at which they were read.
+type Reading = Result<(Instant, Offsets), Unknown>;
+
+/// How far a group is on its cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Progress {
+    /// Messages that it has not handled.
+    pub(crate) lag: i64,
+    /// All its positions together: it moves when the group does.
+    pub(crate) position: i64,
+}
+
+/// Queries topics and groups, with one client for each cluster.
+pub(crate) struct Brokers {
+    admin: Admin,
+    limit: Duration,
+    clients: Mutex<HashMap<ClusterName, Opened>>,
+}
+
+/// A client, with the entry that it was opened for.
+type Opened = (ClusterMeta, Arc<dyn ClusterAdmin>);
+
+impl Brokers {
+    /// `limit` is for each answer of a cluster.
+    pub(crate) fn new(admin: Admin, limit: Duration) -> Self {
+        Self { admin, limit, clients: Mutex::default() }
+    }
+
+    /// Asks about a group, where its entry says it is now.
+    pub(crate) async fn progress(&self, name: &GroupName) -> Result<Progress, CommandError> {
+        let group = self.admin.group(name).await?;
+        if group.broadcast {
+            return Err(CommandError::Refused(no_position(name)));
+        }
+        let client = self.client(&group.cluster).await?;
+        let (name, topic, cluster) = (name.clone(), group.topic.clone(), group.cluster.clone());
+        let limit = self.limit;
+        ask(move || match Standing::ask(&client, &name, &topic, limit) {
+            Ok(standing) => Ok(Progress { lag: standing.lag(), position: standing.position() }),
+            Err(error) => {
+                let what = format!("the lag of group {name} on topic {topic} is not known");
+                Err(CommandError::Cluster { cluster, what, error })
+            }
+        })
+        .await
+    }
+
+    /// Returns a sample for each target, in order, with the reason if it lacks one of the target's clusters.
+    pub(super) async fn sample(&self, targets: &[Target]) -> Vec<(Sample, Option<Unknown>)> {
+        let mut by_cluster = BTreeMap::<_, Vec<_>>::new();
+        let mut samples = Vec::new();
+        for (index, target) in targets.iter().enumerate() {
+            for cluster in &target.clusters {
+                by_cluster.entry(cluster).or_default().push(index);
+            }
+            samples.push((
+                Sample { at: Instant::now(), topic: target.topic.clone(), clusters: BTreeMap::new() },
+                None,
+            ));
+        }
+        let readings =
+            join_all(by_cluster.iter().map(|(cluster, indexes)| self.read(cluster, targets, indexes))).await;
+        for (cluster, readings) in by_cluster.into_keys().zip(readings) {
+            for (index, reading) in readings {
+                let (sample, failure) = &mut samples[index];
+                match reading {
+                    Ok((at, offsets)) => {
+                        sample.at = sample.at.max(at);
+                        sample.clusters.insert(cluster.clone(), offsets);
+                    }
+                    Err(unknown) => *failure = Some(unknown),
+                }
+            }
+        }
+        samples
+    }
+
+    /// Reads the targets at `indexes` from one cluster.
+    async fn read(
+        &self,
+        cluster: &ClusterName,
+        targets: &[Target],
+        indexes: &[usize],
+    ) -> Vec<(usize, Reading)> {
+        let client = match self.client(cluster).await.map_err(Unknown::from) {
+            Ok(client) => client,
+            Err(unknown) => return indexes.iter().map(|index| (*index, Err(unknown.clone()))).collect(),
+        };
+        let reader = &Arc::new(ClusterReader {
+            cluster: cluster.clone(),
+            client,
+            timeout: self.limit,
+            outage: OnceLock::new(),
+        });
+        let (mut topics, mut groups) = (BTreeMap::new(), Vec::new());
+        for &index in indexes {
+            let topic = targets[index].topic.clone();
+            if let Some(group) = targets[index].group.clone() {
+                let reader = Arc::clone(reader);
+                groups.push(async move {
+                    (index, ask(move || reader.group(&group, &topic)).await.map_err(Unknown::from))
+                });
+            } else {
+                topics.insert(index, topic);
+            }
+        }
+        let groups = stream::iter(groups).buffer_unordered(CONCURRENT_GROUPS).collect::<Vec<_>>();
+        let (mut readings, ends) = join(groups, reader.topics(topics.values().cloned().collect())).await;
+        readings.extend(topics.into_keys().zip(ends));
+        readings
+    }
+
+    /// Reopened when the cluster's entry has changed.
+    async fn client(&self, cluster: &ClusterName) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
+        let meta = self.admin.connectable_cluster(cluster).await?;
+        let mut clients = self.clients.lock().await;
+        if let Some((_, client)) = clients.get(cluster).filter(|(known, _)| *known == meta) {
+            return Ok(Arc::clone(client));
+        }
+        let client = open_cluster(cluster, &meta)?;
+        clients.insert(cluster.clone(), (meta, Arc::clone(&client)));
+        Ok(client)
+    }
+}
+
+/// One round of requests to a cluster.
+struct ClusterReader {
+    cluster: ClusterName,
+    client: Arc<dyn ClusterAdmin>,
+    timeout: Duration,
+    /// Set by the first group that times out, so that the remaining ones do not each wait as long.
+    outage: OnceLock<EngineError>,
+}
+
+impl ClusterReader {
+    async fn topics(&self, topics: Vec<TopicName>) -> Vec<Reading> {
+        if topics.is_empty() {
+            return Vec::new();
+        }
+        let (client, names, timeout) = (Arc::clone(&self.client), topics.clone(), self.timeout);
+        let results = match ask(move || Ok(client.end_offsets(&names, timeout))).await.map_err(Unknown::from)
+        {
+            Ok(results) => results,
+            Err(unknown) => return topics.iter().map(|_| Err(unknown.clone())).collect(),
+        };
+        let now = Instant::now();
+        let readings = topics.iter().zip(results).map(|(topic, ends)| {
+            let ends = ends.map_err(|error| self.failure(&format!("topic {topic}"), error))?;
+            Ok((now, Offsets::LogEnds(ends)))
+        });
+        readings.collect()
+    }
+
+    /// Blocks.
+    fn group(&self, group: &GroupName, topic: &TopicName) -> Result<(Instant, Offsets), CommandError> {
+        let started = Instant::now();
+        let standing = match self.outage.get() {
+            Some(error) => Err(error.clone()),
+            None => Standing::ask(&self.client, group, topic, self.timeout),
+        };
+        let standing = standing.map_err(|error| {
+            // A topic without leaders fails at once, and says nothing about other topics.
+            if error.kind == FailureKind::Unreachable && started.elapsed() >= self.timeout / 2 {
+                self.outage.get_or_init(|| error.clone());
+            }
+            self.failure(&format!("group {group}"), error)
+        })?;
+        let at = Instant::now();
+        let members = self.client.members(group, topic, self.timeout).ok().map(|members| members.len());
+        Ok((at, Offsets::Group { standing, members }))
+    }
+
+    fn failure(&self, subject: &str, error: EngineError) -> CommandError {
+        CommandError::Cluster {
+            cluster: self.cluster.clone(),
+            what: format!("cannot read the offsets of {subject}"),
+            error,
+        }
+    }
+}

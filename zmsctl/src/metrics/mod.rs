@@ -1,0 +1,19 @@
+//! Live measurements for `top` and `watch`, from the clients' statistics and the brokers' offsets.
+
+mod aggregator;
+mod brokers;
+mod rate;
+mod read_state;
+mod reader;
+mod report;
+mod sampler;
+mod summary;
+mod target;
+
+pub(crate) use self::aggregator::{Board, Figures, Kind};
+pub(crate) use self::rate::{OffsetRate, WindowArgs};
+pub(crate) use self::reader::Feed;
+pub(crate) use brokers::{Brokers, Progress};
+pub(crate) use sampler::{Observation, Sampler};
+pub(crate) use summary::{Rate, Summary, Unknown};
+pub(crate) use target::Target;

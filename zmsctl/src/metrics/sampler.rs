@@ -1,0 +1,139 @@
+//! Observes topics and groups without their clients' statistics: instances, lag and the rate of their offsets.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures_util::future::join_all;
+use zms_core::metadata::path;
+use zms_sdk::{
+    ClusterName,
+    admin::{Admin, AdminError, LiveClient},
+    spi::SharedRegistry,
+};
+
+use super::{
+    Brokers, Kind, OffsetRate, Target, Unknown, WindowArgs,
+    rate::{Meter, Offsets, Sample},
+};
+use crate::error::CommandError;
+
+/// Registry requests in flight at a time.
+const PIPELINED: usize = 64;
+
+/// A topic or group as the registry and the brokers show it.
+#[derive(Debug, Clone)]
+pub(crate) struct Observation {
+    pub(crate) cluster: Option<ClusterName>,
+    pub(crate) instances: Option<usize>,
+    /// The instances that consume without committing to the group.
+    pub(crate) broadcasters: usize,
+    pub(crate) lag: Option<i64>,
+    pub(crate) rate: Result<OffsetRate, Unknown>,
+}
+
+impl Observation {
+    pub(crate) fn unknown(reason: Unknown) -> Self {
+        Self { cluster: None, instances: None, broadcasters: 0, lag: None, rate: Err(reason) }
+    }
+}
+
+pub(crate) struct Sampler {
+    registry: SharedRegistry,
+    brokers: Arc<Brokers>,
+    window: WindowArgs,
+    meters: BTreeMap<(Kind, String), Meter>,
+}
+
+impl Sampler {
+    pub(crate) fn new(registry: SharedRegistry, brokers: Arc<Brokers>, window: WindowArgs) -> Self {
+        Self { registry, brokers, window, meters: BTreeMap::new() }
+    }
+
+    pub(crate) fn admin(&self) -> Admin {
+        Admin::new(Arc::clone(&self.registry))
+    }
+
+    /// Samples `targets`, and forgets the earlier samples of all others.
+    pub(crate) async fn observe(&mut self, targets: &[Target]) -> BTreeMap<(Kind, String), Observation> {
+        let mut samples = self.brokers.sample(targets).await.into_iter();
+        let mut meters = std::mem::take(&mut self.meters);
+        let mut observations = BTreeMap::new();
+        for targets in targets.chunks(PIPELINED) {
+            let samples: Vec<_> = samples.by_ref().take(targets.len()).collect();
+            let counts = targets.iter().zip(&samples).map(|(target, (sample, _))| self.count(target, sample));
+            let counts = join_all(counts).await;
+            for ((target, (sample, failure)), count) in targets.iter().zip(samples).zip(counts) {
+                let lag = match sample.clusters.get(&target.cluster) {
+                    Some(Offsets::Group { standing, .. }) if !target.is_broadcast => Some(standing.lag()),
+                    _ => None,
+                };
+                let mut meter = meters.remove(&target.key()).unwrap_or_default();
+                let rate = if let Some(failure) = failure.or(count.as_ref().err().cloned()) {
+                    meter.interrupt();
+                    Err(failure)
+                } else {
+                    rate(&mut meter, target, sample, self.window)
+                };
+                self.meters.insert(target.key(), meter);
+                let observation = Observation {
+                    cluster: Some(target.cluster.clone()),
+                    instances: count.as_ref().ok().map(|count| count.instances),
+                    broadcasters: count.map_or(0, |count| count.broadcasters),
+                    lag,
+                    rate,
+                };
+                observations.insert(target.key(), observation);
+            }
+        }
+        observations
+    }
+
+    /// Prefers the brokers' members to registrations: a plain consumer has none, and a dead Java consumer keeps its own.
+    async fn count(&self, target: &Target, sample: &Sample) -> Result<Count, Unknown> {
+        let members = members(target, sample);
+        let Some(group) = &target.group else {
+            let nodes = self.registry.children(&path::topic(&target.topic)).await.map_err(AdminError::from);
+            let nodes = nodes.map_err(CommandError::from)?.unwrap_or_default();
+            return Ok(Count { instances: nodes.len(), broadcasters: 0 });
+        };
+        let clients = self.admin().members(group).await.map_err(CommandError::from)?;
+        // Java consumers, which register without data, join even a broadcast group.
+        let broadcasts = |client: &&LiveClient| {
+            client.data.as_ref().is_some_and(|data| target.is_broadcast || data["broadcast"] == true)
+        };
+        let broadcasters = clients.iter().filter(broadcasts).count();
+        Ok(Count { instances: members.map_or(clients.len(), |members| members + broadcasters), broadcasters })
+    }
+}
+
+struct Count {
+    instances: usize,
+    broadcasters: usize,
+}
+
+fn members(target: &Target, sample: &Sample) -> Option<usize> {
+    target.clusters.iter().try_fold(0, |total: usize, cluster| {
+        let Offsets::Group { members: Some(members), .. } = sample.clusters.get(cluster)? else {
+            return None;
+        };
+        Some(if target.is_draining { total.max(*members) } else { total + members })
+    })
+}
+
+/// Members that have never committed may store their offsets elsewhere, so their rate is unknown rather than zero.
+fn rate(
+    meter: &mut Meter,
+    target: &Target,
+    sample: Sample,
+    window: WindowArgs,
+) -> Result<OffsetRate, Unknown> {
+    let lacks_commits = sample.clusters.values().all(|offsets| {
+        matches!(offsets, Offsets::Group { standing, members: Some(1..) } if standing.committed.is_empty() && standing.lag() > 0)
+    });
+    match (meter.record(sample, window), &target.group) {
+        (OffsetRate::PerSecond(_), Some(group)) if lacks_commits => {
+            Err(CommandError::NoAnswer(format!("the members of group {group} have not committed any offset"))
+                .into())
+        }
+        (rate, _) => Ok(rate),
+    }
+}

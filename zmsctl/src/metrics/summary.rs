@@ -1,0 +1,176 @@
+//! Chooses between the clients' statistics and the brokers' offsets.
+
+use tokio::time::Instant;
+
+use super::{Figures, Kind, Observation, OffsetRate};
+use crate::error::CommandError;
+
+/// Offsets that exceed a topic's reported rate by this factor reveal producers that neither register nor report.
+const UNREPORTED: f64 = 1.05;
+
+/// The reason why a value is unknown. Unlike a [`CommandError`], many rows can share it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Unknown {
+    pub(crate) reason: String,
+    code: u8,
+}
+
+impl From<CommandError> for Unknown {
+    fn from(failure: CommandError) -> Self {
+        Self { reason: failure.to_string(), code: failure.code() }
+    }
+}
+
+impl From<Unknown> for CommandError {
+    fn from(Unknown { reason, code }: Unknown) -> Self {
+        Self::Found { what: reason, code }
+    }
+}
+
+/// Messages or failures per second.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct Rate {
+    pub(crate) per_second: f64,
+    /// `clients`, `offsets` or `both`.
+    pub(crate) source: &'static str,
+    /// Some clients may be missing from it.
+    pub(crate) is_partial: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Summary {
+    pub(crate) instances: Option<usize>,
+    pub(crate) rate: Result<Rate, Unknown>,
+    pub(crate) failures: Result<Rate, Unknown>,
+    /// The rate needs another sample of offsets, at this time.
+    pub(crate) pending: Option<Instant>,
+}
+
+impl Summary {
+    /// `observed` is `None` for a name that is not in the registry.
+    pub(crate) fn new(
+        kind: Kind,
+        observed: Option<&Observation>,
+        reports: &Result<Figures, Unknown>,
+    ) -> Self {
+        let figures = reports.as_ref().copied().unwrap_or_default();
+        let reported = |per_second, is_partial| {
+            reports.clone().map(|_| Rate { per_second, source: "clients", is_partial })
+        };
+        let Some(observed) = observed else {
+            let (rate, failures) = (reported(figures.rate, false), reported(figures.failures, false));
+            return Self { instances: Some(figures.instances), rate, failures, pending: None };
+        };
+        // A client that has lost its registry session still reports.
+        let reporting = figures.instances;
+        let instances = match observed.instances {
+            None | Some(0) if reporting > 0 => Some(reporting),
+            counted => counted,
+        };
+        let is_covered = reporting > 0 && Some(reporting) >= instances;
+        // The last report of a process outlives it, so a restart leaves too many.
+        let is_exact = is_covered && Some(reporting) == instances;
+        let unreported = |what: &str| {
+            let reason = || CommandError::NoAnswer(format!("not all of its clients report {what}")).into();
+            Err(reports.clone().err().unwrap_or_else(reason))
+        };
+
+        let mut pending = None;
+        let rate = match observed.rate.clone() {
+            _ if (is_exact && kind == Kind::Group) || (is_covered && observed.broadcasters > 0) => {
+                reported(figures.rate, false)
+            }
+            _ if observed.broadcasters > 0 && reporting != observed.broadcasters => unreported("a rate"),
+            Ok(OffsetRate::PerSecond(offsets)) if observed.broadcasters > 0 => {
+                Ok(Rate { per_second: offsets + figures.rate, source: "both", is_partial: false })
+            }
+            Ok(OffsetRate::PerSecond(offsets)) if is_exact && offsets <= figures.rate * UNREPORTED => {
+                reported(figures.rate, false)
+            }
+            Ok(OffsetRate::PerSecond(per_second)) => {
+                Ok(Rate { per_second, source: "offsets", is_partial: false })
+            }
+            Ok(OffsetRate::Pending(until)) => {
+                pending = Some(until);
+                if is_exact { reported(figures.rate, true) } else { unreported("a rate") }
+            }
+            Err(_) if is_covered => reported(figures.rate, false),
+            Err(unknown) => Err(unknown),
+        };
+        let is_idle = instances == Some(0) && observed.rate == Ok(OffsetRate::PerSecond(0.0));
+        let failures = if reporting > 0 || is_idle {
+            reported(figures.failures, !is_covered && !is_idle)
+        } else {
+            unreported("failures")
+        };
+        Self { instances, rate, failures, pending }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn outage() -> Unknown {
+        CommandError::NoAnswer("timed out".to_owned()).into()
+    }
+
+    fn observed(instances: usize, offsets: Option<f64>) -> Observation {
+        let rate = offsets.map(OffsetRate::PerSecond).ok_or_else(outage);
+        Observation { instances: Some(instances), rate, ..Observation::unknown(outage()) }
+    }
+
+    /// Each of the `reporting` clients reports 100 messages per second.
+    fn summary(kind: Kind, observed: &Observation, reporting: u8) -> Summary {
+        let figures =
+            Figures { instances: reporting.into(), rate: f64::from(reporting) * 100.0, ..Figures::default() };
+        Summary::new(kind, Some(observed), &Ok(figures))
+    }
+
+    fn rate(summary: Summary) -> Option<(f64, &'static str)> {
+        summary.rate.ok().map(|rate| (rate.per_second, rate.source))
+    }
+
+    #[test]
+    fn a_rate_covers_all_clients_or_is_unknown() {
+        for (case, kind, instances, reporting, offsets, expected) in [
+            ("a blocked commit", Kind::Group, 1, 1, Some(0.0), Some((100.0, "clients"))),
+            ("transaction markers", Kind::Group, 1, 1, Some(200.0), Some((100.0, "clients"))),
+            ("a Java group", Kind::Group, 2, 0, Some(70.0), Some((70.0, "offsets"))),
+            ("a mixed group", Kind::Group, 2, 1, Some(170.0), Some((170.0, "offsets"))),
+            ("a restarted member", Kind::Group, 1, 2, Some(90.0), Some((90.0, "offsets"))),
+            ("a mixed group in an outage", Kind::Group, 2, 1, None, None),
+            ("a plain group in an outage", Kind::Group, 0, 0, None, None),
+            ("reporting producers", Kind::Topic, 2, 2, Some(203.0), Some((200.0, "clients"))),
+            ("a plain producer too", Kind::Topic, 2, 2, Some(250.0), Some((250.0, "offsets"))),
+            ("no access to offsets", Kind::Topic, 2, 2, None, Some((200.0, "clients"))),
+        ] {
+            assert_eq!(rate(summary(kind, &observed(instances, offsets), reporting)), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn broadcast_instances_are_measured_only_by_their_reports() {
+        let broadcast = |instances, reporting| {
+            rate(summary(
+                Kind::Group,
+                &Observation { broadcasters: 2, ..observed(instances, Some(30.0)) },
+                reporting,
+            ))
+        };
+        assert_eq!(broadcast(2, 2), Some((200.0, "clients")));
+        assert_eq!(broadcast(3, 2), Some((230.0, "both")));
+        assert_eq!((broadcast(2, 1), broadcast(2, 0)), (None, None));
+    }
+
+    #[test]
+    fn failures_are_complete_only_if_every_client_reports() {
+        let is_partial = |instances, reporting, offsets| {
+            let summary = summary(Kind::Group, &observed(instances, Some(offsets)), reporting);
+            summary.failures.ok().map(|failures| failures.is_partial)
+        };
+        assert_eq!((is_partial(2, 2, 9.0), is_partial(2, 1, 9.0)), (Some(false), Some(true)));
+        assert_eq!((is_partial(1, 0, 0.0), is_partial(0, 0, 9.0)), (None, None));
+        assert_eq!(is_partial(0, 0, 0.0), Some(false));
+    }
+}

@@ -1,0 +1,67 @@
+//! Resolves a topic or group to the clusters on which its offsets advance.
+
+use std::collections::BTreeSet;
+
+use zms_core::migration::{Mode, Phase};
+use zms_sdk::{
+    ClusterName, GroupName, TopicName,
+    admin::{Admin, GroupMeta, TopicMeta},
+};
+
+use super::Kind;
+use crate::{error::CommandError, unread::clusters_of};
+
+/// A topic or group to measure.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub(super) topic: TopicName,
+    pub(super) group: Option<GroupName>,
+    /// The cluster in its entry.
+    pub(super) cluster: ClusterName,
+    pub(super) clusters: BTreeSet<ClusterName>,
+    pub(super) is_broadcast: bool,
+    /// SDK consumers are members on both clusters of a migration.
+    pub(super) is_draining: bool,
+}
+
+impl Target {
+    pub(crate) async fn read(admin: &Admin, kind: Kind, name: &str) -> Result<Self, CommandError> {
+        Ok(match kind {
+            Kind::Topic => {
+                let name = TopicName::new(name).map_err(|error| CommandError::Usage(error.to_string()))?;
+                let meta = admin.topic(&name).await?;
+                Self::topic(name, meta)
+            }
+            Kind::Group => {
+                let name = GroupName::new(name).map_err(|error| CommandError::Usage(error.to_string()))?;
+                let meta = admin.group(&name).await?;
+                Self::group(admin, name, meta).await
+            }
+        })
+    }
+
+    /// The entry names a migration's target only after the cutover, so copied history is never counted.
+    pub(crate) fn topic(topic: TopicName, meta: TopicMeta) -> Self {
+        let clusters = clusters_of(&meta.cluster, meta.gate.as_ref());
+        Self { topic, group: None, cluster: meta.cluster, clusters, is_broadcast: false, is_draining: false }
+    }
+
+    /// While a migration drains, the group may commit on both clusters, whichever one its entry names.
+    pub(crate) async fn group(admin: &Admin, name: GroupName, meta: GroupMeta) -> Self {
+        let mut clusters = clusters_of(&meta.cluster, meta.gate.as_ref());
+        let record = admin.migration(&meta.topic).await.ok().flatten();
+        let draining =
+            record.filter(|it| matches!(it.phase, Phase::Settle | Phase::Drain) && it.mode != Mode::Forced);
+        let is_draining = draining.is_some();
+        clusters.extend(draining.into_iter().flat_map(|record| [record.from, record.to]).flatten());
+        let GroupMeta { topic, cluster, broadcast, .. } = meta;
+        Self { topic, group: Some(name), cluster, clusters, is_broadcast: broadcast, is_draining }
+    }
+
+    pub(super) fn key(&self) -> (Kind, String) {
+        match &self.group {
+            Some(group) => (Kind::Group, group.to_string()),
+            None => (Kind::Topic, self.topic.to_string()),
+        }
+    }
+}
