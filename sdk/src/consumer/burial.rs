@@ -13,17 +13,17 @@ use super::{
     dead_letter::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
     retry::DEAD_LETTER_PREFIX,
     stats::Stats,
-    throttle::Throttle,
 };
-use crate::util::panic::words_of;
+use crate::util::log_throttle::LogThrottle;
+use crate::util::panic::panic_message;
 
 /// Sends a subscription's dead letters, counts and logs them.
 pub(super) struct Burials {
     sink: Option<Arc<dyn DeadLetterSink>>,
     grave: Grave,
     stats: Arc<Stats>,
-    buried: Throttle,
-    failed: Arc<Throttle>,
+    buried: LogThrottle,
+    failed: Arc<LogThrottle>,
 }
 
 /// One attempt to send one letter.
@@ -75,7 +75,7 @@ impl Burials {
         stats: Arc<Stats>,
     ) -> Self {
         let grave = Grave::of(policy, group);
-        Self { sink, grave, stats, buried: Throttle::default(), failed: Arc::default() }
+        Self { sink, grave, stats, buried: LogThrottle::default(), failed: Arc::default() }
     }
 
     /// Whether a subscription that may bury by policy can; `source` is the topic that it begins with.
@@ -110,7 +110,7 @@ impl Burials {
         let letter = DeadLetter::new(topic, burial.delivery, burial.reason);
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| sink.bury(letter, done))) {
             // Its callback went with it, and has reported the failure.
-            warn!(group = %burial.delivery.group(), panic = words_of(panic), "the sender of dead letters panicked");
+            warn!(group = %burial.delivery.group(), panic = panic_message(panic), "the sender of dead letters panicked");
         }
     }
 
@@ -124,9 +124,9 @@ impl Burials {
         let (delivery, first) = (burial.delivery.clone(), burial.failures == 0);
         let once = Once(Some(Box::new(move |result: Result<(), DeadLetterError>| {
             match &result {
-                Ok(()) => stats.dead_lettered.one(),
+                Ok(()) => stats.dead_lettered.increment(),
                 Err(reason) => {
-                    stats.dead_letter_failures.one();
+                    stats.dead_letter_failures.increment();
                     // Once for each message, and not for each of a flood.
                     if first && let Some(not_logged) = throttle.pass() {
                         log_of!(error, &delivery, %reason, not_logged,

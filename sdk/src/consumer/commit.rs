@@ -106,7 +106,7 @@ impl Committer {
 
     fn book(&self, round: Round, answer: Result<(), EngineError>) -> Result<(), EngineError> {
         if let Err(error) = answer {
-            self.stats.commit_failures.one();
+            self.stats.commit_failures.increment();
             debug!(%error, partitions = round.marks.len(), "commit failed; the newest positions are committed again");
             if error.kind == FailureKind::TooLarge && !self.plain.swap(true, Relaxed) {
                 warn!(%error, limit = METADATA_LIMIT, "the brokers' offset.metadata.max.bytes is too small to note what \
@@ -114,7 +114,7 @@ impl Committer {
             }
             return Err(error);
         }
-        self.stats.commits.one();
+        self.stats.commits.increment();
         for (assignment, mark) in round.marks {
             assignment.book().tracker.committed_to(mark);
         }

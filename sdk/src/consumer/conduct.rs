@@ -16,9 +16,9 @@ use super::{
     pool::{Governor, Queued},
     retry::Verdict,
     stats::Stats,
-    throttle::Throttle,
 };
-use crate::util::panic::words_of;
+use crate::util::log_throttle::LogThrottle;
+use crate::util::panic::panic_message;
 
 /// What a handler said about a message, and in words why it failed.
 pub(super) type Said = (Outcome, Option<String>);
@@ -42,14 +42,14 @@ pub(super) struct Conduct {
     pub(super) governor: Governor,
     retry: RetryPolicy,
     random: RandomState,
-    late: Throttle,
-    skipped: Throttle,
-    blocked: Throttle,
+    late: LogThrottle,
+    skipped: LogThrottle,
+    blocked: LogThrottle,
 }
 
 impl Conduct {
     pub(super) fn new(retry: RetryPolicy, burials: Burials, governor: Governor, stats: Arc<Stats>) -> Self {
-        let throttle = Throttle::default;
+        let throttle = LogThrottle::default;
         let random = RandomState::new();
         Self {
             stats,
@@ -65,8 +65,8 @@ impl Conduct {
 
     /// What a panic says in place of a handler.
     pub(super) fn panicked(&self, panic: Box<dyn Any + Send>) -> Said {
-        self.stats.panics.one();
-        (Outcome::Retry, Some(format!("the handler panicked: {}", words_of(panic))))
+        self.stats.panics.increment();
+        (Outcome::Retry, Some(format!("the handler panicked: {}", panic_message(panic))))
     }
 
     /// Books the end of a message's call by `worker`.
@@ -81,11 +81,11 @@ impl Conduct {
             self.complete(message, run, worker);
             return After::Nothing;
         }
-        self.stats.failures.one();
+        self.stats.failures.increment();
         match self.retry.judge(message.attempt, &outcome, self.chance(message, message.attempt)) {
             Verdict::Done => self.complete(message, run, worker),
             Verdict::Skip => {
-                self.stats.skipped.one();
+                self.stats.skipped.increment();
                 if let Some(not_logged) = self.skipped.pass() {
                     log_of!(
                         warn,
@@ -136,7 +136,7 @@ impl Conduct {
         match run.complete(message.offset()) {
             Completed::Counted => self.stats.handled_by.one(worker),
             Completed::Late | Completed::Unknown => {
-                self.stats.late_completions.one();
+                self.stats.late_completions.increment();
                 if let Some(not_logged) = self.late.pass() {
                     log_of!(
                         warn,
@@ -153,7 +153,7 @@ impl Conduct {
         let reason = reason.unwrap_or_else(|| ASKED.to_owned());
         log_of!(debug, message.delivery(), reason, "handler failed");
         if blocks {
-            self.stats.blocked.one();
+            self.stats.blocked.increment();
             message.assignment().note_blocked(message.offset());
             if let Some(not_logged) = self.blocked.pass() {
                 log_of!(

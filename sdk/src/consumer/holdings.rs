@@ -334,7 +334,7 @@ impl Holdings {
 impl AssignmentListener for Holdings {
     fn assigned(&self, control: &dyn ConsumerControl, partitions: &[i32]) -> Vec<(i32, Start)> {
         self.revision.fetch_add(1, Relaxed);
-        self.books.stats.assignments.one();
+        self.books.stats.assignments.increment();
         if partitions.is_empty() {
             self.books.past.record_assignment(&self.origin.topic);
             self.joined.store(true, Relaxed);
@@ -368,15 +368,15 @@ impl AssignmentListener for Holdings {
         self.revision.fetch_add(1, Relaxed);
         let stats = &self.books.stats;
         let taken = self.take(partitions);
-        stats.revocations.one();
+        stats.revocations.increment();
         if lost {
-            stats.losses.one();
+            stats.losses.increment();
         } else {
             let deadline = Instant::now() + self.drain_limit;
             let busy: Vec<i32> =
                 taken.iter().filter(|a| !a.drained_by(deadline)).map(|a| a.partition).collect();
             if !busy.is_empty() {
-                stats.drain_timeouts.one();
+                stats.drain_timeouts.increment();
                 warn!(group = %self.origin.group, cluster = %self.origin.cluster, topic = %self.origin.topic,
                       partitions = ?busy, limit = ?self.drain_limit,
                       "handlers still run while their partitions are taken; their messages will be handled again");

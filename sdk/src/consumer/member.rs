@@ -255,7 +255,7 @@ impl Member {
                 self.rejected_at = Some(self.holdings.revision());
                 return Ok(());
             }
-            self.holdings.books.stats.poll_errors.one();
+            self.holdings.books.stats.poll_errors.increment();
             if matches!(error.kind, FailureKind::Fatal | FailureKind::Fenced) {
                 return polled;
             }

@@ -70,7 +70,6 @@ mod subscription;
 mod supervision;
 mod switch;
 mod tags;
-mod throttle;
 
 pub(crate) use configured::Configured;
 pub(crate) use enrolment::{Ending, Enrolment, GroupMetrics, Membership, Pending, RegistryProbe};

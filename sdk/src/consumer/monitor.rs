@@ -7,7 +7,8 @@ use std::{
 
 use tracing::warn;
 
-use super::{Cause, Ordering, context::Context, options::Options, pool::Crew, throttle::Throttle};
+use super::{Cause, Ordering, context::Context, options::Options, pool::Crew};
+use crate::util::log_throttle::LogThrottle;
 
 /// The minimum time between two checks.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -15,7 +16,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// Checks a subscription's workers from its poll thread.
 pub(super) struct WorkerMonitor {
     last_check: Instant,
-    stuck_log: Throttle,
+    stuck_log: LogThrottle,
     reported: BTreeSet<IdleReason>,
 }
 
@@ -29,7 +30,7 @@ enum IdleReason {
 
 impl WorkerMonitor {
     pub(super) fn new() -> Self {
-        Self { last_check: Instant::now(), stuck_log: Throttle::default(), reported: BTreeSet::new() }
+        Self { last_check: Instant::now(), stuck_log: LogThrottle::default(), reported: BTreeSet::new() }
     }
 
     /// Logs new findings. Cheap enough to call after every poll.

@@ -27,7 +27,7 @@ impl Holdings {
                     passed_over += records;
                 }
                 Some(StartNotice::Deleted(records)) => {
-                    counters.offset_resets.one();
+                    counters.offset_resets.increment();
                     counters.passed_over_retention.add_u64(records);
                     warn!(%group, %cluster, %topic, partition, offset, records,
                           "records were deleted before they were handled; continuing at the log start");
@@ -128,7 +128,7 @@ impl Holdings {
     }
 
     fn count_rewind(&self) {
-        self.books.stats.offset_resets.one();
-        self.books.stats.rewinds.one();
+        self.books.stats.offset_resets.increment();
+        self.books.stats.rewinds.increment();
     }
 }

@@ -1,7 +1,8 @@
 //! What a subscription counts.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use crate::util::counter::Counter;
 use zms_core::{
     consumer::backpressure::Load,
     stats::{histogram::Histogram, statistics::Totals},
@@ -109,28 +110,6 @@ impl Stats {
     }
 }
 
-/// A number that only grows.
-#[derive(Debug, Default)]
-pub(super) struct Counter(AtomicU64);
-
-impl Counter {
-    pub(super) fn add(&self, n: usize) {
-        self.0.fetch_add(n as u64, Relaxed);
-    }
-
-    pub(super) fn add_u64(&self, n: u64) {
-        self.0.fetch_add(n, Relaxed);
-    }
-
-    pub(super) fn one(&self) {
-        self.0.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn value(&self) -> u64 {
-        self.0.load(Relaxed)
-    }
-}
-
 /// A number that many workers count at once, each for itself: one memory cell for all would be what they wait for.
 #[derive(Debug, Default)]
 pub(super) struct ByWorker([Padded; 16]);
@@ -142,7 +121,7 @@ struct Padded(Counter);
 
 impl ByWorker {
     pub(super) fn one(&self, worker: usize) {
-        self.0[worker % self.0.len()].0.one();
+        self.0[worker % self.0.len()].0.increment();
     }
 
     fn value(&self) -> u64 {

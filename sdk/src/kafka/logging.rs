@@ -10,6 +10,7 @@ use std::{
 use rdkafka::config::RDKafkaLogLevel;
 
 use super::ffi::ClientError;
+use crate::util::log_throttle::LogThrottle;
 
 const WINDOW: Duration = Duration::from_secs(60);
 /// Kinds are librdkafka's facilities and error codes, a few dozen; more than this share one entry.
@@ -18,29 +19,17 @@ const MAX_KINDS: usize = 256;
 /// Says whether a line of a kind is written, and counts those that are not.
 #[derive(Debug, Default)]
 struct Limiter {
-    kinds: HashMap<String, Seen>,
-}
-
-#[derive(Debug)]
-struct Seen {
-    written: Instant,
-    left_out: u64,
+    kinds: HashMap<String, LogThrottle>,
 }
 
 impl Limiter {
     /// `Some(n)`: write it, `n` like it were left out before.
     fn admit(&mut self, kind: &str, now: Instant) -> Option<u64> {
         let kind = if self.kinds.len() < MAX_KINDS || self.kinds.contains_key(kind) { kind } else { "other" };
-        let Some(seen) = self.kinds.get_mut(kind) else {
-            self.kinds.insert(kind.to_owned(), Seen { written: now, left_out: 0 });
-            return Some(0);
-        };
-        if now.duration_since(seen.written) < WINDOW {
-            seen.left_out += 1;
-            return None;
+        if let Some(throttle) = self.kinds.get(kind) {
+            return throttle.pass_at(now);
         }
-        seen.written = now;
-        Some(std::mem::take(&mut seen.left_out))
+        self.kinds.entry(kind.to_owned()).or_insert(LogThrottle::new(WINDOW)).pass_at(now)
     }
 }
 

@@ -200,7 +200,7 @@ impl Producer {
     }
 
     fn pack(&self, mut message: Message, room: Room, reply: Reply) -> Parcel {
-        let trace = trace::Sending::begin(self.topic.name.as_str(), &mut message);
+        let trace = trace::SendSpan::begin(self.topic.name.as_str(), &mut message);
         let mut parcel = Parcel::new(message, Claim::new(room, reply, trace));
         if let Reach::Pending(request) = &self.topic {
             parcel.route_wait =

@@ -35,7 +35,6 @@ mod resolver;
 mod returned;
 mod room;
 mod sending;
-pub(crate) mod sink;
 mod stats;
 mod switch;
 #[cfg(test)]

@@ -391,7 +391,7 @@ async fn carry_write(topic: Weak<Topic>, voice: Arc<dyn MigrationWriter>, write:
 }
 
 async fn read_again(topic: Weak<Topic>, voice: Arc<dyn MigrationWriter>) {
-    if !voice.look_again().await {
+    if !voice.refresh().await {
         return;
     }
     let Some(topic) = topic.upgrade() else { return };

@@ -35,10 +35,10 @@ use super::{
     recreation,
     report::Slip,
     room::Pool,
-    sink::TopicSink,
     stats::{Counters, ProducerStats},
     topic::{Core, Topic},
 };
+use crate::routing::sink::TopicSink;
 use crate::{engine::Engine, registry::port::BoxFuture, routing::MigrationWriter};
 
 /// The producers of one handle: topics by name, the clients that they share, the buffer in front of them.

@@ -30,7 +30,7 @@ use crate::{
     engine::{Batch, Completion, DeferredWork, EngineError, FailureKind, Outcome},
     message::{Message, Receipt},
     trace,
-    util::{object_pool::ObjectPool, panic::words_of, prefetch::prefetch},
+    util::{object_pool::ObjectPool, panic::panic_message, prefetch::prefetch},
 };
 
 pub(super) type SendResult = Result<Receipt, SendError>;
@@ -93,7 +93,7 @@ impl Reply {
             Self::Callback(mut callback) => {
                 if let Err(panic) = catch_unwind(AssertUnwindSafe(|| callback.call(result))) {
                     Counters::count(&counters.callback_panics);
-                    words_of(panic);
+                    panic_message(panic);
                 }
                 return Some(callback);
             }
@@ -153,12 +153,12 @@ pub(super) struct Claim {
     /// Boxed, because hardly any message was.
     pub(super) tried: Option<Box<Tried>>,
     /// Of the send; one that is dropped was not sent.
-    pub(super) trace: trace::Sending,
+    pub(super) trace: trace::SendSpan,
 }
 
 impl Claim {
     /// For a message accepted now.
-    pub(super) fn new(room: Room, reply: Reply, trace: trace::Sending) -> Self {
+    pub(super) fn new(room: Room, reply: Reply, trace: trace::SendSpan) -> Self {
         Self { room, reply, accepted: Instant::now(), held: Duration::ZERO, tried: None, trace }
     }
 
@@ -321,7 +321,7 @@ impl DeferredWork for Ended {
                 catch_unwind(AssertUnwindSafe(|| slip.0.as_mut().and_then(|sent| sent.give(outcome))));
             match given {
                 Ok(called) => self.called.extend(called),
-                Err(panic) => drop(words_of(panic)),
+                Err(panic) => drop(panic_message(panic)),
             }
             self.empty.push(slip);
         }
@@ -447,7 +447,7 @@ impl Sent {
         if result.is_err() {
             active.figures.fail();
         }
-        claim.trace.end(&result);
+        claim.trace.end(&result, |error| error.outcome() == crate::producer::SendOutcome::Unknown);
         mem::replace(&mut claim.reply, Reply::Nobody).give_and_keep(result, &active.counters)
     }
 

@@ -153,7 +153,7 @@ impl Topic {
         loop {
             let voice = self.turn.lock().await.voice();
             let is_answered = match voice {
-                Some(voice) => timeout(LOOK, voice.look_again()).await.is_ok(),
+                Some(voice) => timeout(LOOK, voice.refresh()).await.is_ok(),
                 None => true,
             };
             let turn = self.turn.lock().await;

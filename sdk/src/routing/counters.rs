@@ -1,9 +1,6 @@
 //! What the routing driver counts, and what it tells when asked.
 
-use std::{
-    sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
@@ -11,19 +8,7 @@ use zms_core::{
     routing::route::Source,
 };
 
-/// One count that only grows.
-#[derive(Debug, Default)]
-pub(super) struct Counter(AtomicU64);
-
-impl Counter {
-    pub(super) fn add(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-
-    fn value(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
+use crate::util::counter::Counter;
 
 #[derive(Debug, Default)]
 pub(super) struct Counters {

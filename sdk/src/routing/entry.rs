@@ -12,14 +12,14 @@ use tokio::sync::{Notify, watch};
 use zms_core::{migration::registration::RegistrationData, routing::route::Source};
 
 use super::{
-    adoption::Adoption, interests::EntryId, refusal::Refusal, registration::Registration, route::Route,
-    subject::Subject, voice::MigrationWriter, work::Work,
+    adoption::Adoption, migration_writer::MigrationWriter, refusal::Refusal, registration::Registration,
+    route::Route, target::RouteTarget, watch_index::EntryId, work::Work,
 };
 
 /// Everything of one entry. Each lease has its own, so that leases of one name never get into each other's way.
 pub(super) struct Entry {
     pub(super) id: EntryId,
-    pub(super) subject: Subject,
+    pub(super) subject: RouteTarget,
     /// Handed on with its routes.
     pub(super) voice: Arc<dyn MigrationWriter>,
     /// Held across registry calls.
@@ -74,7 +74,7 @@ impl<E: Deref<Target = Entry>> Drop for Adopting<E> {
 impl Entry {
     pub(super) fn new(
         id: EntryId,
-        subject: Subject,
+        subject: RouteTarget,
         voice: Arc<dyn MigrationWriter>,
         registration: Registration,
     ) -> Self {

@@ -6,7 +6,8 @@ use tokio::sync::{oneshot, watch};
 use zms_core::routing::route::GroupRoute;
 
 use super::{
-    chance::random, entry::Entry, peers::PeerReader, reconcile::RETRY, router::Router, voice::MigrationWriter,
+    chance::random, entry::Entry, migration_writer::MigrationWriter, peers::PeerReader, reconcile::RETRY,
+    router::Router,
 };
 use crate::registry::port::RegistryError;
 

@@ -3,14 +3,14 @@
 mod address;
 mod adoption;
 mod chance;
-mod common;
 mod config;
 mod counters;
 mod entry;
 mod error;
 mod first;
-mod interests;
+mod interner;
 mod lease;
+mod migration_writer;
 mod peers;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
@@ -21,15 +21,17 @@ mod registration;
 mod route;
 mod router;
 mod secrets;
+pub(crate) mod sink;
 mod snapshot;
 mod stale;
-mod subject;
+mod target;
 #[cfg(test)]
 mod tests;
 mod view;
-mod voice;
+mod watch_index;
 mod work;
 
+pub(crate) use self::migration_writer::MigrationWriter;
 pub(crate) use config::RoutingConfig;
 pub use counters::RoutingCounters;
 pub(crate) use counters::{EntryInspection, RoutingInspection};
@@ -38,4 +40,3 @@ pub(crate) use lease::{GroupLease, TopicLease};
 pub(crate) use peers::PeerReader;
 pub(crate) use router::Router;
 pub(crate) use secrets::Secrets;
-pub(crate) use voice::MigrationWriter;

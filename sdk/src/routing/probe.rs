@@ -10,8 +10,8 @@ use zms_core::{
 
 use super::{GroupLease, ResolveError, Router, RoutingConfig, TopicLease};
 use crate::{
-    producer::sink::TopicSink,
     registry::port::{BoxFuture, SharedRegistry},
+    routing::sink::TopicSink,
 };
 
 /// Follows a registry and shows the routes that would be followed.

@@ -17,12 +17,12 @@ use super::{
     registration::{Registration, Standing},
     route::{Resolution, Route},
     router::Router,
-    subject::Subject,
+    target::RouteTarget,
     view::{self, NodeSource, Outcome, View, Viewer},
 };
 use crate::{
-    producer::sink::TopicSink,
     registry::port::{BoxFuture, Node, RegistryError, SessionState},
+    routing::sink::TopicSink,
     settings::ReadError,
 };
 
@@ -94,7 +94,7 @@ impl Router {
         }
         let reader = LiveNodes { router: self, entry: None };
         let viewer = self.viewer(&reader, Source::Registry, Some(session.epoch));
-        match view::read(&Subject::topic(topic.clone(), sink), None, viewer).await {
+        match view::read(&RouteTarget::topic(topic.clone(), sink), None, viewer).await {
             Ok(View { outcome: Outcome::Route(_), nodes, .. }) => {
                 self.snapshot.put(&nodes);
                 true
@@ -126,7 +126,7 @@ impl Router {
             registration.ensure(&*self.registry, epoch).await?
         };
         if let Standing::Refused(Some(error)) = &standing {
-            self.counters.failed_registrations.add();
+            self.counters.failed_registrations.increment();
             tracing::warn!(entry = %entry.subject, %error, "cannot be registered; traffic goes on without");
         }
         Ok(standing)
@@ -145,7 +145,7 @@ impl Router {
         }
         let verdict = adoption.judge(resolution);
         if let Verdict::Older(complaint) = verdict {
-            self.counters.stale_reads.add();
+            self.counters.stale_reads.increment();
             self.complain(entry, &mut adoption, complaint);
             return Round::Settled;
         }
@@ -171,11 +171,11 @@ impl Router {
         let pushed = AssertUnwindSafe(entry.subject.push(route, &entry.voice)).catch_unwind().await;
         drop(adopting);
         if pushed.is_err() {
-            self.counters.failed_adoptions.add();
+            self.counters.failed_adoptions.increment();
             tracing::error!(entry = %entry.subject, cluster = %route.cluster(), "adopting a route panicked");
             return false;
         }
-        self.counters.adoptions.add();
+        self.counters.adoptions.increment();
         tracing::info!(
             entry = %entry.subject, cluster = %route.cluster(), changed = route.changed().0, source = ?route.source(),
             "route adopted"
@@ -211,9 +211,11 @@ impl Router {
 
     fn count(&self, refusal: &Refusal, unused: bool) {
         match refusal {
-            Refusal::Unreadable { .. } | Refusal::Unsupported { .. } => self.counters.unreadable_nodes.add(),
+            Refusal::Unreadable { .. } | Refusal::Unsupported { .. } => {
+                self.counters.unreadable_nodes.increment()
+            }
             Refusal::Missing | Refusal::UnknownCluster { .. } if !unused => {
-                self.counters.missing_in_use.add();
+                self.counters.missing_in_use.increment();
             }
             Refusal::Missing | Refusal::UnknownCluster { .. } | Refusal::Older { .. } => {}
         }
@@ -228,7 +230,7 @@ impl Router {
         let connected =
             self.session.borrow().state == SessionState::Connected && !matches!(error, RegistryError::Closed);
         if connected {
-            self.counters.failed_reads.add();
+            self.counters.failed_reads.increment();
             if is_first {
                 tracing::warn!(entry = %entry.subject, %error, "the registry did not answer; trying again");
             }

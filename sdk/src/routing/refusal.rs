@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use zms_core::metadata::ChangeId;
 
-use super::{ResolveError, subject::Subject};
+use super::{ResolveError, target::RouteTarget};
 
 /// What stands in the way.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Refusal {
     }
 
     /// The refusal as the caller learns it, after `waited`.
-    pub(super) fn error(&self, subject: &Subject, waited: Duration) -> ResolveError {
+    pub(super) fn error(&self, subject: &RouteTarget, waited: Duration) -> ResolveError {
         let entry = subject.to_string();
         match self.clone() {
             Self::Missing => subject.unknown(waited),

@@ -6,7 +6,7 @@ use zms_core::{
     stats::statistics::is_internal,
 };
 
-use super::{RoutingConfig, chance::random, snapshot::now_ms, subject::Subject};
+use super::{RoutingConfig, chance::random, snapshot::now_ms, target::RouteTarget};
 use crate::registry::port::{Registry, RegistryError};
 
 /// One entry's registration. Made once per session; locked across the call, so that a registration under way and the
@@ -47,7 +47,7 @@ pub(super) enum Standing {
 
 impl Registration {
     /// The registration of a client of `subject`; its name stays the same across sessions.
-    pub(super) fn of(subject: &Subject, config: &RoutingConfig) -> Self {
+    pub(super) fn of(subject: &RouteTarget, config: &RoutingConfig) -> Self {
         let address = config.addresses.first().map_or("127.0.0.1", String::as_str);
         let started_at = StartedAt::from_unix_ms(i64::try_from(now_ms()).unwrap_or_default());
         let version = env!("CARGO_PKG_VERSION");
@@ -209,7 +209,7 @@ mod tests {
     async fn one_who_left_is_never_registered_again() {
         let registry = MemoryRegistry::new();
         registry.create("/zms/consumergroup/g", Bytes::new()).await.unwrap();
-        let subject = Subject::group(GroupName::new("g").unwrap(), RegistrationData::new(Role::Member));
+        let subject = RouteTarget::group(GroupName::new("g").unwrap(), RegistrationData::new(Role::Member));
         let mut registration = Registration::of(&subject, &RoutingConfig::new("memory", "tests"));
         assert!(matches!(registration.ensure(&registry, 1).await, Ok(Standing::Good)));
         assert_eq!(registry.children("/zms/consumergroup/g").await.unwrap().unwrap().len(), 1);

@@ -24,21 +24,21 @@ use zms_core::{
 use super::{
     ResolveError, RoutingConfig,
     chance::jittered,
-    common::Common,
     counters::{Counters, EntryInspection, RoutingInspection},
     entry::Entry,
-    interests::{EntryId, Interests},
+    interner::Interner,
     lease::{GroupLease, Lease, TopicLease},
+    migration_writer::EntryWriter,
     registration::Registration,
     route::Route,
     secrets::Secrets,
     snapshot::{Snapshot, now_ms},
-    subject::Subject,
-    voice::EntryVoice,
+    target::RouteTarget,
+    watch_index::{EntryId, WatchIndex},
 };
 use crate::{
-    producer::sink::TopicSink,
     registry::port::{ChangeListener, Session, SessionState, SharedRegistry},
+    routing::sink::TopicSink,
     settings::SecurityGuard,
 };
 
@@ -58,7 +58,7 @@ pub(crate) struct Router {
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) secrets: Secrets,
     pub(super) security: SecurityGuard,
-    pub(super) clusters: Common<ClusterSpec>,
+    pub(super) clusters: Interner<ClusterSpec>,
     /// Short: maps are looked up and changed, nothing is called under it.
     table: Mutex<Table>,
     /// Since when there is no connection, by both clocks; short, a copy.
@@ -71,7 +71,7 @@ pub(crate) struct Router {
 #[derive(Default)]
 struct Table {
     entries: BTreeMap<EntryId, Arc<Entry>>,
-    interests: Interests,
+    interests: WatchIndex,
     last_id: u64,
     closed: bool,
 }
@@ -92,7 +92,7 @@ impl Router {
             snapshot: Arc::clone(&snapshot),
             secrets: Secrets::default(),
             security: SecurityGuard::default(),
-            clusters: Common::default(),
+            clusters: Interner::default(),
             table: Mutex::default(),
             down_since: Mutex::new((at_start.state != SessionState::Connected).then_some(silent_since)),
             stop: watch::Sender::new(false),
@@ -117,7 +117,7 @@ impl Router {
         topic: &TopicName,
         sink: Arc<dyn TopicSink>,
     ) -> Result<TopicLease, ResolveError> {
-        let lease = self.open(Subject::topic(topic.clone(), sink))?;
+        let lease = self.open(RouteTarget::topic(topic.clone(), sink))?;
         self.first_adoption(lease.entry()).await?;
         Ok(TopicLease::new(lease))
     }
@@ -130,7 +130,7 @@ impl Router {
         sink: Arc<dyn TopicSink>,
         unwanted: impl Future<Output = ()>,
     ) -> Result<Option<TopicLease>, ResolveError> {
-        let lease = self.open(Subject::topic(topic.clone(), sink))?;
+        let lease = self.open(RouteTarget::topic(topic.clone(), sink))?;
         let has_route = self.first_adoption_unless(lease.entry(), unwanted).await?;
         Ok(has_route.then(|| TopicLease::new(lease)))
     }
@@ -149,7 +149,7 @@ impl Router {
         group: &GroupName,
         registration: RegistrationData,
     ) -> Result<GroupLease, ResolveError> {
-        let lease = self.open(Subject::group(group.clone(), registration))?;
+        let lease = self.open(RouteTarget::group(group.clone(), registration))?;
         self.first_adoption(lease.entry()).await?;
         GroupLease::new(lease).ok_or(ResolveError::Closed)
     }
@@ -161,7 +161,7 @@ impl Router {
         topic: &TopicName,
         group: &GroupName,
     ) -> Result<GroupLease, ResolveError> {
-        let lease = self.open(Subject::reader(topic.clone(), group.clone()))?;
+        let lease = self.open(RouteTarget::reader(topic.clone(), group.clone()))?;
         self.first_adoption(lease.entry()).await?;
         GroupLease::new(lease).ok_or(ResolveError::Closed)
     }
@@ -210,7 +210,7 @@ impl Router {
         self.table().closed
     }
 
-    fn open(self: &Arc<Self>, subject: Subject) -> Result<Lease, ResolveError> {
+    fn open(self: &Arc<Self>, subject: RouteTarget) -> Result<Lease, ResolveError> {
         let registration = Registration::of(&subject, &self.config);
         let entry = {
             let mut table = self.table();
@@ -220,7 +220,7 @@ impl Router {
             table.last_id += 1;
             let id = EntryId(table.last_id);
             let entry = Arc::new_cyclic(|entry| {
-                let voice = EntryVoice { router: Weak::clone(&self.me), entry: Weak::clone(entry) };
+                let voice = EntryWriter { router: Weak::clone(&self.me), entry: Weak::clone(entry) };
                 Entry::new(id, subject, Arc::new(voice), registration)
             });
             table.entries.insert(id, Arc::clone(&entry));
@@ -243,7 +243,7 @@ impl Router {
         self.table().interests.shared(path)
     }
 
-    pub(super) fn with_interests(&self, entry: &Entry, change: impl FnOnce(&mut Interests)) {
+    pub(super) fn with_interests(&self, entry: &Entry, change: impl FnOnce(&mut WatchIndex)) {
         let mut table = self.table();
         // An entry given back meanwhile must not come back in.
         if table.entries.contains_key(&entry.id) {
@@ -279,7 +279,7 @@ impl Router {
         }
         if connected && now.connection != before.connection {
             if before.connection > 0 {
-                self.counters.reconnects.add();
+                self.counters.reconnects.increment();
                 tracing::info!(epoch = now.epoch, "connected to the registry again; reading everything anew");
             }
             self.mark_all();
@@ -287,7 +287,7 @@ impl Router {
     }
 
     fn reread(&self) {
-        self.counters.rereads.add();
+        self.counters.rereads.increment();
         self.mark_all();
     }
 

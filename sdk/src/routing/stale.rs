@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use zms_core::metadata::name::TopicName;
 
-use super::{entry::Entry, router::Router, subject::Subject};
+use super::{entry::Entry, router::Router, target::RouteTarget};
 
 impl Entry {
     /// Returns the reason why the route in use is not the one that the registry describes.
@@ -19,8 +19,8 @@ impl Router {
     /// Returns the topics whose producers use a stale route, each with the reason.
     pub(crate) fn stale_topics(&self) -> Vec<(TopicName, String)> {
         let stale = |entry: &Arc<Entry>| match &entry.subject {
-            Subject::Topic { topic, .. } => entry.stale_reason().map(|reason| (topic.clone(), reason)),
-            Subject::Group { .. } | Subject::Reader { .. } => None,
+            RouteTarget::Topic { topic, .. } => entry.stale_reason().map(|reason| (topic.clone(), reason)),
+            RouteTarget::Group { .. } | RouteTarget::Reader { .. } => None,
         };
         self.entries().iter().filter_map(stale).collect()
     }

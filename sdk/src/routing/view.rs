@@ -18,12 +18,12 @@ use zms_core::{
 };
 
 use super::{
-    common::Common,
+    interner::Interner,
     refusal::{Complaint, Refusal},
     route::Route,
     secrets::Secrets,
     snapshot::Nodes,
-    subject::Subject,
+    target::RouteTarget,
 };
 use crate::{
     registry::port::{BoxFuture, Node, RegistryError},
@@ -73,7 +73,7 @@ pub(super) struct Viewer<'a> {
     /// Where clusters' credentials are watched.
     pub(super) secrets: &'a Secrets,
     /// Descriptions of clusters, one for all that say the same.
-    pub(super) clusters: &'a Common<ClusterSpec>,
+    pub(super) clusters: &'a Interner<ClusterSpec>,
     /// What the route will say of where it was learnt.
     pub(super) origin: Source,
     /// The registry session that it is read in; `None` for the snapshot.
@@ -82,15 +82,15 @@ pub(super) struct Viewer<'a> {
 
 /// Reads `subject`. `bound` is the topic that a group was bound to when last read; a wrong guess costs reads, no more.
 pub(super) async fn read(
-    subject: &Subject,
+    subject: &RouteTarget,
     bound: Option<TopicName>,
     viewer: Viewer<'_>,
 ) -> Result<View, RegistryError> {
     let mut reading = Reading { viewer, nodes: Nodes::new(), specs: Vec::new(), moving: false };
     let read = match subject {
-        Subject::Topic { topic, .. } => reading.topic(topic, &subject.path(), Reads::Record).await,
-        Subject::Reader { topic, .. } => reading.topic(topic, &subject.path(), Reads::Marks).await,
-        Subject::Group { group, .. } => reading.group(group, &subject.path(), bound).await,
+        RouteTarget::Topic { topic, .. } => reading.topic(topic, &subject.path(), Reads::Record).await,
+        RouteTarget::Reader { topic, .. } => reading.topic(topic, &subject.path(), Reads::Marks).await,
+        RouteTarget::Group { group, .. } => reading.group(group, &subject.path(), bound).await,
     };
     let outcome = match read {
         Ok(Some(route)) => Outcome::Route(route),

@@ -1,16 +1,29 @@
-//! Traces that go on from a sender to the handlers of its messages, by W3C's `traceparent` in a header of each message.
+//! Trace propagation from producers to handlers, through the W3C `traceparent` record header.
 //!
-//! With the feature `opentelemetry` sends and calls of handlers are spans of the tracer provider that the service has
-//! installed globally. Without it everything here is empty, and compiled away.
+//! With the `opentelemetry` feature, sends and handler calls are spans of the globally installed tracer provider.
+//! Without it, the span types are empty and compile to nothing.
 
 #[cfg(not(feature = "opentelemetry"))]
-mod off;
+mod disabled;
 #[cfg(feature = "opentelemetry")]
-mod on;
+mod enabled;
 #[cfg(feature = "opentelemetry")]
 mod w3c;
 
 #[cfg(not(feature = "opentelemetry"))]
-pub(crate) use off::{COST, Handling, Sending};
+pub(crate) use disabled::{COST, ProcessSpan, SendSpan};
 #[cfg(feature = "opentelemetry")]
-pub(crate) use on::{COST, Handling, Sending};
+pub(crate) use enabled::{COST, ProcessSpan, SendSpan};
+
+use crate::message::headers::Headers;
+
+/// The parts of a consumed record that a span needs.
+#[cfg_attr(not(feature = "opentelemetry"), expect(dead_code, reason = "only spans read the fields"))]
+pub(crate) struct ConsumedRecord<'a> {
+    pub(crate) cluster: &'a str,
+    pub(crate) topic: &'a str,
+    pub(crate) group: &'a str,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) headers: Headers<'a>,
+}

@@ -1,6 +1,8 @@
 //! Helpers that depend on no other module of the crate.
 
+pub(crate) mod counter;
 pub(crate) mod error;
+pub(crate) mod log_throttle;
 pub(crate) mod object_pool;
 pub(crate) mod panic;
 pub(crate) mod prefetch;

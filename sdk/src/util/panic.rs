@@ -7,7 +7,7 @@ use std::{
 
 /// The words of a panic. Ends what it carried, which may panic once more: that must not get past whoever caught the
 /// first one.
-pub(crate) fn words_of(panic: Box<dyn Any + Send>) -> String {
+pub(crate) fn panic_message(panic: Box<dyn Any + Send>) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let words = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message");
     let words = words.to_owned();
@@ -33,7 +33,7 @@ mod tests {
     }
 
     fn words(panics: impl FnOnce()) -> String {
-        words_of(catch_unwind(AssertUnwindSafe(panics)).unwrap_err())
+        panic_message(catch_unwind(AssertUnwindSafe(panics)).unwrap_err())
     }
 
     #[test]
@@ -46,6 +46,6 @@ mod tests {
     #[test]
     fn a_panic_that_panics_again_goes_no_further() {
         let panic: Box<dyn Any + Send> = Box::new(Again);
-        assert_eq!(words_of(panic), "no message");
+        assert_eq!(panic_message(panic), "no message");
     }
 }

@@ -16,7 +16,7 @@ use crate::{
 impl Driver {
     pub(super) fn refused(&mut self, mut away: Away, reason: String) -> Station {
         let stats = &self.context.books.stats;
-        stats.open_failures.one();
+        stats.open_failures.increment();
         if away.failures == 0 {
             let (group, cluster) = (&away.target.group, &away.target.cluster.name);
             error!(%group, %cluster, reason, "no client can be opened; trying again, ever more slowly");
@@ -41,7 +41,7 @@ impl Driver {
         let Joined { member, since, .. } = joined;
         let (group, cluster) = (&member.route.group, &member.route.cluster.name);
         error!(%group, %cluster, error = %failure, "the client has failed for good; opening another one");
-        self.context.books.stats.rebuilds.one();
+        self.context.books.stats.rebuilds.increment();
         self.context.supervision.fail(PersistentFailureKind::Fatal, cluster, &failure.reason, Instant::now());
         self.context.view().failure = Some(failure.to_string());
         self.context.enter(Phase::Opening);

@@ -79,7 +79,7 @@ impl Driver {
 
     pub(super) fn count_switch(&self, from: &GroupRoute, to: &GroupRoute, leave: Leave) {
         let stats = &self.context.books.stats;
-        stats.switches.one();
+        stats.switches.increment();
         let returns = self.itinerary.includes(from);
         let (group, from, to) = (&from.group, &from.cluster.name, &to.cluster.name);
         if leave == Leave::Drained {
@@ -121,7 +121,7 @@ impl Driver {
 
     fn count_abandoned_drain(&self, records: Option<i64>) {
         let stats = &self.context.books.stats;
-        stats.forced_switches.one();
+        stats.forced_switches.increment();
         stats.passed_over_abandoned.add_u64(records.map_or(0, i64::unsigned_abs));
     }
 
@@ -130,7 +130,7 @@ impl Driver {
     pub(super) fn reopen_on_new_topic(&mut self, mut member: Member) -> Station {
         self.wind_up(&mut member);
         member.holdings.reset_for_new_topic(member.control());
-        self.context.books.stats.rebuilds.one();
+        self.context.books.stats.rebuilds.increment();
         self.context.enter(Phase::Opening);
         let away = Away::towards(Arc::clone(&member.route), member.moved);
         let pool = Some(Box::new(self.part_from(member, Instant::now() + SUCCESSION)));
@@ -185,7 +185,7 @@ impl Driver {
     pub(super) fn wind_up(&self, member: &mut Member) {
         let left = member.wind_up(self.drained_by());
         if left > 0 {
-            self.context.books.stats.drain_timeouts.one();
+            self.context.books.stats.drain_timeouts.increment();
             warn!(group = %member.route.group, cluster = %member.route.cluster.name, handlers = left,
                   "leaving the cluster while handlers still run; their messages are not committed");
         }

@@ -103,7 +103,7 @@ impl Driver {
             },
             Stage::Probing(probe) if probe.is_finished() => {
                 if let Err(reason) = probe.join().unwrap_or_else(|_| Err("the probe panicked".to_owned())) {
-                    self.context.books.stats.open_failures.one();
+                    self.context.books.stats.open_failures.increment();
                     pending.fail(reason);
                 } else {
                     let previous = Arc::clone(station.route());

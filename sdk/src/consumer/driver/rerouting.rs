@@ -75,7 +75,7 @@ impl Driver {
             Relation::Reopen => {
                 info!(%group, cluster = %route.cluster.name, "other settings, or another stay on the cluster; connecting anew");
                 self.itinerary.return_to(&route);
-                self.context.books.stats.rebuilds.one();
+                self.context.books.stats.rebuilds.increment();
                 let moved = member.moved;
                 self.finish(member);
                 let heritage = self.heritage(member, &route);

@@ -159,7 +159,7 @@ impl Home {
         };
         self.companion = None;
         info!(group = %route.group, from = %station.cluster(), to = %route.cluster.name, "the group has gone to the new cluster");
-        self.driver.context.books.stats.switches.one();
+        self.driver.context.books.stats.switches.increment();
         let before = station.cluster().clone();
         self.start_companion(station, &before);
         self.driver.reroute(next, route)

@@ -170,7 +170,7 @@ impl Part {
             if written != Written::Done {
                 tokio::time::sleep(RETRY).await;
             }
-            voice.look_again().await;
+            voice.refresh().await;
             // The subscription may have ended.
             let _ = ended.send(written);
         });

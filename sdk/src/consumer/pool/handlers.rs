@@ -18,7 +18,7 @@ use super::{
     },
     turn::{Ended, Turn},
 };
-use crate::trace::Handling;
+use crate::trace::{ConsumedRecord, ProcessSpan};
 
 /// A handler that a thread calls.
 pub(in super::super) trait Blocking: Send + Sync + 'static {
@@ -65,7 +65,7 @@ where
 {
     fn handle(&self, turn: &mut Turn) {
         while let Some(delivery) = turn.next() {
-            let trace = Handling::begin(from_ref(&delivery));
+            let trace = ProcessSpan::begin(from_ref(&delivery), traced);
             let ended = catch_unwind(AssertUnwindSafe(|| {
                 trace.call(|| (self.0)(delivery).into_outcome_with_causes())
             }));
@@ -82,7 +82,7 @@ where
 {
     fn handle(&self, turn: &mut Turn) {
         if let Some(batch) = turn.batch() {
-            let trace = Handling::begin(batch.as_slice());
+            let trace = ProcessSpan::begin(batch.as_slice(), traced);
             let ended =
                 catch_unwind(AssertUnwindSafe(|| trace.call(|| (self.0)(batch).into_outcomes_with_causes())));
             trace.end(|| failure(&ended, Outcomes::worst));
@@ -100,7 +100,7 @@ where
     async fn handle(&self, turn: &mut Turn) {
         while let Some(delivery) = turn.next() {
             // The call itself may panic too, so that it belongs inside.
-            let trace = Handling::begin(from_ref(&delivery));
+            let trace = ProcessSpan::begin(from_ref(&delivery), traced);
             let call = async { (self.0)(delivery).await.into_outcome_with_causes() };
             let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
             trace.end(|| failure(&ended, Said::clone));
@@ -117,11 +117,22 @@ where
 {
     async fn handle(&self, turn: &mut Turn) {
         if let Some(batch) = turn.batch() {
-            let trace = Handling::begin(batch.as_slice());
+            let trace = ProcessSpan::begin(batch.as_slice(), traced);
             let call = async { (self.0)(batch).await.into_outcomes_with_causes() };
             let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
             trace.end(|| failure(&ended, Outcomes::worst));
             turn.end_batch(ended);
         }
+    }
+}
+
+fn traced(delivery: &Delivery) -> ConsumedRecord<'_> {
+    ConsumedRecord {
+        cluster: delivery.cluster().as_str(),
+        topic: delivery.topic().as_str(),
+        group: delivery.group().as_str(),
+        partition: delivery.partition(),
+        offset: delivery.offset(),
+        headers: delivery.headers(),
     }
 }

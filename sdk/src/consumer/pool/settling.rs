@@ -49,7 +49,7 @@ impl Shared {
                     self.bury(Burying { strand: Some(strand), piece, grave, run, again });
                     return None;
                 }
-                None => self.conduct.stats.dropped.one(),
+                None => self.conduct.stats.dropped.increment(),
             }
         } else {
             drop(run);
@@ -72,7 +72,7 @@ impl Shared {
                     others.extend(behind);
                     match run.take().or_else(|| piece.assignment().begin()) {
                         Some(run) => self.bury(Burying { strand: None, piece, grave, run, again: None }),
-                        None => self.conduct.stats.dropped.one(),
+                        None => self.conduct.stats.dropped.increment(),
                     }
                 }
             }

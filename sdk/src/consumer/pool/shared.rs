@@ -12,7 +12,7 @@ use tracing::{debug, warn};
 use zms_core::consumer::run_queue::{RunQueue, Seat};
 
 use super::{
-    super::{conduct::Conduct, throttle::Throttle},
+    super::conduct::Conduct,
     bell::Bell,
     desk::{ActiveCall, Desk, Running},
     piece::{Entry, Piece},
@@ -20,6 +20,7 @@ use super::{
     turn::Turn,
     worker::{Runner, Worker},
 };
+use crate::util::log_throttle::LogThrottle;
 
 pub(in super::super) struct Shared {
     pub(super) queue: RunQueue<Entry>,
@@ -32,7 +33,7 @@ pub(in super::super) struct Shared {
     /// The number of workers that was last asked for by [`adapt`](Self::adapt), whether or not they could be had. Held while
     /// they are started.
     adapted: Mutex<Option<NonZeroUsize>>,
-    refused: Throttle,
+    refused: LogThrottle,
 }
 
 /// What stays when a worker ends and another one takes its number.
@@ -51,7 +52,7 @@ impl Shared {
         strands: Strands,
         grab: Grab,
     ) -> Arc<Self> {
-        let (places, adapted, refused) = (Mutex::default(), Mutex::default(), Throttle::default());
+        let (places, adapted, refused) = (Mutex::default(), Mutex::default(), LogThrottle::default());
         Arc::new(Self { queue, strands, grab, runner, conduct, places, adapted, refused })
     }
 

@@ -112,7 +112,7 @@ impl Turn {
         let message = self.pieces.front()?.first();
         let (offset, attempt) = (message.offset(), message.attempt);
         if attempt > 1 {
-            self.conduct.stats.retries.one();
+            self.conduct.stats.retries.increment();
         }
         let delivery = message.delivery();
         self.show((offset, offset), attempt);
@@ -151,7 +151,7 @@ impl Turn {
         let mut deliveries = Vec::with_capacity(permits);
         for message in self.pieces.iter().flat_map(Piece::messages) {
             if message.attempt > 1 {
-                self.conduct.stats.retries.one();
+                self.conduct.stats.retries.increment();
             }
             deliveries.push(message.delivery());
         }

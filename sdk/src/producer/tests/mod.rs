@@ -26,8 +26,9 @@ use zms_core::{
     routing::route::{Source, TopicRoute, Traffic},
 };
 
-use super::{Producer, ProducerOptions, Producers, SendError, handle::OVERHEAD, sink::TopicSink};
+use super::{Producer, ProducerOptions, Producers, SendError, handle::OVERHEAD};
 use crate::message::{Message, Receipt};
+use crate::routing::sink::TopicSink;
 use fake::FakeEngine;
 
 type SendTask = JoinHandle<Result<Receipt, SendError>>;

@@ -1,9 +1,8 @@
 //! When to try to connect again.
 
-use std::{
-    hash::{BuildHasher, RandomState},
-    time::Duration,
-};
+use std::time::Duration;
+
+use zms_core::backoff::Backoff;
 
 const FIRST: Duration = Duration::from_millis(50);
 const CAP: Duration = Duration::from_secs(1);
@@ -23,9 +22,7 @@ impl Pace {
         if attempts == 0 {
             return Duration::ZERO;
         }
-        let full = FIRST.saturating_mul(1 << (attempts - 1).min(10)).min(CAP);
-        let half = full / 2;
-        half + half.mul_f64(f64::from(random()) / f64::from(u32::MAX))
+        Backoff::new(FIRST, CAP).delay(attempts, fastrand::u64(..))
     }
 
     /// Starts anew after a connection that held. One that broke at once counts as one more failure, or a server that
@@ -35,12 +32,6 @@ impl Pace {
             self.attempts = 0;
         }
     }
-}
-
-fn random() -> u32 {
-    // The standard library's only source of randomness; good enough to spread clients.
-    let bits = RandomState::new().hash_one(0u8);
-    u32::try_from(bits >> 32).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

@@ -13,12 +13,11 @@ use zms_core::{
 
 use super::support::{Operator, config, eventually, group, settle, topic};
 use crate::{
-    producer::sink::TopicSink,
     registry::{
         Fault,
         port::{BoxFuture, Registry},
     },
-    routing::MigrationWriter,
+    routing::{MigrationWriter, sink::TopicSink},
 };
 
 const RECORD: &str = "/zms/migration/t";
@@ -312,12 +311,12 @@ async fn one_who_looks_again_has_a_view_read_after_that() {
     let sink = Answering::new();
     let lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
     operator.topic_on("t", "b").await;
-    assert!(sink.voice().look_again().await);
+    assert!(sink.voice().refresh().await);
     assert_eq!(sink.route().cluster.name.as_str(), "b");
 
     client.inner.disconnect();
     let voice = sink.voice();
-    let look = tokio::spawn(async move { voice.look_again().await });
+    let look = tokio::spawn(async move { voice.refresh().await });
     settle().await;
     assert!(!look.is_finished(), "nothing can be read");
     operator.topic_on("t", "a").await;
@@ -327,7 +326,7 @@ async fn one_who_looks_again_has_a_view_read_after_that() {
 
     client.inner.disconnect();
     let voice = sink.voice();
-    let look = tokio::spawn(async move { voice.look_again().await });
+    let look = tokio::spawn(async move { voice.refresh().await });
     settle().await;
     router.close(std::time::Duration::from_secs(1)).await;
     drop((lease, router));

@@ -20,12 +20,11 @@ use zms_core::{
 };
 
 use crate::{
-    producer::sink::TopicSink,
     registry::{
         MemoryRegistry,
         port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session, SharedRegistry},
     },
-    routing::{Router, RoutingConfig},
+    routing::{Router, RoutingConfig, sink::TopicSink},
 };
 
 pub(super) const LIMIT: Duration = Duration::from_secs(120);

@@ -5,12 +5,11 @@ use opentelemetry::{
     trace::{FutureExt, Link, SpanKind, Status, TraceContextExt, Tracer},
 };
 
-use super::w3c::{self, PARENT, STATE};
-use crate::{
-    consumer::Delivery,
-    message::{Message, Receipt},
-    producer::{SendError, SendOutcome},
+use super::{
+    ConsumedRecord,
+    w3c::{self, PARENT, STATE},
 };
+use crate::message::{Message, Receipt};
 
 /// What the header takes of the send buffer: its bytes twice, and what any header costs.
 pub(crate) const COST: usize = 2 * (PARENT.len() + 55) + 160;
@@ -18,12 +17,12 @@ pub(crate) const COST: usize = 2 * (PARENT.len() + 55) + 160;
 const SCOPE: &str = "zms-sdk";
 
 /// A message on its way, as a span. Dropped without an [`end`](Self::end), it was not sent.
-pub(crate) struct Sending(Option<Context>);
+pub(crate) struct SendSpan(Option<Context>);
 
 /// A call of a handler, as a span that is current within the handler.
-pub(crate) struct Handling(Context);
+pub(crate) struct ProcessSpan(Context);
 
-impl Sending {
+impl SendSpan {
     /// Goes on with the trace that the message names, else with that of the caller, which the message then names.
     pub(crate) fn begin(topic: &str, message: &mut Message) -> Self {
         let header = |name: &str| {
@@ -52,7 +51,12 @@ impl Sending {
         Self(Some(span))
     }
 
-    pub(crate) fn end(&mut self, result: &Result<Receipt, SendError>) {
+    /// Ends the span. `is_unknown` tells whether the broker may have written the record despite the error.
+    pub(crate) fn end<E: ToString>(
+        &mut self,
+        result: &Result<Receipt, E>,
+        is_unknown: impl FnOnce(&E) -> bool,
+    ) {
         let Some(context) = self.0.take() else { return };
         let span = context.span();
         match result {
@@ -66,13 +70,16 @@ impl Sending {
                     span.set_attribute(KeyValue::new("messaging.kafka.offset", *offset));
                 }
             }
-            Err(error) => fail(&context, error_type(error), error.to_string()),
+            Err(error) => {
+                let error_type = if is_unknown(error) { "outcome_unknown" } else { "not_sent" };
+                fail(&context, error_type, error.to_string());
+            }
         }
         span.end();
     }
 }
 
-impl Drop for Sending {
+impl Drop for SendSpan {
     fn drop(&mut self) {
         if let Some(context) = self.0.take() {
             fail(&context, "not_sent", "not sent".to_owned());
@@ -81,19 +88,22 @@ impl Drop for Sending {
     }
 }
 
-impl Handling {
+impl ProcessSpan {
     /// One message goes on with the trace that it names. Several have a trace of their own, with links to those.
-    pub(crate) fn begin(messages: &[Delivery]) -> Self {
+    pub(crate) fn begin<T>(messages: &[T], describe: impl Fn(&T) -> ConsumedRecord<'_>) -> Self {
         let tracer = global::tracer(SCOPE);
-        let named = |message: &Delivery| w3c::span(message.header(PARENT)?, message.header(STATE));
-        let Some(first) = messages.first() else { return Self(Context::new()) };
-        let topic = first.topic().as_str();
+        let named = |message: &T| {
+            let headers = describe(message).headers;
+            w3c::span(headers.last(PARENT)?.value?, headers.last(STATE).and_then(|header| header.value))
+        };
+        let Some(first) = messages.first().map(&describe) else { return Self(Context::new()) };
+        let topic = first.topic;
         let mut attributes = attributes("process", topic);
         attributes.extend([
-            KeyValue::new("messaging.consumer.group.name", first.group().to_string()),
-            KeyValue::new("messaging.destination.partition.id", first.partition().to_string()),
-            KeyValue::new("messaging.kafka.offset", first.offset()),
-            KeyValue::new("zms.cluster", first.cluster().to_string()),
+            KeyValue::new("messaging.consumer.group.name", first.group.to_owned()),
+            KeyValue::new("messaging.destination.partition.id", first.partition.to_string()),
+            KeyValue::new("messaging.kafka.offset", first.offset),
+            KeyValue::new("zms.cluster", first.cluster.to_owned()),
         ]);
         let builder = tracer.span_builder(format!("process {topic}")).with_kind(SpanKind::Consumer);
         let root = Context::new();
@@ -132,13 +142,6 @@ impl Handling {
 fn fail(context: &Context, error_type: &'static str, description: String) {
     context.span().set_attribute(KeyValue::new("error.type", error_type));
     context.span().set_status(Status::error(description));
-}
-
-fn error_type(error: &SendError) -> &'static str {
-    match error.outcome() {
-        SendOutcome::NotSent => "not_sent",
-        SendOutcome::Unknown => "outcome_unknown",
-    }
 }
 
 fn attributes(operation: &'static str, topic: &str) -> Vec<KeyValue> {

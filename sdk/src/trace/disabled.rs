@@ -1,31 +1,28 @@
 //! No traces.
 #![allow(clippy::unused_self, reason = "as with traces")]
 
-use crate::{
-    consumer::Delivery,
-    message::{Message, Receipt},
-    producer::SendError,
-};
+use super::ConsumedRecord;
+use crate::message::{Message, Receipt};
 
 /// What the header takes of the send buffer.
 pub(crate) const COST: usize = 0;
 
 /// A message on its way.
-pub(crate) struct Sending;
+pub(crate) struct SendSpan;
 
 /// A call of a handler.
-pub(crate) struct Handling;
+pub(crate) struct ProcessSpan;
 
-impl Sending {
+impl SendSpan {
     pub(crate) fn begin(_: &str, _: &mut Message) -> Self {
         Self
     }
 
-    pub(crate) fn end(&mut self, _: &Result<Receipt, SendError>) {}
+    pub(crate) fn end<E>(&mut self, _: &Result<Receipt, E>, _: impl FnOnce(&E) -> bool) {}
 }
 
-impl Handling {
-    pub(crate) fn begin(_: &[Delivery]) -> Self {
+impl ProcessSpan {
+    pub(crate) fn begin<T>(_: &[T], _: impl Fn(&T) -> ConsumedRecord<'_>) -> Self {
         Self
     }
 

@@ -19,10 +19,10 @@ use zms_core::{
     routing::route::{GroupRoute, TopicRoute},
 };
 
-use super::{ResolveError, route::Route, voice::MigrationWriter};
-use crate::producer::sink::TopicSink;
+use super::{ResolveError, migration_writer::MigrationWriter, route::Route};
+use crate::routing::sink::TopicSink;
 
-pub(super) enum Subject {
+pub(super) enum RouteTarget {
     Topic {
         topic: TopicName,
         sink: Arc<dyn TopicSink>,
@@ -44,7 +44,7 @@ pub(super) enum Subject {
     },
 }
 
-impl Subject {
+impl RouteTarget {
     pub(super) fn topic(topic: TopicName, sink: Arc<dyn TopicSink>) -> Self {
         Self::Topic { topic, sink }
     }
@@ -157,7 +157,7 @@ fn read_alone(group: &GroupName, route: &TopicRoute) -> GroupRoute {
     }
 }
 
-impl fmt::Display for Subject {
+impl fmt::Display for RouteTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Topic { topic, .. } | Self::Reader { topic, .. } => write!(f, "topic {topic}"),

@@ -25,22 +25,22 @@ pub(crate) trait MigrationWriter: Send + Sync {
 
     /// Has everything read again: what is known may be out of date. Ends when a view is in force that was read after this
     /// call, however long that takes; `false` when there will be none any more.
-    fn look_again(&self) -> BoxFuture<'_, bool>;
+    fn refresh(&self) -> BoxFuture<'_, bool>;
 }
 
 /// The voice of an entry's client, as long as its lease lives.
-pub(super) struct EntryVoice {
+pub(super) struct EntryWriter {
     pub(super) router: Weak<Router>,
     pub(super) entry: Weak<Entry>,
 }
 
-impl EntryVoice {
+impl EntryWriter {
     fn speaker(&self) -> Option<(Arc<Router>, Arc<Entry>)> {
         Some((self.router.upgrade()?, self.entry.upgrade()?))
     }
 }
 
-impl MigrationWriter for EntryVoice {
+impl MigrationWriter for EntryWriter {
     fn acknowledge(&self, session: u64, data: RegistrationData) {
         let Some((router, entry)) = self.speaker() else { return };
         entry.state(session, data);
@@ -61,7 +61,7 @@ impl MigrationWriter for EntryVoice {
         })
     }
 
-    fn look_again(&self) -> BoxFuture<'_, bool> {
+    fn refresh(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let Some((router, entry)) = self.speaker() else { return false };
             let mut progress = entry.progress();

@@ -11,13 +11,13 @@ pub(super) struct EntryId(pub(super) u64);
 
 /// Paths and the entries that use them, both ways.
 #[derive(Debug, Default)]
-pub(super) struct Interests {
+pub(super) struct WatchIndex {
     /// Ids in ascending order.
     users: BTreeMap<Arc<str>, Vec<EntryId>>,
     paths: BTreeMap<EntryId, Vec<Arc<str>>>,
 }
 
-impl Interests {
+impl WatchIndex {
     /// `id` uses `path`. Must be called before the watch is armed: an event that finds nobody interested is dropped.
     pub(super) fn add(&mut self, id: EntryId, path: &str) {
         let known = self.paths.entry(id).or_default();
@@ -76,13 +76,13 @@ impl Interests {
 mod tests {
     use super::*;
 
-    fn users(interests: &Interests, path: &str) -> Vec<u64> {
+    fn users(interests: &WatchIndex, path: &str) -> Vec<u64> {
         interests.users(path).map(|id| id.0).collect()
     }
 
     #[test]
     fn a_path_is_known_as_long_as_one_entry_uses_it() {
-        let mut interests = Interests::default();
+        let mut interests = WatchIndex::default();
         interests.add(EntryId(1), "/c/a");
         interests.add(EntryId(2), "/c/a");
         interests.add(EntryId(1), "/t/x");

@@ -7,18 +7,18 @@ const MOST: usize = 256;
 
 /// The values in use, each for all that say the same.
 #[derive(Debug)]
-pub(super) struct Common<T>(
+pub(super) struct Interner<T>(
     // Short: values are compared.
     Mutex<Vec<Weak<T>>>,
 );
 
-impl<T> Default for Common<T> {
+impl<T> Default for Interner<T> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<T: PartialEq> Common<T> {
+impl<T: PartialEq> Interner<T> {
     /// The one that says the same as `value`; itself, if it is the first.
     pub(super) fn one(&self, value: T) -> Arc<T> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn equal_values_are_one_as_long_as_somebody_has_it() {
-        let common = Common::default();
+        let common = Interner::default();
         let [a, again, b] = ["a", "a", "b"].map(|text| common.one(text.to_owned()));
         assert!(Arc::ptr_eq(&a, &again) && !Arc::ptr_eq(&a, &b));
         drop((a, again));
