@@ -5,12 +5,12 @@
 //! die with the process that started them, however that ends. All calls block, with a limit; from async code, where
 //! other tasks are to go on meanwhile, use `tokio::task::spawn_blocking` (the handles are cheap to clone).
 
+pub mod deployment;
 pub mod documents;
-pub mod estate;
-pub mod fleet;
 pub mod guarantees;
 pub mod java;
-pub mod moving;
+pub mod migration;
+pub mod multiprocess;
 pub mod proxy;
 pub mod resources;
 pub mod services;

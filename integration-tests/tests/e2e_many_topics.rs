@@ -11,7 +11,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
-use zms_integration_tests::estate::{CLOSE_LIMIT, Estate};
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
 use zms_integration_tests::resources::Resources;
 use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
 use zms_integration_tests::wait::eventually;
@@ -35,7 +35,7 @@ async fn a_thousand_topics_on_three_clusters_need_three_clients() {
         tokio::task::spawn_blocking(|| (Shared::get(), KafkaCluster::start(1).unwrap())).await.unwrap();
     let clusters = [shared.a(), shared.b(), &third];
     let named: Vec<_> = CLUSTERS.into_iter().zip(clusters).collect();
-    let estate = Estate::on(shared.zookeeper(), &named).await;
+    let deployment = Deployment::on(shared.zookeeper(), &named).await;
     let topics: Vec<(usize, String)> =
         (0..TOPICS).map(|number| (number % 3, format!("topic-{number}"))).collect();
     for (index, cluster) in clusters.into_iter().enumerate() {
@@ -45,12 +45,12 @@ async fn a_thousand_topics_on_three_clusters_need_three_clients() {
     let register = stream::iter(&topics).map(|(home, topic)| {
         let (topic, home) =
             (TopicName::new(topic.clone()).unwrap(), ClusterName::new(CLUSTERS[*home]).unwrap());
-        let admin = estate.admin().clone();
+        let admin = deployment.admin().clone();
         async move { admin.add_topic(&topic, Format::Json, &home, |_| ()).await }
     });
     register.buffer_unordered(PARALLEL).try_collect::<Vec<_>>().await.unwrap();
 
-    let zms = estate.open("sender").await;
+    let zms = deployment.open("sender").await;
     eventually("clients of the preparation are gone", || Resources::now().kafka_clients == 0).await;
     let before = Resources::now();
     let wrong = Arc::new(AtomicUsize::new(0));
@@ -75,7 +75,7 @@ async fn a_thousand_topics_on_three_clusters_need_three_clients() {
     // A client: its main and polling threads, and one for each broker, the bootstrap address and the coordinator.
     assert!(after.threads <= before.threads + 3 * 6, "{before:?} {after:?}");
     assert!(after.sockets <= before.sockets + 3 * 4, "{before:?} {after:?}");
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
     eventually("the clients are gone", || Resources::now().kafka_clients == 0).await;
 }
 

@@ -15,7 +15,7 @@ use metrics::{
 };
 use zms_sdk::{Delivery, Message, testing::Sandbox};
 
-const LIMIT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Kind, unit and labels of a metric, each as the document writes it.
 type Described = BTreeMap<String, (String, BTreeSet<String>)>;
@@ -148,7 +148,7 @@ fn released_metrics_keep_their_names_kinds_and_labels() {
 }
 
 async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + LIMIT;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while !condition() {
         assert!(tokio::time::Instant::now() < deadline, "it never happened: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -185,7 +185,7 @@ async fn the_recorder_is_told_what_the_document_says() {
     until("it is counted", || is("messaging.client.consumed.messages", &[group], 10.0)).await;
     until("and timed", || is("messaging.process.duration", &[group], 10.0)).await;
     assert!(is("zms.consumer.partitions", &[group], 2.0));
-    billing.shutdown(LIMIT).await.unwrap();
+    billing.shutdown(TIMEOUT).await.unwrap();
     until("what is over is told as zero", || is("zms.consumer.partitions", &[group], 0.0)).await;
 
     // Begun again in the same process it counts on from there, and so does another handle.
@@ -194,12 +194,12 @@ async fn the_recorder_is_told_what_the_document_says() {
     zms.send("orders", Message::new("paid")).await.unwrap();
     until("one more is counted", || is("messaging.client.consumed.messages", &[group], 11.0)).await;
     until("and timed", || is("messaging.process.duration", &[group], 11.0)).await;
-    billing.shutdown(LIMIT).await.unwrap();
+    billing.shutdown(TIMEOUT).await.unwrap();
     let other = sandbox.builder().metrics_every(Duration::from_millis(100)).connect().await.unwrap();
     other.send("orders", Message::new("paid")).await.unwrap();
     until("all sends are counted", || is("messaging.client.sent.messages", &[topic], 12.0)).await;
-    other.close(LIMIT).await.unwrap();
-    zms.close(LIMIT).await.unwrap();
+    other.close(TIMEOUT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 
     let documented = documented();
     let inner = seen.0.lock().unwrap();

@@ -12,7 +12,7 @@ use opentelemetry::{
 use opentelemetry_sdk::trace::{InMemorySpanExporter, SdkTracerProvider, SpanData};
 use zms_sdk::{Delivery, Message, Outcome, testing::Sandbox};
 
-const LIMIT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The spans of a trace by name, once there are so many. Other tests have traces of their own.
 async fn spans(exporter: &InMemorySpanExporter, trace: TraceId, count: usize) -> BTreeMap<String, SpanData> {
@@ -26,7 +26,7 @@ async fn spans(exporter: &InMemorySpanExporter, trace: TraceId, count: usize) ->
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    let spans = tokio::time::timeout(LIMIT, all).await.expect("all spans end");
+    let spans = tokio::time::timeout(TIMEOUT, all).await.expect("all spans end");
     spans.into_iter().map(|span| (span.name.to_string(), span)).collect()
 }
 
@@ -104,7 +104,7 @@ async fn a_message_that_names_a_trace_keeps_it() {
     let _reading = zms.standalone("audits").handle(handler).await.unwrap();
     let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     zms.send("audits", Message::new("paid").header("traceparent", parent)).await.unwrap();
-    let parents = tokio::time::timeout(LIMIT, told.recv()).await.unwrap().unwrap();
+    let parents = tokio::time::timeout(TIMEOUT, told.recv()).await.unwrap().unwrap();
     assert_eq!(parents, [parent.as_bytes()]);
     zms.close(Duration::from_secs(10)).await.unwrap();
 }

@@ -14,7 +14,7 @@ use std::sync::{
 use tracing::Level;
 use zms_sdk::{Delivery, Message, RetryPolicy, consumer::Exhausted, testing::Sandbox};
 
-use common::{LIMIT, Log, until};
+use common::{Log, TIMEOUT, until};
 
 const MESSAGES: u64 = 2_000;
 
@@ -37,7 +37,7 @@ async fn thousands_of_messages_that_fail_make_some_lines() {
     let messages = (0..MESSAGES).map(|n| Message::new(n.to_string())).collect();
     assert!(zms.send_batch("orders", messages).await.iter().all(Result::is_ok));
     until("a call for each message", || calls.load(SeqCst) >= MESSAGES).await;
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 
     let log = log.take();
     let skipped: Vec<_> = log.lines().filter(|line| line.contains("message skipped")).collect();

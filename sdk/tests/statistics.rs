@@ -19,7 +19,7 @@ use zms_sdk::{
     ClusterName, Delivery, Message, Subscription, TopicName, Zms, admin::Format, testing::Sandbox,
 };
 
-use common::{LIMIT, Log, within};
+use common::{Log, TIMEOUT, within};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -88,8 +88,8 @@ async fn producers_and_groups_are_reported_about_and_the_statistics_themselves_a
     assert_eq!((status.sends.delivered, status.sends.clients, status.topics), (3, 1, 1));
     let registered = sandbox.registry().shared().children(&format!("{}/{PRODUCERS}", path::TOPICS)).await;
     assert_eq!(registered.unwrap().unwrap(), Vec::<String>::new());
-    zms.close(LIMIT).await.unwrap();
-    watcher.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
+    watcher.close(TIMEOUT).await.unwrap();
     while let Ok(text) = of_producers.try_recv() {
         assert!(text.contains(r#""clientName":"orders""#), "{text}");
     }
@@ -111,7 +111,7 @@ async fn a_cluster_of_statistics_that_is_dead_holds_neither_sends_nor_the_close(
         }
     })
     .await;
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
     assert_eq!(Log::at(Level::INFO).lines("statistics cannot be sent"), began + 1);
 }
 
@@ -131,5 +131,5 @@ async fn a_topic_whose_entry_says_disk_is_reported_about_in_the_log() {
         }
     })
     .await;
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 }

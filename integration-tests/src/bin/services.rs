@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 
 use clap::{Parser, Subcommand};
-use zms_integration_tests::services::by_hand::{self, Running};
+use zms_integration_tests::services::local::{self, Running};
 use zms_integration_tests::services::{Availability, ServiceError, availability};
 
 /// `ZooKeeper` and the Kafka clusters `a` and `b`, on this machine only.
@@ -64,7 +64,7 @@ fn up(brokers: u8, docker: bool) -> Result<(), String> {
         docker_up(brokers)?
     } else {
         eprintln!("starting ZooKeeper and two Kafka clusters (the first time fetches them)…");
-        by_hand::up(brokers.into()).map_err(told)?
+        local::up(brokers.into()).map_err(told)?
     };
     eprintln!("up; `./dev services down` stops it and removes the data. For your shell:");
     println!("{}", running.exports());
@@ -80,7 +80,7 @@ fn revive(running: &mut Running) -> Result<(), String> {
     let ended = running.processes.iter().filter(|process| !process.is_ours());
     let ended = ended.map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ");
     eprintln!("has ended, and is started again with its data: {ended}…");
-    by_hand::revive(running).map_err(|error| {
+    local::revive(running).map_err(|error| {
         format!(
             "{error}\nWhat has ended ({ended}) does not start again; all data is still there. To begin anew: \
              `./dev services down`, which erases it"
@@ -110,7 +110,7 @@ fn status() -> ExitCode {
     if running.processes.is_empty() {
         println!("in docker: `docker compose ps` tells more");
     } else {
-        println!("logs and data: {}", by_hand::directory().display());
+        println!("logs and data: {}", local::directory().display());
     }
     println!("{}", running.exports());
     if is_up(&running) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -120,14 +120,14 @@ fn is_up(running: &Running) -> bool {
     if running.processes.is_empty() {
         return compose(&["ps", "--status", "running", "-q"]).is_ok_and(|output| !output.trim().is_empty());
     }
-    running.processes.iter().all(by_hand::Process::is_ours)
+    running.processes.iter().all(local::Process::is_ours)
 }
 
 fn stop(running: &Running) -> Result<(), String> {
     if running.processes.is_empty() {
         compose(&["down", "--volumes"])?;
     }
-    by_hand::down(running).map_err(told)
+    local::down(running).map_err(told)
 }
 
 fn docker_up(brokers: u8) -> Result<Running, String> {

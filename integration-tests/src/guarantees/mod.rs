@@ -19,7 +19,7 @@ mod at_least_once;
 mod no_copies;
 mod no_duplicates;
 mod no_loss;
-mod not_below;
+mod no_redelivery;
 mod order;
 mod record;
 mod violations;
@@ -33,7 +33,7 @@ use at_least_once::AtLeastOnce;
 use no_copies::NoCopies;
 use no_duplicates::NoDuplicates;
 use no_loss::NoLoss;
-use not_below::NotBelowCommitted;
+use no_redelivery::NotBelowCommitted;
 use order::OrderOf;
 
 pub use record::Record;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tempfile::NamedTempFile;
 
-use crate::fleet::Process;
-use crate::fleet::journal::{Entry, Span, Tail};
 use crate::guarantees::Record;
+use crate::multiprocess::Process;
+use crate::multiprocess::journal::{Entry, Span, Tail};
 use crate::services::{KafkaVersion, Shared};
 
 /// Builder for a Java process that behaves like a ZMS client, on kafka-clients 2.2.1.
@@ -60,7 +60,7 @@ impl ZmsService {
         Self { dies_at_restart: true, ..self }
     }
 
-    /// Returns the command for [`Fleet::launch`](crate::fleet::Fleet::launch).
+    /// Returns the command for [`Fleet::launch`](crate::multiprocess::Fleet::launch).
     pub fn command(&self, journal: &Path) -> Command {
         let properties = [
             format!("name={}", self.name),
@@ -95,7 +95,7 @@ pub struct Event {
     pub partition: i32,
     /// Its offset.
     pub offset: i64,
-    /// The end of the send or handler call, on the clock of [`journal::now`](crate::fleet::journal::now).
+    /// The end of the send or handler call, on the clock of [`journal::now`](crate::multiprocess::journal::now).
     pub time: Duration,
 }
 

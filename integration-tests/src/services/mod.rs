@@ -1,10 +1,10 @@
 //! Servers for tests, and the gate in front of tests that need them.
 
-pub mod by_hand;
 pub mod certificates;
 mod error;
 mod install;
 mod kafka;
+pub mod local;
 pub(crate) mod port;
 mod process;
 mod shared;

@@ -18,9 +18,9 @@ use super::port::loopback;
 use super::zookeeper::ZooKeeperVersion;
 
 /// How long a start may take on a machine with much else to do.
-const START_LIMIT: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long an orderly stop may take before the process is killed.
-const STOP_LIMIT: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(20);
 const TAIL_LINES: usize = 40;
 
@@ -98,7 +98,7 @@ impl Jvm {
 
     /// Waits until `ready` holds; fails early if the process ends.
     fn await_ready(&self, ready: impl Fn() -> bool) -> Result<(), ServiceError> {
-        let limit = Instant::now() + START_LIMIT;
+        let limit = Instant::now() + START_TIMEOUT;
         loop {
             if !self.is_running() {
                 return Err(self.not_ready("ended while starting"));
@@ -107,7 +107,7 @@ impl Jvm {
                 return Ok(());
             }
             if Instant::now() > limit {
-                return Err(self.not_ready(&format!("was not ready after {START_LIMIT:?}")));
+                return Err(self.not_ready(&format!("was not ready after {START_TIMEOUT:?}")));
             }
             std::thread::sleep(POLL);
         }
@@ -135,7 +135,7 @@ impl Jvm {
         if running.is_alive() {
             running.signal(Signal::TERM).attempting(format_args!("stop {}", self.name()))?;
         }
-        let limit = Instant::now() + STOP_LIMIT;
+        let limit = Instant::now() + STOP_TIMEOUT;
         while running.is_alive() && Instant::now() < limit {
             std::thread::sleep(POLL);
         }
@@ -151,10 +151,10 @@ impl Jvm {
         let pid = self.signal(Signal::STOP)?;
         // The report is left in place, so that pausing twice is fine.
         let stopped = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        let limit = Instant::now() + STOP_LIMIT;
+        let limit = Instant::now() + STOP_TIMEOUT;
         while waitid(WaitId::Pid(pid), stopped).attempting(&what)?.is_none() {
             if Instant::now() > limit {
-                return Err(self.not_ready(&format!("did not stand still within {STOP_LIMIT:?}")));
+                return Err(self.not_ready(&format!("did not stand still within {STOP_TIMEOUT:?}")));
             }
             std::thread::sleep(Duration::from_millis(1));
         }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use zms_integration_tests::estate::{CLOSE_LIMIT, Estate, Trial};
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Trial};
 use zms_integration_tests::guarantees::Kept;
 use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
 use zms_integration_tests::wait::eventually;
@@ -23,13 +23,13 @@ async fn services_leave_a_dead_cluster_and_its_remainder_is_handled_when_it_is_b
     }
     let (shared, dying) =
         tokio::task::spawn_blocking(|| (Shared::get(), KafkaCluster::start(1).unwrap())).await.unwrap();
-    let estate = Estate::on(shared.zookeeper(), &[("a", &dying), ("b", shared.b())]).await;
-    let trial = Trial::begin(&estate, 4, &[Kept::NoLoss, Kept::AtLeastOnce, Kept::PartitionOrder]).await;
+    let deployment = Deployment::on(shared.zookeeper(), &[("a", &dying), ("b", shared.b())]).await;
+    let trial = Trial::begin(&deployment, 4, &[Kept::NoLoss, Kept::AtLeastOnce, Kept::PartitionOrder]).await;
     let short =
         ProducerOptions::new().property("message.timeout.ms", &DELIVERY_TIMEOUT.as_millis().to_string());
     let short = short.property("request.timeout.ms", "3000");
-    let sending = estate.builder("sender").producer(short).connect().await.unwrap();
-    let handles = [estate.open("member-1").await, estate.open("member-2").await, sending];
+    let sending = deployment.builder("sender").producer(short).connect().await.unwrap();
+    let handles = [deployment.open("member-1").await, deployment.open("member-2").await, sending];
     let limits =
         |s: zms_sdk::Subscriber| s.workers(4).switch_limit(NEVER).unreachable_limit(Duration::from_secs(5));
     let members =
@@ -39,14 +39,14 @@ async fn services_leave_a_dead_cluster_and_its_remainder_is_handled_when_it_is_b
 
     // A remainder on a: acknowledged there, and handled by nobody.
     let suspend = |group: &mut zms_sdk::admin::GroupMeta| group.suspend = true;
-    estate.admin().set_group(trial.group(), Safety::Checked, suspend).await.unwrap();
+    deployment.admin().set_group(trial.group(), Safety::Checked, suspend).await.unwrap();
     eventually("a remainder builds up", || trial.kept().outstanding() > 100).await;
     let before = trial.committed("a").await;
     dying.kill();
     let on_a = sender.sent();
     eventually("sends are stuck", || sender.sent().started > on_a.acknowledged() + 50).await;
 
-    estate.set_topic_cluster(trial.topic(), "b").await;
+    deployment.set_topic_cluster(trial.topic(), "b").await;
     let changed = Instant::now();
     eventually("a send arrives on b", || sender.sent().by_cluster.contains_key("b")).await;
     let first_send = changed.elapsed();
@@ -54,7 +54,7 @@ async fn services_leave_a_dead_cluster_and_its_remainder_is_handled_when_it_is_b
     let follow = |group: &mut zms_sdk::admin::GroupMeta| {
         (group.suspend, group.cluster) = (false, b.clone());
     };
-    estate.admin().set_group(trial.group(), Safety::Forced, follow).await.unwrap();
+    deployment.admin().set_group(trial.group(), Safety::Forced, follow).await.unwrap();
     let changed = Instant::now();
     eventually("messages are handled on b", || trial.handled().on("b") > 100).await;
     let first_handled = changed.elapsed();
@@ -90,11 +90,11 @@ async fn services_leave_a_dead_cluster_and_its_remainder_is_handled_when_it_is_b
         assert!(kept >= *position, "partition {partition}: {kept} after {position}");
     }
     assert_eq!(trial.kept().outstanding(), remainder, "nobody reads a as long as the group's route is b");
-    estate.set_group_cluster(trial.group(), "a").await;
+    deployment.set_group_cluster(trial.group(), "a").await;
     trial.settled().await;
     println!("a is back: positions {before:?} then, {after:?} now; {remainder} left there were handled");
     for zms in &handles {
-        zms.close(CLOSE_LIMIT).await.unwrap();
+        zms.close(CLOSE_TIMEOUT).await.unwrap();
     }
     trial.assert_holds();
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Instant;
 
-use zms_integration_tests::estate::{CLOSE_LIMIT, Estate, RemoteMember, Trial};
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, RemoteMember, Trial};
 use zms_integration_tests::guarantees::Kept;
 use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
 use zms_integration_tests::wait::eventually;
@@ -14,12 +14,12 @@ async fn after_a_member_is_killed_only_uncommitted_work_is_delivered_again() {
     if !require_services() {
         return;
     }
-    let estate = Estate::shared().await;
+    let deployment = Deployment::shared().await;
     let kept = [Kept::NoLoss, Kept::AtLeastOnce, Kept::NoCopies, Kept::NothingCommittedAgain];
-    let trial = Trial::prepare(&estate, 8, &kept).await;
+    let trial = Trial::prepare(&deployment, 8, &kept).await;
     let program = Path::new(env!("CARGO_BIN_EXE_member"));
-    let mut victim = tokio::task::block_in_place(|| RemoteMember::start(program, &estate, &trial));
-    let zms = estate.open("survivor").await;
+    let mut victim = tokio::task::block_in_place(|| RemoteMember::start(program, &deployment, &trial));
+    let zms = deployment.open("survivor").await;
     let sender = trial.sender("steady", &zms).await;
     let short =
         |subscriber: zms_sdk::Subscriber| subscriber.workers(4).property("session.timeout.ms", "10000");
@@ -43,7 +43,7 @@ async fn after_a_member_is_killed_only_uncommitted_work_is_delivered_again() {
     let sent = sender.finish().await;
     trial.settled().await;
     assert_eq!(sent.failed, Vec::<String>::new());
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
     let again = trial.handled().count() - sent.acknowledged();
     println!(
         "partitions taken over {taken:?} after the kill; {again} of {} handled again",
@@ -63,13 +63,13 @@ async fn a_broker_restart_loses_nothing_and_keeps_the_order() {
     }
     let (shared, cluster) =
         tokio::task::spawn_blocking(|| (Shared::get(), KafkaCluster::start(1).unwrap())).await.unwrap();
-    let estate = Estate::on(shared.zookeeper(), &[("a", &cluster)]).await;
+    let deployment = Deployment::on(shared.zookeeper(), &[("a", &cluster)]).await;
     let kept = [Kept::NoLoss, Kept::AtLeastOnce, Kept::PartitionOrder, Kept::KeyOrder, Kept::NoCopies];
-    let trial = Trial::begin(&estate, 8, &kept).await;
+    let trial = Trial::begin(&deployment, 8, &kept).await;
     // A broker takes its time to start on a busy machine.
     let patient = ProducerOptions::new().property("message.timeout.ms", "120000");
-    let sender = estate.builder("sender").producer(patient).connect().await.unwrap();
-    let handles = [estate.open("member-1").await, estate.open("member-2").await, sender];
+    let sender = deployment.builder("sender").producer(patient).connect().await.unwrap();
+    let handles = [deployment.open("member-1").await, deployment.open("member-2").await, sender];
     let members = [trial.member(&handles[0]).await, trial.member(&handles[1]).await];
     let sender = trial.sender("steady", &handles[2]).await;
     eventually("messages are handled", || trial.handled().count() > 200).await;
@@ -88,7 +88,7 @@ async fn a_broker_restart_loses_nothing_and_keeps_the_order() {
     trial.settled().await;
     assert_eq!(sent.failed, Vec::<String>::new());
     for zms in &handles {
-        zms.close(CLOSE_LIMIT).await.unwrap();
+        zms.close(CLOSE_TIMEOUT).await.unwrap();
     }
     let counts = members.map(|member| member.inspect().counts);
     let again = trial.handled().count() - sent.acknowledged();

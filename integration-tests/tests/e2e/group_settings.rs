@@ -7,7 +7,7 @@ use std::sync::{
 
 use zms_core::{metadata::ChangeId, routing::resolve::cluster_spec};
 use zms_integration_tests::{
-    estate::{CLOSE_LIMIT, Estate},
+    deployment::{CLOSE_TIMEOUT, Deployment},
     services::require_services,
     wait::eventually,
 };
@@ -28,9 +28,9 @@ async fn a_consumer_returns_to_its_previous_settings_when_the_broker_refuses_the
     if !require_services() {
         return;
     }
-    let estate = Estate::shared().await;
-    let topic = estate.topic("rollback", 1).await;
-    let (group, zms) = (estate.group(&topic).await, estate.open("rollback").await);
+    let deployment = Deployment::shared().await;
+    let topic = deployment.topic("rollback", 1).await;
+    let (group, zms) = (deployment.group(&topic).await, deployment.open("rollback").await);
     let handled = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&handled);
     let count = move |_: Delivery| {
@@ -41,7 +41,7 @@ async fn a_consumer_returns_to_its_previous_settings_when_the_broker_refuses_the
     subscription.ready().await.unwrap();
 
     // Below the broker's group.min.session.timeout.ms.
-    estate.admin().set_group(&group, Safety::Checked, only("sessionTimeout", "3s")).await.unwrap();
+    deployment.admin().set_group(&group, Safety::Checked, only("sessionTimeout", "3s")).await.unwrap();
     let is_it = |cause: &Cause| matches!(cause, Cause::Settings { reason } if reason.contains("InvalidSessionTimeout"));
     eventually(
         "the rollback",
@@ -50,7 +50,7 @@ async fn a_consumer_returns_to_its_previous_settings_when_the_broker_refuses_the
     .await;
     zms.send(topic.as_str(), Message::new("after")).await.unwrap();
     eventually("the message is handled", || handled.load(Ordering::SeqCst) == 1).await;
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -58,22 +58,26 @@ async fn members_are_listed_with_their_partitions_in_both_group_protocols() {
     if !require_services() {
         return;
     }
-    let estate = Estate::shared().await;
-    let (topic, zms) = (estate.topic("members", 2).await, estate.open("members").await);
-    let name = estate.admin().topic(&topic).await.unwrap().cluster;
+    let deployment = Deployment::shared().await;
+    let (topic, zms) = (deployment.topic("members", 2).await, deployment.open("members").await);
+    let name = deployment.admin().topic(&topic).await.unwrap().cluster;
     let cluster =
-        cluster_spec(&name, &estate.admin().cluster(&name).await.unwrap(), ChangeId::default()).unwrap();
+        cluster_spec(&name, &deployment.admin().cluster(&name).await.unwrap(), ChangeId::default()).unwrap();
     let kafka = KafkaEngine::new().open_admin(&cluster.spec).unwrap();
     for protocol in ["classic", "consumer"] {
-        let group = estate.group(&topic).await;
-        estate.admin().set_group(&group, Safety::Checked, only("group.protocol", protocol)).await.unwrap();
+        let group = deployment.group(&topic).await;
+        deployment
+            .admin()
+            .set_group(&group, Safety::Checked, only("group.protocol", protocol))
+            .await
+            .unwrap();
         let subscription =
             zms.subscribe(group.as_str()).handle(|_: Delivery| async { Outcome::Done }).await.unwrap();
         eventually("the assignment", || subscription.inspect().partitions.len() == 2).await;
-        let mut members = kafka.members(&group, &topic, CLOSE_LIMIT).unwrap();
+        let mut members = kafka.members(&group, &topic, CLOSE_TIMEOUT).unwrap();
         assert_eq!(members.len(), 1, "{protocol}");
         members[0].partitions.sort_unstable();
         assert_eq!(members[0].partitions, [0, 1], "{protocol}");
     }
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 
-use zms_integration_tests::estate::{CLOSE_LIMIT, Estate};
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
 use zms_integration_tests::services::{Shared, java_class_path, require_services_and_jdk};
 use zms_integration_tests::wait::eventually;
 use zms_sdk::admin::{ClusterMeta, Format};
@@ -28,11 +28,11 @@ async fn both_sides_choose_the_same_partition_and_read_what_the_other_wrote() {
     if !require_services_and_jdk() {
         return;
     }
-    let estate = Estate::shared().await;
+    let deployment = Deployment::shared().await;
     let bootstrap = Shared::get().a().bootstrap();
     let (from_java, from_rust) =
-        (estate.topic("from-java", PARTITIONS).await, estate.topic("from-rust", PARTITIONS).await);
-    let zms = estate.open("interop").await;
+        (deployment.topic("from-java", PARTITIONS).await, deployment.topic("from-rust", PARTITIONS).await);
+    let zms = deployment.open("interop").await;
     let sent = messages();
 
     let java_chose = java_produce(&bootstrap, from_java.as_str(), &sent);
@@ -43,10 +43,10 @@ async fn both_sides_choose_the_same_partition_and_read_what_the_other_wrote() {
     }
 
     let expected = |chosen: Vec<i32>| sorted(chosen.into_iter().zip(sent.clone()).collect());
-    let group = estate.group(&from_java).await;
+    let group = deployment.group(&from_java).await;
     assert_eq!(sorted(rust_consume(&zms, group.as_str(), sent.len()).await), expected(java_chose));
     assert_eq!(sorted(java_consume(&bootstrap, from_rust.as_str(), sent.len())), expected(rust_chose));
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -54,8 +54,8 @@ async fn a_java_service_follows_what_the_operator_wrote_in_its_own_format() {
     if !require_services_and_jdk() {
         return;
     }
-    let estate = Estate::shared().await;
-    let (admin, shared) = (estate.admin(), Shared::get());
+    let deployment = Deployment::shared().await;
+    let (admin, shared) = (deployment.admin(), Shared::get());
     let (a, b) = (ClusterName::new("old-a").unwrap(), ClusterName::new("old-b").unwrap());
     for (name, cluster) in [(&a, shared.a()), (&b, shared.b())] {
         let fill = |meta: &mut ClusterMeta| meta.bootstrap = format!("{},127.0.0.1:1", cluster.bootstrap());
@@ -67,13 +67,13 @@ async fn a_java_service_follows_what_the_operator_wrote_in_its_own_format() {
     let expected = |of_group: &str, of_topic: &str| {
         format!("{of_group},127.0.0.1:1 shipments\n{of_topic},127.0.0.1:1\n")
     };
-    let route = || java(&["route", estate.connect_string(), "logistics"], "");
+    let route = || java(&["route", deployment.connect_string(), "logistics"], "");
     assert_eq!(route(), expected(&shared.a().bootstrap(), &shared.a().bootstrap()));
 
     // A rewrite keeps the format.
-    estate.set_topic_cluster(&topic, "old-b").await;
+    deployment.set_topic_cluster(&topic, "old-b").await;
     assert_eq!(route(), expected(&shared.a().bootstrap(), &shared.b().bootstrap()));
-    estate.set_group_cluster(&group, "old-b").await;
+    deployment.set_group_cluster(&group, "old-b").await;
     assert_eq!(route(), expected(&shared.b().bootstrap(), &shared.b().bootstrap()));
 }
 
@@ -82,17 +82,17 @@ async fn zstd_batches_of_a_java_producer_are_read_between_plain_ones() {
     if !require_services_and_jdk() {
         return;
     }
-    let estate = Estate::shared().await;
-    let (topic, zms) = (estate.topic("zstd", 1).await, estate.open("zstd").await);
+    let deployment = Deployment::shared().await;
+    let (topic, zms) = (deployment.topic("zstd", 1).await, deployment.open("zstd").await);
     let sent = &messages()[..9];
     rust_produce(&zms, topic.as_str(), &sent[..3]).await;
     let lines: Vec<_> = sent[3..6].iter().map(write_line).collect();
     java(&["compress", &Shared::get().a().bootstrap(), topic.as_str(), "zstd"], &lines.join("\n"));
     rust_produce(&zms, topic.as_str(), &sent[6..]).await;
 
-    let read = rust_consume(&zms, estate.group(&topic).await.as_str(), sent.len()).await;
+    let read = rust_consume(&zms, deployment.group(&topic).await.as_str(), sent.len()).await;
     assert_eq!(read.into_iter().map(|(_, message)| message).collect::<Vec<_>>(), sent);
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
 fn messages() -> Vec<Message> {
@@ -189,7 +189,7 @@ async fn rust_consume(zms: &Zms, group: &str, count: usize) -> Vec<(i32, Message
     };
     let subscription = zms.subscribe(group).handle(handler).await.unwrap();
     eventually("all are read", || found.lock().unwrap().len() >= count).await;
-    subscription.shutdown(CLOSE_LIMIT).await.unwrap();
+    subscription.shutdown(CLOSE_TIMEOUT).await.unwrap();
     found.lock().unwrap().clone()
 }
 

@@ -4,28 +4,27 @@
 #![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
 
 mod assumptions;
-mod brokers;
+mod broker_failures;
 mod cluster_outage;
+mod consumer_modes;
 mod crashes;
+mod delivery;
+mod errors;
 mod group_settings;
 mod java_kafka_interop;
+mod manual_switch;
 mod migration;
-mod modes;
-mod moves;
-mod names;
 mod offsets;
-mod pool;
 mod producer;
 mod properties_interop;
-mod refusals;
 mod registration;
 mod registry_contract;
 mod registry_outage;
 mod registry_support;
 mod registry_zookeeper;
-mod route_change;
 mod routing_zookeeper;
 mod services_kafka;
 mod services_zookeeper;
 mod timestamps;
 mod work_stealing;
+mod workers;

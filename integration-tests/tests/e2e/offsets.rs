@@ -10,7 +10,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use tokio::task::block_in_place;
-use zms_integration_tests::estate::{CLOSE_LIMIT, Estate};
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
 use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
 use zms_integration_tests::wait::eventually;
 use zms_sdk::{Delivery, GroupName, Subscription, TopicName, Zms};
@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A topic with one group. Records are numbers, produced by plain librdkafka clients.
 struct Fixture {
-    estate: Estate,
+    deployment: Deployment,
     kafka: KafkaCluster,
     topic: TopicName,
     group: GroupName,
@@ -30,14 +30,14 @@ struct Fixture {
 
 impl Fixture {
     async fn shared(partitions: i32) -> Option<Self> {
-        if require_services() { Some(Self::on(Estate::shared().await, partitions).await) } else { None }
+        if require_services() { Some(Self::on(Deployment::shared().await, partitions).await) } else { None }
     }
 
-    async fn on(estate: Estate, partitions: i32) -> Self {
-        let topic = estate.topic("offsets", partitions).await;
-        let group = estate.group(&topic).await;
-        let (kafka, zms) = (estate.clusters()[0].1.clone(), estate.open("service").await);
-        Self { estate, kafka, topic, group, zms, handled: Arc::default() }
+    async fn on(deployment: Deployment, partitions: i32) -> Self {
+        let topic = deployment.topic("offsets", partitions).await;
+        let group = deployment.group(&topic).await;
+        let (kafka, zms) = (deployment.clusters()[0].1.clone(), deployment.open("service").await);
+        Self { deployment, kafka, topic, group, zms, handled: Arc::default() }
     }
 
     fn subscriber(&self, from: ConsumeFrom) -> Subscriber {
@@ -122,7 +122,7 @@ impl Fixture {
     }
 
     async fn close(self) {
-        self.zms.close(CLOSE_LIMIT).await.unwrap();
+        self.zms.close(CLOSE_TIMEOUT).await.unwrap();
     }
 }
 
@@ -163,7 +163,7 @@ async fn the_offsets_of_an_idle_broadcast_instance_do_not_expire() {
         .property("offsets.retention.minutes", "1")
         .property("offsets.retention.check.interval.ms", "1000");
     let (shared, kafka) = block_in_place(|| (Shared::get(), kafka.start().unwrap()));
-    let test = Fixture::on(Estate::on(shared.zookeeper(), &[("a", &kafka)]).await, 1).await;
+    let test = Fixture::on(Deployment::on(shared.zookeeper(), &[("a", &kafka)]).await, 1).await;
     let instance = || test.subscriber(ConsumeFrom::Latest).broadcast().instance_id("one");
     let sub = test.start(instance()).await;
     // Committed after the instance's offset, so it expires later unless that is committed again.
@@ -292,10 +292,10 @@ async fn lag_reaches_zero_behind_transaction_markers_and_aborted_records() {
 async fn a_reverted_manual_switch_drains_the_other_cluster() {
     let Some(test) = Fixture::shared(1).await else { return };
     let sub = test.start(test.subscriber(ConsumeFrom::Latest)).await;
-    test.produce_with(&config(&test.estate.clusters()[1].1).create().unwrap(), 0, 0..5);
-    test.estate.set_group_cluster(&test.group, "b").await;
+    test.produce_with(&config(&test.deployment.clusters()[1].1).create().unwrap(), 0, 0..5);
+    test.deployment.set_group_cluster(&test.group, "b").await;
     eventually("the member has the route", || sub.inspect().route.as_str() == "b").await;
-    test.estate.set_group_cluster(&test.group, "a").await;
+    test.deployment.set_group_cluster(&test.group, "a").await;
     test.expect(0..5).await;
     test.produce(0, 5..8);
     test.expect(5..8).await;

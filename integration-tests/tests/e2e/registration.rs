@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use zms_core::migration::registration::RegistrationName;
-use zms_integration_tests::estate::{CLOSE_LIMIT, Estate, Trial};
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Trial};
 use zms_integration_tests::guarantees::Kept;
 use zms_integration_tests::proxy::Proxy;
 use zms_integration_tests::services::{Shared, require_services};
-use zms_integration_tests::wait::LIMIT;
+use zms_integration_tests::wait::TIMEOUT;
 use zms_sdk::admin::LiveClient;
 use zms_sdk::registry::ZooKeeperOptions;
 use zms_sdk::spi::SessionState;
@@ -17,18 +17,18 @@ async fn a_client_is_listed_while_it_lives_and_again_after_its_session_expired()
     if !require_services() {
         return;
     }
-    let estate = Estate::shared().await;
-    let trial = Trial::begin(&estate, 4, Kept::CLEAN).await;
+    let deployment = Deployment::shared().await;
+    let trial = Trial::begin(&deployment, 4, Kept::CLEAN).await;
     let proxy = Proxy::start(Shared::get().zookeeper().port()).unwrap();
-    let (_, chroot) = estate.connect_string().split_once('/').unwrap();
+    let (_, chroot) = deployment.connect_string().split_once('/').unwrap();
     let options = ZooKeeperOptions::new(format!("{}/{chroot}", proxy.address()));
     let options = options.session_timeout(Duration::from_secs(2));
-    let builder = estate.builder("billing").addresses(["10.1.1.1"]).zookeeper_with(options);
+    let builder = deployment.builder("billing").addresses(["10.1.1.1"]).zookeeper_with(options);
     let zms = builder.connect().await.unwrap();
     let subscription = trial.member(&zms).await;
     let sender = trial.sender("steady", &zms).await;
 
-    let listed = until_listed(&estate, &trial, (1, 1)).await;
+    let listed = until_listed(&deployment, &trial, (1, 1)).await;
     for client in &listed {
         assert_eq!(client.ip.as_deref(), Some("10.1.1.1"), "{client:?}");
         assert_eq!(client.instance.as_deref(), Some("billing"), "{client:?}");
@@ -40,9 +40,9 @@ async fn a_client_is_listed_while_it_lives_and_again_after_its_session_expired()
 
     let session = zms.status().registry;
     proxy.cut();
-    until_listed(&estate, &trial, (0, 0)).await;
+    until_listed(&deployment, &trial, (0, 0)).await;
     proxy.restore().unwrap();
-    let again = until_listed(&estate, &trial, (1, 1)).await;
+    let again = until_listed(&deployment, &trial, (1, 1)).await;
     let renewed = zms.status().registry;
     assert_eq!(renewed.state, SessionState::Connected);
     assert!(renewed.epoch > session.epoch, "{session:?} {renewed:?}");
@@ -52,23 +52,23 @@ async fn a_client_is_listed_while_it_lives_and_again_after_its_session_expired()
     let sent = sender.finish().await;
     trial.settled().await;
     assert_eq!(sent.failed, Vec::<String>::new());
-    subscription.shutdown(CLOSE_LIMIT).await.unwrap();
-    until_listed(&estate, &trial, (1, 0)).await;
-    zms.close(CLOSE_LIMIT).await.unwrap();
-    assert_eq!(listing(&estate, &trial).await, (vec![], vec![]), "it has left when the close returns");
+    subscription.shutdown(CLOSE_TIMEOUT).await.unwrap();
+    until_listed(&deployment, &trial, (1, 0)).await;
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
+    assert_eq!(listing(&deployment, &trial).await, (vec![], vec![]), "it has left when the close returns");
     trial.assert_holds();
 }
 
-async fn listing(estate: &Estate, trial: &Trial) -> (Vec<LiveClient>, Vec<LiveClient>) {
-    let producers = estate.admin().producers(trial.topic()).await.unwrap();
-    (producers, estate.admin().members(trial.group()).await.unwrap())
+async fn listing(deployment: &Deployment, trial: &Trial) -> (Vec<LiveClient>, Vec<LiveClient>) {
+    let producers = deployment.admin().producers(trial.topic()).await.unwrap();
+    (producers, deployment.admin().members(trial.group()).await.unwrap())
 }
 
 /// Waits until so many producers and members are listed.
-async fn until_listed(estate: &Estate, trial: &Trial, wanted: (usize, usize)) -> Vec<LiveClient> {
-    let found = tokio::time::timeout(LIMIT, async {
+async fn until_listed(deployment: &Deployment, trial: &Trial, wanted: (usize, usize)) -> Vec<LiveClient> {
+    let found = tokio::time::timeout(TIMEOUT, async {
         loop {
-            let (producers, members) = listing(estate, trial).await;
+            let (producers, members) = listing(deployment, trial).await;
             if (producers.len(), members.len()) == wanted {
                 return [producers, members].concat();
             }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use zms_integration_tests::estate::{CLOSE_LIMIT, Estate, Trial};
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Trial};
 use zms_integration_tests::guarantees::Kept;
 use zms_integration_tests::proxy::Proxy;
 use zms_integration_tests::services::{Shared, ZooKeeperServer, require_services};
@@ -18,7 +18,7 @@ const ADOPTION_LIMIT: Duration = Duration::from_secs(30);
 /// A registry that can be taken away from services, and not from the operator.
 struct Apart {
     zookeeper: ZooKeeperServer,
-    estate: Estate,
+    deployment: Deployment,
     proxy: Proxy,
 }
 
@@ -26,15 +26,15 @@ impl Apart {
     async fn start() -> Self {
         let (shared, zookeeper) =
             tokio::task::spawn_blocking(|| (Shared::get(), ZooKeeperServer::start().unwrap())).await.unwrap();
-        let estate = Estate::on(&zookeeper, &[("a", shared.a()), ("b", shared.b())]).await;
+        let deployment = Deployment::on(&zookeeper, &[("a", shared.a()), ("b", shared.b())]).await;
         let proxy = Proxy::start(zookeeper.port()).unwrap();
-        Self { zookeeper, estate, proxy }
+        Self { zookeeper, deployment, proxy }
     }
 
     /// Settings of a service, which sees the registry through the proxy.
     fn builder(&self, instance: &str) -> ZmsBuilder {
-        let (_, chroot) = self.estate.connect_string().split_once('/').unwrap();
-        self.estate.builder(instance).zookeeper(format!("{}/{chroot}", self.proxy.address()))
+        let (_, chroot) = self.deployment.connect_string().split_once('/').unwrap();
+        self.deployment.builder(instance).zookeeper(format!("{}/{chroot}", self.proxy.address()))
     }
 
     async fn open(&self, instance: &str) -> Zms {
@@ -46,7 +46,7 @@ impl Apart {
         self.proxy.cut();
         let zookeeper = self.zookeeper.clone();
         tokio::task::spawn_blocking(move || zookeeper.restart().unwrap()).await.unwrap();
-        self.estate.connected().await;
+        self.deployment.connected().await;
     }
 }
 
@@ -56,7 +56,7 @@ async fn an_outage_of_a_minute_harms_no_send_and_no_handler_and_hides_no_change(
         return;
     }
     let apart = Apart::start().await;
-    let trial = Trial::begin(&apart.estate, 8, Kept::CLEAN).await;
+    let trial = Trial::begin(&apart.deployment, 8, Kept::CLEAN).await;
     let handles = [apart.open("member-1").await, apart.open("member-2").await, apart.open("sender").await];
     let members = [trial.member(&handles[0]).await, trial.member(&handles[1]).await];
     let sender = trial.sender("steady", &handles[2]).await;
@@ -80,8 +80,8 @@ async fn an_outage_of_a_minute_harms_no_send_and_no_handler_and_hides_no_change(
     assert!(handles.iter().all(|zms| zms.status().registry.state != SessionState::Connected));
 
     apart.restart_unseen().await;
-    apart.estate.set_topic_cluster(trial.topic(), "b").await;
-    apart.estate.set_group_cluster(trial.group(), "b").await;
+    apart.deployment.set_topic_cluster(trial.topic(), "b").await;
+    apart.deployment.set_group_cluster(trial.group(), "b").await;
     assert_eq!(sender.sent().by_cluster.get("b"), None, "nobody can know of the change yet");
     apart.proxy.restore().unwrap();
     let returned = Instant::now();
@@ -101,7 +101,7 @@ async fn an_outage_of_a_minute_harms_no_send_and_no_handler_and_hides_no_change(
     trial.settled().await;
     assert_eq!(sent.failed, Vec::<String>::new());
     for zms in &handles {
-        zms.close(CLOSE_LIMIT).await.unwrap();
+        zms.close(CLOSE_TIMEOUT).await.unwrap();
     }
     assert_eq!(trial.handled().count(), sent.acknowledged());
     trial.assert_holds();
@@ -115,14 +115,14 @@ async fn a_start_without_the_registry_works_from_the_snapshot_and_catches_up() {
     let apart = Apart::start().await;
     let directory = tempfile::tempdir().unwrap();
     let builder = |instance: &str| apart.builder(instance).snapshot_directory(directory.path());
-    let trial = Trial::begin(&apart.estate, 4, Kept::CLEAN).await;
+    let trial = Trial::begin(&apart.deployment, 4, Kept::CLEAN).await;
 
     let last_run = builder("service").connect().await.unwrap();
     let sender = trial.sender("last-run", &last_run).await;
     drop(trial.member(&last_run).await);
     eventually("messages are sent", || sender.sent().acknowledged() > 100).await;
     let sent_before = sender.finish().await;
-    last_run.close(CLOSE_LIMIT).await.unwrap();
+    last_run.close(CLOSE_TIMEOUT).await.unwrap();
 
     apart.zookeeper.kill();
     apart.proxy.cut();
@@ -139,19 +139,19 @@ async fn a_start_without_the_registry_works_from_the_snapshot_and_catches_up() {
     assert!(matches!(unknown, zms_sdk::ResolveError::RegistryUnavailable { .. }), "{unknown}");
 
     apart.restart_unseen().await;
-    apart.estate.set_topic_cluster(trial.topic(), "b").await;
-    apart.estate.set_group_cluster(trial.group(), "b").await;
+    apart.deployment.set_topic_cluster(trial.topic(), "b").await;
+    apart.deployment.set_group_cluster(trial.group(), "b").await;
     apart.proxy.restore().unwrap();
     eventually("routes come from the registry", || zms.status().routes_from_snapshot == 0).await;
     eventually("messages are handled on b", || trial.handled().on("b") > 100).await;
     assert_eq!(zms.status().registry.state, SessionState::Connected);
-    let registered = apart.estate.admin().producers(trial.topic()).await.unwrap();
+    let registered = apart.deployment.admin().producers(trial.topic()).await.unwrap();
     assert_eq!(registered.len(), 1, "{registered:?}");
 
     let sent = sender.finish().await;
     trial.settled().await;
     assert_eq!((sent_before.failed, sent.failed), (vec![], vec![]));
     assert_eq!(member.inspect().counts.forced_switches, 0);
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
     trial.assert_holds();
 }

@@ -15,7 +15,7 @@ use zms_sdk::spi::{ChangeListener, Registry, Session, SharedRegistry};
 use zookeeper_client::{Acls, Client, CreateMode};
 
 /// Generous: reached only by a test that fails.
-pub(crate) const LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Keeps the paths that changed, in order.
 pub(crate) struct Recorder {
@@ -34,7 +34,7 @@ impl Recorder {
     /// Waits for the events so far to be at least as many, and takes them all.
     pub(crate) async fn take(&self, at_least: usize) -> Vec<String> {
         let mut count = self.count.subscribe();
-        let arrived = timeout(LIMIT, count.wait_for(|count| *count >= at_least)).await.is_ok();
+        let arrived = timeout(TIMEOUT, count.wait_for(|count| *count >= at_least)).await.is_ok();
         let mut events = self.events.lock().unwrap();
         assert!(arrived, "waited for {at_least} events in vain, got {events:?}");
         self.count.send_replace(0);
@@ -53,7 +53,7 @@ impl ChangeListener for Recorder {
 /// Waits for a state of the session.
 pub(crate) async fn session(registry: &SharedRegistry, wanted: impl FnMut(&Session) -> bool) -> Session {
     let mut session = registry.session();
-    let Ok(found) = timeout(LIMIT, session.wait_for(wanted)).await else {
+    let Ok(found) = timeout(TIMEOUT, session.wait_for(wanted)).await else {
         panic!("waited in vain, the session is {:?}", registry.session().borrow());
     };
     *found.expect("the handle lives")

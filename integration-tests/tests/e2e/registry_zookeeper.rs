@@ -15,7 +15,7 @@ use zms_sdk::{
     spi::{ChangeListener, Op, Registry, RegistryError, Session, SessionState, SharedRegistry},
 };
 
-use crate::registry_support::{LIMIT, Recorder, create_protected, session};
+use crate::registry_support::{Recorder, TIMEOUT, create_protected, session};
 
 /// A client behind a proxy, and an operator that reaches the server directly.
 struct Setup {
@@ -174,7 +174,7 @@ async fn a_silent_server_costs_each_call_its_limit_and_no_more() {
     assert_unavailable(client.read("/n").await);
     assert_unavailable(client.watch("/n").await);
     assert_unavailable(client.set("/n", "b".into(), 0).await);
-    assert!(since.elapsed() < LIMIT);
+    assert!(since.elapsed() < TIMEOUT);
     on(&server, |server| server.resume().unwrap()).await;
     assert!(eventually(async || client.read("/n").await.ok().flatten()).await.version <= 1);
 }
@@ -280,7 +280,7 @@ async fn connecting_to_nothing_fails_within_the_limit_and_says_why() {
     let options = ZooKeeperOptions::new(servers).connect_timeout(Duration::from_millis(500));
     let since = Instant::now();
     let error = ZooKeeper::connect(options).await.unwrap_err();
-    assert!(since.elapsed() < LIMIT);
+    assert!(since.elapsed() < TIMEOUT);
     let text = error.to_string();
     assert!(matches!(error, RegistryError::Unavailable { .. }), "{text}");
     assert!(text.contains(&proxy.address()) && text.contains("500ms"), "{text}");
@@ -308,7 +308,7 @@ async fn a_client_that_never_connected_closes_at_once() {
     let proxy = blocking(|| Proxy::start(1).unwrap()).await;
     proxy.hang().unwrap();
     let client = ZooKeeper::start(ZooKeeperOptions::new(proxy.address())).unwrap();
-    tokio::time::timeout(LIMIT, client.close()).await.unwrap();
+    tokio::time::timeout(TIMEOUT, client.close()).await.unwrap();
     assert_eq!(client.session().borrow().state, SessionState::Closed);
     assert!(matches!(client.read("/").await, Err(RegistryError::Closed)));
 }
@@ -319,7 +319,7 @@ async fn closing_while_the_servers_are_silent_ends_within_its_limit() {
         return;
     };
     proxy.hang().unwrap();
-    tokio::time::timeout(LIMIT, client.close()).await.unwrap();
+    tokio::time::timeout(TIMEOUT, client.close()).await.unwrap();
     assert_eq!(client.session().borrow().state, SessionState::Closed);
 }
 
@@ -478,7 +478,7 @@ async fn eventually<T>(mut ask: impl AsyncFnMut() -> Option<T>) -> T {
             }
         }
     };
-    tokio::time::timeout(LIMIT, asked).await.expect("waited in vain")
+    tokio::time::timeout(TIMEOUT, asked).await.expect("waited in vain")
 }
 
 #[track_caller]

@@ -18,18 +18,18 @@ use zms_sdk::{
     spi::{Registry, RegistryError, SharedRegistry},
 };
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// A busy machine must not lose sessions that are to last, and some are to expire.
 const SESSION: Duration = Duration::from_secs(8);
 
 /// A server, an operator beside it, and a client behind a proxy.
-struct Estate {
+struct ProxiedZooKeeper {
     server: ZooKeeperServer,
     proxy: Proxy,
     operator: ZooKeeper,
 }
 
-impl Estate {
+impl ProxiedZooKeeper {
     async fn start() -> Self {
         let (server, proxy) = tokio::task::spawn_blocking(|| {
             let server = ZooKeeperServer::start().unwrap();
@@ -39,10 +39,10 @@ impl Estate {
         .await
         .unwrap();
         let operator = ZooKeeper::connect(ZooKeeperOptions::new(server.connect_string())).await.unwrap();
-        let estate = Self { server, proxy, operator };
-        estate.put("/zms/cluster/a", "bootAddr=a:9092\nbrokerType=kafka").await;
-        estate.put("/zms/cluster/b", "bootAddr=b:9092\nbrokerType=kafka").await;
-        estate
+        let zookeeper = Self { server, proxy, operator };
+        zookeeper.put("/zms/cluster/a", "bootAddr=a:9092\nbrokerType=kafka").await;
+        zookeeper.put("/zms/cluster/b", "bootAddr=b:9092\nbrokerType=kafka").await;
+        zookeeper
     }
 
     /// Connects in the background, as a process does that must come up without the registry.
@@ -97,7 +97,7 @@ impl Estate {
                 sleep(Duration::from_millis(50)).await;
             }
         };
-        timeout(LIMIT, wait).await.expect("a registration")
+        timeout(TIMEOUT, wait).await.expect("a registration")
     }
 
     /// Waits until the server has ended the client's session.
@@ -107,7 +107,7 @@ impl Estate {
                 sleep(Duration::from_millis(50)).await;
             }
         };
-        timeout(LIMIT, wait).await.expect("the old session ended");
+        timeout(TIMEOUT, wait).await.expect("the old session ended");
     }
 }
 
@@ -119,7 +119,7 @@ async fn comes_to(topic: &mut ProbedTopic, cluster: &str) -> Arc<TopicRoute> {
     let on = |route: &Option<Arc<TopicRoute>>| {
         route.as_ref().is_some_and(|route| route.cluster.name.as_str() == cluster)
     };
-    let found = timeout(LIMIT, topic.routes.wait_for(on)).await;
+    let found = timeout(TIMEOUT, topic.routes.wait_for(on)).await;
     found.unwrap_or_else(|_| panic!("the route never led to {cluster}")).unwrap().clone().expect("just seen")
 }
 
@@ -128,23 +128,23 @@ async fn a_topic_is_followed_through_deletions_and_new_creations() {
     if !require_services() {
         return;
     }
-    let estate = Estate::start().await;
-    estate.put("/zms/topic", "").await;
-    let probe = estate.probe();
+    let zookeeper = ProxiedZooKeeper::start().await;
+    zookeeper.put("/zms/topic", "").await;
+    let probe = zookeeper.probe();
     let error = probe.topic(&orders()).await.unwrap_err();
     assert!(matches!(error, ResolveError::UnknownTopic { .. }), "{error}");
 
-    estate.topic_on("a").await;
+    zookeeper.topic_on("a").await;
     let mut topic = probe.topic(&orders()).await.unwrap();
     comes_to(&mut topic, "a").await;
     for cluster in ["b", "a", "b", "a"] {
-        estate.delete_topic().await;
-        estate.topic_on(cluster).await;
+        zookeeper.delete_topic().await;
+        zookeeper.topic_on(cluster).await;
         comes_to(&mut topic, cluster).await;
-        estate.registered_since(0).await;
+        zookeeper.registered_since(0).await;
     }
-    probe.close(LIMIT).await;
-    assert!(estate.registrations().await.is_empty());
+    probe.close(TIMEOUT).await;
+    assert!(zookeeper.registrations().await.is_empty());
 }
 
 #[tokio::test]
@@ -152,20 +152,20 @@ async fn a_change_during_a_cut_within_the_session_is_adopted_and_the_registratio
     if !require_services() {
         return;
     }
-    let estate = Estate::start().await;
-    estate.topic_on("a").await;
-    let probe = estate.probe();
+    let zookeeper = ProxiedZooKeeper::start().await;
+    zookeeper.topic_on("a").await;
+    let probe = zookeeper.probe();
     let mut topic = probe.topic(&orders()).await.unwrap();
-    let registered = estate.registered_since(0).await;
+    let registered = zookeeper.registered_since(0).await;
 
-    estate.proxy.cut();
-    estate.topic_on("b").await;
+    zookeeper.proxy.cut();
+    zookeeper.topic_on("b").await;
     sleep(SESSION / 8).await;
     assert_eq!(topic.routes.borrow().as_ref().unwrap().cluster.name.as_str(), "a");
-    estate.proxy.restore().unwrap();
+    zookeeper.proxy.restore().unwrap();
     comes_to(&mut topic, "b").await;
     assert!(probe.reconnects() >= 1);
-    assert_eq!(estate.registered_since(0).await, registered, "neither deleted nor created");
+    assert_eq!(zookeeper.registered_since(0).await, registered, "neither deleted nor created");
 }
 
 #[tokio::test]
@@ -173,21 +173,21 @@ async fn an_expired_session_is_followed_by_a_registration_that_lasts() {
     if !require_services() {
         return;
     }
-    let estate = Estate::start().await;
-    estate.topic_on("a").await;
-    let probe = estate.probe();
+    let zookeeper = ProxiedZooKeeper::start().await;
+    zookeeper.topic_on("a").await;
+    let probe = zookeeper.probe();
     let mut topic = probe.topic(&orders()).await.unwrap();
-    let registered = estate.registered_since(0).await;
+    let registered = zookeeper.registered_since(0).await;
 
-    estate.proxy.cut();
-    estate.no_registration_is_left().await;
-    estate.topic_on("b").await;
-    estate.proxy.restore().unwrap();
+    zookeeper.proxy.cut();
+    zookeeper.no_registration_is_left().await;
+    zookeeper.topic_on("b").await;
+    zookeeper.proxy.restore().unwrap();
     comes_to(&mut topic, "b").await;
-    let again = estate.registered_since(registered).await;
+    let again = zookeeper.registered_since(registered).await;
     // Were it a leftover of the old session, the server would remove it in this time.
     sleep(SESSION * 2).await;
-    assert_eq!(estate.registered_since(0).await, again);
+    assert_eq!(zookeeper.registered_since(0).await, again);
 }
 
 #[tokio::test]
@@ -197,31 +197,31 @@ async fn a_start_without_zookeeper_uses_the_snapshot_and_catches_up() {
     }
     let dir = tempfile::tempdir().unwrap();
     let snapshot = dir.path().join("snapshot.json");
-    let estate = Estate::start().await;
-    estate.topic_on("a").await;
-    estate.put("/zms/consumergroup/billing", "clusterName=a\nbindingTopic=orders").await;
+    let zookeeper = ProxiedZooKeeper::start().await;
+    zookeeper.topic_on("a").await;
+    zookeeper.put("/zms/consumergroup/billing", "clusterName=a\nbindingTopic=orders").await;
     let group = GroupName::new("billing").unwrap();
 
-    let earlier = estate.keeping(&snapshot);
+    let earlier = zookeeper.keeping(&snapshot);
     let topic = earlier.topic(&orders()).await.unwrap();
     let member = earlier.group(&group).await.unwrap();
-    earlier.close(LIMIT).await;
+    earlier.close(TIMEOUT).await;
     drop((topic, member, earlier));
 
-    estate.server.kill();
-    let probe = estate.keeping(&snapshot);
+    zookeeper.server.kill();
+    let probe = zookeeper.keeping(&snapshot);
     let mut topic = probe.topic(&orders()).await.unwrap();
     let mut member = probe.group(&group).await.unwrap();
     assert!(matches!(comes_to(&mut topic, "a").await.source, Source::Snapshot { .. }));
     assert!(matches!(member.routes.borrow_and_update().source, Source::Snapshot { .. }));
 
-    let server = estate.server.clone();
+    let server = zookeeper.server.clone();
     tokio::task::spawn_blocking(move || server.restart().unwrap()).await.unwrap();
-    timeout(LIMIT, async {
+    timeout(TIMEOUT, async {
         let write = async || -> Result<(), RegistryError> {
-            let node = estate.operator.read("/zms/topic/orders").await?.expect("survived");
+            let node = zookeeper.operator.read("/zms/topic/orders").await?.expect("survived");
             let data = "clusterName=b\ntype=topic".into();
-            estate.operator.set("/zms/topic/orders", data, node.version).await.map(drop)
+            zookeeper.operator.set("/zms/topic/orders", data, node.version).await.map(drop)
         };
         while write().await.is_err() {
             sleep(Duration::from_millis(100)).await;
@@ -232,8 +232,8 @@ async fn a_start_without_zookeeper_uses_the_snapshot_and_catches_up() {
     let route = comes_to(&mut topic, "b").await;
     assert_eq!(route.source, Source::Registry);
     let registry = |route: &Arc<zms_core::routing::route::GroupRoute>| route.source == Source::Registry;
-    timeout(LIMIT, member.routes.wait_for(registry)).await.expect("the group catches up").unwrap();
-    estate.registered_since(0).await;
+    timeout(TIMEOUT, member.routes.wait_for(registry)).await.expect("the group catches up").unwrap();
+    zookeeper.registered_since(0).await;
 }
 
 #[tokio::test]
@@ -241,15 +241,15 @@ async fn a_registry_that_stops_answering_keeps_routes_until_it_is_back() {
     if !require_services() {
         return;
     }
-    let estate = Estate::start().await;
-    estate.topic_on("a").await;
-    let probe = estate.probe();
+    let zookeeper = ProxiedZooKeeper::start().await;
+    zookeeper.topic_on("a").await;
+    let probe = zookeeper.probe();
     let mut topic = probe.topic(&orders()).await.unwrap();
-    estate.proxy.hang().unwrap();
-    estate.topic_on("b").await;
+    zookeeper.proxy.hang().unwrap();
+    zookeeper.topic_on("b").await;
     sleep(SESSION * 2).await;
     assert_eq!(topic.routes.borrow().as_ref().unwrap().cluster.name.as_str(), "a");
-    estate.proxy.restore().unwrap();
+    zookeeper.proxy.restore().unwrap();
     comes_to(&mut topic, "b").await;
-    estate.registered_since(0).await;
+    zookeeper.registered_since(0).await;
 }

@@ -8,7 +8,7 @@ use rdkafka::message::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_broker_keeps_its_messages_over_kill_and_restart_and_stands_still_while_paused() {
@@ -90,7 +90,7 @@ fn shared_clusters_are_two_and_have_names_of_their_own() {
 /// minute, if the cluster answers at all).
 fn send(bootstrap: &str, topic: &str, count: u32) -> Result<(), String> {
     let reachable =
-        client(bootstrap).create::<BaseConsumer>().unwrap().fetch_metadata(Some(topic), LIMIT / 12);
+        client(bootstrap).create::<BaseConsumer>().unwrap().fetch_metadata(Some(topic), TIMEOUT / 12);
     reachable.map_err(|error| error.to_string())?;
     let producer: BaseProducer = client(bootstrap).set("enable.idempotence", "true").create().unwrap();
     for number in 0..count {
@@ -99,20 +99,20 @@ fn send(bootstrap: &str, topic: &str, count: u32) -> Result<(), String> {
             .send(BaseRecord::to(topic).key(&key).payload(&key))
             .map_err(|(error, _)| error.to_string())?;
     }
-    producer.flush(LIMIT).map_err(|error| error.to_string())
+    producer.flush(TIMEOUT).map_err(|error| error.to_string())
 }
 
 /// Reads a topic from its beginning until there are `wanted` messages.
 fn count(bootstrap: &str, topic: &str, wanted: usize) -> usize {
     let consumer: BaseConsumer =
         client(bootstrap).set("group.id", "count").set("auto.offset.reset", "earliest").create().unwrap();
-    let metadata = consumer.fetch_metadata(Some(topic), LIMIT).unwrap();
+    let metadata = consumer.fetch_metadata(Some(topic), TIMEOUT).unwrap();
     let mut assignment = rdkafka::TopicPartitionList::new();
     for partition in metadata.topics()[0].partitions() {
         assignment.add_partition_offset(topic, partition.id(), rdkafka::Offset::Beginning).unwrap();
     }
     consumer.assign(&assignment).unwrap();
-    let (mut found, limit) = (0, Instant::now() + LIMIT);
+    let (mut found, limit) = (0, Instant::now() + TIMEOUT);
     while found < wanted && Instant::now() < limit {
         match consumer.poll(Duration::from_millis(100)) {
             Some(Ok(message)) if message.payload().is_some() => found += 1,
@@ -124,7 +124,7 @@ fn count(bootstrap: &str, topic: &str, wanted: usize) -> usize {
 
 fn cluster_id(bootstrap: &str) -> String {
     let client: BaseConsumer = client(bootstrap).create().unwrap();
-    client.client().fetch_cluster_id(LIMIT).unwrap()
+    client.client().fetch_cluster_id(TIMEOUT).unwrap()
 }
 
 fn client(bootstrap: &str) -> ClientConfig {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use zms_integration_tests::proxy::Proxy;
 use zms_integration_tests::services::{ZooKeeperServer, process_exists, require_services};
-use zms_integration_tests::wait::{LIMIT, await_that};
+use zms_integration_tests::wait::{TIMEOUT, await_that};
 
 /// Set in the process that a test starts in order to kill it.
 const HOST: &str = "ZMS_TEST_HOSTS_A_SERVER";
@@ -112,7 +112,7 @@ fn a_hanging_proxy_holds_bytes_of_old_and_new_connections_until_restored() {
 
     proxy.restore().unwrap();
     for stream in [&mut old, &mut new] {
-        stream.set_read_timeout(Some(LIMIT)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut answer = [0; 4];
         stream.read_exact(&mut answer).unwrap();
         assert_eq!(&answer, b"ping");
@@ -132,7 +132,7 @@ fn lost_replies_tear_only_the_connections_that_lost_some() {
     assert_eq!(torn.read(&mut [0; 4]).unwrap_err().kind(), ErrorKind::WouldBlock);
 
     proxy.restore().unwrap();
-    torn.set_read_timeout(Some(LIMIT)).unwrap();
+    torn.set_read_timeout(Some(TIMEOUT)).unwrap();
     assert!(is_closed(&mut torn));
     assert_eq!(echo(&mut whole), b"ping");
 }
@@ -149,7 +149,7 @@ fn a_proxy_outlives_its_server() {
 fn host_a_server() {
     let server = ZooKeeperServer::start().unwrap();
     println!("\npid={}", server.pid().unwrap());
-    thread::sleep(LIMIT);
+    thread::sleep(TIMEOUT);
 }
 
 fn end_from_outside(pid: u32) {
@@ -157,7 +157,7 @@ fn end_from_outside(pid: u32) {
 }
 
 fn ask(port: u16) -> std::io::Result<String> {
-    ask_within(port, LIMIT)
+    ask_within(port, TIMEOUT)
 }
 
 fn ask_within(port: u16, limit: Duration) -> std::io::Result<String> {
@@ -182,7 +182,7 @@ fn echo_server() -> u16 {
 
 fn connect(proxy: &Proxy) -> TcpStream {
     let stream = TcpStream::connect(proxy.address()).unwrap();
-    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::join_all;
-use zms_integration_tests::estate::{CLOSE_LIMIT, Estate};
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
 use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::{Delivery, Message, Subscription};
@@ -17,14 +17,14 @@ async fn all_workers_run_with_stealing_and_only_the_mapped_ones_without() {
     if !require_services() {
         return;
     }
-    let estate = Estate::shared().await;
-    tokio::join!(check_concurrency(&estate, false), check_concurrency(&estate, true));
+    let deployment = Deployment::shared().await;
+    tokio::join!(check_concurrency(&deployment, false), check_concurrency(&deployment, true));
 }
 
-async fn check_concurrency(estate: &Estate, stealing: bool) {
-    let topic = estate.topic("stealing", 16).await;
-    let group = estate.group(&topic).await;
-    let services = join_all(["m0", "m1", "m2", "m3"].map(|name| estate.open(name))).await;
+async fn check_concurrency(deployment: &Deployment, stealing: bool) {
+    let topic = deployment.topic("stealing", 16).await;
+    let group = deployment.group(&topic).await;
+    let services = join_all(["m0", "m1", "m2", "m3"].map(|name| deployment.open(name))).await;
     let started = Arc::new(Mutex::new(BTreeMap::<i32, Vec<i64>>::new()));
     let (release, released) = tokio::sync::watch::channel(false);
     let mut members = Vec::new();
@@ -54,7 +54,7 @@ async fn check_concurrency(estate: &Estate, stealing: bool) {
     release.send_replace(true);
     eventually("all is handled", || partitions().all(|it| it.position == Some(MESSAGES))).await;
     assert_eq!(*started.lock().unwrap(), (0..16).map(|p| (p, (0..MESSAGES).collect())).collect());
-    for closed in join_all(services.iter().map(|zms| zms.close(CLOSE_LIMIT))).await {
+    for closed in join_all(services.iter().map(|zms| zms.close(CLOSE_TIMEOUT))).await {
         closed.unwrap();
     }
 }

@@ -23,7 +23,7 @@ use zms_sdk::{
     status::{Cause, Health},
 };
 
-use crate::{LIMIT, SECRET, certificates::Authority, logged};
+use crate::{SECRET, TIMEOUT, certificates::Authority, logs};
 
 /// Known to the broker, but for the last one.
 const PLAIN: &str = "plain-hunter2";
@@ -136,7 +136,7 @@ async fn credentials_change_while_services_run_and_are_shown_nowhere() {
     if !require_services() {
         return;
     }
-    logged::keep();
+    logs::keep();
     let ground = Ground::prepare().await;
     let mut shown = String::new();
 
@@ -171,7 +171,7 @@ async fn credentials_change_while_services_run_and_are_shown_nowhere() {
             subscription.ready().await.unwrap();
             deliveries.recv().await.unwrap()
         };
-        let payload = tokio::time::timeout(LIMIT, accepted).await.expect("the new password is used");
+        let payload = tokio::time::timeout(TIMEOUT, accepted).await.expect("the new password is used");
         assert_eq!(payload.as_deref(), Some(&b"accepted"[..]), "{mechanism}");
         if name == "plain" {
             fs::write(&file, WRONG).unwrap();
@@ -184,7 +184,7 @@ async fn credentials_change_while_services_run_and_are_shown_nowhere() {
             assert_eq!(subscription.inspect().partitions.len(), 1, "the consumer keeps its client");
         }
         let _ = write!(shown, "{zms:?} {:?} {:?} {:?}", zms.health(), subscription.inspect(), zms.status());
-        zms.close(LIMIT).await.unwrap();
+        zms.close(TIMEOUT).await.unwrap();
     }
 
     ground.register("untrusted", "PLAIN").await;
@@ -199,10 +199,10 @@ async fn credentials_change_while_services_run_and_are_shown_nowhere() {
         shown.contains("sasl.password") && shown.contains("${file:"),
         "the entries are among it: {shown}"
     );
-    shown += &logged::text();
+    shown += &logs::text();
     assert!(shown.contains("credentials have changed"), "what is logged is among it");
     let start_of_tokens = base64(br#"{"alg":"none"}"#);
-    logged::assert_without(&shown, &[SECRET, &start_of_tokens]);
+    logs::assert_without(&shown, &[SECRET, &start_of_tokens]);
 }
 
 /// The data of a node and of all below it.

@@ -4,12 +4,12 @@
 #![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
 
 mod kafka;
-mod logged;
+mod logs;
 #[path = "../e2e/registry_support.rs"]
 mod registry_support;
 mod zookeeper;
 
-use registry_support::LIMIT;
+use registry_support::TIMEOUT;
 use zms_integration_tests::services::certificates;
 
 /// Part of every password.

@@ -11,9 +11,9 @@ use zms_sdk::{
 };
 
 use crate::{
-    LIMIT, SECRET,
+    SECRET, TIMEOUT,
     certificates::{Authority, PASSWORD},
-    logged,
+    logs,
     registry_support::{Recorder, session},
 };
 
@@ -63,7 +63,7 @@ async fn a_registry_behind_tls_and_sasl_works_as_any_other() {
     if !require_services() {
         return;
     }
-    logged::keep();
+    logs::keep();
     let ground = Ground::prepare();
     let (client, operator) = (ground.connect("client").await, ground.connect("operator").await);
     let recorder = Recorder::listening_to(&*client);
@@ -89,7 +89,7 @@ async fn a_service_finds_certificates_and_password_by_its_file() {
     if !require_services() {
         return;
     }
-    logged::keep();
+    logs::keep();
     let ground = Ground::prepare();
     let directory = tempfile::tempdir().unwrap();
     let (config, password) = (directory.path().join("zms.toml"), directory.path().join("password"));
@@ -102,9 +102,9 @@ async fn a_service_finds_certificates_and_password_by_its_file() {
     );
     fs::write(&config, text).unwrap();
     let builder = ZmsBuilder::from_config(&config).unwrap().without_snapshot();
-    let zms: Zms = tokio::time::timeout(LIMIT, builder.connect()).await.unwrap().unwrap();
+    let zms: Zms = tokio::time::timeout(TIMEOUT, builder.connect()).await.unwrap().unwrap();
     assert_eq!(zms.status().registry.state, SessionState::Connected);
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,7 +112,7 @@ async fn a_refusal_says_what_is_wrong_and_no_secret() {
     if !require_services() {
         return;
     }
-    logged::keep();
+    logs::keep();
     let (ground, stranger) = (Ground::prepare(), Authority::new());
     let tls = ground.tls("client");
     let anonymous = ZooKeeperTls::new(file(&ground.authority.pem()));
@@ -134,7 +134,7 @@ async fn a_refusal_says_what_is_wrong_and_no_secret() {
         assert_eq!(!matches!(error, RegistryError::Unavailable { .. }), is_final, "{error}");
         let _ = write!(shown, "{error} {error:?}");
     }
-    shown += &logged::text();
+    shown += &logs::text();
     assert!(shown.contains("cannot connect to ZooKeeper"), "what is logged is among it");
-    logged::assert_without(&shown, &[SECRET, "PRIVATE KEY"]);
+    logs::assert_without(&shown, &[SECRET, "PRIVATE KEY"]);
 }

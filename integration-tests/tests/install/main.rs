@@ -11,7 +11,7 @@ use std::sync::mpsc::sync_channel;
 use serde_json::Value;
 use zms_integration_tests::services::certificates::Authority;
 use zms_integration_tests::services::{KafkaCluster, Shared};
-use zms_integration_tests::wait::LIMIT;
+use zms_integration_tests::wait::TIMEOUT;
 
 use installation::{Installation, run};
 
@@ -47,7 +47,7 @@ fn service_follows_a_migration(installation: &Installation) {
     let stdout = BufReader::new(service.stdout.take().unwrap());
     let (sender, lines) = sync_channel(1);
     std::thread::spawn(move || stdout.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-    let next_line = || lines.recv_timeout(2 * LIMIT).unwrap();
+    let next_line = || lines.recv_timeout(2 * TIMEOUT).unwrap();
 
     assert_eq!(next_line(), "a", "the service handles events from the source");
     zmsctl(&format!("topic migrate {topic} --to b --replica-lag 3s --linger 3s"));

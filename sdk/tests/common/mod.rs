@@ -13,10 +13,10 @@ use tracing::Level;
 use zms_sdk::testing::Sandbox;
 
 /// Longer than anything takes that comes at all.
-pub(crate) const LIMIT: Duration = Duration::from_secs(300);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(LIMIT, future).await.unwrap_or_else(|_| panic!("it never happened: {what}"))
+    tokio::time::timeout(TIMEOUT, future).await.unwrap_or_else(|_| panic!("it never happened: {what}"))
 }
 
 pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {

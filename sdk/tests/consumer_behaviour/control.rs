@@ -11,7 +11,7 @@ use zms_sdk::{
 
 use crate::{
     fake::{Event, failure},
-    rig::{LIMIT, Rig, Script, counts, partition, until},
+    fixture::{Fixture, Script, TIMEOUT, counts, partition, until},
 };
 
 const NEVER: Duration = Duration::from_secs(3600);
@@ -22,9 +22,9 @@ fn is_paused(sub: &Subscription, number: i32) -> bool {
 
 #[tokio::test]
 async fn a_paused_subscription_fetches_nothing_and_stays_in_the_group() {
-    let (rig, cluster) = Rig::new(2);
+    let (fixture, cluster) = Fixture::new(2);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     until("both are held", || sub.inspect().partitions.len() == 2).await;
     sub.pause();
     until("both are paused", || (0..2).all(|p| is_paused(&sub, p))).await;
@@ -36,15 +36,15 @@ async fn a_paused_subscription_fetches_nothing_and_stays_in_the_group() {
     sub.resume();
     until("all is handled", || (0..2).all(|p| cluster.committed(p) == Some(5))).await;
     assert_eq!(counts(&sub).handled, 10);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_pause_by_number_holds_its_partition_alone_and_survives_a_rebalance() {
-    let (rig, cluster) = Rig::new(2);
+    let (fixture, cluster) = Fixture::new(2);
     let cluster = cluster.scripted();
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     sub.pause_partitions(&[1, 7]);
     until("it has joined", || !cluster.state().members.is_empty()).await;
     (0..2).for_each(|p| cluster.fill(p, 5));
@@ -64,21 +64,21 @@ async fn a_pause_by_number_holds_its_partition_alone_and_survives_a_rebalance() 
     assert!(is_paused(&sub, 1), "it was not paused with all");
     sub.resume_partitions(&[1]);
     until("it flows", || cluster.committed(1) == Some(5)).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_pause_holds_a_move_up_instead_of_leaving_messages_behind() {
-    let (rig, old) = Rig::new(1);
-    let new = rig.engine.cluster("b", 1);
+    let (fixture, old) = Fixture::new(1);
+    let new = fixture.engine.cluster("b", 1);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber().switch_limit(Duration::from_secs(2)));
+    let sub = script.subscribe(fixture.subscriber().switch_limit(Duration::from_secs(2)));
     sub.ready().await.unwrap();
     sub.pause();
     until("it is paused", || is_paused(&sub, 0)).await;
     old.fill(0, 5);
     new.fill(0, 5);
-    rig.move_to("b");
+    fixture.move_to("b");
     until("it is switching", || sub.inspect().state == State::Switching).await;
     // Beyond the limit.
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -86,16 +86,16 @@ async fn a_pause_holds_a_move_up_instead_of_leaving_messages_behind() {
     sub.resume();
     until("both are handled", || old.committed(0) == Some(5) && new.committed(0) == Some(5)).await;
     assert_eq!(counts(&sub).forced_switches, 0);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_suspended_group_stays_joined_handles_nothing_and_goes_on() {
-    let (rig, cluster) = Rig::new(2);
-    rig.change(|route| route.suspended = true);
+    let (fixture, cluster) = Fixture::new(2);
+    fixture.change(|route| route.suspended = true);
     (0..2).for_each(|p| cluster.fill(p, 5));
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     sub.ready().await.unwrap();
     until("both are suspended", || {
         let held = sub.inspect().partitions;
@@ -105,18 +105,18 @@ async fn a_suspended_group_stays_joined_handles_nothing_and_goes_on() {
     let polls = cluster.state().members[0].polls;
     until("it polls on", || cluster.state().members[0].polls > polls + 5).await;
     assert_eq!((script.calls(), cluster.state().members[0].left), (0, false));
-    rig.change(|route| route.suspended = false);
+    fixture.change(|route| route.suspended = false);
     until("all is handled", || (0..2).all(|p| cluster.committed(p) == Some(5))).await;
     assert_eq!((counts(&sub).assignments, counts(&sub).rebuilds), (2, 0), "one for each partition");
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_seek_back_handles_again_and_is_committed_below_the_old_position() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     until("all is handled", || cluster.committed(0) == Some(10)).await;
     script.hold(0, 4);
     assert_eq!(sub.seek(0, SeekTo::Offset(3)).await, Ok(3));
@@ -126,16 +126,16 @@ async fn a_seek_back_handles_again_and_is_committed_below_the_old_position() {
     let expected: Vec<i64> = (0..10).chain(3..10).collect();
     assert_eq!(script.begun(0), expected);
     assert!(cluster.state().commits.contains(&(0, 3)) || cluster.state().commits.contains(&(0, 4)));
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn each_place_to_seek_to_is_found() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
     cluster.truncate(0, 2);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     until("all is handled", || cluster.committed(0) == Some(10)).await;
     for (to, offset) in [
         (SeekTo::Earliest, 2),
@@ -154,16 +154,16 @@ async fn each_place_to_seek_to_is_found() {
         until("and committed", || partition(&sub, 0).committed == Some(10)).await;
     }
     assert_eq!(script.overlaps(), 0);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn what_ran_and_waited_before_a_seek_does_not_count() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
     let script = Script::new();
     script.hold(0, 5);
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     until("one message runs, and more wait", || script.begun(0).len() == 6).await;
     until("what was done before is committed", || cluster.committed(0) == Some(5)).await;
     assert_eq!(sub.seek(0, SeekTo::Offset(8)).await, Ok(8));
@@ -173,15 +173,15 @@ async fn what_ran_and_waited_before_a_seek_does_not_count() {
     until("all is handled", || cluster.committed(0) == Some(10)).await;
     assert_eq!(script.begun(0), [0, 1, 2, 3, 4, 5, 8, 9]);
     assert_eq!((script.overlaps(), counts(&sub).late_completions), (0, 1));
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_seek_that_cannot_be_is_refused_and_changes_nothing() {
-    let (rig, cluster) = Rig::new(2);
+    let (fixture, cluster) = Fixture::new(2);
     cluster.fill(0, 5);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     until("all is handled", || cluster.committed(0) == Some(5)).await;
     let refused = sub.seek(7, SeekTo::Earliest).await;
     assert!(matches!(refused, Err(SeekError::NotHeld { partition: 7, .. })), "{refused:?}");
@@ -195,32 +195,32 @@ async fn a_seek_that_cannot_be_is_refused_and_changes_nothing() {
     cluster.fill(0, 5);
     until("it goes on where it was", || cluster.committed(0) == Some(10)).await;
     assert_eq!(script.begun(0), (0..10).collect::<Vec<_>>());
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
     let refused = sub.seek(0, SeekTo::Earliest).await;
     assert!(matches!(refused, Err(SeekError::Closed { .. })), "{refused:?}");
 }
 
 #[tokio::test]
 async fn a_seek_while_no_client_is_open_is_answered() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     cluster.state().refusals = usize::MAX;
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
-    let refused = tokio::time::timeout(LIMIT, sub.seek(0, SeekTo::Latest)).await.unwrap();
+    let sub = script.subscribe(fixture.subscriber());
+    let refused = tokio::time::timeout(TIMEOUT, sub.seek(0, SeekTo::Latest)).await.unwrap();
     assert!(matches!(refused, Err(SeekError::NotHeld { .. })), "{refused:?}");
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_seek_is_not_lost_to_a_shutdown_right_after_it() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber().commit_interval(NEVER));
+    let sub = script.subscribe(fixture.subscriber().commit_interval(NEVER));
     until("all is handled", || counts(&sub).handled == 10).await;
     sub.pause();
     until("it is paused", || is_paused(&sub, 0)).await;
     assert_eq!(sub.seek(0, SeekTo::Earliest).await, Ok(0));
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(cluster.committed(0), Some(0));
 }

@@ -18,7 +18,7 @@ use zms_sdk::{
 
 use crate::{
     fake::{Event, FakeCluster},
-    rig::{LIMIT, Rig, counts, now, partition, until},
+    fixture::{Fixture, TIMEOUT, counts, now, partition, until},
 };
 
 const QUICK: RetryPolicy = RetryPolicy::new()
@@ -116,8 +116,8 @@ impl Poisoned {
     }
 }
 
-fn burying(rig: &Rig, graves: &Arc<Graves>) -> Subscriber {
-    rig.subscriber().retry(QUICK).dead_letters(Arc::clone(graves) as _)
+fn burying(fixture: &Fixture, graves: &Arc<Graves>) -> Subscriber {
+    fixture.subscriber().retry(QUICK).dead_letters(Arc::clone(graves) as _)
 }
 
 fn headers(message: &Message) -> Vec<(&str, &str)> {
@@ -128,10 +128,10 @@ fn headers(message: &Message) -> Vec<(&str, &str)> {
 #[tokio::test]
 async fn the_position_moves_only_when_the_letter_is_acknowledged() {
     for blocking in [false, true] {
-        let (rig, cluster) = Rig::new(2);
+        let (fixture, cluster) = Fixture::new(2);
         (0..2).for_each(|p| cluster.fill(p, 3));
         let (graves, handler) = (Graves::new(), Poisoned::default());
-        let sub = handler.subscribe(burying(&rig, &graves), blocking);
+        let sub = handler.subscribe(burying(&fixture, &graves), blocking);
         until("a letter is on its way", || graves.open() == 1).await;
         until("the other partition is done", || cluster.committed(1) == Some(3)).await;
         until("what is before it is committed", || cluster.committed(0) == Some(1)).await;
@@ -157,18 +157,18 @@ async fn the_position_moves_only_when_the_letter_is_acknowledged() {
         ] {
             assert!(headers.contains(&expected), "{expected:?} not in {headers:?}");
         }
-        sub.shutdown(LIMIT).await.unwrap();
+        sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn a_letter_that_fails_is_sent_again_and_its_handler_not_called_again() {
     for blocking in [false, true] {
-        let (rig, cluster) = Rig::new(1);
+        let (fixture, cluster) = Fixture::new(1);
         cluster.fill(0, 3);
         let (graves, handler) = (Graves::new(), Poisoned::default());
         graves.will([Answer::Result(full()), Answer::Nothing, Answer::Panic, Answer::Result(full())]);
-        let sub = handler.subscribe(burying(&rig, &graves), blocking);
+        let sub = handler.subscribe(burying(&fixture, &graves), blocking);
         until("it is sent for the fifth time", || graves.open() == 1).await;
         assert_eq!(counts(&sub).dead_letter_failures, 4);
         let trouble = partition(&sub, 0).trouble.unwrap();
@@ -185,13 +185,13 @@ async fn a_letter_that_fails_is_sent_again_and_its_handler_not_called_again() {
         let letters = graves.letters();
         assert_eq!(letters.len(), 5);
         assert!(letters.windows(2).all(|pair| pair[0] == pair[1]), "the same letter each time");
-        sub.shutdown(LIMIT).await.unwrap();
+        sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn a_handler_may_give_a_message_up_whatever_the_policy_says() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 3);
     let graves = Graves::new();
     graves.will([Answer::Result(Ok(()))]);
@@ -202,8 +202,8 @@ async fn a_handler_may_give_a_message_up_whatever_the_policy_says() {
             _ => Outcome::Done,
         }
     };
-    let sub =
-        now(rig.subscriber().retry(policy).dead_letters(Arc::clone(&graves) as _).handle(handler)).unwrap();
+    let sub = now(fixture.subscriber().retry(policy).dead_letters(Arc::clone(&graves) as _).handle(handler))
+        .unwrap();
     until("the partition goes on", || cluster.committed(0) == Some(3)).await;
     let (topic, letter) = graves.letters().remove(0);
     assert_eq!(topic.as_str(), "lost");
@@ -211,55 +211,55 @@ async fn a_handler_may_give_a_message_up_whatever_the_policy_says() {
     assert!(headers.contains(&("__zms.dlq.error", "unknown currency")), "{headers:?}");
     assert!(headers.contains(&("__zms.dlq.attempts", "1")), "{headers:?}");
     assert_eq!((counts(&sub).failures, counts(&sub).retries), (1, 0));
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn panics_use_up_attempts_and_their_words_are_kept() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 1);
     let graves = Graves::new();
     graves.will([Answer::Result(Ok(()))]);
     let handler = |_: Delivery| -> Outcome { panic!("index out of bounds") };
-    let sub = now(burying(&rig, &graves).handle_blocking(handler)).unwrap();
+    let sub = now(burying(&fixture, &graves).handle_blocking(handler)).unwrap();
     until("it is given up", || cluster.committed(0) == Some(1)).await;
     assert_eq!((counts(&sub).panics, counts(&sub).dead_lettered), (3, 1));
     let (_, letter) = graves.letters().remove(0);
     assert!(headers(&letter).contains(&("__zms.dlq.error", "the handler panicked: index out of bounds")));
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 /// A member that holds partition 0 and waits for the acknowledgement of its letter about offset 1.
-async fn waiting(blocking: bool) -> (Rig, Arc<FakeCluster>, Arc<Graves>, Subscription) {
-    let (rig, cluster) = Rig::new(1);
+async fn waiting(blocking: bool) -> (Fixture, Arc<FakeCluster>, Arc<Graves>, Subscription) {
+    let (fixture, cluster) = Fixture::new(1);
     let cluster = cluster.scripted();
     cluster.fill(0, 3);
     let graves = Graves::new();
-    let subscriber = burying(&rig, &graves).drain_limit(Duration::from_secs(100));
+    let subscriber = burying(&fixture, &graves).drain_limit(Duration::from_secs(100));
     let sub = Poisoned::default().subscribe(subscriber, blocking);
     until("a member is there", || !cluster.state().members.is_empty()).await;
     cluster.tell(0, Event::Assign(vec![0]));
     until("a letter is on its way", || graves.open() == 1).await;
-    (rig, cluster, graves, sub)
+    (fixture, cluster, graves, sub)
 }
 
 #[tokio::test]
 async fn a_revocation_waits_for_a_letter_on_its_way_and_commits_past_it() {
     for blocking in [false, true] {
-        let (_rig, cluster, graves, sub) = waiting(blocking).await;
+        let (_fixture, cluster, graves, sub) = waiting(blocking).await;
         cluster.tell(0, Event::Revoke(vec![0]));
         until("the partition is being taken", || counts(&sub).revocations == 1).await;
         graves.answer(Ok(()));
         until("the letter's message is committed", || cluster.committed(0) == Some(2)).await;
         assert_eq!((counts(&sub).dead_lettered, counts(&sub).late_completions), (1, 0));
-        sub.shutdown(LIMIT).await.unwrap();
+        sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn a_letter_that_is_late_for_the_shutdown_is_not_committed() {
     for blocking in [false, true] {
-        let (_rig, cluster, graves, sub) = waiting(blocking).await;
+        let (_fixture, cluster, graves, sub) = waiting(blocking).await;
         let ended = sub.shutdown(Duration::from_secs(2)).await;
         assert!(ended.is_err(), "it waits for the letter");
         until("it has ended all the same", || sub.inspect().state == Stage::Closed).await;
@@ -272,7 +272,7 @@ async fn a_letter_that_is_late_for_the_shutdown_is_not_committed() {
 #[tokio::test]
 async fn a_wait_between_two_sendings_holds_up_neither_revocation_nor_shutdown() {
     for blocking in [false, true] {
-        let (rig, cluster) = Rig::new(1);
+        let (fixture, cluster) = Fixture::new(1);
         let cluster = cluster.scripted();
         cluster.fill(0, 2);
         let graves = Graves::new();
@@ -281,7 +281,7 @@ async fn a_wait_between_two_sendings_holds_up_neither_revocation_nor_shutdown() 
             .attempts(1)
             .backoff(Duration::from_secs(3600), Duration::from_secs(3600))
             .then(Exhausted::DeadLetter);
-        let subscriber = burying(&rig, &graves).retry(slow).drain_limit(Duration::from_secs(100));
+        let subscriber = burying(&fixture, &graves).retry(slow).drain_limit(Duration::from_secs(100));
         let sub = Poisoned::default().subscribe(subscriber, blocking);
         until("a member is there", || !cluster.state().members.is_empty()).await;
         cluster.tell(0, Event::Assign(vec![0]));
@@ -289,16 +289,16 @@ async fn a_wait_between_two_sendings_holds_up_neither_revocation_nor_shutdown() 
         cluster.tell(0, Event::Revoke(vec![0]));
         cluster.tell(0, Event::Assign(vec![0]));
         until("it waits again", || counts(&sub).dead_letter_failures == 2).await;
-        sub.shutdown(LIMIT).await.unwrap();
+        sub.shutdown(TIMEOUT).await.unwrap();
         assert_eq!(cluster.committed(0), Some(1));
     }
 }
 
 #[tokio::test]
 async fn without_a_sender_the_policy_is_refused_and_a_message_given_up_blocks() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 2);
-    let refused = now(rig.subscriber().retry(QUICK).handle(|_| async {})).unwrap_err().to_string();
+    let refused = now(fixture.subscriber().retry(QUICK).handle(|_| async {})).unwrap_err().to_string();
     assert!(refused.contains("Subscriber::dead_letters"), "{refused}");
 
     let calls = Arc::new(AtomicUsize::new(0));
@@ -307,26 +307,27 @@ async fn without_a_sender_the_policy_is_refused_and_a_message_given_up_blocks() 
         seen.fetch_add(1, SeqCst);
         Outcome::dead_letter("hopeless")
     };
-    let sub = now(rig.subscriber().retry(QUICK.then(Exhausted::Skip)).handle_blocking(handler)).unwrap();
+    let sub = now(fixture.subscriber().retry(QUICK.then(Exhausted::Skip)).handle_blocking(handler)).unwrap();
     until("it has been tried", || counts(&sub).dead_letter_failures > 2).await;
     let trouble = partition(&sub, 0).trouble.unwrap();
     assert!(trouble.reason.contains("Subscriber::dead_letters"), "{trouble:?}");
     assert_eq!((calls.load(SeqCst), counts(&sub).handled), (1, 0));
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
     assert_ne!(cluster.committed(0), Some(1));
 }
 
 #[tokio::test]
 async fn a_group_that_reads_dead_letters_must_say_where_its_own_go() {
-    let (rig, _) = Rig::new(1);
+    let (fixture, _) = Fixture::new(1);
     let graves = Graves::new();
     for (source, chosen) in [("dlq.orders", None), ("dlq.billing", None), ("lost", Some("lost"))] {
-        rig.change(|route| route.topic = TopicName::new(source).unwrap());
+        fixture.change(|route| route.topic = TopicName::new(source).unwrap());
         let policy = chosen.map_or(QUICK, |topic| QUICK.dead_letter_topic(topic));
-        let refused = now(burying(&rig, &graves).retry(policy).handle(|_| async {})).unwrap_err().to_string();
+        let refused =
+            now(burying(&fixture, &graves).retry(policy).handle(|_| async {})).unwrap_err().to_string();
         assert!(refused.contains("RetryPolicy::dead_letter_topic"), "{refused}");
     }
-    let parked = burying(&rig, &graves).retry(QUICK.dead_letter_topic("parked"));
+    let parked = burying(&fixture, &graves).retry(QUICK.dead_letter_topic("parked"));
     let sub = now(parked.handle(|_| async {})).unwrap();
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }

@@ -12,7 +12,7 @@ use zms_sdk::{
 
 use crate::{
     fake::{Event, failure},
-    rig::{LIMIT, Rig, Script, counts, now, until},
+    fixture::{Fixture, Script, TIMEOUT, counts, now, until},
 };
 
 fn causes(sub: &Subscription) -> Vec<Cause> {
@@ -37,7 +37,7 @@ fn present(sub: &Subscription) -> Option<Failure> {
 }
 
 async fn next(failures: &mut Failures) -> Failure {
-    tokio::time::timeout(LIMIT, failures.next()).await.expect("it is told").expect("it goes on")
+    tokio::time::timeout(TIMEOUT, failures.next()).await.expect("it is told").expect("it goes on")
 }
 
 fn told(failures: &mut Failures) -> Option<Failure> {
@@ -46,9 +46,9 @@ fn told(failures: &mut Failures) -> Option<Failure> {
 
 #[tokio::test]
 async fn a_passing_error_degrades_ends_nothing_and_is_told_to_nobody() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     let mut failures = sub.failures();
     sub.ready().await.unwrap();
     until("it is well", || sub.health() == Health::Healthy).await;
@@ -69,15 +69,15 @@ async fn a_passing_error_degrades_ends_nothing_and_is_told_to_nobody() {
     until("it goes on", || cluster.committed(0) == Some(1)).await;
     until("it is well again", || sub.health() == Health::Healthy).await;
     assert_eq!(told(&mut failures), None);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(failures.next().await, None, "it has ended");
 }
 
 #[tokio::test]
 async fn an_error_is_not_over_because_the_client_says_nothing_more() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     sub.ready().await.unwrap();
     cluster.state().down = true;
     cluster.tell(0, Event::Fail(failure(FailureKind::Unreachable)));
@@ -86,14 +86,14 @@ async fn an_error_is_not_over_because_the_client_says_nothing_more() {
     assert!(broker_reason(&sub).is_some(), "{:?}", sub.health());
     cluster.state().down = false;
     until("it is well again", || sub.health() == Health::Healthy).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_refusal_is_told_once_while_the_client_goes_on_polling() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     let mut failures = sub.failures();
     sub.ready().await.unwrap();
     cluster.state().down = true;
@@ -112,14 +112,14 @@ async fn a_refusal_is_told_once_while_the_client_goes_on_polling() {
     assert_eq!(next(&mut failures).await.reason, "group", "another refusal is news");
     cluster.state().down = false;
     until("it is well again", || sub.health() == Health::Healthy).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn commits_that_are_refused_show_although_polling_works() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     let mut failures = sub.failures();
     until("it is well", || sub.health() == Health::Healthy).await;
     let refusals = (0..4).map(|_| failure(FailureKind::Denied));
@@ -129,14 +129,14 @@ async fn commits_that_are_refused_show_although_polling_works() {
     until("it is committed in the end", || cluster.committed(0) == Some(1)).await;
     until("it is well again", || sub.health() == Health::Healthy).await;
     assert_eq!(told(&mut failures), None);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_client_that_dies_again_and_again_is_rebuilt_ever_more_slowly_and_told_once() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     let mut failures = sub.failures();
     for round in 0..3 {
         until("a client is open", || cluster.state().members.len() == round + 1).await;
@@ -150,15 +150,15 @@ async fn a_client_that_dies_again_and_again_is_rebuilt_ever_more_slowly_and_told
     assert_eq!(told(&mut failures), None, "the same each time");
     cluster.fill(0, 1);
     until("it works", || cluster.committed(0) == Some(1)).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_client_that_cannot_be_opened_is_told_once_and_recovery_seen() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     cluster.state().refusals = 3;
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     let mut failures = sub.failures();
     assert!(matches!(sub.health(), Health::Starting { .. } | Health::Failed { .. }));
     let refused = next(&mut failures).await;
@@ -166,14 +166,14 @@ async fn a_client_that_cannot_be_opened_is_told_once_and_recovery_seen() {
     assert!(refused.reason.contains("no such property"));
     until("it is opened", || sub.health() == Health::Healthy).await;
     assert_eq!((counts(&sub).open_failures, told(&mut failures)), (3, None));
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn whose_place_is_taken_is_told_and_is_no_longer_alive() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber().instance_id("pod-0"));
+    let sub = script.subscribe(fixture.subscriber().instance_id("pod-0"));
     let mut failures = sub.failures();
     sub.ready().await.unwrap();
     cluster.tell(0, Event::Fail(failure(FailureKind::Fenced)));
@@ -186,9 +186,9 @@ async fn whose_place_is_taken_is_told_and_is_no_longer_alive() {
 
 #[tokio::test]
 async fn a_panic_of_the_client_is_the_end_and_told() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     let mut failures = sub.failures();
     sub.ready().await.unwrap();
     cluster.tell(0, Event::Panic);
@@ -199,7 +199,7 @@ async fn a_panic_of_the_client_is_the_end_and_told() {
 
 #[tokio::test]
 async fn partitions_that_wait_for_a_message_without_attempts_are_named() {
-    let (rig, cluster) = Rig::new(3);
+    let (fixture, cluster) = Fixture::new(3);
     (0..3).for_each(|p| cluster.fill(p, 3));
     let broken = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(true));
     let state = broken.clone();
@@ -209,7 +209,7 @@ async fn partitions_that_wait_for_a_message_without_attempts_are_named() {
     };
     let quick = Duration::from_millis(1);
     let retry = RetryPolicy::new().attempts(2).backoff(quick, quick);
-    let sub = now(rig.subscriber().workers(3).retry(retry).handle_blocking(handler)).unwrap();
+    let sub = now(fixture.subscriber().workers(3).retry(retry).handle_blocking(handler)).unwrap();
     let blocked = Cause::Blocked { partitions: vec![0, 2] };
     until("both are named", || causes(&sub).contains(&blocked)).await;
     assert!(sub.health().is_ready());
@@ -217,15 +217,15 @@ async fn partitions_that_wait_for_a_message_without_attempts_are_named() {
     assert_eq!(views.iter().map(|view| view.blocked_messages).collect::<Vec<_>>(), [1, 0, 1]);
     broken.store(false, std::sync::atomic::Ordering::SeqCst);
     until("it is well again", || sub.health() == Health::Healthy).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn before_the_first_assignment_it_is_starting_and_at_the_end_stopped() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     let cluster = cluster.scripted();
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     until("a client is open", || cluster.state().members.len() == 1).await;
     assert_eq!(sub.health(), Health::Starting { causes: Vec::new() });
     cluster.tell(0, Event::Fail(failure(FailureKind::Unreachable)));
@@ -233,7 +233,7 @@ async fn before_the_first_assignment_it_is_starting_and_at_the_end_stopped() {
     assert!(!sub.health().is_ready() && sub.health().is_alive());
     cluster.tell(0, Event::Assign(vec![0]));
     until("it has begun", || sub.health().is_ready()).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(sub.health(), Health::Stopped { fault: None });
     assert!(sub.health().is_alive() && !sub.health().is_ready());
 }

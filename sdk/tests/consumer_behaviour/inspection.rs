@@ -7,7 +7,7 @@ use zms_sdk::status::{Counts, Health};
 
 use crate::{
     fake::Event,
-    rig::{LIMIT, Rig, Script, counts, until},
+    fixture::{Fixture, Script, TIMEOUT, counts, until},
 };
 
 /// Names that programs rely on. Some may be added.
@@ -26,16 +26,16 @@ const PARTITION: [&str; 10] = [
 
 #[tokio::test]
 async fn a_thousand_partitions_are_looked_at_again_and_again_while_messages_flow() {
-    let (rig, cluster) = Rig::new(1000);
+    let (fixture, cluster) = Fixture::new(1000);
     let cluster = cluster.scripted();
     (0..1000).for_each(|p| cluster.fill(p, 3));
     let script = Script::new();
     script.hold(7, 1);
-    let sub = script.subscribe(rig.subscriber().workers(8).commit_interval(Duration::from_secs(1)));
+    let sub = script.subscribe(fixture.subscriber().workers(8).commit_interval(Duration::from_secs(1)));
     until("a client is open", || cluster.state().members.len() == 1).await;
     cluster.tell(0, Event::Assign((0..1000).collect()));
     let look = || serde_json::to_value(sub.inspect()).unwrap();
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let shown = look();
         // All but those of worker 7, which waits.
@@ -51,16 +51,16 @@ async fn a_thousand_partitions_are_looked_at_again_and_again_while_messages_flow
     }
     script.release(7, 1);
     until("all is handled", || counts(&sub).handled == 3000).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn names_are_as_documented() {
-    let (rig, cluster) = Rig::new(2);
+    let (fixture, cluster) = Fixture::new(2);
     cluster.fill(0, 2);
     let script = Script::new();
     script.hold(0, 1);
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     until("one runs, the other is committed", || cluster.committed(0) == Some(1) && script.calls() == 2)
         .await;
     until("it is shown", || {
@@ -90,5 +90,5 @@ async fn names_are_as_documented() {
     let starting = Health::Starting { causes: Vec::new() };
     assert_eq!(serde_json::to_value(starting).unwrap(), json!({"status": "starting", "causes": []}));
     script.release(0, 1);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }

@@ -1,6 +1,7 @@
 //! Subscriptions against a scripted engine: rebalances, failures and moves in a known order.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod backpressure;
 mod batch;
 #[cfg(feature = "testing")]
 #[path = "../common/mod.rs"]
@@ -8,22 +9,21 @@ mod common;
 mod control;
 mod dead_letter;
 mod fake;
-mod flow;
+mod fixture;
 mod health;
 mod inspection;
 mod lifecycle;
+mod manual_switch;
+mod migration;
 mod modes;
-mod moves;
+mod offset_resets;
 mod offsets;
 mod ordering;
-mod pace;
+mod rate_limit;
 mod rebalance;
-mod resets;
 mod resize;
 mod retry;
-mod rig;
-mod storm;
-mod switch;
+mod stress;
 #[cfg(feature = "testing")]
 mod warnings;
 mod workers;

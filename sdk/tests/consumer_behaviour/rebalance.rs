@@ -7,17 +7,17 @@ use zms_sdk::producer::FailureKind;
 
 use crate::{
     fake::{Event, failure},
-    rig::{LIMIT, Rig, Script, counts, partition, until},
+    fixture::{Fixture, Script, TIMEOUT, counts, partition, until},
 };
 
 #[tokio::test]
 async fn a_partition_given_back_is_not_confused_with_its_earlier_assignment() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     let cluster = cluster.scripted();
     cluster.fill(0, 3);
     let script = Script::new();
     script.hold(0, 0);
-    let sub = script.subscribe(rig.subscriber().drain_limit(Duration::from_millis(50)));
+    let sub = script.subscribe(fixture.subscriber().drain_limit(Duration::from_millis(50)));
     until("a member is there", || !cluster.state().members.is_empty()).await;
     cluster.tell(0, Event::Assign(vec![0]));
     until("the first message is being handled", || script.begun(0) == [0]).await;
@@ -34,17 +34,17 @@ async fn a_partition_given_back_is_not_confused_with_its_earlier_assignment() {
     assert_eq!(counts(&sub).handled, 3);
     cluster.fill(0, 1);
     until("it goes on", || cluster.committed(0) == Some(4)).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn an_earlier_run_does_not_count_for_a_later_delivery() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     let cluster = cluster.scripted();
     cluster.fill(0, 1);
     let script = Script::new();
     script.hold(0, 0);
-    let sub = script.subscribe(rig.subscriber().drain_limit(Duration::from_millis(50)));
+    let sub = script.subscribe(fixture.subscriber().drain_limit(Duration::from_millis(50)));
     until("a member is there", || !cluster.state().members.is_empty()).await;
     cluster.tell(0, Event::Assign(vec![0]));
     until("it is being handled", || script.begun(0) == [0]).await;
@@ -53,41 +53,41 @@ async fn an_earlier_run_does_not_count_for_a_later_delivery() {
     script.release(0, 0);
     until("the late end is noticed", || counts(&sub).late_completions == 1).await;
     assert_eq!(cluster.committed(0), Some(0), "only the start was ever committed");
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(cluster.committed(0), Some(0));
 }
 
 #[tokio::test]
 async fn a_late_end_does_not_touch_the_new_owners_position() {
-    let (rig, cluster) = Rig::new(2);
+    let (fixture, cluster) = Fixture::new(2);
     (0..2).for_each(|p| cluster.fill(p, 10));
     let script = Script::new();
     script.hold(1, 3);
     let limit = Duration::from_millis(50);
-    let first = script.subscribe(rig.subscriber().drain_limit(limit));
+    let first = script.subscribe(fixture.subscriber().drain_limit(limit));
     until("one message is stuck", || script.begun(1).len() == 4).await;
     let other = Script::new();
-    let second = other.subscribe(rig.subscriber());
+    let second = other.subscribe(fixture.subscriber());
     until("the new owner has handled it all", || cluster.committed(1) == Some(10)).await;
     assert_eq!(other.begun(1), (3..10).collect::<Vec<_>>());
     script.release(1, 3);
     until("the late end is noticed", || counts(&first).late_completions == 1).await;
-    first.shutdown(LIMIT).await.unwrap();
+    first.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(cluster.committed(1), Some(10));
     assert_eq!(counts(&first).drain_timeouts, 1);
-    second.shutdown(LIMIT).await.unwrap();
+    second.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn what_ends_within_the_drain_limit_is_committed_and_not_handled_again() {
-    let (rig, cluster) = Rig::new(2);
+    let (fixture, cluster) = Fixture::new(2);
     (0..2).for_each(|p| cluster.fill(p, 10));
     let script = Script::new();
     script.hold(1, 3);
-    let first = script.subscribe(rig.subscriber().commit_interval(Duration::from_secs(3600)));
+    let first = script.subscribe(fixture.subscriber().commit_interval(Duration::from_secs(3600)));
     until("one message is being handled", || script.begun(1).len() == 4).await;
     let other = Script::new();
-    let second = other.subscribe(rig.subscriber());
+    let second = other.subscribe(fixture.subscriber());
     let shown = || first.inspect().partitions.iter().any(|view| view.partition == 1);
     until("its partition is being taken", || !shown()).await;
     script.release(1, 3);
@@ -95,19 +95,19 @@ async fn what_ends_within_the_drain_limit_is_committed_and_not_handled_again() {
     assert_eq!(script.begun(1), [0, 1, 2, 3], "what was queued behind it is left to the new owner");
     assert_eq!(other.begun(1), (4..10).collect::<Vec<_>>());
     assert_eq!(counts(&first).late_completions, 0);
-    first.shutdown(LIMIT).await.unwrap();
-    second.shutdown(LIMIT).await.unwrap();
+    first.shutdown(TIMEOUT).await.unwrap();
+    second.shutdown(TIMEOUT).await.unwrap();
     assert_eq!((cluster.committed(0), script.begun(0).len() + other.begun(0).len()), (Some(10), 10));
 }
 
 #[tokio::test]
 async fn other_partitions_go_on_while_one_is_drained() {
-    let (rig, cluster) = Rig::new(2);
+    let (fixture, cluster) = Fixture::new(2);
     let cluster = cluster.scripted();
     (0..2).for_each(|p| cluster.fill(p, 5));
     let script = Script::new();
     script.hold(1, 0);
-    let sub = script.subscribe(rig.subscriber().drain_limit(Duration::from_millis(100)));
+    let sub = script.subscribe(fixture.subscriber().drain_limit(Duration::from_millis(100)));
     until("a member is there", || !cluster.state().members.is_empty()).await;
     cluster.tell(0, Event::Assign(vec![0, 1]));
     until("one message is stuck", || script.begun(1) == [0]).await;
@@ -116,16 +116,16 @@ async fn other_partitions_go_on_while_one_is_drained() {
     until("the other partition is handled", || cluster.committed(0) == Some(55)).await;
     assert_eq!(script.begun(1), [0], "queued messages of the partition taken are skipped");
     script.release(1, 0);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_commit_refused_during_a_revocation_does_not_stop_the_member() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     let cluster = cluster.scripted();
     cluster.fill(0, 5);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber().commit_interval(Duration::from_secs(3600)));
+    let sub = script.subscribe(fixture.subscriber().commit_interval(Duration::from_secs(3600)));
     until("a member is there", || !cluster.state().members.is_empty()).await;
     cluster.tell(0, Event::Assign(vec![0]));
     until("all is done", || counts(&sub).handled == 5).await;
@@ -133,37 +133,37 @@ async fn a_commit_refused_during_a_revocation_does_not_stop_the_member() {
     cluster.tell(0, Event::Revoke(vec![0]));
     cluster.tell(0, Event::Assign(vec![0]));
     until("it is handled again", || counts(&sub).handled == 10).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(cluster.committed(0), Some(5));
 }
 
 #[tokio::test]
 async fn members_come_and_go_and_everything_is_handled_in_order() {
-    let (rig, cluster) = Rig::new(6);
+    let (fixture, cluster) = Fixture::new(6);
     let script = Script::new();
-    let steady = script.subscribe(rig.subscriber());
+    let steady = script.subscribe(fixture.subscriber());
     for round in 1..=8 {
         (0..6).for_each(|p| cluster.fill(p, 200));
-        let guest = script.subscribe(rig.subscriber());
+        let guest = script.subscribe(fixture.subscriber());
         guest.ready().await.unwrap();
         until("this round is handled", || (0..6).all(|p| cluster.committed(p) == Some(round * 200))).await;
-        guest.shutdown(LIMIT).await.unwrap();
+        guest.shutdown(TIMEOUT).await.unwrap();
     }
     for p in 0..6 {
         assert_eq!(script.begun(p), (0..1600).collect::<Vec<_>>(), "partition {p}: each once and in order");
     }
     assert_eq!(script.overlaps(), 0);
-    steady.shutdown(LIMIT).await.unwrap();
+    steady.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_partition_that_is_added_later_is_handled_from_its_first_message() {
-    let (rig, cluster) = Rig::new(2);
+    let (fixture, cluster) = Fixture::new(2);
     let cluster = cluster.scripted();
-    rig.change(|route| route.consume_from = ConsumeFrom::Latest);
+    fixture.change(|route| route.consume_from = ConsumeFrom::Latest);
     cluster.fill(0, 5);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     until("a member is there", || !cluster.state().members.is_empty()).await;
     // More members than partitions, at first.
     cluster.tell(0, Event::Assign(vec![]));
@@ -178,37 +178,37 @@ async fn a_partition_that_is_added_later_is_handled_from_its_first_message() {
     until("all of it is handled", || cluster.committed(1) == Some(5)).await;
     assert_eq!(script.begun(1), [0, 1, 2, 3, 4]);
     assert_eq!(script.begun(0), Vec::<i64>::new());
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_short_poll_interval_from_the_registry_shortens_the_wait_for_handlers() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     let cluster = cluster.scripted();
     let settings = [("maxPollInterval", "6000"), ("sessionTimeout", "6000")];
-    rig.change(|route| {
+    fixture.change(|route| {
         route.consumer = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     });
     cluster.fill(0, 1);
     let script = Script::new();
     script.hold(0, 0);
-    let sub = script.subscribe(rig.subscriber().drain_limit(LIMIT * 2));
+    let sub = script.subscribe(fixture.subscriber().drain_limit(TIMEOUT * 2));
     until("a member is there", || !cluster.state().members.is_empty()).await;
     cluster.tell(0, Event::Assign(vec![0]));
     until("a handler runs", || script.calls() == 1).await;
     cluster.tell(0, Event::Revoke(vec![0]));
     until("it is waited for no longer", || counts(&sub).drain_timeouts == 1).await;
     script.release(0, 0);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_start_at_the_end_that_was_not_committed_skips_nothing_the_next_time() {
-    let (rig, cluster) = Rig::new(2);
+    let (fixture, cluster) = Fixture::new(2);
     let cluster = cluster.scripted();
-    rig.change(|route| route.consume_from = ConsumeFrom::Latest);
+    fixture.change(|route| route.consume_from = ConsumeFrom::Latest);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber().commit_interval(LIMIT));
+    let sub = script.subscribe(fixture.subscriber().commit_interval(TIMEOUT));
     until("a member is there", || !cluster.state().members.is_empty()).await;
     cluster.tell(0, Event::Assign(vec![0]));
     sub.ready().await.unwrap();
@@ -223,22 +223,22 @@ async fn a_start_at_the_end_that_was_not_committed_skips_nothing_the_next_time()
     cluster.fill(1, 5);
     cluster.tell(0, Event::Assign(vec![1]));
     until("all of it is handled", || script.begun(1).len() == 5).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_new_group_begins_at_the_end_whatever_the_clocks_of_senders_say() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     let cluster = cluster.scripted();
-    rig.change(|route| route.consume_from = ConsumeFrom::Latest);
+    fixture.change(|route| route.consume_from = ConsumeFrom::Latest);
     // From the future.
     cluster.state().epoch_ms = i64::MAX / 2;
     cluster.fill(0, 5);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     until("a member is there", || !cluster.state().members.is_empty()).await;
     cluster.tell(0, Event::Assign(vec![0]));
     until("its start is committed", || cluster.committed(0).is_some()).await;
     assert_eq!((cluster.committed(0), script.calls()), (Some(5), 0));
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }

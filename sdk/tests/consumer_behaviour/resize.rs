@@ -10,11 +10,11 @@ use zms_sdk::{
     consumer::{Ordering, ResizeError},
 };
 
-use crate::rig::{LIMIT, Rig, Script, counts, now, until};
+use crate::fixture::{Fixture, Script, TIMEOUT, counts, now, until};
 
 /// Subscribes with either kind of handler.
-fn subscribe(script: &Arc<Script>, rig: &Rig, ordering: Ordering, blocking: bool) -> Subscription {
-    let subscriber = rig.subscriber().ordering(ordering);
+fn subscribe(script: &Arc<Script>, fixture: &Fixture, ordering: Ordering, blocking: bool) -> Subscription {
+    let subscriber = fixture.subscriber().ordering(ordering);
     if !blocking {
         return script.subscribe(subscriber);
     }
@@ -28,12 +28,12 @@ async fn order_holds_while_the_number_of_workers_changes() {
     for (ordering, blocking) in
         [(Ordering::Partition, false), (Ordering::Partition, true), (Ordering::Key, false)]
     {
-        let (rig, cluster) = Rig::new(3);
+        let (fixture, cluster) = Fixture::new(3);
         for p in 0..3 {
             cluster.fill_keys(p, (0..COUNT).map(|n| format!("p{p}k{}", n % 20)));
         }
         let script = Script::new();
-        let sub = subscribe(&script, &rig, ordering, blocking);
+        let sub = subscribe(&script, &fixture, ordering, blocking);
         let mut sizes = [1, 5, 2, 8, 3].into_iter().cycle();
         until("all is done", || {
             sub.resize(sizes.next().unwrap()).unwrap();
@@ -49,7 +49,7 @@ async fn order_holds_while_the_number_of_workers_changes() {
             let offsets: Vec<i64> = (0..COUNT).filter(|offset| offset % 20 == key).collect();
             assert_eq!(script.begun_of(&format!("p{p}k{key}")), offsets);
         }
-        sub.shutdown(LIMIT).await.unwrap();
+        sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
@@ -57,11 +57,11 @@ async fn order_holds_while_the_number_of_workers_changes() {
 async fn more_workers_go_on_where_all_were_stuck() {
     for blocking in [false, true] {
         for ordering in [Ordering::Partition, Ordering::Key, Ordering::Unordered] {
-            let (rig, cluster) = Rig::new(2);
+            let (fixture, cluster) = Fixture::new(2);
             (0..2).for_each(|p| cluster.fill_keys(p, (0..300).map(|n| format!("{n}"))));
             let script = Script::new();
             script.hold(0, 0);
-            let sub = subscribe(&script, &rig, ordering, blocking);
+            let sub = subscribe(&script, &fixture, ordering, blocking);
             sub.resize(1).unwrap();
             until("one is stuck", || script.begun(0).contains(&0)).await;
             sub.resize(2).unwrap();
@@ -69,18 +69,18 @@ async fn more_workers_go_on_where_all_were_stuck() {
             script.release(0, 0);
             until("all is done", || cluster.committed(0) == Some(300)).await;
             assert_eq!(script.calls(), 600);
-            sub.shutdown(LIMIT).await.unwrap();
+            sub.shutdown(TIMEOUT).await.unwrap();
         }
     }
 }
 
 #[tokio::test]
 async fn a_partition_moves_when_its_running_message_has_ended() {
-    let (rig, cluster) = Rig::new(4);
+    let (fixture, cluster) = Fixture::new(4);
     (0..4).for_each(|p| cluster.fill(p, 300));
     let script = Script::new();
     script.hold(3, 10);
-    let sub = script.subscribe(rig.subscriber().workers(4));
+    let sub = script.subscribe(fixture.subscriber().workers(4));
     until("the others are done", || (0..3).all(|p| cluster.committed(p) == Some(300))).await;
     until("one is being handled", || script.begun(3).len() == 11).await;
     sub.resize(1).unwrap();
@@ -91,12 +91,12 @@ async fn a_partition_moves_when_its_running_message_has_ended() {
     until("it goes on where it belongs now", || cluster.committed(3) == Some(300)).await;
     assert_eq!(script.overlaps(), 0);
     assert_eq!(script.begun(3), (0..300).collect::<Vec<_>>());
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn surplus_workers_end_after_their_present_message() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 8);
     let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let go = Arc::new(tokio::sync::Semaphore::new(0));
@@ -109,7 +109,7 @@ async fn surplus_workers_end_after_their_present_message() {
             inside.fetch_sub(1, SeqCst);
         }
     };
-    let subscriber = rig.subscriber().workers(8).ordering(Ordering::Unordered);
+    let subscriber = fixture.subscriber().workers(8).ordering(Ordering::Unordered);
     let sub = now(subscriber.handle(handler)).unwrap();
     until("all workers are busy", || running.load(SeqCst) == 8).await;
     cluster.fill(0, 100);
@@ -122,17 +122,17 @@ async fn surplus_workers_end_after_their_present_message() {
     go.add_permits(100);
     until("all is done", || cluster.committed(0) == Some(108)).await;
     assert!(most.load(SeqCst) <= 2, "{} at a time", most.load(SeqCst));
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn what_cannot_be_is_refused_and_changes_nothing() {
-    let (rig, cluster) = Rig::new(1);
+    let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 3);
     let script = Script::new();
-    let sub = script.subscribe(rig.subscriber());
+    let sub = script.subscribe(fixture.subscriber());
     assert!(matches!(sub.resize(0), Err(ResizeError::None { .. })));
     until("it works on", || cluster.committed(0) == Some(3)).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
     assert!(matches!(sub.resize(2), Err(ResizeError::Closed { .. })));
 }

@@ -15,19 +15,19 @@ use zms_sdk::{
 use crate::{
     common::Log,
     fake::{Event, FakeCluster},
-    rig::{LIMIT, Rig, Script, until},
+    fixture::{Fixture, Script, TIMEOUT, until},
 };
 
 /// Connects a handle with one registered group. All tests share the log, so each needs its own group name.
 async fn connect(group: &str, partitions: i32) -> (Zms, Arc<FakeCluster>) {
-    let (rig, cluster) = Rig::new(partitions);
+    let (fixture, cluster) = Fixture::new(partitions);
     let registry = MemoryRegistry::new().shared();
     let admin = Admin::new(Arc::clone(&registry));
     let (name, topic) = (ClusterName::new("a").unwrap(), TopicName::new("orders").unwrap());
     admin.add_cluster(&name, Format::Json, |meta| meta.bootstrap = "127.0.0.1:1".into()).await.unwrap();
     admin.add_topic(&topic, Format::Json, &name, |_| ()).await.unwrap();
     admin.add_group(&GroupName::new(group).unwrap(), Format::Json, &topic, |_| ()).await.unwrap();
-    let builder = Zms::builder().registry(registry).engine(rig.engine).without_statistics();
+    let builder = Zms::builder().registry(registry).engine(fixture.engine).without_statistics();
     (builder.connect().await.unwrap(), cluster)
 }
 
@@ -47,7 +47,7 @@ async fn idle_workers_and_a_stuck_handler_are_each_logged_once() {
     let stuck = "group=strided partition=4 offset=0";
     until("the stuck handler is logged", || log.lines(stuck) > 0).await;
     script.release(4, 0);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(log.lines(stuck), 1);
     assert_eq!(log.lines("ZMS_CONSUMER_WORK_STEALING=true group=strided partitions=[0, 4, 8, 12]"), 1);
 }
@@ -67,7 +67,7 @@ async fn a_subscription_that_is_not_stored_warns_and_fails_readiness() -> Result
     assert!(!health.is_ready() && health.is_alive());
 
     let stored = zms.subscribe("unstored").handle(async |_| ()).await?;
-    stored.shutdown(LIMIT).await.unwrap();
+    stored.shutdown(TIMEOUT).await.unwrap();
     drop(stored);
     assert!(zms.health().is_ready() && zms.health().dropped.is_empty());
     assert_eq!(log.lines("`shutdown` group=unstored"), 1);
@@ -122,14 +122,14 @@ async fn the_cause_of_a_handler_error_reaches_the_log_the_inspection_and_the_dea
     until("the handler fails", || trouble().is_some()).await;
     assert_eq!(trouble().unwrap().reason, CHAIN);
     assert_eq!(log.lines(CHAIN), 1);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 
     let (sender, mut letters) = mpsc::channel(1);
     let subscriber = zms.subscribe("decoding").retry(policy.then(Exhausted::DeadLetter));
     let subscriber = subscriber.dead_letters(Arc::new(LetterChannel(sender)));
     let sub = subscriber.handle_batch_blocking(5, |_| decode()).await.unwrap();
-    let letter = tokio::time::timeout(LIMIT, letters.recv()).await.unwrap().unwrap();
+    let letter = tokio::time::timeout(TIMEOUT, letters.recv()).await.unwrap().unwrap();
     let header = letter.message.headers().iter().find(|header| header.name == "__zms.dlq.error");
     assert_eq!(header.unwrap().value.as_deref(), Some(CHAIN.as_bytes()));
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }

@@ -8,7 +8,7 @@ use zms_sdk::{
     status::{Cause, Health},
 };
 
-use crate::rig::{LIMIT, Rig, Script, counts, now, partition, until};
+use crate::fixture::{Fixture, Script, TIMEOUT, counts, now, partition, until};
 
 #[derive(Debug, Clone, Copy)]
 enum HandlerKind {
@@ -63,11 +63,11 @@ fn subscribe(
 #[tokio::test]
 async fn a_hung_handler_blocks_the_other_partitions_of_its_worker_only_without_stealing() {
     for (kind, stealing) in KINDS.into_iter().flat_map(|kind| [(kind, false), (kind, true)]) {
-        let (rig, cluster) = Rig::new(3);
+        let (fixture, cluster) = Fixture::new(3);
         let script = Script::new();
         script.hold(0, 0);
         cluster.fill(0, 100);
-        let sub = subscribe(kind, rig.subscriber().work_stealing(stealing), &script, |_| Outcome::Done);
+        let sub = subscribe(kind, fixture.subscriber().work_stealing(stealing), &script, |_| Outcome::Done);
         until("the handler hangs", || script.begun(0) == [0]).await;
         cluster.fill(2, 100);
         if stealing {
@@ -81,7 +81,7 @@ async fn a_hung_handler_blocks_the_other_partitions_of_its_worker_only_without_s
         assert_eq!(script.begun(0), [0], "{kind:?}");
         script.release(0, 0);
         until("all is handled", || [0, 2].iter().all(|p| cluster.committed(*p) == Some(100))).await;
-        sub.shutdown(LIMIT).await.unwrap();
+        sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
@@ -89,10 +89,10 @@ async fn a_hung_handler_blocks_the_other_partitions_of_its_worker_only_without_s
 async fn stealing_keeps_order_across_retries_and_resizes() {
     const COUNT: i64 = 500;
     for kind in KINDS {
-        let (rig, cluster) = Rig::new(6);
+        let (fixture, cluster) = Fixture::new(6);
         (0..6).for_each(|p| cluster.fill(p, COUNT));
         let script = Script::new();
-        let sub = subscribe(kind, rig.subscriber().work_stealing(true), &script, |first| {
+        let sub = subscribe(kind, fixture.subscriber().work_stealing(true), &script, |first| {
             let fails = first.offset() % 10 == 0 && first.attempt() == 1;
             if fails { Outcome::RetryAfter(Duration::from_millis(1)) } else { Outcome::Done }
         });
@@ -105,7 +105,7 @@ async fn stealing_keeps_order_across_retries_and_resizes() {
         (0..6).for_each(|p| assert_eq!(script.begun(p), (0..COUNT).collect::<Vec<_>>(), "{kind:?}"));
         assert_eq!(script.overlaps(), 0, "{kind:?}");
         assert!(counts(&sub).retries >= 6, "{kind:?}");
-        sub.shutdown(LIMIT).await.unwrap();
+        sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
@@ -113,11 +113,11 @@ async fn stealing_keeps_order_across_retries_and_resizes() {
 async fn a_stuck_handler_degrades_health_until_it_returns() {
     const THRESHOLD: Duration = Duration::from_millis(200);
     for kind in KINDS {
-        let (rig, cluster) = Rig::new(4);
+        let (fixture, cluster) = Fixture::new(4);
         let script = Script::new();
         // Partition 0 waits for a retry and partition 3 for its worker. Neither is in a handler call.
-        let sub = subscribe(kind, rig.subscriber().stuck_after(THRESHOLD), &script, |first| {
-            if first.partition() == 0 { Outcome::RetryAfter(LIMIT * 10) } else { Outcome::Done }
+        let sub = subscribe(kind, fixture.subscriber().stuck_after(THRESHOLD), &script, |first| {
+            if first.partition() == 0 { Outcome::RetryAfter(TIMEOUT * 10) } else { Outcome::Done }
         });
         cluster.fill(0, 1);
         until("a retry is pending", || counts(&sub).failures == 1 && sub.health() == Health::Healthy).await;
@@ -135,6 +135,6 @@ async fn a_stuck_handler_degrades_health_until_it_returns() {
         assert_eq!(serde_json::to_value(&health).unwrap()["causes"][0]["cause"], "stuckHandler");
         script.release(1, 0);
         until("health recovers", || sub.health() == Health::Healthy).await;
-        sub.shutdown(LIMIT).await.unwrap();
+        sub.shutdown(TIMEOUT).await.unwrap();
     }
 }

@@ -11,7 +11,7 @@ use zms_sdk::{
     status::Counts, testing::Sandbox,
 };
 
-const LIMIT: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 const QUICK: RetryPolicy = RetryPolicy::new()
     .attempts(2)
     .backoff(Duration::from_millis(2), Duration::from_millis(50))
@@ -23,7 +23,7 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(LIMIT, wait).await.expect(what);
+    tokio::time::timeout(TIMEOUT, wait).await.expect(what);
 }
 
 /// Topic `orders` with one partition and group `billing`, on cluster `a`.
@@ -35,7 +35,7 @@ async fn billing() -> Sandbox {
 }
 
 async fn connect(sandbox: &Sandbox) -> Zms {
-    sandbox.builder().resolve_timeout(LIMIT).connect().await.unwrap()
+    sandbox.builder().resolve_timeout(TIMEOUT).connect().await.unwrap()
 }
 
 /// Handles what is not poisoned.
@@ -128,7 +128,7 @@ async fn a_poisoned_message_lands_in_the_groups_dead_letter_topic_and_the_partit
     let (_, payload, _) = letters.iter().find(|letter| letter.0.as_deref() == Some("o-8")).unwrap();
     assert_eq!(*payload, None, "a tombstone stays one");
     assert_eq!(counts(&billing).dead_letter_failures, 0);
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -157,8 +157,8 @@ async fn a_topic_that_is_not_registered_shows_in_the_inspection_and_the_letter_g
     until("it goes out", || counts(&billing).dead_lettered == 1).await;
     until("its message is over", || counts(&billing).handled == 1).await;
     until("nothing is wrong any more", || trouble(&billing).is_none()).await;
-    hasty.close(LIMIT).await.unwrap();
-    zms.close(LIMIT).await.unwrap();
+    hasty.close(TIMEOUT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -171,7 +171,7 @@ async fn letters_go_out_until_the_close_has_ended_the_subscriptions() {
         zms.send("orders", poison("bad")).await.unwrap();
     }
     until("some are given up", || counts(&billing).dead_lettered > 3).await;
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
     let counts = counts(&billing);
     assert_eq!((counts.dead_letter_failures, counts.late_completions), (0, 0));
     assert_eq!(counts.handled, counts.dead_lettered);
@@ -189,8 +189,8 @@ async fn a_subscription_that_outlives_its_handle_can_still_give_messages_up() {
     let other = connect(&sandbox).await;
     other.send("orders", poison("bad")).await.unwrap();
     until("it goes out", || counts(&billing).dead_lettered == 1).await;
-    billing.shutdown(LIMIT).await.unwrap();
-    other.close(LIMIT).await.unwrap();
+    billing.shutdown(TIMEOUT).await.unwrap();
+    other.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -210,7 +210,7 @@ async fn a_letter_that_its_topic_never_takes_holds_its_partition_visibly() {
     })
     .await;
     assert_eq!(counts(&billing).handled, 0);
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

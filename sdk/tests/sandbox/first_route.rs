@@ -8,14 +8,14 @@ use std::{
 use futures_util::{FutureExt as _, future::join_all};
 use zms_sdk::{Delivery, Message, ResolveError, SendError, Zms, producer::ProducerOptions, testing::Sandbox};
 
-use crate::common::{LIMIT, sandbox, until, within};
+use crate::common::{TIMEOUT, sandbox, until, within};
 
 fn numbered(number: usize) -> Message {
     Message::new(number.to_string()).key("k")
 }
 
 async fn connect(sandbox: &Sandbox) -> Zms {
-    sandbox.builder().resolve_timeout(LIMIT).connect().await.unwrap()
+    sandbox.builder().resolve_timeout(TIMEOUT).connect().await.unwrap()
 }
 
 /// Checks that `orders` starts with the messages `0..count`, in order.
@@ -30,7 +30,7 @@ async fn assert_stored_in_order(sandbox: &Sandbox, count: usize) {
     let _reader = zms.standalone("orders").handle_blocking(record).await.unwrap();
     until("all are read", || stored.lock().unwrap().len() >= count).await;
     assert_eq!(*stored.lock().unwrap(), (0..count).collect::<Vec<_>>());
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,7 +38,7 @@ async fn close_delivers_a_burst_of_first_one_way_messages_in_order() {
     let sandbox = sandbox(1, &[("orders", "a")]).await;
     let zms = connect(&sandbox).await;
     (0..3_000).for_each(|number| zms.send_oneway("orders", numbered(number)));
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
     let sends = zms.status().sends;
     assert_eq!((sends.delivered, sends.dropped_oneway), (3_000, 0));
     assert_stored_in_order(&sandbox, 3_000).await;

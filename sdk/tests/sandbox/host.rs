@@ -80,7 +80,7 @@ mod process {
 
     use zms_sdk::Message;
 
-    use crate::common::{LIMIT, sandbox, until};
+    use crate::common::{TIMEOUT, sandbox, until};
 
     #[expect(unsafe_code, reason = "these two functions of the C library have no preconditions")]
     unsafe extern "C" {
@@ -145,7 +145,7 @@ mod process {
         zms.send("orders", Message::new("paid")).await.unwrap();
         let billing = zms.subscribe("billing").handle_blocking(|_| ()).await.unwrap();
         until("the message is handled", || billing.inspect().counts.handled == 1).await;
-        zms.close(LIMIT).await.unwrap();
+        zms.close(TIMEOUT).await.unwrap();
     }
 
     /// Signal dispositions, this thread's signal mask, the umask and resource limits.

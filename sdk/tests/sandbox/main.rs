@@ -4,23 +4,21 @@
 #![cfg(feature = "testing")]
 #![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
 
+mod buffer;
 #[path = "../common/mod.rs"]
 mod common;
 mod compatibility;
 mod consumer;
 mod dead_letter;
-mod ending;
-mod faults;
-mod fences;
 mod first_route;
+mod handle;
 mod host;
-mod many;
-mod members;
-mod moves;
-mod names;
+mod lazy_topics;
+mod migration;
 mod panics;
-mod pool;
+mod producer_faults;
 mod registry;
+mod send_api;
 mod settings;
-mod storm;
-mod ways;
+mod shutdown;
+mod stress;

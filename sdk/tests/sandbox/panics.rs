@@ -12,7 +12,7 @@ use std::{
 use zms_sdk::{Delivery, Message, testing::Sandbox};
 
 /// Generous: reached only when a test fails.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Panics when it is dropped, if that is not already for a panic.
 struct Bomb;
@@ -30,11 +30,11 @@ async fn a_callback_whose_panic_panics_again_harms_no_later_send() {
     let zms = sandbox.connect().await.unwrap();
     zms.send_with("orders", Message::new("first"), |_| panic_any(Bomb)).await;
     for _ in 0..3 {
-        let sent = tokio::time::timeout(LIMIT, zms.send("orders", Message::new("next"))).await;
+        let sent = tokio::time::timeout(TIMEOUT, zms.send("orders", Message::new("next"))).await;
         sent.expect("sends hang").unwrap();
     }
     assert_eq!(zms.status().sends.callback_panics, 1);
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -68,8 +68,8 @@ async fn a_handler_whose_panic_panics_again_is_tried_again() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        let again = tokio::time::timeout(LIMIT, handled).await;
+        let again = tokio::time::timeout(TIMEOUT, handled).await;
         assert!(again.is_ok(), "{group}: the lane is dead; {:?}", subscription.inspect());
     }
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 }

@@ -13,7 +13,7 @@ use zms_sdk::{
 };
 
 /// Generous: reached only when a test fails.
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 type Sending = JoinHandle<Result<Receipt, SendError>>;
 
@@ -46,12 +46,12 @@ async fn world() -> (Sandbox, MemoryRegistry, Zms, Subscription) {
 
 async fn sent(zms: &Zms) -> String {
     let sent =
-        tokio::time::timeout(LIMIT, zms.send("orders", Message::new("x"))).await.expect("a send hangs");
+        tokio::time::timeout(TIMEOUT, zms.send("orders", Message::new("x"))).await.expect("a send hangs");
     sent.unwrap().cluster.to_string()
 }
 
 async fn sent_to(zms: &Zms, cluster: &str) {
-    let until = Instant::now() + LIMIT;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let now = sent(zms).await;
         if now == cluster {
@@ -68,11 +68,11 @@ fn sending(zms: &Zms) -> Sending {
 }
 
 async fn receipt(sending: Sending) -> Receipt {
-    tokio::time::timeout(LIMIT, sending).await.expect("a held send hangs").unwrap().unwrap()
+    tokio::time::timeout(TIMEOUT, sending).await.expect("a held send hangs").unwrap().unwrap()
 }
 
 async fn until(what: &str, reached: impl Fn() -> bool) {
-    let limit = Instant::now() + LIMIT;
+    let limit = Instant::now() + TIMEOUT;
     while !reached() {
         assert!(Instant::now() < limit, "never: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -149,13 +149,13 @@ async fn garbage_in_any_node_stops_nothing_and_good_data_is_followed_again() {
         for (number, bad) in garbage().into_iter().enumerate() {
             write(registry, path, bad.clone()).await;
             tokio::time::sleep(Duration::from_millis(15)).await;
-            let cluster = tokio::time::timeout(LIMIT, zms.send("orders", Message::new("x"))).await;
+            let cluster = tokio::time::timeout(TIMEOUT, zms.send("orders", Message::new("x"))).await;
             assert!(cluster.is_ok(), "garbage {number} in {path} holds sends; {:?}", zms.status());
             // A handle that starts now fails or works, within its time.
             let newcomer =
                 sandbox.builder().resolve_timeout(Duration::from_millis(30)).connect().await.unwrap();
             let fresh = tokio::time::timeout(
-                LIMIT,
+                TIMEOUT,
                 newcomer.subscribe("billing").handle(|_: Delivery| async { Outcome::Done }),
             )
             .await;
@@ -168,7 +168,7 @@ async fn garbage_in_any_node_stops_nothing_and_good_data_is_followed_again() {
     sandbox.switch_topic("orders", "b").await.unwrap();
     sent_to(&zms, "b").await;
     until("the group moves too", || subscription.inspect().cluster.as_str() == "b").await;
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -187,7 +187,7 @@ async fn garbage_in_the_migration_record_stops_nothing() {
     write(sandbox.registry(), "/zms/migration/orders", r#"{"schema":1,"phase":"idle"}"#).await;
     sandbox.switch_topic("orders", "b").await.unwrap();
     sent_to(&zms, "b").await;
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 }
 
 fn record(phase: &str) -> String {
@@ -291,7 +291,7 @@ async fn one_registration_stands_whatever_becomes_of_the_session() {
             session.reconnect();
         }
         sent_to(&zms, to).await;
-        let until = Instant::now() + LIMIT;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let standing = registrations(&sandbox).await;
             if standing == (1, 1) {
@@ -301,7 +301,7 @@ async fn one_registration_stands_whatever_becomes_of_the_session() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
     assert_eq!(registrations(&sandbox).await, (0, 0));
 }
 
@@ -322,7 +322,7 @@ async fn a_long_outage_costs_no_send_and_the_change_behind_it_is_followed() {
     session.disconnect();
     let started = Instant::now();
     let _ = zms.close(Duration::from_secs(4)).await;
-    assert!(started.elapsed() < LIMIT, "{:?}", started.elapsed());
+    assert!(started.elapsed() < TIMEOUT, "{:?}", started.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -340,7 +340,7 @@ async fn a_cluster_with_a_new_address_is_followed() {
     let topic = TopicName::new("orders").unwrap();
     sandbox.admin().set_topic(&topic, Safety::Forced, |meta| meta.cluster = a.clone()).await.unwrap();
     sent(&zms).await;
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,7 +13,7 @@ use zms_sdk::{
     testing::Sandbox,
 };
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Changes an entry without the checks of the admin API, as another tool would.
 macro_rules! edit {
@@ -68,7 +68,7 @@ impl Service {
     }
 
     async fn until(&self, what: &str, holds: impl Fn(&Subscription) -> bool) {
-        let deadline = tokio::time::Instant::now() + LIMIT;
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
         while !holds(&self.subscription) {
             assert!(tokio::time::Instant::now() < deadline, "{what}: {:?}", self.subscription.health());
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -140,7 +140,7 @@ async fn a_running_service_keeps_its_clients_through_bad_edits() {
     service.round_trip("wrong servers").await;
     edit_cluster(&sandbox, |meta| *meta = cluster).await;
     service.is_healthy_after(0).await;
-    service.zms.close(LIMIT).await.unwrap();
+    service.zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -154,7 +154,7 @@ async fn new_settings_are_adopted_once_they_work() {
     std::fs::write(file, "hunter2").unwrap();
     service.is_healthy_after(1).await;
     service.round_trip("second").await;
-    service.zms.close(LIMIT).await.unwrap();
+    service.zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,7 +172,7 @@ async fn a_new_service_runs_without_refused_settings_and_follows_a_migration() {
     service.reports("fetch.max.bytes").await;
     sandbox.migrate("orders", "b").await.unwrap();
     service.round_trip("second").await;
-    service.zms.close(LIMIT).await.unwrap();
+    service.zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

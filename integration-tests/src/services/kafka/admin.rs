@@ -16,7 +16,7 @@ use rdkafka::metadata::Metadata;
 
 use super::super::error::ServiceError;
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ONE_ANSWER: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(20);
 
@@ -30,8 +30,8 @@ pub(super) fn knows(address: &str, id: i32) -> bool {
 pub(super) fn cluster_id(bootstrap: &str) -> Result<String, ServiceError> {
     let failed = |problem: String| ServiceError::Request { name: format!("Kafka at {bootstrap}"), problem };
     let client: BaseConsumer = config(bootstrap).create().map_err(|error| failed(error.to_string()))?;
-    client.fetch_metadata(None, LIMIT).map_err(|error| failed(error.to_string()))?;
-    client.client().fetch_cluster_id(LIMIT).ok_or_else(|| failed("it reports no cluster id".to_owned()))
+    client.fetch_metadata(None, TIMEOUT).map_err(|error| failed(error.to_string()))?;
+    client.client().fetch_cluster_id(TIMEOUT).ok_or_else(|| failed("it reports no cluster id".to_owned()))
 }
 
 pub(super) fn create_topic(
@@ -49,17 +49,17 @@ pub(super) fn create_topic(
     for (key, value) in settings {
         topic = topic.set(key, value);
     }
-    let options = AdminOptions::new().request_timeout(Some(LIMIT)).operation_timeout(Some(LIMIT));
+    let options = AdminOptions::new().request_timeout(Some(TIMEOUT)).operation_timeout(Some(TIMEOUT));
     let answers =
         wait(client.create_topics([&topic], &options)).map_err(|error| failed(error.to_string()))?;
     for answer in answers {
         answer.map_err(|(topic, code)| failed(format!("creating topic `{topic}`: {code}")))?;
     }
 
-    let limit = Instant::now() + LIMIT;
+    let limit = Instant::now() + TIMEOUT;
     while !has_leaders(&client, name, partitions) {
         if Instant::now() > limit {
-            return Err(failed(format!("topic `{name}` has partitions without a leader after {LIMIT:?}")));
+            return Err(failed(format!("topic `{name}` has partitions without a leader after {TIMEOUT:?}")));
         }
         thread::sleep(POLL);
     }
@@ -70,16 +70,16 @@ pub(super) fn delete_topic(bootstrap: &str, name: &str) -> Result<(), ServiceErr
     let failed = |problem: String| ServiceError::Request { name: format!("Kafka at {bootstrap}"), problem };
     let client: AdminClient<DefaultClientContext> =
         config(bootstrap).create().map_err(|error| failed(error.to_string()))?;
-    let options = AdminOptions::new().request_timeout(Some(LIMIT)).operation_timeout(Some(LIMIT));
+    let options = AdminOptions::new().request_timeout(Some(TIMEOUT)).operation_timeout(Some(TIMEOUT));
     let answers = wait(client.delete_topics(&[name], &options)).map_err(|error| failed(error.to_string()))?;
     for answer in answers {
         answer.map_err(|(topic, code)| failed(format!("deleting topic `{topic}`: {code}")))?;
     }
 
-    let limit = Instant::now() + LIMIT;
+    let limit = Instant::now() + TIMEOUT;
     while !has_leaders(&client, name, 0) {
         if Instant::now() > limit {
-            return Err(failed(format!("topic `{name}` is still there after {LIMIT:?}")));
+            return Err(failed(format!("topic `{name}` is still there after {TIMEOUT:?}")));
         }
         thread::sleep(POLL);
     }

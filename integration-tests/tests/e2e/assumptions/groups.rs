@@ -11,7 +11,7 @@ use zms_integration_tests::wait::await_that;
 use zms_sdk::GroupName;
 use zms_sdk::spi::MigrationClient;
 
-use super::ground::{LIMIT, client, cluster, open, send, topic};
+use super::support::{TIMEOUT, client, cluster, open, send, topic};
 
 const COMMITS_TOPIC: &str = "assumptions-commits";
 const GAPS_TOPIC: &str = "assumptions-gaps";
@@ -68,7 +68,7 @@ fn a_remainder_is_found_by_reading_and_gaps_are_none() {
     let broker = open(kafka);
     let remains = |from, to| {
         let asked = BrokerQuery::Remainder { cluster: cluster(), partition: 0, from, to };
-        broker.answer(&topic(GAPS_TOPIC), &asked, LIMIT).unwrap()
+        broker.answer(&topic(GAPS_TOPIC), &asked, TIMEOUT).unwrap()
     };
     assert_eq!(remains(2, 3), BrokerResponse::Remainder(true));
     // A record and its mark that nobody will ever see, up to the end and with a message behind them.
@@ -81,12 +81,12 @@ fn a_remainder_is_found_by_reading_and_gaps_are_none() {
 fn aborted_transaction(kafka: &KafkaCluster) {
     use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
     let producer: BaseProducer = client(kafka).set("transactional.id", GAPS_TOPIC).create().unwrap();
-    producer.init_transactions(LIMIT).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     let record = BaseRecord::<str, str>::to(GAPS_TOPIC).payload("aborted").partition(0);
     producer.send(record).map_err(|(error, _)| error).unwrap();
-    producer.flush(LIMIT).unwrap();
-    producer.abort_transaction(LIMIT).unwrap();
+    producer.flush(TIMEOUT).unwrap();
+    producer.abort_transaction(TIMEOUT).unwrap();
 }
 
 fn billing() -> GroupName {
@@ -101,7 +101,7 @@ fn start(broker: &dyn MigrationClient, offsets: [i64; 2]) -> Result<(), String> 
         tag: StartTag::new("m7").ok(),
         aborted: vec!["m6".to_owned()],
     };
-    broker.carry_out(&topic(COMMITS_TOPIC), &action, LIMIT).map_err(|error| error.to_string())
+    broker.carry_out(&topic(COMMITS_TOPIC), &action, TIMEOUT).map_err(|error| error.to_string())
 }
 
 fn members(broker: &dyn MigrationClient) -> GroupMembers {
@@ -122,7 +122,7 @@ fn committed(broker: &dyn MigrationClient) -> Vec<Option<Commit>> {
 fn answer(broker: &dyn MigrationClient, asked: &BrokerQuery) -> BrokerResponse {
     let mut answer = None;
     await_that("the group's coordinator answers", || {
-        answer = broker.answer(&topic(COMMITS_TOPIC), asked, LIMIT).ok();
+        answer = broker.answer(&topic(COMMITS_TOPIC), asked, TIMEOUT).ok();
         answer.is_some()
     });
     answer.unwrap()

@@ -1,6 +1,6 @@
 //! What moving a topic takes for granted of Kafka's brokers, each as a test on real ones.
 
-mod ends;
-mod ground;
+mod config_fence;
+mod end_offsets;
 mod groups;
-mod writes;
+mod support;

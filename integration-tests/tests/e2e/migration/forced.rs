@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use zms_integration_tests::estate::Estate;
-use zms_integration_tests::fleet::{Errand, Fleet, Part};
+use zms_integration_tests::deployment::Deployment;
 use zms_integration_tests::guarantees::Kept;
-use zms_integration_tests::moving::{finish, see_through};
+use zms_integration_tests::migration::{finish, see_through};
+use zms_integration_tests::multiprocess::{Errand, Fleet, Part};
 use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
 use zms_sdk::migration::{Mode, Phase};
 
@@ -21,8 +21,8 @@ async fn sends_go_on_without_the_dead_cluster_and_what_it_held_is_handled_when_i
     }
     let servers = || (Shared::get(), KafkaCluster::start(1).unwrap());
     let (shared, source) = tokio::task::spawn_blocking(servers).await.unwrap();
-    let estate = Estate::on(shared.zookeeper(), &[("old", &source), ("b", shared.b())]).await;
-    let fleet = Fleet::new(program(), &estate, 8, 1).await;
+    let deployment = Deployment::on(shared.zookeeper(), &[("old", &source), ("b", shared.b())]).await;
+    let fleet = Fleet::new(program(), &deployment, 8, 1).await;
     let mut members = Vec::new();
     for number in 0..2 {
         let part = Part::Handle { group: fleet.groups()[0].to_string(), pace: Duration::from_millis(20) };

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use zms_integration_tests::estate::Estate;
-use zms_integration_tests::fleet::{Errand, Fleet, Part, Process};
+use zms_integration_tests::deployment::Deployment;
 use zms_integration_tests::guarantees::Kept;
 use zms_integration_tests::java::ZmsService;
-use zms_integration_tests::moving::{finish, see_through};
+use zms_integration_tests::migration::{finish, see_through};
+use zms_integration_tests::multiprocess::{Errand, Fleet, Part, Process};
 use zms_integration_tests::services::{Shared, require_services_and_jdk};
 use zms_sdk::admin::Format;
 use zms_sdk::migration::Mode;
@@ -23,18 +23,18 @@ async fn a_topic_with_java_clients_moves_there_and_back_without_loss() {
     }
     let shared = tokio::task::spawn_blocking(Shared::get).await.unwrap();
     let clusters = [("a", shared.a()), ("b", shared.b())];
-    let estate = Estate::written_as(Format::Properties, shared.zookeeper(), &clusters).await;
-    let fleet = Fleet::new(program(), &estate, 8, 2).await;
+    let deployment = Deployment::written_as(Format::Properties, shared.zookeeper(), &clusters).await;
+    let fleet = Fleet::new(program(), &deployment, 8, 2).await;
     let [rust_group, java_group] = [0, 1].map(|index| fleet.groups()[index].to_string());
 
     let handle = Part::Handle { group: rust_group, pace: Duration::from_millis(1) };
     let members = vec![
         fleet.start("rust-member", handle).await,
-        java(&fleet, &estate, "java-member", Some(java_group)).await,
+        java(&fleet, &deployment, "java-member", Some(java_group)).await,
     ];
     let senders = vec![
         fleet.start("rust-sender", Part::Send { rate: 100 }).await,
-        java(&fleet, &estate, "java-sender", None).await,
+        java(&fleet, &deployment, "java-sender", None).await,
     ];
     fleet.until_handled(SOME, "a").await;
     for (to, mode) in [("b", Mode::Ordered), ("a", Mode::Strict)] {
@@ -51,10 +51,10 @@ async fn a_topic_with_java_clients_moves_there_and_back_without_loss() {
 }
 
 /// A member of a group, or else a sender.
-async fn java(fleet: &Fleet, estate: &Estate, name: &str, group: Option<String>) -> Process {
+async fn java(fleet: &Fleet, deployment: &Deployment, name: &str, group: Option<String>) -> Process {
     let service = match &group {
-        Some(group) => ZmsService::consumer(estate.connect_string(), group),
-        None => ZmsService::producer(estate.connect_string(), fleet.topic().as_str()).name(name),
+        Some(group) => ZmsService::consumer(deployment.connect_string(), group),
+        None => ZmsService::producer(deployment.connect_string(), fleet.topic().as_str()).name(name),
     };
     fleet.launch(name, group, |journal| service.command(&journal)).await
 }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use zms_integration_tests::estate::CLOSE_LIMIT;
-use zms_integration_tests::wait::{LIMIT, eventually};
+use zms_integration_tests::deployment::CLOSE_TIMEOUT;
+use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::producer::FullCause;
 use zms_sdk::{Message, SendError, TopicName, Zms};
 
-use super::ground::{Ground, all_room_is_back, number_of, numbered};
+use super::support::{Ground, all_room_is_back, number_of, numbered};
 
 /// More than a topic may have of the buffer.
 const STUCK: u64 = 20;
@@ -50,7 +50,7 @@ async fn a_partition_without_a_leader_and_one_with_too_few_replicas_delay_only_t
     // Another topic on the same brokers never waits for room.
     for number in 0..300 {
         let sending = zms.try_send(other.as_str(), numbered("k", number, 1_000)).expect("there is room");
-        tokio::time::timeout(LIMIT, sending).await.expect("it is acknowledged").unwrap();
+        tokio::time::timeout(TIMEOUT, sending).await.expect("it is acknowledged").unwrap();
     }
     let stats = zms.status().sends;
     assert!(stats.waits.topic_share.now > 0, "the others still waited: {stats:?}");
@@ -62,7 +62,7 @@ async fn a_partition_without_a_leader_and_one_with_too_few_replicas_delay_only_t
     assert!(ordered.load(Ordering::SeqCst) < usize::try_from(ORDERED).unwrap());
     ground.order(|cluster| cluster.broker(2).restart().unwrap()).await;
     for result in stuck {
-        tokio::time::timeout(LIMIT, result).await.expect("it has its leader again").unwrap();
+        tokio::time::timeout(TIMEOUT, result).await.expect("it has its leader again").unwrap();
     }
     eventually("all replicas take them", || {
         ordered.load(Ordering::SeqCst) == usize::try_from(ORDERED).unwrap()
@@ -72,7 +72,7 @@ async fn a_partition_without_a_leader_and_one_with_too_few_replicas_delay_only_t
         all_room_is_back(handle).await;
         let stats = handle.status().sends;
         assert_eq!((stats.not_sent, stats.unknown), (refused, 0), "{stats:?}");
-        handle.close(CLOSE_LIMIT).await.unwrap();
+        handle.close(CLOSE_TIMEOUT).await.unwrap();
     }
     let stored = ground.stored(&whole).await.remove(&0).unwrap();
     let numbers: Vec<_> = stored.iter().map(|record| number_of(&record.payload)).collect();

@@ -3,13 +3,13 @@
 
 use std::time::{Duration, Instant};
 
-use zms_integration_tests::estate::CLOSE_LIMIT;
-use zms_integration_tests::wait::{LIMIT, eventually};
+use zms_integration_tests::deployment::CLOSE_TIMEOUT;
+use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::admin::Format;
 use zms_sdk::producer::ProducerOptions;
 use zms_sdk::{ClusterName, Message, Producer, TopicName, Zms};
 
-use super::ground::{BUFFER, Ground, numbered};
+use super::support::{BUFFER, Ground, numbered};
 
 const TASKS: u64 = 8;
 const EACH: u64 = 250;
@@ -22,18 +22,18 @@ async fn a_dead_cluster_costs_a_live_one_nothing_and_is_left_by_all_its_topics_a
     let lively = ground.topic(&[&[1], &[2], &[3]], &[]).await;
     let dead = ClusterName::new("dead").unwrap();
     let nowhere = |meta: &mut zms_sdk::admin::ClusterMeta| meta.bootstrap = "127.0.0.1:1".to_owned();
-    ground.estate.admin().add_cluster(&dead, Format::Json, nowhere).await.unwrap();
+    ground.deployment.admin().add_cluster(&dead, Format::Json, nowhere).await.unwrap();
     let mut leaving = Vec::new();
     for _ in 0..DEAD_TOPICS {
         let name = ground.topic(&[&[1]], &[]).await;
         let there = |meta: &mut zms_sdk::admin::TopicMeta| meta.cluster = dead.clone();
-        ground.estate.admin().set_topic(&name, zms_sdk::admin::Safety::Forced, there).await.unwrap();
+        ground.deployment.admin().set_topic(&name, zms_sdk::admin::Safety::Forced, there).await.unwrap();
         leaving.push(name);
     }
 
     let alone = ground.open(options()).await;
     let without = send_all(&alone, &lively).await;
-    alone.close(CLOSE_LIMIT).await.unwrap();
+    alone.close(CLOSE_TIMEOUT).await.unwrap();
 
     let zms = ground.open(options()).await;
     let flood = flood(&zms, &leaving).await;
@@ -62,10 +62,10 @@ async fn a_dead_cluster_costs_a_live_one_nothing_and_is_left_by_all_its_topics_a
     // Its topics move, all at the same time: each waits for the dead cluster once, not one after the other.
     let moved = Instant::now();
     for topic in &leaving {
-        ground.estate.set_topic_cluster(topic, "a").await;
+        ground.deployment.set_topic_cluster(topic, "a").await;
     }
     for topic in &leaving {
-        let arrives = tokio::time::timeout(LIMIT, zms.send(topic.as_str(), Message::new("after"))).await;
+        let arrives = tokio::time::timeout(TIMEOUT, zms.send(topic.as_str(), Message::new("after"))).await;
         assert_eq!(arrives.expect("it arrives").unwrap().cluster.as_str(), "a");
     }
     println!("{DEAD_TOPICS} topics have left the dead cluster after {:?}", moved.elapsed());
@@ -73,7 +73,7 @@ async fn a_dead_cluster_costs_a_live_one_nothing_and_is_left_by_all_its_topics_a
     let _given_up = zms.close(Duration::from_secs(5)).await;
     let mut on_a = 0;
     for task in flood {
-        match tokio::time::timeout(LIMIT, task).await.expect("it has a result").unwrap() {
+        match tokio::time::timeout(TIMEOUT, task).await.expect("it has a result").unwrap() {
             Ok(receipt) => {
                 assert_eq!(receipt.cluster.as_str(), "a", "it waited for room, and went with its topic");
                 on_a += 1;
@@ -108,7 +108,7 @@ async fn send_all(zms: &Zms, topic: &TopicName) -> Duration {
     let began = Instant::now();
     let tasks: Vec<_> = (0..TASKS).map(|task| tokio::spawn(send_some(producer.clone(), task))).collect();
     for task in tasks {
-        tokio::time::timeout(2 * LIMIT, task).await.expect("it ends").unwrap();
+        tokio::time::timeout(2 * TIMEOUT, task).await.expect("it ends").unwrap();
     }
     began.elapsed()
 }

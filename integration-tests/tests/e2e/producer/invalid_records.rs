@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use zms_integration_tests::estate::{CLOSE_LIMIT, Estate};
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
 use zms_integration_tests::services::{Shared, require_services};
 use zms_sdk::admin::Format;
 use zms_sdk::producer::{ProducerOptions, SendOutcome};
@@ -12,14 +12,14 @@ use zms_sdk::{Message, Producer, TopicName, Zms};
 
 /// A producer for a compacted topic that accepts batches of up to 5,000 bytes.
 async fn strict_topic() -> (Zms, Producer) {
-    let estate = Estate::shared().await;
-    let (home, cluster) = &estate.clusters()[0];
+    let deployment = Deployment::shared().await;
+    let (home, cluster) = &deployment.clusters()[0];
     let topic = TopicName::new(Shared::unique("strict")).unwrap();
     let settings = [("cleanup.policy", "compact"), ("max.message.bytes", "5000")];
     tokio::task::block_in_place(|| cluster.create_topic_with(topic.as_str(), 1, &settings)).unwrap();
-    estate.admin().add_topic(&topic, Format::Json, home, |_| ()).await.unwrap();
+    deployment.admin().add_topic(&topic, Format::Json, home, |_| ()).await.unwrap();
     let options = ProducerOptions::new().property("linger.ms", "200");
-    let zms = estate.builder("producer").producer(options).connect().await.unwrap();
+    let zms = deployment.builder("producer").producer(options).connect().await.unwrap();
     let producer = zms.producer(topic.as_str()).await.unwrap();
     (zms, producer)
 }
@@ -56,7 +56,7 @@ async fn valid_records_in_a_rejected_batch_are_retryable() {
             next_offset += 1;
         }
     }
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,6 +83,6 @@ async fn flush_and_close_return_after_the_callbacks_of_failed_sends() {
         assert_eq!(finished.swap(0, Ordering::SeqCst), 5);
     }
     send_five(&Message::new(vec![7; 6_000]).key("k")).await;
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
     assert_eq!(finished.load(Ordering::SeqCst), 5);
 }

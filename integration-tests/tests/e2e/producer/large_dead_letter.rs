@@ -1,6 +1,6 @@
 //! Dead letters of messages near the size limit, with the default limits of the SDK and the broker.
 
-use zms_integration_tests::estate::{CLOSE_LIMIT, Estate};
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
 use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::producer::ProducerOptions;
@@ -11,10 +11,10 @@ async fn a_dead_letter_has_room_for_its_headers() {
     if !require_services() {
         return;
     }
-    let estate = Estate::shared().await;
-    let (topic, dead_letters) = (estate.topic("large", 1).await, estate.topic("dlq", 1).await);
-    let group = estate.group(&topic).await;
-    let zms = estate.open("service").await;
+    let deployment = Deployment::shared().await;
+    let (topic, dead_letters) = (deployment.topic("large", 1).await, deployment.topic("dlq", 1).await);
+    let group = deployment.group(&topic).await;
+    let zms = deployment.open("service").await;
     // librdkafka reserves 36 of the 1,000,000 bytes for a record's framing.
     for size in [999_800, 999_964] {
         zms.send(topic.as_str(), Message::new(vec![7; size])).await.unwrap();
@@ -23,7 +23,7 @@ async fn a_dead_letter_has_room_for_its_headers() {
     assert!(matches!(error, SendError::TooLarge { limit: 1_000_000, .. }), "{error}");
     // The default limit of Java's producer.
     let options = ProducerOptions::new().property("message.max.bytes", "1048576");
-    let upstream = estate.builder("upstream").producer(options).connect().await.unwrap();
+    let upstream = deployment.builder("upstream").producer(options).connect().await.unwrap();
     upstream.send(topic.as_str(), Message::new(vec![7; 1_030_000])).await.unwrap();
 
     let subscriber =
@@ -33,6 +33,6 @@ async fn a_dead_letter_has_room_for_its_headers() {
     let counts = || subscription.inspect().counts;
     eventually("all have a result", || counts().dead_lettered + counts().dead_letter_failures >= 3).await;
     assert_eq!((counts().dead_lettered, counts().dead_letter_failures), (3, 0));
-    upstream.close(CLOSE_LIMIT).await.unwrap();
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    upstream.close(CLOSE_TIMEOUT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
 }

@@ -3,10 +3,10 @@
 
 mod broker_loss;
 mod dead_cluster;
-mod ground;
 mod invalid_records;
 mod large_dead_letter;
 mod recreated_topic;
-mod refused_batch;
 mod registry_edits;
+mod rejected_batch;
 mod soak;
+mod support;

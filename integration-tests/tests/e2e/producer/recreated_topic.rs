@@ -1,10 +1,10 @@
 //! A topic is deleted and created again under a running producer.
 
-use zms_integration_tests::estate::CLOSE_LIMIT;
+use zms_integration_tests::deployment::CLOSE_TIMEOUT;
 use zms_sdk::producer::ProducerOptions;
 use zms_sdk::{TopicName, Zms};
 
-use super::ground::{Ground, number_of, numbered};
+use super::support::{Ground, number_of, numbered};
 
 /// Sends 5 messages for each of 6 keys to an empty topic, and checks that each is stored once and in order.
 async fn assert_delivers(ground: &Ground, zms: &Zms, topic: &TopicName) {
@@ -44,7 +44,7 @@ async fn sends_reach_the_same_leader_another_leader_and_fewer_partitions() {
         recreate(&ground, &topic, replicas).await;
         assert_delivers(&ground, &zms, &topic).await;
     }
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -60,5 +60,5 @@ async fn sends_reach_a_new_leader_with_a_lower_leader_epoch() {
     assert_delivers(&ground, &zms, &topic).await;
     recreate(&ground, &topic, &[&[2], &[1]]).await;
     assert_delivers(&ground, &zms, &topic).await;
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
 }

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use zms_integration_tests::estate::{CLOSE_LIMIT, Estate};
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
 use zms_integration_tests::services::{Shared, require_services};
 use zms_integration_tests::wait::eventually;
 use zms_sdk::admin::Format;
@@ -19,14 +19,14 @@ async fn a_bad_cluster_entry_is_reported_and_sends_continue() {
     if !require_services() {
         return;
     }
-    let estate = Estate::shared().await;
-    let [(home, a), (_, b)] = estate.clusters() else { panic!("two clusters are shared") };
+    let deployment = Deployment::shared().await;
+    let [(home, a), (_, b)] = deployment.clusters() else { panic!("two clusters are shared") };
     let topic = TopicName::new(Shared::unique("edited")).unwrap();
     tokio::task::block_in_place(|| a.create_topic(topic.as_str(), 1)).unwrap();
-    estate.admin().add_topic(&topic, Format::Json, home, |_| ()).await.unwrap();
-    let zms = estate.open("producer").await;
+    deployment.admin().add_topic(&topic, Format::Json, home, |_| ()).await.unwrap();
+    let zms = deployment.open("producer").await;
     let send = || zms.send(topic.as_str(), Message::new("x"));
-    let registry = estate.registry();
+    let registry = deployment.registry();
     // Bypasses the validation in `Admin`, as ZMS's console does. Empty data deletes the entry.
     let write = async |data: String| {
         let node = registry.read(CLUSTER).await.unwrap();
@@ -72,5 +72,5 @@ async fn a_bad_cluster_entry_is_reported_and_sends_continue() {
     write(with_id("mistyped")).await;
     eventually("a wrong cluster id is reported", || !zms.status().troubles.is_empty()).await;
     assert_eq!(send().await.unwrap().offset, Some(9));
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
 }

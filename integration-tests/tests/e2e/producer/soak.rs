@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use zms_integration_tests::estate::CLOSE_LIMIT;
+use zms_integration_tests::deployment::CLOSE_TIMEOUT;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::{TopicName, Zms};
 
-use super::ground::{BUFFER, Ground, all_room_is_back, number_of, numbered};
+use super::support::{BUFFER, Ground, all_room_is_back, number_of, numbered};
 
 const TASKS: u64 = 64;
 /// So many at once, more than the buffer holds of all tasks together.
@@ -105,7 +105,7 @@ async fn every_send_is_accounted_for_while_brokers_stand_still_die_and_come_back
     assert_eq!(books.twice.load(Ordering::SeqCst), 0, "one result each");
     assert_eq!(stats.delivered, books.delivered.load(Ordering::SeqCst));
     assert!(stats.pool.exhaustions > 0, "nobody ever waited");
-    zms.close(CLOSE_LIMIT).await.unwrap();
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
     for topic in &topics {
         assert_as_acknowledged(&ground, topic, &books).await;
     }

@@ -2,7 +2,7 @@
 
 use zms_sdk::{Delivery, Message, Outcome};
 
-use crate::common::{LIMIT, sandbox, within};
+use crate::common::{TIMEOUT, sandbox, within};
 
 type HeaderList = Vec<(String, String)>;
 
@@ -32,7 +32,7 @@ async fn dead_letter(headers: &[(String, String)]) -> HeaderList {
     };
     let _reader = zms.standalone("dlq.compat-billing").handle_blocking(forward).await.unwrap();
     let mut headers = within("the dead letter arrives", letters.recv()).await.unwrap();
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
     let released = released();
     headers.retain(|(name, _)| released.iter().any(|(known, _)| known == name));
     headers

@@ -12,7 +12,7 @@ use zms_sdk::{
 };
 
 use super::json_keys::missing_keys;
-use crate::common::{LIMIT, sandbox, until};
+use crate::common::{TIMEOUT, sandbox, until};
 
 /// Waits until `current` returns every key of the released sample `name`.
 async fn assert_keys(name: &str, current: impl Fn() -> Value) {
@@ -79,7 +79,7 @@ async fn health_keeps_its_keys() {
     sandbox.registry_down();
     assert_keys("health", || json!(zms.health())).await;
     sandbox.registry_up();
-    zms.close(LIMIT).await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]

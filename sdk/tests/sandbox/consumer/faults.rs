@@ -17,7 +17,7 @@ use zms_sdk::{
     testing::{Api, BrokerError},
 };
 
-use super::rig::{Kafka, LIMIT, LONG_SESSION, Log, until, until_committed};
+use super::support::{Kafka, LONG_SESSION, Log, TIMEOUT, until, until_committed};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commits_that_the_broker_refuses_are_made_good() {
@@ -38,7 +38,7 @@ async fn commits_that_the_broker_refuses_are_made_good() {
         until_committed(&kafka, 1, 20).await;
         assert_eq!(log.distinct(), 20, "{error:?}");
         assert!(log.count() <= 35, "{error:?}: what is handled again is bounded");
-        sub.shutdown(LIMIT).await.unwrap();
+        sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
@@ -56,40 +56,40 @@ async fn an_outage_passes_without_a_restart() {
     until_committed(&kafka, 2, 10).await;
     assert_eq!(log.distinct(), 20);
     until("it is well again", || sub.health() == Health::Healthy).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_that_appears_late_is_found() {
     let kafka = Kafka::start("a", 1);
     kafka.fill(0, 3);
-    kafka.mock.hide_topic(super::rig::TOPIC).unwrap();
+    kafka.mock.hide_topic(super::support::TOPIC).unwrap();
     let log = Log::new();
     let subscriber = kafka.subscriber().property("topic.metadata.refresh.interval.ms", "200");
     let sub = log.subscribe(subscriber);
     until("its absence is shown", || sub.inspect().failure.is_some()).await;
-    kafka.mock.show_topic(super::rig::TOPIC).unwrap();
+    kafka.mock.show_topic(super::support::TOPIC).unwrap();
     until("it is handled", || log.distinct() == 3).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_that_is_refused_is_told_once_until_it_is_open_again() {
     let kafka = Kafka::start("a", 1);
-    kafka.mock.deny_topic(super::rig::TOPIC).unwrap();
+    kafka.mock.deny_topic(super::support::TOPIC).unwrap();
     let log = Log::new();
     let subscriber = kafka.subscriber().property("topic.metadata.refresh.interval.ms", "200");
     let sub = log.subscribe(subscriber);
     let mut failures = sub.failures();
-    let denied = timeout(LIMIT, failures.next()).await.unwrap().unwrap();
+    let denied = timeout(TIMEOUT, failures.next()).await.unwrap().unwrap();
     assert_eq!(denied.kind, PersistentFailureKind::Denied, "{denied:?}");
     assert!(!sub.health().is_ready());
-    kafka.mock.show_topic(super::rig::TOPIC).unwrap();
+    kafka.mock.show_topic(super::support::TOPIC).unwrap();
     kafka.fill(0, 3);
     until("it is handled", || log.distinct() == 3).await;
     until("it is well", || sub.health() == Health::Healthy).await;
     assert_eq!(failures.next().now_or_never(), None, "told once");
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -100,14 +100,14 @@ async fn a_group_that_is_refused_is_told_once_until_it_is_open_again() {
     let log = Log::new();
     let sub = log.subscribe(kafka.subscriber());
     let mut failures = sub.failures();
-    let denied = timeout(LIMIT, failures.next()).await.unwrap().unwrap();
+    let denied = timeout(TIMEOUT, failures.next()).await.unwrap().unwrap();
     assert_eq!(denied.kind, PersistentFailureKind::Denied, "{denied:?}");
     assert!(!sub.health().is_ready());
     kafka.mock.heal_requests(Api::JoinGroup);
     until("it is handled", || log.distinct() == 3).await;
     until("it is well", || sub.health() == Health::Healthy).await;
     assert_eq!(failures.next().now_or_never(), None, "told once");
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 /// One thread runs everything async here, so that a call that blocks it stops the ticks.
@@ -124,7 +124,7 @@ async fn with_the_broker_down_neither_drop_nor_shutdown_blocks_the_runtime() {
     drop(dropped);
     let before = Instant::now();
     let _ = ended.shutdown(Duration::from_secs(1)).await;
-    assert!(before.elapsed() < LIMIT / 2);
+    assert!(before.elapsed() < TIMEOUT / 2);
     ticks.assert_never_blocked().await;
 }
 
@@ -138,9 +138,9 @@ async fn a_broker_that_answers_after_seconds_blocks_no_runtime() {
     let ticks = Ticks::start();
     let log = Log::new();
     let sub = log.subscribe(kafka.subscriber().property(LONG_SESSION.0, LONG_SESSION.1));
-    timeout(LIMIT, sub.ready()).await.expect("the group answers").unwrap();
+    timeout(TIMEOUT, sub.ready()).await.expect("the group answers").unwrap();
     until("all is handled", || log.distinct() == 10).await;
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
     ticks.assert_never_blocked().await;
     kafka.mock.round_trip_time(Duration::ZERO).unwrap();
     until_committed(&kafka, 2, 5).await;
@@ -159,7 +159,7 @@ async fn partitions_given_while_a_broker_is_too_slow_to_tell_their_ends_are_hand
     // The other one has no message whose position could be committed in place of a wrong start.
     until("both are committed", || kafka.committed() == BTreeMap::from([(0, 5), (1, 0)])).await;
     assert_eq!(log.distinct(), 5);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 /// What was sent before a start is found late is not skipped.
@@ -173,7 +173,7 @@ async fn partitions_whose_start_is_found_late_are_handled_from_there() {
     (0..4).for_each(|p| kafka.fill(p, 5));
     until_committed(&kafka, 4, 5).await;
     assert_eq!(log.distinct(), 20);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 /// A task that wants to run every 10 ms until it is asked, and a thread that does and tells how long the machine lets one

@@ -8,8 +8,8 @@ use zms_sdk::{
     testing::{FAST_CONSUMER_PROTOCOL_PROPERTIES, FAST_GROUP_PROPERTIES},
 };
 
-use super::rig::{
-    Kafka, LIMIT, LONG_SESSION, Log, STEADY_SESSION, now, route, until, until_committed, with_properties,
+use super::support::{
+    Kafka, LONG_SESSION, Log, STEADY_SESSION, TIMEOUT, now, route, until, until_committed, with_properties,
 };
 
 fn protocols() -> [(&'static str, Vec<(&'static str, &'static str)>); 3] {
@@ -49,14 +49,14 @@ async fn a_message_reaches_its_handler_unchanged_and_only_once() {
     assert_eq!(calls[0].header("n"), None);
     assert_eq!(calls[1].payload(), None);
     assert_eq!(calls[2].payload().unwrap(), b"");
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 
     let again = log.subscribe(subscriber());
     again.ready().await.unwrap();
     kafka.fill(0, 1);
     until_committed(&kafka, 1, 4).await;
     assert_eq!(log.offsets()[&("a".to_owned(), 0)], [0, 1, 2, 3]);
-    again.shutdown(LIMIT).await.unwrap();
+    again.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -75,11 +75,11 @@ async fn members_come_and_go_and_nothing_is_lost() {
                 .await;
             (0..4).for_each(|p| kafka.fill(p, 50));
             until_committed(&kafka, 4, 100 * round).await;
-            guest.shutdown(LIMIT).await.unwrap();
+            guest.shutdown(TIMEOUT).await.unwrap();
             until(&format!("{protocol}: one has them all"), || held(&steady) == 4).await;
         }
         assert_eq!(log.distinct(), 1200, "{protocol}");
-        steady.shutdown(LIMIT).await.unwrap();
+        steady.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
@@ -94,14 +94,14 @@ async fn on_one_thread_members_come_and_go_and_no_rebalance_waits_for_it() {
     for round in 1..=3 {
         let guest = log.subscribe(with_properties(&route, &FAST_GROUP_PROPERTIES));
         (0..2).for_each(|p| kafka.fill(p, 50));
-        timeout(LIMIT, guest.ready()).await.expect("the group answers").unwrap();
-        guest.shutdown(LIMIT).await.unwrap();
+        timeout(TIMEOUT, guest.ready()).await.expect("the group answers").unwrap();
+        guest.shutdown(TIMEOUT).await.unwrap();
         until("one has them all", || held(&steady) == 2).await;
         until_committed(&kafka, 2, 50 * round).await;
     }
     assert_eq!(steady.inspect().counts.drain_timeouts, 0);
     assert_eq!(log.distinct(), 300);
-    steady.shutdown(LIMIT).await.unwrap();
+    steady.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -114,10 +114,10 @@ async fn a_member_that_finds_no_partition_left_is_ready_all_the_same() {
         let first = log.subscribe(with_properties(&route, &properties));
         first.ready().await.unwrap();
         let second = log.subscribe(with_properties(&route, &properties));
-        timeout(LIMIT, second.ready()).await.expect(protocol).unwrap();
+        timeout(TIMEOUT, second.ready()).await.expect(protocol).unwrap();
         until("one of them has the partition", || held(&first) + held(&second) == 1).await;
-        first.shutdown(LIMIT).await.unwrap();
-        second.shutdown(LIMIT).await.unwrap();
+        first.shutdown(TIMEOUT).await.unwrap();
+        second.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
@@ -141,8 +141,8 @@ async fn a_stuck_handler_holds_a_rebalance_up_no_longer_than_the_drain_limit() {
     until("the late end is dropped", || first.inspect().counts.late_completions == 1).await;
     until_committed(&kafka, 2, 10).await;
     assert_eq!(log.offsets()[&("a".to_owned(), taken)], (4..10).collect::<Vec<_>>());
-    first.shutdown(LIMIT).await.unwrap();
-    second.shutdown(LIMIT).await.unwrap();
+    first.shutdown(TIMEOUT).await.unwrap();
+    second.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -160,11 +160,11 @@ async fn partitions_paused_when_they_were_taken_flow_when_they_come_back() {
         let second = log.subscribe(with_properties(&route, &properties));
         until(&format!("{protocol}: they are shared"), || held(&first) == 1 && held(&second) == 1).await;
         log.release_all();
-        second.shutdown(LIMIT).await.unwrap();
+        second.shutdown(TIMEOUT).await.unwrap();
         until(&format!("{protocol}: they are back"), || held(&first) == 2).await;
         (0..2).for_each(|p| kafka.fill(p, 1));
         until_committed(&kafka, 2, 201).await;
-        first.shutdown(LIMIT).await.unwrap();
+        first.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
@@ -180,5 +180,5 @@ async fn slow_handlers_behind_a_full_buffer_cause_no_eviction() {
     let counts = sub.inspect().counts;
     assert_eq!((counts.handled, counts.poll_errors, counts.losses, counts.assignments), (40, 0, 0, 1));
     assert_eq!(counts.rewinds, 0, "pausing and resuming delivers nothing twice");
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }

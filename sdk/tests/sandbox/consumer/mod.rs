@@ -2,7 +2,7 @@
 
 mod faults;
 mod groups;
+mod manual_switch;
 mod modes;
-mod moves;
-mod rig;
+mod support;
 mod throughput;

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 use zms_sdk::{consumer::SeekTo, status::PauseReason};
 
-use super::rig::{Kafka, LIMIT, Log, now, route, subscriber, until, until_committed};
+use super::support::{Kafka, Log, TIMEOUT, now, route, subscriber, until, until_committed};
 
 const NEVER: Duration = Duration::from_secs(3600);
 
@@ -44,7 +44,7 @@ async fn every_instance_of_a_broadcast_group_handles_all_and_follows_a_move() {
         assert_eq!((counts.switches, counts.forced_switches), (1, 0));
     }
     for sub in subs {
-        sub.shutdown(LIMIT).await.unwrap();
+        sub.shutdown(TIMEOUT).await.unwrap();
     }
     assert!(a.committed().is_empty() && b.committed().is_empty(), "nothing is kept");
 }
@@ -58,13 +58,13 @@ async fn a_standalone_reader_keeps_its_positions_under_a_name_and_goes_on_there(
     let reader = || kafka.subscriber().standalone().partitions([1]).positions_as("billing");
     let first = log.subscribe(reader());
     until("all is committed", || kafka.committed().get(&1) == Some(&20)).await;
-    first.shutdown(LIMIT).await.unwrap();
+    first.shutdown(TIMEOUT).await.unwrap();
     (0..2).for_each(|p| kafka.fill(p, 20));
     let second = log.subscribe(reader());
     until("the rest is committed", || kafka.committed().get(&1) == Some(&40)).await;
     assert_eq!(log.offsets()[&("a".to_owned(), 1)], (0..40).collect::<Vec<_>>());
     assert_eq!(log.offsets().len(), 1);
-    second.shutdown(LIMIT).await.unwrap();
+    second.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -78,7 +78,7 @@ async fn a_standalone_reader_begins_and_seeks_where_it_is_told() {
     until("it is handled again from there", || log.count() == 15).await;
     let expected: Vec<i64> = (90..100).chain(95..100).collect();
     assert_eq!(log.offsets()[&("a".to_owned(), 0)], expected);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
     assert!(kafka.committed().is_empty());
 }
 
@@ -95,7 +95,7 @@ async fn a_seek_in_the_middle_of_a_stream_delivers_the_new_part_whole_and_in_ord
     until_committed(&kafka, 1, 3000).await;
     let expected: Vec<i64> = (0..=100).chain(50..3000).collect();
     assert_eq!(log.offsets()[&("a".to_owned(), 0)], expected);
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -119,5 +119,5 @@ async fn a_paused_member_is_not_thrown_out_and_goes_on() {
     until_committed(&kafka, 2, 5).await;
     let counts = sub.inspect().counts;
     assert_eq!((counts.handled, counts.losses, counts.poll_errors), (10, 0, 0));
-    sub.shutdown(LIMIT).await.unwrap();
+    sub.shutdown(TIMEOUT).await.unwrap();
 }

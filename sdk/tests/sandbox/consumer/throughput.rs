@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use zms_sdk::Message;
 
-use super::rig::{Kafka, LIMIT, LONG_SESSION, now, until};
+use super::support::{Kafka, LONG_SESSION, TIMEOUT, now, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_backlog_is_handled_whole() {
@@ -23,7 +23,7 @@ async fn a_large_backlog_is_handled_whole() {
         let sub = begun.unwrap();
         until("all is handled", || sub.inspect().counts.handled == COUNT).await;
         println!("{COUNT} messages, joining included: {:?}", before.elapsed());
-        sub.shutdown(LIMIT).await.unwrap();
+        sub.shutdown(TIMEOUT).await.unwrap();
         assert_eq!(sub.inspect().counts.rewinds, 0);
     }
 }

@@ -13,7 +13,7 @@ use zms_integration_tests::{
     services::{
         KafkaCluster, KafkaVersion, Shared, ZooKeeperServer, ZooKeeperVersion, require_services_and_jdk,
     },
-    wait::{LIMIT, await_that},
+    wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{Delivery, Message, Outcome, Receipt, SendError, Subscription, Zms};
 
@@ -55,7 +55,7 @@ impl RustService {
             async { Outcome::Done }
         };
         let subscription = zms.subscribe(name).handle(handler).await.unwrap();
-        tokio::time::timeout(LIMIT, subscription.ready()).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, subscription.ready()).await.unwrap().unwrap();
 
         let shared = Arc::clone(&results);
         let record = move |result: Result<Receipt, SendError>| match result {
@@ -131,7 +131,7 @@ fn java_and_rust_services_lose_nothing_in_a_migration_there_and_back() {
     services.await_traffic_on("a");
     for (target, cluster) in [("b", &b), ("a", Shared::oldest())] {
         let migration = operator.spawn(&["topic", "migrate", name, "--to", target, "--legacy"]);
-        end_within(migration, 5 * LIMIT).expect(0);
+        end_within(migration, 5 * TIMEOUT).expect(0);
         services.await_traffic_on(target);
 
         console.save_cluster(target, &cluster.bootstrap());
@@ -149,7 +149,7 @@ fn java_and_rust_services_lose_nothing_in_a_migration_there_and_back() {
     let acknowledged = BTreeSet::from_iter(services.acknowledged().concat());
     let handled = || BTreeSet::from_iter(services.handled().concat());
     await_that("every acknowledged message is handled", || acknowledged.is_subset(&handled()));
-    runtime.block_on(services.rust.zms.close(LIMIT)).unwrap();
+    runtime.block_on(services.rust.zms.close(TIMEOUT)).unwrap();
     println!(
         "{} acknowledged, {} handled twice, {} Java sends failed",
         acknowledged.len(),

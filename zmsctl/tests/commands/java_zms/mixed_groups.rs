@@ -7,7 +7,7 @@ use std::time::Duration;
 use zms_integration_tests::{
     java::{ZmsConsole, ZmsService},
     services::{KafkaVersion, Shared, require_services},
-    wait::{LIMIT, await_that},
+    wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{
     GroupName, Subscription, TopicName,
@@ -26,7 +26,7 @@ fn await_partitions(member: &Subscription, count: usize) {
 
 /// Returns the reason that both `ready` and `health` give.
 fn rejection(member: &Subscription) -> String {
-    let ready = RUNTIME.block_on(async { tokio::time::timeout(LIMIT, member.ready()).await });
+    let ready = RUNTIME.block_on(async { tokio::time::timeout(TIMEOUT, member.ready()).await });
     let error = ready.unwrap().unwrap_err().to_string();
     let health = member.health();
     assert!(matches!(&health, Health::Failed { failure } if error.contains(&failure.reason)), "{health:?}");
@@ -102,7 +102,7 @@ fn a_json_group_keeps_the_assignor_of_plain_consumers_while_they_restart() {
     let (cluster, name) = (cluster_a(), group.route.topic.as_str());
     await_that("the plain consumer has committed", || {
         let (group, topic) = (GroupName::new(name).unwrap(), TopicName::new(name).unwrap());
-        cluster.committed(&group, &topic, LIMIT).is_ok_and(|offsets| !offsets.is_empty())
+        cluster.committed(&group, &topic, TIMEOUT).is_ok_and(|offsets| !offsets.is_empty())
     });
     drop(plain);
     group.await_members(0, "");

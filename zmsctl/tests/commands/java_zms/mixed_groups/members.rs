@@ -18,7 +18,7 @@ use tokio::runtime::Runtime;
 use zms_integration_tests::{
     java,
     services::{KafkaCluster, KafkaVersion, Shared},
-    wait::{LIMIT, await_that},
+    wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{
     Subscriber, Subscription, Zms,
@@ -129,7 +129,7 @@ impl Group {
     fn await_group(&self, what: &str, holds: impl Fn(&GroupInfo) -> bool) {
         let admin = admin(self.cluster);
         await_that(what, || {
-            let list = admin.inner().fetch_group_list(Some(&self.route.topic), LIMIT);
+            let list = admin.inner().fetch_group_list(Some(&self.route.topic), TIMEOUT);
             list.is_ok_and(|list| list.groups().iter().any(&holds))
         });
     }
@@ -142,7 +142,7 @@ impl Group {
 /// Shuts a member down, and asserts that it has never reported a failure.
 #[track_caller]
 pub(super) fn stop(member: &Subscription) {
-    RUNTIME.block_on(member.shutdown(LIMIT)).unwrap();
+    RUNTIME.block_on(member.shutdown(TIMEOUT)).unwrap();
     let failure = RUNTIME.block_on(member.failures().next());
     assert!(failure.is_none(), "{failure:?}");
 }

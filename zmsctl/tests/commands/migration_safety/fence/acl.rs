@@ -236,6 +236,7 @@ fn read(client: &ClientConfig, topic: &str, count: usize) -> Vec<String> {
     let mut partitions = TopicPartitionList::new();
     partitions.add_partition_offset(topic, 0, Offset::Beginning).unwrap();
     consumer.assign(&partitions).unwrap();
-    let next = |_| consumer.poll(LIMIT).unwrap().unwrap().payload_view::<str>().unwrap().unwrap().to_owned();
+    let next =
+        |_| consumer.poll(TIMEOUT).unwrap().unwrap().payload_view::<str>().unwrap().unwrap().to_owned();
     (0..count).map(next).collect()
 }

@@ -11,7 +11,7 @@ const TOO_LARGE: Result<(), RDKafkaErrorCode> = Err(RDKafkaErrorCode::MessageSiz
 
 fn transactional(fixture: &Fixture<'_>) -> FutureProducer {
     let producer: FutureProducer = fixture.client().set("transactional.id", &fixture.topic).create().unwrap();
-    producer.init_transactions(LIMIT).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     producer
 }
 
@@ -52,12 +52,12 @@ fn a_transactional_id_stays_usable_after_a_rejected_write() {
     let producer = transactional(&fixture);
     producer.begin_transaction().unwrap();
     assert_eq!(send(&producer, &fixture.topic, Some("late")), TOO_LARGE);
-    producer.abort_transaction(LIMIT).unwrap();
+    producer.abort_transaction(TIMEOUT).unwrap();
 
     let restarted = transactional(&fixture);
     restarted.begin_transaction().unwrap();
     assert_eq!(send(&restarted, &other, Some("next")), Ok(()));
-    restarted.commit_transaction(LIMIT).unwrap();
+    restarted.commit_transaction(TIMEOUT).unwrap();
     assert!(crate::operator::messages_of(&fixture.topic) > 0, "the marker is stored");
     let doctor = fixture.run("doctor --topic TOPIC").stdout;
     assert!(!doctor.contains("after it was migrated"), "{doctor}");
@@ -79,16 +79,16 @@ fn an_open_transaction_is_consumed_and_later_markers_do_not_delay_the_end() {
     fixture.await_status("open transaction");
     assert_eq!(fixture.settings(), FENCE_SETTINGS);
     fixture.run("topic reopen TOPIC --cluster a").expect(5);
-    producer.commit_transaction(LIMIT).unwrap();
+    producer.commit_transaction(TIMEOUT).unwrap();
 
-    let (has_ended, deadline) = (AtomicBool::new(false), std::time::Instant::now() + LIMIT);
+    let (has_ended, deadline) = (AtomicBool::new(false), std::time::Instant::now() + TIMEOUT);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !has_ended.load(Ordering::Relaxed) {
                 assert!(std::time::Instant::now() < deadline, "the migration does not end");
                 producer.begin_transaction().unwrap();
                 assert_eq!(send(&producer, &fixture.topic, Some("retry")), TOO_LARGE);
-                producer.abort_transaction(LIMIT).unwrap();
+                producer.abort_transaction(TIMEOUT).unwrap();
             }
         });
         fixture.await_status("unread message");
@@ -175,5 +175,5 @@ fn the_runbook_frees_a_transactional_id_that_limit_0_has_blocked() {
     let freed = transactional(&fixture);
     freed.begin_transaction().unwrap();
     assert_eq!(send(&freed, &fixture.topic, Some("next")), Ok(()));
-    freed.commit_transaction(LIMIT).unwrap();
+    freed.commit_transaction(TIMEOUT).unwrap();
 }

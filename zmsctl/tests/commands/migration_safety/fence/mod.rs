@@ -19,7 +19,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 use zms_integration_tests::{
     services::{KafkaCluster, Shared},
-    wait::{LIMIT, await_that},
+    wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{
     registry::{ZooKeeper, ZooKeeperOptions},
@@ -174,7 +174,7 @@ const FENCE_SETTINGS: [&str; 2] = ["compression.type=gzip", "max.message.bytes=7
 fn send(producer: &FutureProducer, topic: &str, payload: Option<&str>) -> Result<(), RDKafkaErrorCode> {
     let record = FutureRecord { payload, ..FutureRecord::<(), str>::to(topic) };
     RUNTIME
-        .block_on(producer.send(record, LIMIT))
+        .block_on(producer.send(record, TIMEOUT))
         .map(drop)
         .map_err(|(error, _)| error.rdkafka_error_code().unwrap())
 }

@@ -31,7 +31,7 @@ impl Fixture {
             };
             let run = Migrator::with(Arc::new(registry), settings)
                 .start(&TopicName::new(&self.topic).unwrap(), options);
-            tokio::time::timeout(super::LIMIT, run.end())
+            tokio::time::timeout(super::TIMEOUT, run.end())
                 .await
                 .unwrap_or_else(|_| panic!("{}", self.status()))
                 .unwrap();

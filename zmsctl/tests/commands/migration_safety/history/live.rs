@@ -12,7 +12,7 @@ use std::{
 use tokio::{runtime::Runtime, task::JoinHandle};
 use zms_integration_tests::{
     services::require_services,
-    wait::{LIMIT, await_that},
+    wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{Delivery, Message, Outcome, Subscriber, Subscription, Zms};
 
@@ -148,7 +148,7 @@ impl Service {
 
 impl Drop for Service {
     fn drop(&mut self) {
-        let _ = self.runtime.block_on(self.zms.close(LIMIT));
+        let _ = self.runtime.block_on(self.zms.close(TIMEOUT));
     }
 }
 

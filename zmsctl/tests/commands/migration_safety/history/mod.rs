@@ -24,7 +24,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use zms_integration_tests::{
     services::{KafkaCluster, Shared},
-    wait::{LIMIT, await_that},
+    wait::{TIMEOUT, await_that},
 };
 
 use crate::operator::{Ended, Operator, end};
@@ -160,7 +160,7 @@ impl Fixture {
                 producer.poll(Duration::from_millis(10));
             }
         }
-        producer.flush(LIMIT).unwrap();
+        producer.flush(TIMEOUT).unwrap();
     }
 
     /// Returns the committed records, ordered by partition and offset.
@@ -173,7 +173,7 @@ impl Fixture {
             ("fetch.wait.max.ms", "20"),
         ];
         let consumer: BaseConsumer = config(cluster, &properties).create().unwrap();
-        let metadata = consumer.fetch_metadata(Some(&self.topic), LIMIT).unwrap();
+        let metadata = consumer.fetch_metadata(Some(&self.topic), TIMEOUT).unwrap();
         let mut open: BTreeSet<i32> = (0..).take(metadata.topics()[0].partitions().len()).collect();
         let mut partitions = TopicPartitionList::new();
         for partition in &open {
@@ -182,7 +182,7 @@ impl Fixture {
         consumer.assign(&partitions).unwrap();
         let (mut records, owned) = (Vec::new(), |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec));
         while !open.is_empty() {
-            match consumer.poll(LIMIT).unwrap() {
+            match consumer.poll(TIMEOUT).unwrap() {
                 Ok(message) => {
                     let headers = message.headers().into_iter().flat_map(Headers::iter);
                     records.push(Record {

@@ -3,7 +3,7 @@
 use rdkafka::producer::Producer;
 use zms_integration_tests::{
     services::{Shared, require_services},
-    wait::{LIMIT, await_that},
+    wait::{TIMEOUT, await_that},
 };
 
 use super::{Fixture, Record, producer};
@@ -40,17 +40,17 @@ fn aborted_records_are_left_out_and_an_open_transaction_is_awaited() {
     let fixture = Fixture::new(&[]);
     let running = fixture.start_slow_copy(&[]);
     let producer = producer(fixture.source, &[("transactional.id", &fixture.topic)]);
-    producer.init_transactions(LIMIT).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     fixture.send(&producer, [Record::new(0, "key", "aborted"), Record::new(1, "key", "aborted")]);
-    producer.abort_transaction(LIMIT).unwrap();
+    producer.abort_transaction(TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     fixture.send(&producer, [Record::new(0, "key", "committed")]);
     drop(running);
     let running = fixture.resume(&super::FAST);
     fixture.await_copied(1000);
     await_that("the transaction is named", || fixture.status().to_string().contains("open transaction"));
-    producer.commit_transaction(LIMIT).unwrap();
+    producer.commit_transaction(TIMEOUT).unwrap();
     running.end().expect(0);
     fixture.assert_copied(1001);
 }

@@ -1,0 +1,61 @@
+//! Somebody writes to the cluster that the topic has left.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use rdkafka::{
+    ClientConfig,
+    producer::{BaseProducer, BaseRecord, Producer as _},
+};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use zms_integration_tests::{
+    deployment::{CLOSE_TIMEOUT, Deployment},
+    services::require_services,
+    wait::eventually,
+};
+use zms_sdk::{
+    Delivery, Message,
+    migration::{MigrationOptions, MigrationOutcome, Phase},
+};
+
+use super::support::{cluster, moves, told};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_comes_to_the_source_late_is_handled_and_reported() {
+    if !require_services() {
+        return;
+    }
+    let deployment = Deployment::shared().await;
+    let topic = deployment.topic("late", 2).await;
+    let group = deployment.group(&topic).await;
+    let zms = deployment.open("member").await;
+    let (handled, gate) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Semaphore::new(0)));
+    let (seen, closed) = (Arc::clone(&handled), Arc::clone(&gate));
+    let slow = move |delivery: Delivery| {
+        let closed = Arc::clone(&closed);
+        seen.lock().unwrap().push(String::from_utf8_lossy(delivery.payload().unwrap()).into_owned());
+        async move { closed.acquire().await.map(SemaphorePermit::forget) }
+    };
+    let subscription = zms.subscribe(group.as_str()).workers(2).handle(slow).await.unwrap();
+    zms.send(topic.as_str(), Message::new("first").partition(0)).await.unwrap();
+    eventually("the first is being handled", || handled.lock().unwrap().len() == 1).await;
+
+    let mut run = moves(&deployment).start(&topic, MigrationOptions::to(cluster("b")));
+    while run.changed().await.expect("it waits for the first").phase != Phase::Drain {}
+    let (_, source) = deployment.clusters().iter().find(|(name, _)| *name == cluster("a")).unwrap();
+    let stranger: BaseProducer =
+        ClientConfig::new().set("bootstrap.servers", source.bootstrap()).create().unwrap();
+    for _ in 0..3 {
+        stranger.send(BaseRecord::<(), _>::to(topic.as_str()).partition(1).payload("late")).unwrap();
+    }
+    stranger.flush(Duration::from_secs(60)).unwrap();
+    gate.add_permits(4);
+
+    let report = told(run).await;
+    assert_eq!((report.ending, report.stragglers), (MigrationOutcome::Moved(cluster("b")), 3));
+    assert_eq!(*handled.lock().unwrap(), ["first", "late", "late", "late"]);
+    drop(subscription);
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
+}

@@ -1,0 +1,37 @@
+//! A batch that the broker refuses as a whole.
+
+use zms_integration_tests::deployment::CLOSE_TIMEOUT;
+use zms_sdk::producer::FailureKind;
+use zms_sdk::producer::SendOutcome;
+use zms_sdk::{Message, SendError};
+
+use super::support::{Ground, all_room_is_back, numbered};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_message_of_a_refused_batch_has_its_own_result_and_the_next_one_arrives() {
+    let Some(ground) = Ground::take().await else { return };
+    let narrow = ground.topic(&[&[1]], &[("max.message.bytes", "5000")]).await;
+    let zms = ground.open(Ground::patient().property("linger.ms", "1000")).await;
+    zms.producer(narrow.as_str()).await.unwrap();
+    let messages = (0..20).map(|number| numbered("k", number, 1_000).partition(0)).collect();
+    let results = zms.send_batch(narrow.as_str(), messages).await;
+    assert_eq!(results.len(), 20);
+    let mut delivered = 0;
+    for result in results {
+        match result {
+            Ok(_) => delivered += 1,
+            Err(error) => {
+                assert!(matches!(error, SendError::NotSent { kind: FailureKind::TooLarge, .. }), "{error}");
+                assert_eq!((error.outcome(), error.is_retryable()), (SendOutcome::NotSent, false));
+                assert!(error.to_string().contains(narrow.as_str()), "{error}");
+            }
+        }
+    }
+    assert!(delivered < 20, "no batch was refused");
+    zms.send(narrow.as_str(), Message::new("small").key("k").partition(0)).await.unwrap();
+    all_room_is_back(&zms).await;
+    let stats = zms.status().sends;
+    assert_eq!((stats.delivered, stats.not_sent, stats.replaced_clients), (delivered + 1, 20 - delivered, 0));
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
+    assert_eq!(ground.stored(&narrow).await[&0].len() as u64, delivered + 1);
+}

@@ -1,0 +1,178 @@
+//! One cluster of three brokers for all tests of this program, which take turns on it.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+
+use rdkafka::ClientConfig;
+use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
+use rdkafka::client::DefaultClientContext;
+use rdkafka::consumer::{BaseConsumer, Consumer as _};
+use rdkafka::message::Message as _;
+use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
+use tokio::sync::{Mutex, MutexGuard};
+use zms_integration_tests::deployment::Deployment;
+use zms_integration_tests::services::{KafkaCluster, Shared, ZooKeeperServer, require_services};
+use zms_integration_tests::wait::{TIMEOUT, eventually};
+use zms_sdk::admin::Format;
+use zms_sdk::producer::ProducerOptions;
+use zms_sdk::{ClusterName, Message, TopicName, Zms};
+
+/// A buffer that is full as soon as something does not flow.
+pub(crate) const BUFFER: usize = 1 << 20;
+
+/// The cluster, as long as it is one's turn, and a registry of one's own.
+pub(crate) struct Ground {
+    pub(crate) deployment: Deployment,
+    pub(crate) cluster: KafkaCluster,
+    _turn: MutexGuard<'static, ()>,
+}
+
+/// A record as it lies in a log.
+pub(crate) struct Stored {
+    pub(crate) key: String,
+    pub(crate) payload: Vec<u8>,
+}
+
+impl Ground {
+    /// `None` where there are no servers.
+    pub(crate) async fn take() -> Option<Self> {
+        static TURN: Mutex<()> = Mutex::const_new(());
+        static SERVERS: OnceLock<(ZooKeeperServer, KafkaCluster)> = OnceLock::new();
+        if !require_services() {
+            return None;
+        }
+        let turn = TURN.lock().await;
+        let start = || {
+            std::thread::scope(|scope| {
+                let cluster = scope.spawn(|| KafkaCluster::start(3).unwrap());
+                (ZooKeeperServer::start().unwrap(), cluster.join().unwrap())
+            })
+        };
+        let (zookeeper, cluster) =
+            tokio::task::spawn_blocking(move || SERVERS.get_or_init(start)).await.unwrap();
+        let deployment = Deployment::on(zookeeper, &[("a", cluster)]).await;
+        Some(Self { deployment, cluster: cluster.clone(), _turn: turn })
+    }
+
+    /// Settings under which nothing times out while a broker is away.
+    pub(crate) fn patient() -> ProducerOptions {
+        ProducerOptions::new()
+            .buffer(BUFFER)
+            .max_block(Duration::from_secs(300))
+            .property("message.max.bytes", "100000")
+            .property("message.timeout.ms", "300000")
+            .property("reconnect.backoff.max.ms", "500")
+    }
+
+    pub(crate) async fn open(&self, options: ProducerOptions) -> Zms {
+        self.deployment.builder("sender").producer(options).connect().await.unwrap()
+    }
+
+    /// A topic whose partitions are on these brokers, each list the replicas of one.
+    pub(crate) async fn topic(&self, replicas: &[&[i32]], settings: &[(&str, &str)]) -> TopicName {
+        let name = Shared::unique("placed");
+        self.create(&name, replicas, settings).await;
+        self.register(&name, &ClusterName::new("a").unwrap()).await
+    }
+
+    /// Creates such a topic on the cluster only.
+    pub(crate) async fn create(&self, name: &str, replicas: &[&[i32]], settings: &[(&str, &str)]) {
+        let admin: AdminClient<DefaultClientContext> = config(&self.cluster).create().unwrap();
+        let mut topic =
+            NewTopic::new(name, i32::try_from(replicas.len()).unwrap(), TopicReplication::Variable(replicas));
+        for (key, value) in settings {
+            topic = topic.set(key, value);
+        }
+        let options = AdminOptions::new().operation_timeout(Some(TIMEOUT)).request_timeout(Some(TIMEOUT));
+        admin.create_topics([&topic], &options).await.unwrap().remove(0).unwrap();
+    }
+
+    pub(crate) async fn register(&self, name: &str, cluster: &ClusterName) -> TopicName {
+        let name = TopicName::new(name).unwrap();
+        self.deployment.admin().add_topic(&name, Format::Json, cluster, |_| ()).await.unwrap();
+        name
+    }
+
+    /// Runs an order to the cluster on a thread where it may wait.
+    pub(crate) async fn order(&self, order: impl FnOnce(&KafkaCluster) + Send + 'static) {
+        let cluster = self.cluster.clone();
+        tokio::task::spawn_blocking(move || order(&cluster)).await.unwrap();
+    }
+
+    /// The leader of a partition, as the brokers that live know it; -1 for none.
+    pub(crate) async fn leader(&self, topic: &TopicName, partition: i32) -> i32 {
+        let (cluster, topic) = (self.cluster.clone(), topic.to_string());
+        let ask = move || {
+            let client: BaseConsumer = config(&cluster).create().unwrap();
+            let metadata = client.fetch_metadata(Some(&topic), TIMEOUT).unwrap();
+            let partitions = metadata.topics()[0].partitions();
+            partitions
+                .iter()
+                .find(|it| it.id() == partition)
+                .map_or(-1, rdkafka::metadata::MetadataPartition::leader)
+        };
+        tokio::task::spawn_blocking(ask).await.unwrap()
+    }
+
+    /// All records of a topic, by partition, in the order of their offsets.
+    pub(crate) async fn stored(&self, topic: &TopicName) -> BTreeMap<i32, Vec<Stored>> {
+        let (cluster, topic) = (self.cluster.clone(), topic.to_string());
+        tokio::task::spawn_blocking(move || read_all(&cluster, &topic)).await.unwrap()
+    }
+}
+
+/// Waits until all that was taken of the buffer is back.
+pub(crate) async fn all_room_is_back(zms: &Zms) {
+    eventually("all room is back", || zms.status().sends.free_bytes == BUFFER).await;
+    let stats = zms.status().sends;
+    assert_eq!((stats.waiting, stats.held), (0, 0), "{stats:?}");
+}
+
+/// A message that can be told from all others of its key.
+pub(crate) fn numbered(key: &str, number: u64, size: usize) -> Message {
+    let mut payload = format!("{number} ").into_bytes();
+    payload.resize(size.max(payload.len()), b'.');
+    Message::new(payload).key(key.to_owned())
+}
+
+/// The number of such a message.
+pub(crate) fn number_of(payload: &[u8]) -> u64 {
+    let digits = payload.split(|byte| *byte == b' ').next().unwrap();
+    std::str::from_utf8(digits).unwrap().parse().unwrap()
+}
+
+fn config(cluster: &KafkaCluster) -> ClientConfig {
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", cluster.direct_bootstrap()).set("log_level", "0");
+    config
+}
+
+fn read_all(cluster: &KafkaCluster, topic: &str) -> BTreeMap<i32, Vec<Stored>> {
+    let mut config = config(cluster);
+    config.set("group.id", "nobody").set("enable.auto.commit", "false");
+    let client: BaseConsumer = config.create().unwrap();
+    let metadata = client.fetch_metadata(Some(topic), TIMEOUT).unwrap();
+    let partitions: Vec<_> =
+        metadata.topics()[0].partitions().iter().map(rdkafka::metadata::MetadataPartition::id).collect();
+    let mut from = TopicPartitionList::new();
+    let mut expected = 0;
+    for partition in &partitions {
+        from.add_partition_offset(topic, *partition, Offset::Beginning).unwrap();
+        let (low, high) = client.fetch_watermarks(topic, *partition, TIMEOUT).unwrap();
+        expected += high - low;
+    }
+    client.assign(&from).unwrap();
+    let mut stored: BTreeMap<_, Vec<_>> = partitions.iter().map(|id| (*id, Vec::new())).collect();
+    let limit = Instant::now() + 2 * TIMEOUT;
+    let mut read = 0;
+    while read < expected {
+        assert!(Instant::now() < limit, "read {read} of {expected} records");
+        let Some(Ok(record)) = client.poll(Duration::from_millis(100)) else { continue };
+        let key = String::from_utf8(record.key().unwrap_or_default().to_vec()).unwrap();
+        let payload = record.payload().unwrap_or_default().to_vec();
+        stored.get_mut(&record.partition()).unwrap().push(Stored { key, payload });
+        read += 1;
+    }
+    stored
+}

@@ -1,0 +1,123 @@
+//! Start offsets, offset resets and the records that they pass over.
+
+use zms_core::metadata::{ConsumeFrom, name::TopicName};
+use zms_sdk::{consumer::SeekTo, spi::TopicId};
+
+use crate::{
+    fake::Event,
+    fixture::{Fixture, Script, TIMEOUT, counts, partition, until},
+};
+
+#[tokio::test]
+async fn the_second_member_of_a_new_group_does_not_replay_the_topic() {
+    let (fixture, cluster) = Fixture::new(2);
+    let (cluster, script) = (cluster.scripted(), Script::new());
+    let mut subs = Vec::new();
+    for (member, number) in [(0, 0), (1, 1)] {
+        cluster.fill(number, 5);
+        subs.push(script.subscribe(fixture.subscriber().consume_from(ConsumeFrom::Latest)));
+        until("the member has joined", || cluster.state().members.len() > member).await;
+        cluster.tell(member, Event::Assign(vec![number]));
+        until("its start is committed", || cluster.committed(number) == Some(5)).await;
+    }
+    for sub in subs {
+        sub.shutdown(TIMEOUT).await.unwrap();
+        assert_eq!((script.calls(), counts(&sub).passed_over_at_start), (0, 5));
+    }
+}
+
+#[tokio::test]
+async fn a_group_with_offsets_from_another_client_starts_a_new_partition_at_its_beginning() {
+    let (fixture, cluster) = Fixture::new(2);
+    (0..2).for_each(|p| cluster.fill(p, 5));
+    cluster.state().committed.insert(0, 5);
+    let script = Script::new();
+    let sub = script.subscribe(fixture.subscriber().consume_from(ConsumeFrom::Latest));
+    until("the new partition is committed", || cluster.committed(1) == Some(5)).await;
+    assert_eq!(script.begun(1), [0, 1, 2, 3, 4]);
+    sub.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_unchanged_offset_is_committed_on_close() {
+    let (fixture, cluster) = Fixture::new(1);
+    cluster.fill(0, 5);
+    cluster.state().committed.insert(0, 5);
+    let sub = Script::new().subscribe(fixture.subscriber().standalone().positions_as("reader"));
+    sub.ready().await.unwrap();
+    cluster.state().committed.clear();
+    sub.shutdown(TIMEOUT).await.unwrap();
+    assert_eq!(cluster.committed(0), Some(5));
+}
+
+#[tokio::test]
+async fn a_topic_recreated_between_two_assignments_is_read_from_its_beginning() {
+    let (fixture, cluster) = Fixture::new(1);
+    let (cluster, script) = (cluster.scripted(), Script::new());
+    cluster.state().topic_id = TopicId::new(1);
+    let sub = script.subscribe(fixture.subscriber().consume_from(ConsumeFrom::Latest));
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    cluster.tell(0, Event::Assign(vec![0]));
+    cluster.tell(0, Event::Lose(vec![0]));
+    until("the partition is lost", || counts(&sub).losses == 1 && cluster.state().members[0].held.is_empty())
+        .await;
+    cluster.state().topic_id = TopicId::new(2);
+    cluster.state().committed.clear();
+    cluster.fill(0, 3);
+    cluster.tell(0, Event::Assign(vec![0]));
+    let replacement = || cluster.state().members.iter().rposition(|member| !member.alone).unwrap();
+    until("the client is replaced", || replacement() > 0).await;
+    cluster.tell(replacement(), Event::Assign(vec![0]));
+    until("the new log is committed", || cluster.committed(0) == Some(3)).await;
+    assert_eq!((script.begun(0), counts(&sub).offset_resets), (vec![0, 1, 2], 1));
+    sub.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn retention_and_seeks_are_counted_but_compaction_is_not() {
+    let (fixture, cluster) = Fixture::new(1);
+    let sub = Script::new().subscribe(fixture.subscriber());
+    sub.ready().await.unwrap();
+    sub.pause();
+    until("it is paused", || partition(&sub, 0).paused.is_some()).await;
+    cluster.fill(0, 10);
+    cluster.append(0, 3, 5, 0);
+    sub.seek(0, SeekTo::Offset(2)).await.unwrap();
+    cluster.truncate(0, 8);
+    sub.resume();
+    until("the rest is handled", || cluster.committed(0) == Some(21)).await;
+    let counts = counts(&sub);
+    assert_eq!((counts.passed_over_seek, counts.passed_over_retention, counts.offset_resets), (2, 6, 1));
+    sub.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn queued_records_below_a_truncation_point_are_handled() {
+    let (fixture, cluster) = Fixture::new(1);
+    cluster.fill(0, 10);
+    let script = Script::new();
+    script.hold(0, 2);
+    let sub = script.subscribe(fixture.subscriber());
+    until("a handler is blocked", || script.calls() == 3).await;
+    cluster.truncate_end(0, 6);
+    cluster.fill(0, 1);
+    until("the offset is reset", || counts(&sub).rewinds == 1).await;
+    script.release(0, 2);
+    until("the log is handled", || cluster.committed(0) == Some(7)).await;
+    assert_eq!((script.begun(0), counts(&sub).passed_over_truncated), (vec![0, 1, 2, 2, 3, 4, 5, 6], 4));
+    sub.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn offsets_kept_in_memory_do_not_carry_over_to_another_topic() {
+    // The fake cluster serves the same log under every topic name.
+    let (fixture, cluster) = Fixture::new(1);
+    cluster.fill(0, 3);
+    let script = Script::new();
+    let sub = script.subscribe(fixture.subscriber().broadcast());
+    until("the first topic is handled", || script.calls() == 3).await;
+    fixture.change(|route| route.topic = TopicName::new("refunds").unwrap());
+    until("the second topic is handled", || script.calls() == 6).await;
+    assert_eq!(script.begun(0), [0, 1, 2, 0, 1, 2]);
+    sub.shutdown(TIMEOUT).await.unwrap();
+}
