@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     consumer::{
-        Answering, Configured, DeadLetterSink, Ending, Enrolment, Membership, Pending, RegistryProbe,
+        Answering, Configured, DeadLetterSink, Ending, GroupBinding, Membership, Pending, RegistryProbe,
         SubscribeError, Subscriber,
     },
     engine::Engine,
@@ -277,7 +277,7 @@ impl Zms {
         }
     }
 
-    async fn enrol(&self, group: &str, broadcast: bool) -> Result<Enrolment, SubscribeError> {
+    async fn enrol(&self, group: &str, broadcast: bool) -> Result<GroupBinding, SubscribeError> {
         let group = GroupName::new(group)?;
         let seat = self.inner.subscriptions.take(&group)?;
         let registration =
@@ -291,10 +291,10 @@ impl Zms {
         let registry = Some(self.registry_probe(&lease));
         let membership = Box::new(Place { seat, _lease: lease });
         let dead_letters = Some(dead_letters);
-        Ok(Enrolment { group, engine, route, answering, dead_letters, registry, peers, membership })
+        Ok(GroupBinding { group, engine, route, answering, dead_letters, registry, peers, membership })
     }
 
-    async fn attend(&self, topic: &str) -> Result<Enrolment, SubscribeError> {
+    async fn attend(&self, topic: &str) -> Result<GroupBinding, SubscribeError> {
         let topic = TopicName::new(topic)?;
         let group = GroupName::new(topic.as_str())?;
         let seat = self.inner.subscriptions.take_alone()?;
@@ -307,7 +307,7 @@ impl Zms {
         let dead_letters = Some(dead_letters);
         // No move waits for such a reader.
         let answering = None;
-        Ok(Enrolment { group, engine, route, answering, dead_letters, registry, peers: None, membership })
+        Ok(GroupBinding { group, engine, route, answering, dead_letters, registry, peers: None, membership })
     }
 }
 

@@ -20,92 +20,56 @@ macro_rules! log_of {
     }};
 }
 
-mod alone;
-mod answer;
-mod assignment;
-mod batch;
-mod burial;
-mod closing;
-mod commit;
-mod conduct;
-mod configured;
-mod context;
 mod control;
-mod dead_letter;
-mod delivery;
-mod driver;
-mod enrolment;
-mod error;
-mod error_chain;
-mod group_lookup;
-mod health;
-mod holdings;
-mod inspect;
-mod itinerary;
-mod ledger;
-mod logs;
+mod cutover;
+mod group_binding;
+mod handler;
 mod member;
-mod mode;
-mod modes;
-mod monitor;
-mod moving;
-mod observer;
-mod opening;
 mod options;
-mod outcome;
-mod overrides;
-mod pace;
-mod past;
-mod pool;
-mod reset;
-mod retry;
-mod route_feed;
-mod search;
-mod seek;
-mod start;
-mod stats;
-mod stop;
+mod partition;
+mod status;
 mod subscriber;
 mod subscription;
-mod supervision;
-mod switch;
-mod tags;
+mod worker;
 
-pub(crate) use configured::Configured;
-pub(crate) use enrolment::{Ending, Enrolment, GroupMetrics, Membership, Pending, RegistryProbe};
-pub(crate) use moving::Answering;
-pub(crate) use subscription::Dropped;
+pub(crate) use self::control::context::Dropped;
+pub(crate) use self::cutover::Answering;
+pub(crate) use self::options::configured::Configured;
+pub(crate) use self::{
+    control::context::RegistryProbe,
+    group_binding::{Ending, GroupBinding, GroupMetrics, Membership, Pending},
+};
 pub use zms_core::metadata::ConsumeFrom;
 
 pub use self::{
-    answer::{UnknownAnswer, ZmsAnswer},
-    batch::{Batch, IntoOutcomes, Outcomes},
-    control::{SeekError, SeekTo},
-    dead_letter::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
-    modes::AssignmentStrategy,
-    outcome::IntoOutcome,
-    pool::{Ordering, ResizeError},
-    retry::Exhausted,
+    control::seek_queue::{SeekError, SeekTo},
+    handler::{
+        batch::{Batch, IntoOutcomes, Outcomes},
+        dead_letter::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
+        outcome::IntoOutcome,
+        retry_policy::Exhausted,
+        zms_answer::{UnknownAnswer, ZmsAnswer},
+    },
+    options::{mode::AssignmentStrategy, ordering::Ordering},
+    worker::pool_sizer::ResizeError,
 };
 // Documented at the crate root or in `status`.
 #[doc(hidden)]
 pub use self::{
-    assignment::FailingRecord,
-    delivery::Delivery,
-    error::{Fault, NotReady, ShutdownError, SubscribeError},
-    health::{Cause, Failure, Health, PersistentFailureKind},
-    holdings::DrainLag,
-    inspect::{
-        Inspection, MigrationView, MigrationWait, OldestView, PartitionView, PauseReason, SecondaryView,
-        State,
+    control::health_monitor::Failures,
+    handler::{delivery::Delivery, outcome::Outcome, retry_policy::RetryPolicy},
+    options::overrides::{check_overrides, check_overrides_on},
+    status::{
+        counts::Counts,
+        error::{Fault, NotReady, ShutdownError, SubscribeError},
+        health::{Cause, Failure, Health, PersistentFailureKind},
+        inspection::{
+            DrainLag, FailingRecord, Inspection, MigrationView, MigrationWait, OldestView, PartitionView,
+            PauseReason, SecondaryView, State,
+        },
     },
-    outcome::Outcome,
-    overrides::{check_overrides, check_overrides_on},
-    retry::RetryPolicy,
-    stats::Counts,
     subscriber::Subscriber,
     subscription::Subscription,
-    supervision::Failures,
 };
 
 // Names of version 0.1.0.

@@ -10,24 +10,41 @@ use std::{
 };
 
 use tokio::sync::watch;
-use zms_core::{metadata::name::GroupName, routing::route::GroupRoute};
+use zms_core::{
+    metadata::{ConsumeFrom, name::GroupName},
+    routing::route::GroupRoute,
+};
 
 use super::{
-    Batch, DeadLetterSink, Delivery, IntoOutcome, IntoOutcomes, Ordering, RetryPolicy, SubscribeError,
-    Subscription,
-    burial::Burials,
-    conduct::Conduct,
-    configured::Configured,
-    context::Context,
-    control::Pauses,
-    driver::{ClosedAtLast, Driver},
-    enrolment::{Ending, Enrolment, Pending},
-    holdings::Books,
-    moving::Home,
-    options::Options,
-    past::Past,
-    pool::{Batches, Crew, Each, Governor, Plan, Portion, Runner, Tasks, Threads},
-    stats::{Gauge, Stats},
+    control::context::Context,
+    cutover::{
+        PrimaryConsumer,
+        driver::{ClosedAtLast, Driver},
+    },
+    group_binding::{Ending, GroupBinding, Pending},
+    handler::{
+        batch::{Batch, IntoOutcomes},
+        dead_letter::DeadLetterSink,
+        delivery::Delivery,
+        outcome::IntoOutcome,
+        retry_policy::RetryPolicy,
+    },
+    options::{Options, configured::Configured, mode::AssignmentStrategy, ordering::Ordering, tags::Tags},
+    partition::{assigned::SubscriptionShared, history::AssignmentHistory, pauses::Pauses},
+    status::{
+        counts::{Gauge, Stats},
+        error::SubscribeError,
+    },
+    subscription::Subscription,
+    worker::{
+        dead_letter_publisher::DeadLetterPublisher,
+        handlers::{BatchSize, Batches, Each},
+        limiter::HandlerLimiter,
+        outcome_processor::OutcomeProcessor,
+        pool::PoolConfig,
+        pool_sizer::PoolSizer,
+        runner::{Runner, Tasks, Threads},
+    },
 };
 use crate::{engine::Engine, util::timeout::bounded};
 
@@ -35,14 +52,14 @@ use crate::{engine::Engine, util::timeout::bounded};
 #[derive(Debug)]
 pub struct Subscriber {
     pending: Pending,
-    pub(super) options: Options,
+    pub(crate) options: Options,
 }
 
 impl Subscriber {
     /// Prepares a subscription of `group`. It follows `route`; when its sender is gone, the last route stands.
     pub fn new(group: GroupName, engine: Arc<dyn Engine>, route: watch::Receiver<Arc<GroupRoute>>) -> Self {
         Self::pending(Pending::new(async |_| {
-            Ok(Enrolment {
+            Ok(GroupBinding {
                 group,
                 engine,
                 route,
@@ -115,7 +132,7 @@ impl Subscriber {
     }
 
     /// How long one handler call may run before the SDK logs a warning and [`Subscription::health`] reports
-    /// [`Cause::StuckHandler`](super::Cause::StuckHandler). The call is not cancelled. Time in the queue and between retries
+    /// [`Cause::StuckHandler`](crate::consumer::Cause::StuckHandler). The call is not cancelled. Time in the queue and between retries
     /// does not count. Calls are sampled a few times a second. Default: 60 s, or `ZMS_CONSUMER_STUCK_AFTER`.
     #[must_use]
     pub fn stuck_after(mut self, threshold: Duration) -> Self {
@@ -243,7 +260,7 @@ impl Subscriber {
         let enrolment = self.pending.resolve(&self.options.mode).await?;
         let runtime = runtime_of(&enrolment)?;
         let runner = Tasks { runtime, handler: Arc::new(Each(handler)) };
-        begin(enrolment, self.options, Portion::One, Arc::new(runner))
+        begin(enrolment, self.options, BatchSize::One, Arc::new(runner))
     }
 
     /// Begins, with a handler that blocks; each worker is a thread. Otherwise as [`handle`](Self::handle).
@@ -257,7 +274,7 @@ impl Subscriber {
     {
         let enrolment = self.pending.resolve(&self.options.mode).await?;
         let runner = Threads { name: thread_name(&enrolment), handler: Arc::new(Each(handler)) };
-        begin(enrolment, self.options, Portion::One, Arc::new(runner))
+        begin(enrolment, self.options, BatchSize::One, Arc::new(runner))
     }
 
     /// Begins, with a handler that is a future and takes up to `max` messages at once: those of one partition that are
@@ -301,69 +318,180 @@ impl Subscriber {
         let runner = Threads { name: thread_name(&enrolment), handler: Arc::new(Batches(handler)) };
         begin(enrolment, self.options, portion, Arc::new(runner))
     }
+
+    /// Where a group without offsets on the topic starts. A partition that is added later starts at its beginning.
+    /// Wins over the registry, whose default is the
+    /// oldest message. Whatever is said here, a group whose topic was moved by `zmsctl topic migrate` begins on the new cluster
+    /// where the move began, and one that was put there by hand at the oldest message.
+    #[must_use]
+    pub fn consume_from(mut self, from: ConsumeFrom) -> Self {
+        self.options.mode.consume_from = Some(from);
+        self
+    }
+
+    /// A name of this instance of the service that is its own and stays the same when it starts again, such as a
+    /// `StatefulSet`'s pod name. Default none.
+    ///
+    /// Of a group it is Kafka's `group.instance.id`: an instance that starts again within `session.timeout.ms` gets its
+    /// partitions back without a rebalance. In turn, one that is shut down does not leave the group: its partitions wait
+    /// for it until that timeout has passed. Of two instances with the same id the later one gets the place, and the
+    /// other's subscription ends with [`Fault::Fenced`](crate::consumer::Fault::Fenced).
+    ///
+    /// Of a broadcast group it is the name that its positions are kept under, `<group>.<id>`.
+    #[must_use]
+    pub fn instance_id(mut self, id: impl Into<String>) -> Self {
+        self.options.mode.instance = Some(id.into());
+        self
+    }
+
+    /// How the group shares its partitions, `partition.assignment.strategy`; the same for all its members. Wins over the
+    /// registry. Not together with `group.protocol=consumer`, where the broker decides.
+    ///
+    /// By default a consumer uses the assignor of the group's live members. A new group gets
+    /// [`AssignmentStrategy::Range`] if its entry is in ZMS's format, and [`AssignmentStrategy::CooperativeSticky`] otherwise.
+    #[must_use]
+    pub fn assignment(self, strategy: AssignmentStrategy) -> Self {
+        self.property("partition.assignment.strategy", strategy.as_str())
+    }
+
+    /// Handles every message of the topic here, as every other instance does, also when the registry does not say that
+    /// the group is a broadcast group. Default: as the registry says, also when it changes.
+    ///
+    /// Such a subscription is no member of the group. New partitions are found within about half a minute and begin
+    /// where [`consume_from`](Self::consume_from) or the registry says. With an [`instance_id`](Self::instance_id)
+    /// positions are kept at the broker under the name `<group>.<instance id>`, for which the instance needs the rights.
+    /// Without one nothing is kept: each start begins where `consume_from` or the registry says.
+    ///
+    /// When the group moves to another cluster, this instance handles the old one to its end, and begins on the new one where
+    /// the move began, or, after a change by hand, at its oldest message.
+    #[must_use]
+    pub fn broadcast(mut self) -> Self {
+        self.options.mode.broadcast = true;
+        self
+    }
+
+    /// Handles only messages whose tag is among these; others are passed over, counted as
+    /// [`filtered`](crate::consumer::Counts::filtered) and done. None named, the default: all messages are handled.
+    ///
+    /// A message's tag is the value of its last header `TAGS`; [`Message::tag`](crate::Message::tag) sets it. A message
+    /// without one is not handled.
+    #[must_use]
+    pub fn tags(mut self, tags: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.options.mode.tags = Tags::new(tags);
+        self
+    }
+
+    /// Reads partitions of the topic by itself, without the group: see [`Zms::standalone`](crate::Zms::standalone), which
+    /// does not need one in the first place.
+    #[must_use]
+    pub fn standalone(mut self) -> Self {
+        self.options.mode.standalone = true;
+        self
+    }
+
+    /// Of a standalone subscription: the partitions to read. Default all, new ones too.
+    #[must_use]
+    pub fn partitions(mut self, partitions: impl IntoIterator<Item = i32>) -> Self {
+        self.options.mode.partitions = Some(partitions.into_iter().collect());
+        self
+    }
+
+    /// Of a standalone subscription: has positions kept at the broker under this name, as if it were a group's. Nobody
+    /// else may use it. Default: nothing is kept.
+    #[must_use]
+    pub fn positions_as(mut self, name: impl Into<String>) -> Self {
+        self.options.mode.positions_as = Some(name.into());
+        self
+    }
+
+    /// Of a standalone subscription that keeps its positions itself: where to begin on a cluster, as partitions with the
+    /// offset of the next message to handle. Others begin as [`consume_from`](Self::consume_from) says; an offset outside
+    /// the log is its nearest end.
+    ///
+    /// Offsets are another matter on each cluster, so keep them with [`Delivery::cluster`](crate::consumer::Delivery::cluster), and
+    /// call this once for each. When none is given for the cluster that the topic lies on but some for another, the topic
+    /// has moved meanwhile. After a planned move the other cluster is read to its end first, and then the new one from where
+    /// the move began there; after a change by hand reading begins at the oldest message, and what was left on the other
+    /// cluster is not read.
+    #[must_use]
+    pub fn start_at(
+        mut self,
+        cluster: impl Into<String>,
+        offsets: impl IntoIterator<Item = (i32, i64)>,
+    ) -> Self {
+        self.options.mode.start_at.entry(cluster.into()).or_default().extend(offsets);
+        self
+    }
 }
 
-fn runtime_of(enrolment: &Enrolment) -> Result<tokio::runtime::Handle, SubscribeError> {
+fn runtime_of(enrolment: &GroupBinding) -> Result<tokio::runtime::Handle, SubscribeError> {
     tokio::runtime::Handle::try_current()
         .map_err(|_| SubscribeError::NoRuntime { group: enrolment.group.clone() })
 }
 
-fn thread_name(enrolment: &Enrolment) -> String {
+fn thread_name(enrolment: &GroupBinding) -> String {
     format!("zms-{}", enrolment.group)
 }
 
-fn portion_of(enrolment: &Enrolment, max: usize) -> Result<Portion, SubscribeError> {
-    NonZeroUsize::new(max).map(Portion::UpTo).ok_or_else(|| SubscribeError::Option {
+fn portion_of(enrolment: &GroupBinding, max: usize) -> Result<BatchSize, SubscribeError> {
+    NonZeroUsize::new(max).map(BatchSize::UpTo).ok_or_else(|| SubscribeError::Option {
         group: enrolment.group.clone(),
         reason: "a batch of at most 0 messages; at least 1 is needed".to_owned(),
     })
 }
 
 fn begin(
-    enrolment: Enrolment,
+    enrolment: GroupBinding,
     options: Options,
-    portion: Portion,
+    portion: BatchSize,
     runner: Arc<dyn Runner>,
 ) -> Result<Subscription, SubscribeError> {
-    let Enrolment { group, engine, route, answering, dead_letters, registry, peers, membership } = enrolment;
+    let GroupBinding { group, engine, route, answering, dead_letters, registry, peers, membership } =
+        enrolment;
     let workers =
         options.check().map_err(|reason| SubscribeError::Option { group: group.clone(), reason })?;
     engine
         .check_consumer_properties(&options.properties)
         .map_err(|reason| SubscribeError::Option { group: group.clone(), reason })?;
     let first = Arc::clone(&route.borrow());
-    let ledgers = options.mode.check(&first).and_then(|()| options.mode.ledgers());
-    let ledgers = ledgers.map_err(|reason| SubscribeError::Option { group: group.clone(), reason })?;
+    let offset_stores = options.mode.check(&first).and_then(|()| options.mode.offset_stores());
+    let offset_stores =
+        offset_stores.map_err(|reason| SubscribeError::Option { group: group.clone(), reason })?;
     let stats = Arc::new(Stats::default());
     let sender = options.dead_letters.clone().or(dead_letters);
-    let burials = Burials::new(sender, &options.retry, &group, Arc::clone(&stats));
+    let burials = DeadLetterPublisher::new(sender, &options.retry, &group, Arc::clone(&stats));
     if let Err(reason) = burials.check(&options.retry, &first.topic) {
         return Err(SubscribeError::Option { group, reason: format!("dead letters: {reason}") });
     }
     let refused = |reason| SubscribeError::Option { group: group.clone(), reason };
     let rate = options.rate().map_err(refused)?;
-    let governor = Governor::new(rate, options.adaptive().map_err(refused)?.as_ref());
-    let crew = Crew::new(workers, governor.is_adaptive(), options.stuck_after);
-    let conduct = Conduct::new(options.retry.clone(), burials, governor, Arc::clone(&stats));
+    let governor = HandlerLimiter::new(rate, options.adaptive().map_err(refused)?.as_ref());
+    let sizer = PoolSizer::new(workers, governor.is_adaptive(), options.stuck_after);
+    let conduct = OutcomeProcessor::new(options.retry.clone(), burials, governor, Arc::clone(&stats));
     let conduct = Arc::new(conduct);
-    let plan =
-        Plan { ordering: options.ordering, work_stealing: options.work_stealing, portion, runner, conduct };
-    let books = Books {
+    let plan = PoolConfig {
+        ordering: options.ordering,
+        work_stealing: options.work_stealing,
+        portion,
+        runner,
+        conduct,
+    };
+    let shared = SubscriptionShared {
         stats,
         gauge: Arc::new(Gauge::default()),
         epochs: AtomicU64::new(1),
         drain_limit: options.drain_limit,
         pauses: Pauses::default(),
-        ledgers,
+        offset_stores,
         tags: options.mode.tags.clone(),
         began: Instant::now(),
-        past: Past::default(),
+        past: AssignmentHistory::default(),
     };
-    let context = Arc::new(Context::new(Arc::new(books), Arc::new(crew), &first, registry));
+    let context = Arc::new(Context::new(Arc::new(shared), Arc::new(sizer), &first, registry));
     membership.began(Ending(Arc::clone(&context)));
     let drop_limit = options.drain_limit * 2;
     let driver = Driver::new(Arc::clone(&context), engine, (options, plan), route, peers);
-    let home = Home::new(driver, answering);
+    let home = PrimaryConsumer::new(driver, answering);
     let last = ClosedAtLast::of(&context);
     thread::Builder::new()
         .name(format!("zms-{group}-poll"))

@@ -11,10 +11,19 @@ use std::{
 };
 
 use super::{
-    Failures, Fault, Health, Inspection, NotReady, ResizeError, ShutdownError,
-    context::{Context, Phase},
-    enrolment::Ending,
-    stop::Deadline,
+    control::{
+        context::{Context, Dropped, Phase},
+        health_monitor::Failures,
+        seek_queue::{SeekError, SeekRequest, SeekTo},
+        stop::StopDeadline,
+    },
+    group_binding::Ending,
+    status::{
+        error::{Fault, NotReady, ShutdownError},
+        health::Health,
+        inspection::Inspection,
+    },
+    worker::pool_sizer::ResizeError,
 };
 
 /// A running subscription. Dropped without [`shutdown`](Self::shutdown), it ends in the background: running handlers
@@ -23,23 +32,14 @@ use super::{
 /// Such a drop is often a mistake, so it logs a warning and shows in [`ZmsHealth::dropped`](crate::ZmsHealth::dropped).
 #[must_use = "dropping a subscription ends it; keep it in a variable for as long as messages should be handled"]
 pub struct Subscription {
-    pub(super) context: Arc<Context>,
+    pub(crate) context: Arc<Context>,
     drop_limit: Duration,
     /// Whether the application has waited for `ready` or `ended`.
     awaited: AtomicBool,
 }
 
-/// The state in which the application dropped a subscription that it had not shut down.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Dropped {
-    /// It had no assignment yet and was never waited for: the application did not store it.
-    Unused,
-    /// The drop may be deliberate.
-    AfterUse,
-}
-
 impl Subscription {
-    pub(super) fn new(context: Arc<Context>, drop_limit: Duration) -> Self {
+    pub(crate) fn new(context: Arc<Context>, drop_limit: Duration) -> Self {
         Self { context, drop_limit, awaited: AtomicBool::new(false) }
     }
 
@@ -95,7 +95,7 @@ impl Subscription {
     }
 
     /// Changes the number of workers at once, while messages flow. The order of messages holds. Workers that are too many
-    /// end after their present message; with [`Ordering::Partition`](super::Ordering::Partition) a partition moves to its
+    /// end after their present message; with [`Ordering::Partition`](crate::consumer::Ordering::Partition) a partition moves to its
     /// new worker when its old one has ended that message or some 64 of them. Nothing waits here, but for the starting of
     /// threads. The number stands until the subscription ends, also across clusters.
     ///
@@ -106,13 +106,13 @@ impl Subscription {
         let Some(workers) = NonZeroUsize::new(workers) else {
             return Err(ResizeError::None { group: group() });
         };
-        if self.context.crew.is_adaptive() {
+        if self.context.sizer.is_adaptive() {
             return Err(ResizeError::Adaptive { group: group() });
         }
         if matches!(*self.context.phase.borrow(), Phase::Closed(_)) {
             return Err(ResizeError::Closed { group: group() });
         }
-        self.context.crew.resize(workers).map_err(|source| ResizeError::Thread { group: group(), source })
+        self.context.sizer.resize(workers).map_err(|source| ResizeError::Thread { group: group(), source })
     }
 
     /// Whether it works, as a probe wants to know it. As cheap as [`inspect`](Self::inspect).
@@ -137,12 +137,53 @@ impl Subscription {
     /// # }
     /// ```
     pub fn failures(&self) -> Failures {
-        self.context.supervision.failures()
+        self.context.health_monitor.failures()
     }
 
     /// What it is doing now. Cheap enough to ask every second; takes short locks only.
     pub fn inspect(&self) -> Inspection {
         self.context.inspect()
+    }
+
+    /// Stops fetching, of all partitions held now or later, until [`resume`](Self::resume). Takes effect within some
+    /// 100 ms; what is in memory by then is still handled, [`max_buffered_messages`](crate::consumer::Subscriber::max_buffered_messages)
+    /// at most. The subscription stays in its group, and a pause outlives rebalances and moves to another cluster, which
+    /// wait for it to end.
+    pub fn pause(&self) {
+        self.context.shared.pauses.lock().all = true;
+    }
+
+    /// Takes [`pause`](Self::pause) back. Partitions that were paused by number stay so.
+    pub fn resume(&self) {
+        self.context.shared.pauses.lock().all = false;
+    }
+
+    /// Stops fetching these partitions, whenever they are held here, until they are resumed by number. Otherwise as
+    /// [`pause`](Self::pause). Numbers of partitions that do not exist do nothing.
+    pub fn pause_partitions(&self, partitions: &[i32]) {
+        self.context.shared.pauses.lock().partitions.extend(partitions);
+    }
+
+    /// Takes [`pause_partitions`](Self::pause_partitions) back.
+    pub fn resume_partitions(&self, partitions: &[i32]) {
+        self.context.shared.pauses.lock().partitions.retain(|partition| !partitions.contains(partition));
+    }
+
+    /// Goes on handling a partition elsewhere, and tells the offset. The new position is committed, also below the one
+    /// before. Messages that wait are not handled; a handler that runs ends as it likes and does not count, and the first
+    /// one from the new position begins after it.
+    ///
+    /// The partition has to be held by this subscription. Dropping the future does not take the order back.
+    ///
+    /// # Errors
+    /// [`SeekError`] when the partition is not held here, the broker does not tell where that is, or the subscription has
+    /// ended. The partition goes on where it was.
+    pub async fn seek(&self, partition: i32, to: SeekTo) -> Result<i64, SeekError> {
+        let closed = || SeekError::Closed { group: self.context.group.clone() };
+        let (answer, answered) = tokio::sync::oneshot::channel();
+        let order = SeekRequest { partition, to, answer };
+        self.context.seeks.sender.send(order).await.map_err(|_| closed())?;
+        answered.await.map_err(|_| closed())?
     }
 }
 
@@ -157,7 +198,7 @@ impl Drop for Subscription {
                 "the subscription was dropped and handles no more messages; keep it in a variable, or end it with `shutdown`"
             );
         }
-        self.context.stop.order(Deadline::after(self.drop_limit));
+        self.context.stop.request(StopDeadline::after(self.drop_limit));
     }
 }
 

@@ -8,7 +8,7 @@ use tracing::debug;
 use zms_core::migration::{Mode, Phase};
 
 use super::{Member, QUESTION_LIMIT};
-use crate::consumer::pace::Timer;
+use crate::consumer::partition::timer::Timer;
 
 pub(super) struct MetadataRefresh {
     /// The id of the migration during which the metadata was last refreshed.
@@ -34,7 +34,7 @@ impl Member {
         let record = &moving.record.value;
         let cutover = moving.current_marks().map_or(0, |marks| marks.drain_to.len());
         let needed = cutover.max(self.place.marks.as_ref().map_or(0, Vec::len));
-        let known = self.metadata.partitions.max(self.holdings.slots().len());
+        let known = self.metadata.partitions.max(self.assigned.states().len());
         let prepares = record.phase == Phase::Prepare
             && record.mode != Mode::Forced
             && self.place.handled

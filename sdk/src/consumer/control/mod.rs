@@ -1,0 +1,9 @@
+//! State that the `Subscription` handle and the poll thread share: stop and seek requests, health and inspection.
+
+pub(crate) mod context;
+pub(crate) mod health_monitor;
+mod inspect;
+pub(crate) mod migration_status;
+pub(crate) mod seek_queue;
+pub(crate) mod stop;
+pub(crate) mod worker_monitor;

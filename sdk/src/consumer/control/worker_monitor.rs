@@ -1,0 +1,136 @@
+//! Reports workers that are stuck in a handler or have no partition.
+
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
+
+use tracing::warn;
+
+use super::context::Context;
+use crate::{
+    consumer::{
+        options::{Options, ordering::Ordering},
+        status::health::Cause,
+        worker::pool_sizer::PoolSizer,
+    },
+    util::log_throttle::LogThrottle,
+};
+
+/// The minimum time between two checks.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// Checks a subscription's workers from its poll thread.
+pub(crate) struct WorkerMonitor {
+    last_check: Instant,
+    stuck_log: LogThrottle,
+    reported: BTreeSet<IdleReason>,
+}
+
+/// Why an assignment leaves workers idle.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum IdleReason {
+    /// Partitions share a worker while another worker has none.
+    SharedWorker,
+    TooFewPartitions,
+}
+
+impl WorkerMonitor {
+    pub(crate) fn new() -> Self {
+        Self { last_check: Instant::now(), stuck_log: LogThrottle::default(), reported: BTreeSet::new() }
+    }
+
+    /// Logs new findings. Cheap enough to call after every poll.
+    pub(crate) fn check(&mut self, context: &Context, options: &Options) {
+        let now = Instant::now();
+        if now < self.last_check + INTERVAL {
+            return;
+        }
+        self.warn_if_stuck(context, options.stuck_after, now);
+        self.warn_if_idle(context, options);
+        self.last_check = now;
+    }
+
+    fn warn_if_stuck(&self, context: &Context, stuck_after: Duration, now: Instant) {
+        for call in context.sizer.stuck_calls(now) {
+            let is_new = call.first_seen + stuck_after > self.last_check;
+            if is_new && let Some(not_logged) = self.stuck_log.pass() {
+                warn!(
+                    group = %context.group, partition = call.partition, offset = call.offset, not_logged,
+                    "the handler has not returned for {stuck_after:?}; add a timeout to it, or raise `stuck_after`"
+                );
+            }
+        }
+    }
+
+    fn warn_if_idle(&mut self, context: &Context, options: &Options) {
+        let Some(assigned) = context.view().assigned.clone() else { return };
+        let partitions: Vec<i32> = assigned.states().keys().copied().collect();
+        let workers = options.adaptive.as_ref().map_or_else(|| context.sizer.workers(), |range| *range.end());
+        let Some((idle, reason)) = idle_workers(&partitions, workers, options) else { return };
+        if !self.reported.insert(reason) {
+            return;
+        }
+        let advice = match reason {
+            IdleReason::SharedWorker => {
+                "partitions share a worker under `partition % workers`; set `.work_stealing(true)` or \
+                 ZMS_CONSUMER_WORK_STEALING=true"
+            }
+            IdleReason::TooFewPartitions => {
+                "there are fewer partitions than workers; use fewer workers, more partitions or `Ordering::Key`"
+            }
+        };
+        warn!(group = %context.group, ?partitions, "the assignment leaves {idle} of {workers} workers idle: {advice}");
+    }
+}
+
+/// The health cause for handler calls that have exceeded `stuck_after`, if there are any.
+pub(crate) fn stuck_handler(sizer: &PoolSizer) -> Option<Cause> {
+    let calls = sizer.stuck_calls(Instant::now());
+    let since = calls.iter().map(|call| call.since).min()?;
+    let partitions: BTreeSet<i32> = calls.iter().map(|call| call.partition).collect();
+    Some(Cause::StuckHandler { partitions: partitions.into_iter().collect(), since })
+}
+
+/// Counts the workers that this assignment cannot use, if that deserves a warning.
+fn idle_workers(partitions: &[i32], workers: usize, options: &Options) -> Option<(usize, IdleReason)> {
+    if options.ordering != Ordering::Partition || partitions.is_empty() {
+        return None;
+    }
+    let usable = partitions.len().min(workers);
+    let used: BTreeSet<usize> = partitions.iter().map(|p| p.unsigned_abs() as usize % workers).collect();
+    if used.len() < usable && !options.work_stealing {
+        return Some((workers - used.len(), IdleReason::SharedWorker));
+    }
+    // The default of one worker per processor often exceeds the partitions, and that is not a mistake.
+    let is_requested = options.adaptive.is_none() && (options.explicit_workers || workers != options.workers);
+    (usable < workers && is_requested).then_some((workers - usable, IdleReason::TooFewPartitions))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{IdleReason::*, *};
+
+    #[test]
+    fn idle_workers_are_counted_with_their_reason() {
+        let default = Options { workers: 4, ..Options::default() };
+        let explicit = Options { explicit_workers: true, ..default.clone() };
+        let stealing = Options { work_stealing: true, ..explicit.clone() };
+        let by_key = Options { ordering: Ordering::Key, ..explicit.clone() };
+        for (partitions, workers, options, expected) in [
+            (&[0, 4, 8, 12][..], 4, &default, Some((3, SharedWorker))),
+            (&[0, 4, 8, 12], 4, &stealing, None),
+            (&[0, 4, 8, 12], 4, &by_key, None),
+            (&[0, 4, 8, 12], 3, &explicit, None),
+            (&[0, 1, 2, 3, 4], 4, &explicit, None),
+            (&[1, 5], 4, &explicit, Some((3, SharedWorker))),
+            (&[1, 5], 4, &stealing, Some((2, TooFewPartitions))),
+            (&[0], 4, &explicit, Some((3, TooFewPartitions))),
+            (&[0], 4, &default, None),
+            (&[0], 8, &default, Some((7, TooFewPartitions))),
+            (&[], 4, &explicit, None),
+        ] {
+            assert_eq!(idle_workers(partitions, workers, options), expected, "{partitions:?} {options:?}");
+        }
+    }
+}

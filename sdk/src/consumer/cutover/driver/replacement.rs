@@ -1,0 +1,181 @@
+//! Keeps a running consumer until new settings for its cluster or group are known to work.
+//!
+//! A background thread probes the new settings, again and again while they fail. Everything else in a route, such as a
+//! migration or a suspension, takes effect at once. Brokers check some settings only when a member joins; if they refuse
+//! those, the consumer returns to the previous settings.
+
+use std::{
+    sync::Arc,
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+use tracing::error;
+use zms_core::{consumer::assignor::ASSIGNOR_PROPERTY, routing::route::GroupRoute};
+
+use super::{ClientState, Driver};
+use crate::consumer::{
+    cutover::itinerary::RouteChange,
+    member::connect::{RECONNECT_BACKOFF, consumer_spec},
+    options::{
+        mode::Mode,
+        overrides::{describe_refused, usable},
+    },
+    partition::assigned::AssignedPartitions,
+    status::health::PersistentFailureKind,
+};
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// New settings that have not worked yet.
+pub(super) struct Replacement {
+    /// The latest route, with the new settings.
+    route: Arc<GroupRoute>,
+    stage: Stage,
+    failures: u32,
+    failure: Option<String>,
+}
+
+enum Stage {
+    ProbeAt(Instant),
+    Probing(JoinHandle<Result<(), String>>),
+    /// The probe succeeded and the old client is closed.
+    Joining {
+        previous: Arc<GroupRoute>,
+    },
+    /// Not retried until the settings change: each attempt would rebalance the group.
+    RolledBack,
+}
+
+impl Replacement {
+    pub(super) fn failure(&self) -> Option<String> {
+        self.failure.clone()
+    }
+
+    fn fail(&mut self, reason: String) {
+        if self.failure.is_none() {
+            let (group, cluster) = (&self.route.group, &self.route.cluster.name);
+            error!(%group, %cluster, reason, "the new settings do not work; the consumer keeps the previous ones");
+        }
+        self.failure = Some(reason);
+        self.failures = self.failures.saturating_add(1);
+        self.stage = Stage::ProbeAt(Instant::now() + RECONNECT_BACKOFF.delay(self.failures, u64::MAX));
+    }
+}
+
+impl Driver {
+    /// Returns the route to follow now: `route`, but with the current settings if its own have to be probed first.
+    pub(super) fn defer_new_settings(
+        &mut self,
+        station: &ClientState,
+        route: Arc<GroupRoute>,
+    ) -> Arc<GroupRoute> {
+        let current = station.route();
+        let pending = self.replacement.take().filter(|pending| same_settings(&pending.route, &route));
+        let has_had_client = !matches!(station, ClientState::Connecting(away) if !away.resumes);
+        let is_leaving = !self.itinerary.is_empty() && RouteChange::of(current, &route) == RouteChange::Moved;
+        if !has_had_client
+            || is_leaving
+            || current.topic != route.topic
+            || current.cluster.name != route.cluster.name
+        {
+            return route;
+        }
+        let pending = pending.map(|pending| Replacement { route: Arc::clone(&route), ..pending });
+        if same_settings(current, &route) {
+            self.replacement = pending.filter(|pending| matches!(pending.stage, Stage::Joining { .. }));
+            return route;
+        }
+        let deferred = with_settings_of(current, &route);
+        let stage = Stage::ProbeAt(Instant::now());
+        self.replacement = pending.or(Some(Replacement { route, stage, failures: 0, failure: None }));
+        deferred
+    }
+
+    /// Takes the next step of a replacement, without waiting for the probe.
+    pub(super) fn advance_replacement(&mut self, mut station: ClientState) -> ClientState {
+        let Some(mut pending) = self.replacement.take() else { return station };
+        let is_joined = station.assigned().is_some_and(AssignedPartitions::is_joined);
+        let failure = self.context.health_monitor.present().failure;
+        match std::mem::replace(&mut pending.stage, Stage::RolledBack) {
+            Stage::ProbeAt(due) if Instant::now() >= due => match self.probe(station.route(), &pending.route)
+            {
+                Ok(probe) => pending.stage = Stage::Probing(probe),
+                Err(reason) => pending.fail(reason),
+            },
+            Stage::Probing(probe) if probe.is_finished() => {
+                if let Err(reason) = probe.join().unwrap_or_else(|_| Err("the probe panicked".to_owned())) {
+                    self.context.shared.stats.open_failures.increment();
+                    pending.fail(reason);
+                } else {
+                    let previous = Arc::clone(station.route());
+                    station = self.apply_route(station, Arc::clone(&pending.route));
+                    if failure.is_some() || !can_roll_back(&previous, &pending.route) {
+                        return station;
+                    }
+                    (pending.stage, pending.failure) = (Stage::Joining { previous }, None);
+                }
+            }
+            Stage::Joining { .. } if is_joined => return station,
+            Stage::Joining { previous } => match failure.filter(|it| it.kind != PersistentFailureKind::Ended)
+            {
+                Some(failure) => {
+                    pending.fail(failure.reason);
+                    pending.stage = Stage::RolledBack;
+                    station = self.apply_route(station, with_settings_of(&previous, &pending.route));
+                }
+                None => pending.stage = Stage::Joining { previous },
+            },
+            // The previous settings have stopped working too, for example because their password was revoked.
+            Stage::RolledBack
+                if is_joined && failure.is_some_and(|it| it.kind == PersistentFailureKind::Denied) =>
+            {
+                pending.stage = Stage::ProbeAt(Instant::now());
+            }
+            stage => pending.stage = stage,
+        }
+        self.replacement = Some(pending);
+        station
+    }
+
+    fn probe(
+        &self,
+        current: &GroupRoute,
+        route: &GroupRoute,
+    ) -> Result<JoinHandle<Result<(), String>>, String> {
+        // The previous value of a mistyped setting is better than its default. A new address or password cannot wait.
+        let own = &self.options.properties;
+        let (known, mut refused) = (usable(current, own).1, usable(route, own).1);
+        refused.retain(|setting| !known.contains(setting));
+        if let Some(reason) =
+            describe_refused(&refused).filter(|_| current.cluster.same_client(&route.cluster))
+        {
+            return Err(reason);
+        }
+        let spec = consumer_spec(route, &self.options, &Mode::of(&self.options.mode, route)?)?;
+        let engine = Arc::clone(&self.engine);
+        thread::Builder::new()
+            .name("zms-probe".to_owned())
+            .spawn(move || engine.probe_consumer(&spec, PROBE_TIMEOUT).map_err(|error| error.reason))
+            .map_err(|error| format!("cannot start a thread to probe the settings: {error}"))
+    }
+}
+
+fn same_settings(one: &GroupRoute, other: &GroupRoute) -> bool {
+    one.cluster.same_client(&other.cluster) && one.consumer == other.consumer
+}
+
+fn with_settings_of(source: &GroupRoute, route: &GroupRoute) -> Arc<GroupRoute> {
+    Arc::new(GroupRoute {
+        cluster: Arc::clone(&source.cluster),
+        consumer: source.consumer.clone(),
+        ..route.clone()
+    })
+}
+
+/// The coordinator refuses a new assignor until the last member with the old one has left, so a rollback would keep the
+/// group from ever changing it.
+fn can_roll_back(previous: &GroupRoute, next: &GroupRoute) -> bool {
+    RouteChange::of(previous, next) == RouteChange::Reopen
+        && previous.consumer.get(ASSIGNOR_PROPERTY) == next.consumer.get(ASSIGNOR_PROPERTY)
+}

@@ -1,0 +1,71 @@
+//! Delivers route changes to the poll thread without dropping a manual switch.
+//!
+//! A `watch` channel keeps only its latest value, and the poll thread can block for seconds. It would miss a switch
+//! that is reverted in that time, although producers followed it. A task therefore queues each route as it arrives.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use tokio::{runtime::Handle, sync::watch, task::JoinHandle};
+use zms_core::routing::route::GroupRoute;
+
+use super::itinerary::{is_migrating, same_cluster};
+
+pub(crate) struct RouteFeed {
+    queue: Arc<Mutex<RouteQueue>>,
+    /// `None` outside a runtime, where only the latest route is delivered.
+    task: Option<JoinHandle<()>>,
+}
+
+struct RouteQueue {
+    receiver: watch::Receiver<Arc<GroupRoute>>,
+    /// At most one route per cluster.
+    routes: VecDeque<Arc<GroupRoute>>,
+}
+
+impl RouteFeed {
+    pub(crate) fn new(mut receiver: watch::Receiver<Arc<GroupRoute>>) -> Self {
+        let queue = Arc::new(Mutex::new(RouteQueue { receiver: receiver.clone(), routes: VecDeque::new() }));
+        let shared = Arc::clone(&queue);
+        let collect = async move {
+            while receiver.changed().await.is_ok() {
+                shared.lock().unwrap_or_else(PoisonError::into_inner).collect();
+            }
+        };
+        Self { queue, task: Handle::try_current().ok().map(|runtime| runtime.spawn(collect)) }
+    }
+
+    /// Takes the oldest pending route.
+    pub(crate) fn next(&self) -> Option<Arc<GroupRoute>> {
+        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        queue.collect();
+        queue.routes.pop_front()
+    }
+}
+
+impl Drop for RouteFeed {
+    fn drop(&mut self) {
+        if let Some(task) = &self.task {
+            task.abort();
+        }
+    }
+}
+
+impl RouteQueue {
+    fn collect(&mut self) {
+        // Once the sender is gone, the last route stays in force.
+        if !self.receiver.has_changed().unwrap_or(false) {
+            return;
+        }
+        let route = Arc::clone(&self.receiver.borrow_and_update());
+        // A migration depends only on its latest state, so its earlier routes are not replayed.
+        self.routes.retain(|earlier| {
+            earlier.topic == route.topic
+                && !same_cluster(&earlier.cluster, &route.cluster)
+                && !is_migrating(earlier)
+        });
+        self.routes.push_back(route);
+    }
+}

@@ -1,0 +1,9 @@
+//! Types that a handler receives and returns.
+
+pub(crate) mod batch;
+pub(crate) mod dead_letter;
+pub(crate) mod delivery;
+pub(crate) mod error_chain;
+pub(crate) mod outcome;
+pub(crate) mod retry_policy;
+pub(crate) mod zms_answer;

@@ -1,0 +1,122 @@
+//! Subscriptions' settings as files and the environment name them.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use zms_core::metadata::input::keyword;
+
+use super::{Options, ordering::Ordering};
+use crate::{
+    config::{Key, Sheet},
+    consumer::handler::retry_policy::Exhausted,
+    engine::Engine,
+};
+
+const MILLISECOND: Duration = Duration::from_millis(1);
+const HOUR: Duration = Duration::from_secs(3600);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+const BILLION: u64 = 1_000_000_000;
+
+/// What subscriptions begin with: all of them, and those of some groups.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Configured {
+    all: Options,
+    groups: BTreeMap<String, Options>,
+}
+
+impl Configured {
+    /// Takes the sections `consumer` and `group.NAME`.
+    pub(crate) fn read(sheet: &mut Sheet<'_>, engine: &dyn Engine) -> Self {
+        let mut configured = Self::default();
+        sheet.fill(&["consumer"], KEYS, &mut configured.all);
+        finish(sheet, &["consumer"], &mut configured.all, engine);
+        for group in sheet.sections("group") {
+            let mut options = configured.all.clone();
+            let section = ["group", group.as_str()];
+            sheet.fill_from_file(&section, KEYS, &mut options);
+            finish(sheet, &section, &mut options, engine);
+            configured.groups.insert(group, options);
+        }
+        configured
+    }
+
+    /// Of the settings that there are.
+    #[cfg(test)]
+    pub(crate) fn names() -> impl Iterator<Item = &'static str> {
+        KEYS.iter().map(|key| key.name)
+    }
+
+    pub(crate) fn of(&self, group: Option<&str>) -> Options {
+        group.and_then(|group| self.groups.get(group)).unwrap_or(&self.all).clone()
+    }
+}
+
+fn finish(sheet: &mut Sheet<'_>, section: &[&str], options: &mut Options, engine: &dyn Engine) {
+    options.properties.extend(sheet.properties(section, |name, value| engine.missing_feature(name, value)));
+    let checked = options.check().and_then(|_| engine.check_consumer_properties(&options.properties));
+    if let Err(reason) = checked {
+        sheet.unfit(section, reason);
+    }
+}
+
+/// The setters of [`Subscriber`](crate::consumer::Subscriber) and [`RetryPolicy`](crate::consumer::RetryPolicy) document them.
+const KEYS: &[Key<Options>] = &[
+    Key::count("workers", (1, 10_000), |options, workers| Options {
+        workers: wide(workers),
+        explicit_workers: true,
+        ..options
+    }),
+    Key::text("ordering", "partition, key or unordered", |options, name| {
+        let ordering = match keyword(name).as_str() {
+            "partition" => Ordering::Partition,
+            "key" => Ordering::Key,
+            "unordered" => Ordering::Unordered,
+            _ => return None,
+        };
+        Some(Options { ordering, ..options })
+    }),
+    Key::flag("work_stealing", |options, work_stealing| Options { work_stealing, ..options }),
+    Key::time("stuck_after", (MILLISECOND, DAY), |options, stuck_after| Options { stuck_after, ..options }),
+    Key::count("max_buffered_messages", (1, BILLION), |mut options, messages| {
+        options.buffer.messages = wide(messages);
+        options
+    }),
+    Key::size("max_buffered_bytes", (1 << 10, 1 << 40), |mut options, bytes| {
+        options.buffer.bytes = bytes;
+        options
+    }),
+    Key::count("max_ahead", (1, BILLION), |options, ahead| Options { ahead: wide(ahead), ..options }),
+    Key::time("commit_interval", (MILLISECOND, HOUR), |options, commit_interval| Options {
+        commit_interval,
+        ..options
+    }),
+    Key::time("drain_limit", (Duration::ZERO, HOUR), |options, drain_limit| Options {
+        drain_limit,
+        ..options
+    }),
+    Key::time("switch_limit", (MILLISECOND, DAY), |mut options, limit| {
+        options.departure.stalled = limit;
+        options
+    }),
+    Key::time("unreachable_limit", (MILLISECOND, DAY), |mut options, limit| {
+        options.departure.unreachable = limit;
+        options
+    }),
+    Key::count("attempts", (1, BILLION), |mut options, attempts| {
+        options.retry = options.retry.attempts(u32::try_from(attempts).unwrap_or(u32::MAX));
+        options
+    }),
+    Key::text("exhausted", "block, skip or dead-letter", |mut options, name| {
+        let exhausted = match keyword(name).as_str() {
+            "block" => Exhausted::Block,
+            "skip" => Exhausted::Skip,
+            "deadletter" => Exhausted::DeadLetter,
+            _ => return None,
+        };
+        options.retry = options.retry.then(exhausted);
+        Some(options)
+    }),
+];
+
+fn wide(number: u64) -> usize {
+    usize::try_from(number).unwrap_or(usize::MAX)
+}

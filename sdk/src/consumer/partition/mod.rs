@@ -1,0 +1,11 @@
+//! Assigned partitions: their start offsets, progress and commits.
+
+pub(crate) mod assigned;
+pub(crate) mod commit;
+pub(crate) mod epoch;
+pub(crate) mod history;
+pub(crate) mod log_ranges;
+mod offset_reset;
+pub(crate) mod pauses;
+pub(crate) mod start_offset;
+pub(crate) mod timer;

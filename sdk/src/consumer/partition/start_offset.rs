@@ -1,0 +1,173 @@
+//! Collects the inputs of [`StartQuery::decide`] from the cluster.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use zms_core::{
+    consumer::{
+        commit_metadata::{CommitContext, GroupStart, TopicId},
+        start_offset::{GroupHistory, ObservedCommit, StartOffset, StartQuery},
+    },
+    metadata::ConsumeFrom,
+    migration::StartRule,
+};
+
+use super::{assigned::AssignedPartitions, history::FirstAssignment, log_ranges::log_ranges};
+use crate::engine::{CommittedOffset, ConsumerControl, EngineError};
+
+/// The inputs that come from the route and the subscription's options.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct StartOffsetPolicy {
+    /// The start offsets of a running migration.
+    pub(crate) migration: Option<StartRule>,
+    /// The end of the copied history, for a consumer with offsets of its own that has read those records on the source.
+    pub(crate) after_copy: Option<StartRule>,
+    pub(crate) consume_from: ConsumeFrom,
+    /// Set if the consumer comes from another cluster; see [`GroupHistory::Switched`].
+    pub(crate) arrival: Option<Vec<i64>>,
+    /// The offsets that the application passed to `start_at` for this cluster.
+    pub(crate) explicit: BTreeMap<i32, i64>,
+    /// An earlier client of the subscription read a deleted topic of the same name.
+    pub(crate) topic_recreated: bool,
+}
+
+impl StartOffsetPolicy {
+    /// The history, unless it depends on the group's offsets.
+    fn history(&self) -> Option<GroupHistory<'_>> {
+        match self.migration.as_ref().or(self.after_copy.as_ref()) {
+            Some(rule) => Some(GroupHistory::Migrating(rule)),
+            None if self.topic_recreated => Some(GroupHistory::TopicRecreated),
+            None => self.arrival.as_deref().map(GroupHistory::Switched),
+        }
+    }
+}
+
+impl AssignedPartitions {
+    /// Returns `true` while a history copy leaves the start offsets unknown.
+    pub(crate) fn awaits_cutover(&self) -> bool {
+        self.policy().migration.as_ref().is_some_and(StartRule::is_pending)
+    }
+
+    /// Looks up where `partitions` start. Partitions that the cluster does not answer for in time are left out.
+    pub(crate) fn start_offsets(
+        &self,
+        control: &dyn ConsumerControl,
+        partitions: &[i32],
+        timeout: Duration,
+    ) -> BTreeMap<i32, StartOffset> {
+        if self.awaits_cutover() {
+            return BTreeMap::new();
+        }
+        self.look_up(control, partitions, Instant::now() + timeout).unwrap_or_else(|error| {
+            self.store_error(Some(error));
+            BTreeMap::new()
+        })
+    }
+
+    fn look_up(
+        &self,
+        control: &dyn ConsumerControl,
+        partitions: &[i32],
+        deadline: Instant,
+    ) -> Result<BTreeMap<i32, StartOffset>, EngineError> {
+        let remaining = || deadline.saturating_duration_since(Instant::now());
+        let first = self.shared.past.record_assignment(&self.origin.topic);
+        let topic = control.topic_metadata(remaining())?;
+        let (topic_id, partition_count) =
+            (topic.and_then(|topic| topic.id), topic.map(|topic| topic.partitions));
+        if self.detect_recreated_topic(topic_id) {
+            // The next client starts the partitions.
+            return Ok(BTreeMap::new());
+        }
+        if let Some(id) = topic_id {
+            self.committer.context().topic_id = Some(id);
+            self.policy().topic_recreated |= self.shared.past.record_topic_id(&self.origin, id);
+        }
+        let policy = self.policy().clone();
+        let mut commits = control.committed(partitions, remaining())?;
+        let history = match policy.history() {
+            Some(history) => history,
+            None if policy.consume_from == ConsumeFrom::Earliest => GroupHistory::Established,
+            None => {
+                if commits.len() < partitions.len() {
+                    let count = partitions.iter().map(|partition| partition + 1).chain(partition_count).max();
+                    let all: Vec<i32> = (0..count.unwrap_or(0)).collect();
+                    commits = control.committed(&all, remaining())?;
+                }
+                // Partitions that `start_at` leaves out follow `consume_from`.
+                let others = commits.iter().filter(|commit| !policy.explicit.contains_key(&commit.partition));
+                self.group_history(others, first, topic_id, partition_count)
+            }
+        };
+        let commits: BTreeMap<i32, &CommittedOffset> =
+            commits.iter().map(|commit| (commit.partition, commit)).collect();
+        let (logs, failure) = log_ranges(control, partitions, remaining());
+        self.store_error(failure);
+        let queries = logs.into_iter().map(|(partition, log)| StartQuery {
+            partition,
+            log: log.low..log.high,
+            topic_id,
+            committed: commits.get(&partition).map(|commit| ObservedCommit {
+                offset: commit.offset,
+                metadata: &commit.metadata,
+                is_explicit: policy.explicit.get(&partition) == Some(&commit.offset),
+            }),
+            consume_from: policy.consume_from,
+            history,
+            timestamp_offset: None,
+        });
+        let (timed, mut complete): (Vec<_>, Vec<_>) = queries.partition(|query| query.timestamp().is_some());
+        // Timestamps are looked up after the log ends, so that a record appended in between is not skipped.
+        match with_timestamp_offsets(control, timed, remaining()) {
+            Ok(timed) => complete.extend(timed),
+            Err(error) => self.store_error(Some(error)),
+        }
+        Ok(complete.iter().map(|query| (query.partition, query.decide())).collect())
+    }
+
+    /// Derives the history from the group's commits, and passes the group's start on to this client's commits.
+    fn group_history<'a>(
+        &self,
+        commits: impl Iterator<Item = &'a CommittedOffset>,
+        first: FirstAssignment,
+        topic_id: Option<TopicId>,
+        partition_count: Option<i32>,
+    ) -> GroupHistory<'static> {
+        let contexts: Vec<_> =
+            commits.map(|commit| CommitContext::decode(commit.offset, &commit.metadata)).collect();
+        let mut own = self.committer.context();
+        let current = contexts.iter().filter(|context| !context.is_of_other_topic(topic_id));
+        let starts = current.filter_map(|context| context.group_start).chain(own.group_start);
+        own.group_start = starts.min_by_key(|start| start.timestamp_ms);
+        match own.group_start {
+            Some(start) => GroupHistory::Started(start),
+            None if !contexts.is_empty() => GroupHistory::Established,
+            None => {
+                let start = GroupStart {
+                    timestamp_ms: first.timestamp_ms,
+                    partitions: partition_count.unwrap_or(i32::MAX),
+                };
+                own.group_start = Some(start);
+                if first.is_current { GroupHistory::New } else { GroupHistory::Started(start) }
+            }
+        }
+    }
+}
+
+/// Completes queries that all need the same timestamp. Those that the cluster does not answer for are left out.
+fn with_timestamp_offsets<'a>(
+    control: &dyn ConsumerControl,
+    queries: Vec<StartQuery<'a>>,
+    timeout: Duration,
+) -> Result<Vec<StartQuery<'a>>, EngineError> {
+    let Some(timestamp) = queries.first().and_then(StartQuery::timestamp) else { return Ok(queries) };
+    let partitions: Vec<i32> = queries.iter().map(|query| query.partition).collect();
+    let offsets: BTreeMap<_, _> =
+        control.offsets_for_times(&partitions, timestamp, timeout)?.into_iter().collect();
+    let complete = |query: StartQuery<'a>| {
+        Some(StartQuery { timestamp_offset: *offsets.get(&query.partition)?, ..query })
+    };
+    Ok(queries.into_iter().filter_map(complete).collect())
+}

@@ -1,0 +1,18 @@
+//! The worker pool: ordering lanes, handler calls, retries and dead letters.
+
+pub(crate) mod batch_slice;
+pub(crate) mod dead_letter_publisher;
+pub(crate) mod handlers;
+mod lanes;
+pub(crate) mod limiter;
+pub(crate) mod outcome_processor;
+pub(crate) mod pool;
+pub(crate) mod pool_sizer;
+mod retry_scheduler;
+pub(crate) mod run;
+pub(crate) mod runner;
+pub(crate) mod shared;
+mod slice_queues;
+mod stopwatch;
+mod waker;
+pub(crate) mod worker_status;
