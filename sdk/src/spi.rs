@@ -1,23 +1,29 @@
 //! Interfaces for adapter authors. Services do not need this module.
 //!
-//! Implement [`Engine`] and [`MigrationEngine`] to support another broker, and [`Registry`] to keep routes in a store other than
-//! `ZooKeeper`.
+//! To support another broker, implement [`Engine`] and, for migrations, [`MigrationEngine`], and register them in [`Engines`]
+//! under the broker's [`BrokerKind`]. To keep routes in a store other than `ZooKeeper`, implement [`Registry`].
 
 #[doc(inline)]
 pub use zms_core::{
-    metadata::{ChangeId, ClusterSpec, SecretsMark},
-    migration::{BrokerAction, BrokerQuery, BrokerResponse},
+    consumer::{backpressure::Load, commit_metadata::StartTag},
+    metadata::{BrokerKind, ChangeId, ClusterSpec, SecretsMark},
+    migration::{
+        Acl, AclFence, AclGrant, AclOperation, BrokerAction, BrokerQuery, BrokerResponse, Commit,
+        ConfigFence, FenceQuery, FenceSupport, GroupMembers, PartitionEnds, TopicAccess, TopicFacts,
+        WriteFence, WriteState,
+    },
+    routing::resolve::ClusterFault,
 };
 
-#[doc(hidden)]
-pub use crate::engine::FailureKind;
+// Documented in other modules, or mentioned only by hidden methods.
 #[doc(inline)]
 pub use crate::{
     engine::{
         AssignmentListener, Batch, BrokerSettings, COPIED, ClusterAdmin, CommittedOffset, Completion,
-        ConsumerClient, ConsumerControl, ConsumerSpec, DeferredWork, Engine, EngineError, GroupDescription,
-        GroupMember, LogRange, Membership, NewTopic, OpenError, Outcome, ProducerClient, ProducerSpec,
-        Record, Records, RecordsBuilder, Refused, Start, Ticket, TopicId, TopicInfo, TopicMetadata,
+        ConsumerClient, ConsumerControl, ConsumerSpec, DeferredWork, Engine, EngineError, Engines,
+        GroupDescription, GroupMember, LogRange, Membership, NewTopic, OpenError, Outcome, ProducerClient,
+        ProducerSpec, Record, Records, RecordsBuilder, Refused, Start, Ticket, TopicId, TopicInfo,
+        TopicMetadata,
         migration::{
             BrokerVersion, CopyError, CopyOffsets, HistoryCopier, MigrationClient, MigrationEngine,
             TopicConfig,
@@ -27,4 +33,20 @@ pub use crate::{
         AnonymousRights, BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
         SessionState, SharedRegistry,
     },
+};
+#[doc(hidden)]
+pub use crate::{
+    engine::{
+        FailureKind,
+        inspect::{
+            BrokerGroup, BrokerMember, Committer, GroupOffset, Inspector, Listing, ReadAccess, Replicas,
+        },
+        standby::StandbyMember,
+    },
+    message::{Message, headers::Headers},
+};
+#[doc(hidden)]
+pub use zms_core::metadata::{
+    ClusterMeta,
+    name::{ClusterName, GroupName, TopicName},
 };

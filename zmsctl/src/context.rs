@@ -3,13 +3,13 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use tokio::sync::OnceCell;
-use zms_core::{metadata::ChangeId, routing::resolve::cluster_spec};
+
 use zms_sdk::{
     ClusterName, Zms, ZmsBuilder,
     admin::{Admin, AdminError, ClusterMeta},
-    kafka::KafkaEngine,
     migration::{CoordinatorConfig, Migrator},
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
+    spi::Engines,
     spi::{ClusterAdmin, Engine, SharedRegistry},
 };
 
@@ -190,9 +190,9 @@ pub(crate) fn open_cluster(
     name: &ClusterName,
     meta: &ClusterMeta,
 ) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
-    let described = cluster_spec(name, meta, ChangeId::default());
-    let described = described.map_err(|fault| CommandError::Refused(fault.to_string()))?;
-    KafkaEngine::new().open_admin(&described.spec).map_err(|error| CommandError::Refused(error.to_string()))
+    let engines = Engines::default();
+    let spec = engines.resolve(name, meta).map_err(|fault| CommandError::Refused(fault.to_string()))?;
+    engines.open_admin(&spec).map_err(|error| CommandError::Refused(error.to_string()))
 }
 
 /// Asks a cluster, which blocks, away from the tasks.

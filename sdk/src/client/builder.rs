@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, timeout};
-use zms_core::stats::statistics::Reporter;
+use zms_core::{metadata::BrokerKind, stats::statistics::Reporter};
 
 use super::{
     ConnectError, Zms,
@@ -15,8 +15,7 @@ use super::{
 use crate::{
     config::ConfigError,
     consumer::Configured,
-    engine::Engine,
-    kafka::KafkaEngine,
+    engine::{Engine, Engines},
     producer::{ProducerOptions, Producers, Resolver},
     registry::{ZooKeeper, ZooKeeperOptions, port::SharedRegistry},
     routing::{Router, RoutingConfig},
@@ -62,7 +61,7 @@ pub struct ZmsBuilder {
     snapshot: Snapshot,
     pub(super) producer: ProducerOptions,
     pub(super) consumers: Configured,
-    engine: Option<Arc<dyn Engine>>,
+    engines: Engines,
     statistics: Option<Duration>,
     metrics: Duration,
     /// What is wrong with the environment.
@@ -91,7 +90,7 @@ impl ZmsBuilder {
             snapshot: Snapshot::Default,
             producer: ProducerOptions::new(),
             consumers: Configured::default(),
-            engine: None,
+            engines: Engines::default(),
             statistics: Some(STATISTICS_INTERVAL),
             metrics: Duration::from_secs(10),
             refused: None,
@@ -224,7 +223,17 @@ impl ZmsBuilder {
     /// What moves messages, in place of the Kafka client.
     #[must_use]
     pub fn engine(mut self, engine: Arc<dyn Engine>) -> Self {
-        self.engine = Some(engine);
+        self.engines = self.engines.with(BrokerKind::Kafka, engine);
+        self
+    }
+
+    /// Sets the engines for all kinds of broker, replacing an earlier [`engine`](Self::engine). Default: Kafka only.
+    ///
+    /// A topic or group on a cluster of any other kind fails with
+    /// [`ResolveError::UnsupportedBroker`](crate::ResolveError::UnsupportedBroker).
+    #[must_use]
+    pub fn engines(mut self, engines: Engines) -> Self {
+        self.engines = engines;
         self
     }
 
@@ -248,9 +257,11 @@ impl ZmsBuilder {
         }
         let instance = self.instance.unwrap_or_else(program_name);
         let producer = self.producer.or_client_id(&instance).build()?;
-        let engine = self.engine.unwrap_or_else(|| Arc::new(KafkaEngine::new()));
+        let broker_kinds = self.engines.kinds();
+        let engine: Arc<dyn Engine> = Arc::new(self.engines);
         producer.check_with(&*engine)?;
         let mut routing = routing_config(connect.to_owned(), instance.clone()).await;
+        routing.broker_kinds = broker_kinds;
         if is_given {
             routing.snapshot = None;
         } else if let Some(directory) = &self.state_directory {

@@ -8,8 +8,9 @@ mod compat;
 mod consumer;
 pub(crate) mod controlled;
 mod copy;
+mod engines;
 mod failure;
-#[allow(unreachable_pub, unnameable_types, reason = "a hidden method of `MoveClient` mentions these types")]
+
 pub(crate) mod inspect;
 pub(crate) mod migration;
 mod producer;
@@ -35,6 +36,7 @@ pub use self::{
     consumer::{
         AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, LogRange, Start, TopicMetadata,
     },
+    engines::Engines,
     failure::{EngineError, FailureKind},
     producer::{Batch, COPIED, Completion, DeferredWork, Outcome, ProducerClient, Refused, Ticket},
 };

@@ -36,7 +36,7 @@ mod topic_id;
 use std::{error::Error, sync::Arc, time::Duration};
 
 use zms_core::metadata::{
-    ClusterSpec,
+    BrokerKind, ClusterSpec,
     name::{ClusterName, TopicName},
 };
 
@@ -44,8 +44,8 @@ pub use self::tokens::Token;
 use self::tokens::Tokens;
 
 use crate::engine::{
-    AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, GroupDescription,
-    OpenError, ProducerClient, ProducerSpec,
+    AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, Engines,
+    GroupDescription, OpenError, ProducerClient, ProducerSpec,
     migration::{HistoryCopier, MigrationClient, MigrationEngine},
 };
 
@@ -85,6 +85,16 @@ impl KafkaEngine {
     ) -> Self {
         self.tokens = Tokens::from(source);
         self
+    }
+}
+
+/// The built-in engines. This stands here because the `engine` module must not import an adapter.
+impl Default for Engines {
+    fn default() -> Self {
+        let kafka = Arc::new(KafkaEngine::new());
+        Self::empty()
+            .with(BrokerKind::Kafka, Arc::clone(&kafka) as _)
+            .with_migration(BrokerKind::Kafka, kafka)
     }
 }
 

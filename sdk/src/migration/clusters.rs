@@ -18,13 +18,13 @@ use zms_core::{
         path,
     },
     migration::{BrokerAction, BrokerQuery, BrokerResponse, Coordinator},
-    routing::resolve::cluster_spec,
+    routing::resolve::resolve_cluster,
 };
 
 use super::refusals::query_failed;
 use crate::{
     engine::{
-        EngineError, FailureKind,
+        EngineError, Engines, FailureKind,
         migration::{CopyError, HistoryCopier, MigrationClient, MigrationEngine},
         standby::StandbyMember,
     },
@@ -47,7 +47,7 @@ const LIFETIME: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct Clusters {
     pub(super) registry: SharedRegistry,
-    engine: Arc<dyn MigrationEngine>,
+    engines: Engines,
     known: Mutex<HashMap<ClusterName, Known>>,
     secrets: Secrets,
     security: SecurityGuard,
@@ -63,10 +63,10 @@ struct Known {
 }
 
 impl Clusters {
-    pub(super) fn new(registry: SharedRegistry, engine: Arc<dyn MigrationEngine>) -> Self {
+    pub(super) fn new(registry: SharedRegistry, engines: Engines) -> Self {
         Self {
             registry,
-            engine,
+            engines,
             known: Mutex::default(),
             secrets: Secrets::default(),
             security: SecurityGuard::default(),
@@ -152,7 +152,7 @@ impl Clusters {
         let (source, target) =
             tokio::try_join!(self.spec(source), self.spec(target)).map_err(CopyError::Interrupted)?;
         let copier = self
-            .engine
+            .engines
             .history_copier(topic, &source, &target)
             .map_err(|error| CopyError::Refused(error.to_string()))?;
         copier.ok_or_else(|| CopyError::Refused("this engine cannot copy history".to_owned()))
@@ -166,7 +166,12 @@ impl Clusters {
         let restored = self.security.restore(&*self.registry, &path, node, async { None }).await;
         let node = restored.map_err(|error| error.to_string())?.node;
         let meta = ClusterMeta::parse(&path, &node.data).map_err(|error| error.to_string())?;
-        let described = cluster_spec(cluster, &meta.ok_or_else(missing)?, node.changed);
+        let described = resolve_cluster(
+            cluster,
+            &meta.ok_or_else(missing)?,
+            node.changed,
+            &self.engines.migration_kinds(),
+        );
         let mut spec = described.map_err(|fault| fault.to_string())?.spec;
         spec.secrets = self.secrets.mark(&spec).await;
         Ok(spec)
@@ -179,7 +184,7 @@ impl Clusters {
         if let Some(known) = known.get(&spec.name).filter(fits) {
             return Ok(Arc::clone(&known.client));
         }
-        let client = self.engine.open_for_moves(&spec).map_err(|error| error.to_string())?;
+        let client = self.engines.open_for_moves(&spec).map_err(|error| error.to_string())?;
         let (name, since) = (spec.name.clone(), Instant::now());
         known.insert(name, Known { spec, client: Arc::clone(&client), since });
         Ok(client)

@@ -133,7 +133,10 @@ pub use self::{
     reopen::ReopenOutcome,
     report::{GroupCutover, MigrationOutcome, MigrationReport},
 };
-use crate::{engine::migration::MigrationEngine, kafka::KafkaEngine, registry::port::SharedRegistry};
+use crate::{
+    engine::{Engines, migration::MigrationEngine},
+    registry::port::SharedRegistry,
+};
 
 // Names of version 0.1.0.
 #[doc(hidden)]
@@ -188,16 +191,22 @@ impl Migrator {
 
     /// The same with other times to wait, and a name by which people know who runs a move.
     pub fn with(registry: SharedRegistry, settings: CoordinatorConfig) -> Self {
-        Self::on(registry, Arc::new(KafkaEngine::new()), settings)
+        Self::with_engines(registry, Engines::default(), settings)
     }
 
-    /// The same on any kind of cluster.
+    /// Like [`with`](Self::with), with another engine for Kafka clusters.
     pub fn on(
         registry: SharedRegistry,
         engine: Arc<dyn MigrationEngine>,
         settings: CoordinatorConfig,
     ) -> Self {
-        let clusters = Clusters::new(Arc::clone(&registry), engine);
+        let engines = Engines::default().with_migration(zms_core::metadata::BrokerKind::Kafka, engine);
+        Self::with_engines(registry, engines, settings)
+    }
+
+    /// Like [`with`](Self::with), for every kind of broker that has a [`MigrationEngine`] in `engines`.
+    pub fn with_engines(registry: SharedRegistry, engines: Engines, settings: CoordinatorConfig) -> Self {
+        let clusters = Clusters::new(Arc::clone(&registry), engines);
         let groups = Groups::new(Arc::clone(&registry));
         let fences = Arc::new(Semaphore::new(FENCED));
         Self {

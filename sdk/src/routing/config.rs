@@ -3,6 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use tokio::time::Instant;
+use zms_core::metadata::BrokerKind;
 
 /// Settings of a [`Router`](super::Router), complete: whoever builds it has read the environment.
 #[derive(Debug, Clone)]
@@ -13,6 +14,8 @@ pub(crate) struct RoutingConfig {
     pub(crate) instance: String,
     /// Own addresses, for gray release; the first one stands in registrations.
     pub(crate) addresses: Vec<String>,
+    /// The kinds of broker that have an engine. A cluster of any other kind is refused.
+    pub(crate) broker_kinds: Vec<BrokerKind>,
     /// How long a name that leads nowhere is waited for.
     pub(crate) resolve_timeout: Duration,
     /// How long the registry may be silent before the snapshot is used.
@@ -48,6 +51,7 @@ impl RoutingConfig {
             registry: connect.to_owned(),
             instance: instance.to_owned(),
             addresses: Vec::new(),
+            broker_kinds: vec![BrokerKind::Kafka],
             resolve_timeout: Duration::from_secs(10),
             offline_grace: Duration::from_secs(3),
             silent_since: None,

@@ -112,6 +112,7 @@ impl Router {
         Viewer {
             source,
             addresses: &self.config.addresses,
+            broker_kinds: &self.config.broker_kinds,
             secrets: &self.secrets,
             clusters: &self.clusters,
             origin,

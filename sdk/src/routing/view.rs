@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use zms_core::{
     metadata::{
-        ChangeId, ClusterMeta, ClusterSpec, GroupMeta, MetaError, TopicMeta,
+        BrokerKind, ChangeId, ClusterMeta, ClusterSpec, GroupMeta, MetaError, TopicMeta,
         name::{ClusterName, GroupName, TopicName},
         path,
         property::Dropped,
     },
     migration::{ActiveMigration, CutoverOffsets, GroupRecord, History, Record, Versioned},
     routing::{
-        resolve::{ClusterFault, Target, cluster_spec, group_target, topic_target},
+        resolve::{ClusterFault, Target, group_target, resolve_cluster, topic_target},
         route::{GroupRoute, Source, TopicRoute, Traffic},
     },
 };
@@ -70,6 +70,8 @@ pub(super) struct Viewer<'a> {
     pub(super) source: &'a dyn NodeSource,
     /// Own addresses, for gray release.
     pub(super) addresses: &'a [String],
+    /// The kinds of broker that have an engine.
+    pub(super) broker_kinds: &'a [BrokerKind],
     /// Where clusters' credentials are watched.
     pub(super) secrets: &'a Secrets,
     /// Descriptions of clusters, one for all that say the same.
@@ -306,8 +308,8 @@ impl Reading<'_> {
             return Err(Stop::Refused(Complaint { refusal, changed: None }));
         };
         let changed = self.changed(&path).unwrap_or_default();
-        let described =
-            cluster_spec(&cluster, &meta, changed).map_err(|fault| cluster_fault(&path, changed, fault))?;
+        let described = resolve_cluster(&cluster, &meta, changed, self.viewer.broker_kinds)
+            .map_err(|fault| cluster_fault(&path, changed, fault))?;
         if !described.dropped.is_empty() {
             self.viewer.source.dropped(&path, changed, &described.dropped);
         }

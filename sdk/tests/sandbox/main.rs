@@ -10,6 +10,7 @@ mod common;
 mod compatibility;
 mod consumer;
 mod dead_letter;
+mod engines;
 mod first_route;
 mod handle;
 mod host;

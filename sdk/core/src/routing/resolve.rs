@@ -106,17 +106,36 @@ pub enum ClusterFault {
     },
 }
 
-/// Turns a cluster's node into what clients are opened with. Properties that the registry may not set are left out
-/// and named in the result.
+/// The property in which a resolved [`ClusterSpec`] carries a broker kind other than Kafka.
+///
+/// Callers build a `ClusterSpec` by literal, so it cannot gain a field. The registry cannot set this property, and the SDK
+/// removes it before an engine sees the spec.
+pub const BROKER_KIND_PROPERTY: &str = "zms.broker.kind";
+
+/// Resolves the entry of a Kafka cluster; see [`resolve_cluster`].
 ///
 /// # Errors
-/// [`ClusterFault`] when no client can be opened for it.
+/// [`ClusterFault`] if no client can be opened for the cluster, or it is of another kind.
 pub fn cluster_spec(
     name: &ClusterName,
     meta: &ClusterMeta,
     changed: ChangeId,
 ) -> Result<ClusterDescription, ClusterFault> {
-    if meta.broker != BrokerKind::Kafka {
+    resolve_cluster(name, meta, changed, &[BrokerKind::Kafka])
+}
+
+/// Converts a cluster's entry to client settings. Properties that the registry may not set are dropped and listed in the
+/// result.
+///
+/// # Errors
+/// [`ClusterFault`] if no client can be opened for the cluster, or its broker kind is not in `supported`.
+pub fn resolve_cluster(
+    name: &ClusterName,
+    meta: &ClusterMeta,
+    changed: ChangeId,
+    supported: &[BrokerKind],
+) -> Result<ClusterDescription, ClusterFault> {
+    if !supported.iter().any(|kind| kind.as_str().eq_ignore_ascii_case(meta.broker.as_str())) {
         return Err(ClusterFault::UnsupportedBroker { cluster: name.clone(), kind: meta.broker.clone() });
     }
     let servers = meta.bootstrap.split(|char: char| char == ',' || char.is_whitespace());
@@ -124,7 +143,7 @@ pub fn cluster_spec(
     if servers.is_empty() {
         return Err(ClusterFault::NoBootstrap { cluster: name.clone() });
     }
-    let (properties, dropped) = property::screen(Scope::Cluster, &meta.properties);
+    let (mut properties, dropped) = property::screen(Scope::Cluster, &meta.properties);
     let misspelt =
         dropped.iter().find(|it| property::nearest(["security.protocol"].into_iter(), &it.name).is_some());
     if let Some(misspelt) = misspelt.filter(|_| !properties.contains_key("security.protocol")) {
@@ -132,6 +151,9 @@ pub fn cluster_spec(
             cluster: name.clone(),
             property: misspelt.name.clone(),
         });
+    }
+    if meta.broker != BrokerKind::Kafka {
+        properties.insert(BROKER_KIND_PROPERTY.to_owned(), meta.broker.to_string());
     }
     let spec = ClusterSpec {
         name: name.clone(),

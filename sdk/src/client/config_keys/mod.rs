@@ -8,8 +8,7 @@ use super::{ZmsBuilder, builder::STATISTICS_INTERVAL};
 use crate::{
     config::{ConfigError, Key, Sheet, user_file},
     consumer::Configured,
-    engine::Engine,
-    kafka::KafkaEngine,
+    engine::{Engine, Engines},
     producer, registry,
 };
 
@@ -74,7 +73,7 @@ impl ZmsBuilder {
     }
 
     fn fill(&mut self, mut sheet: Sheet<'_>) -> Result<(), ConfigError> {
-        let engine = KafkaEngine::new();
+        let engine = Engines::default();
         sheet.fill(&[], KEYS, self);
         sheet.fill(&["zookeeper"], registry::ZOOKEEPER_KEYS, &mut self.zookeeper);
         if let Some(fault) = self.zookeeper.credentials_fault() {

@@ -15,7 +15,9 @@ async fn a_changed_password_file_replaces_the_client() {
         meta.properties.insert("sasl.password".to_owned(), reference.clone());
     };
     estate.admin().set_cluster(&cluster("a"), with_password).await.unwrap();
-    let clusters = Clusters::new(estate.registry.shared(), Arc::new(estate.brokers.clone()));
+    let engines =
+        Engines::default().with_migration(crate::spi::BrokerKind::Kafka, Arc::new(estate.brokers.clone()));
+    let clusters = Clusters::new(estate.registry.shared(), engines);
     let ask =
         async || clusters.ask(&topic("orders"), vec![BrokerQuery::Ends { cluster: cluster("a") }]).await;
     ask().await;

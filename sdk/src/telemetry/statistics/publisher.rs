@@ -181,7 +181,7 @@ mod tests {
     #[test]
     fn its_own_settings_fit_one_another_and_the_client_library() {
         let built = options("tests").build().unwrap();
-        built.check_with(&crate::kafka::KafkaEngine::new()).unwrap();
+        built.check_with(&crate::engine::Engines::default()).unwrap();
     }
 
     #[test]

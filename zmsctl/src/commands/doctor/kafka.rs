@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::{metadata::ChangeId, routing::resolve::cluster_spec};
+use zms_sdk::spi::Engines;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::ClusterMeta,
@@ -88,7 +88,7 @@ impl Question {
         let mut checked = Checked { cluster: self.name.clone(), id: None, findings: Vec::new() };
         let Ok(name) = ClusterName::new(&self.name) else { return checked };
         // What no client can be made of was said when the entry was looked at.
-        if cluster_spec(&name, &self.meta, ChangeId::default()).is_err() {
+        if Engines::default().resolve(&name, &self.meta).is_err() {
             return checked;
         }
         let client = match open_cluster(&name, &self.meta) {

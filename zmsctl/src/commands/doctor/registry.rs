@@ -4,17 +4,16 @@ use std::collections::BTreeMap;
 
 use zms_core::{
     metadata::{
-        ChangeId,
         name::shell_quoted,
         property::{self, Scope as Settings},
     },
     migration::MigrationRecord,
-    routing::resolve::cluster_spec,
 };
 use zms_sdk::{
     ClusterName, GroupName, NameError, TopicName,
     admin::{ClusterMeta, GrayRelease, GroupMeta, MetaError, TopicMeta},
     consumer, producer,
+    spi::Engines,
 };
 
 use super::{
@@ -93,7 +92,7 @@ fn cluster(name: &str, meta: &ClusterMeta) -> Vec<Finding> {
     let subject = format!("cluster {name}");
     let mut findings = dropped(&subject, "cluster", Settings::Cluster, &meta.properties);
     let name = ClusterName::new(name);
-    if let Some(Err(fault)) = name.ok().map(|name| cluster_spec(&name, meta, ChangeId::default())) {
+    if let Some(Err(fault)) = name.ok().map(|name| Engines::default().resolve(&name, meta)) {
         findings.push(
             Finding::error(&subject, fault.to_string())
                 .means("no client of this SDK can use the cluster, and so none of its topics and groups")
