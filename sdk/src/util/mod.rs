@@ -1,5 +1,6 @@
 //! Helpers that depend on no other module of the crate.
 
+pub(crate) mod background;
 pub(crate) mod counter;
 pub(crate) mod error;
 pub(crate) mod log_throttle;

@@ -1,8 +1,8 @@
 //! Collects the facts for the choice of an assignor on a background thread.
 
-use std::{sync::Arc, thread, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
+use crossbeam_channel::RecvTimeoutError;
 use tracing::{debug, warn};
 use zms_core::{
     consumer::assignor::{Assignor, GroupFacts},
@@ -12,6 +12,7 @@ use zms_core::{
 use crate::{
     engine::{ConsumerSpec, Engine, GroupDescription},
     routing::PeerReader,
+    util::background::BackgroundQuery,
 };
 
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,12 +30,13 @@ pub(crate) struct GroupQuery {
 }
 
 /// A running [`GroupQuery`].
-pub(crate) struct GroupLookup(Receiver<GroupFacts>);
+pub(crate) struct GroupLookup(Option<BackgroundQuery<GroupFacts>>);
 
 impl GroupLookup {
     /// Returns the facts once they are complete. If the thread has failed, all of them are unknown.
     pub(crate) fn wait(&self, timeout: Duration) -> Option<GroupFacts> {
-        match self.0.recv_timeout(timeout) {
+        let Some(query) = &self.0 else { return Some(GroupFacts::default()) };
+        match query.recv_timeout(timeout) {
             Err(RecvTimeoutError::Timeout) => None,
             result => Some(result.unwrap_or_default()),
         }
@@ -43,12 +45,9 @@ impl GroupLookup {
 
 impl GroupQuery {
     pub(crate) fn start(self) -> GroupLookup {
-        let (sender, receiver) = bounded(1);
-        let thread = thread::Builder::new().name("zms-assignor".to_owned());
-        if let Err(error) = thread.spawn(move || drop(sender.send(self.run()))) {
-            warn!(%error, "cannot start a thread to look up the group's assignor");
-        }
-        GroupLookup(receiver)
+        let query = BackgroundQuery::once("zms-assignor", move || self.run())
+            .inspect_err(|error| warn!(%error, "cannot start a thread to look up the group's assignor"));
+        GroupLookup(query.ok())
     }
 
     fn run(self) -> GroupFacts {

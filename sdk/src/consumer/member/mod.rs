@@ -17,6 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use crossbeam_channel::TryRecvError;
 use tracing::{debug, info, warn};
 use zms_core::{consumer::backpressure::Marks, migration::ClusterPlacement, routing::route::GroupRoute};
 
@@ -314,7 +315,7 @@ impl Member {
         }
         let revision = self.assigned.revision();
         if self.search.as_ref().is_none_or(|search| search.revision != revision) {
-            self.search = match StartOffsetLookup::begin(&self.assigned, &self.lookup_clients) {
+            self.search = match StartOffsetLookup::start(&self.assigned, &self.lookup_clients) {
                 Ok(search) => Some(search),
                 Err(error) => {
                     let reason = format!("no thread to find out where partitions start: {error}");
@@ -323,14 +324,15 @@ impl Member {
                 }
             };
         }
-        let Some(search) = &self.search else { return };
-        let has_ended = search.has_ended();
-        for begins in search.found() {
-            self.assigned.begin_late(begins);
-            self.commits.not_later_than(Instant::now());
-        }
-        if has_ended {
-            self.search = None;
+        while let Some(search) = &self.search {
+            match search.query.try_recv() {
+                Ok(starts) => {
+                    self.assigned.begin_late(starts);
+                    self.commits.not_later_than(Instant::now());
+                }
+                Err(TryRecvError::Empty) => break,
+                Err(TryRecvError::Disconnected) => self.search = None,
+            }
         }
     }
 
