@@ -1,9 +1,11 @@
-//! Growing, jittered delays between attempts.
+//! Exponential backoff with jitter.
 
 use std::time::Duration;
 
-/// Exponential delays up to a ceiling. Half of each delay is fixed, the other half random, so that clients that failed
-/// together do not come back together, and none comes back at once.
+/// Exponential backoff with an upper bound.
+///
+/// Half of each delay is fixed, so that no client retries immediately. The other half is random, so that clients that
+/// failed together do not retry together.
 ///
 /// ```
 /// use std::time::Duration;
@@ -19,13 +21,13 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Delays from `initial`, doubling up to `max`. A `max` below `initial` is the ceiling all the same.
+    /// Creates a backoff that starts at `initial` and doubles up to `max`. `max` applies even if it is below `initial`.
     pub const fn new(initial: Duration, max: Duration) -> Self {
         Self { initial, max }
     }
 
-    /// The delay after the `attempt`-th failure in a row, counted from 1. `random` is any number, evenly distributed;
-    /// 0 gives the shortest delay, `u64::MAX` the longest.
+    /// Returns the delay after `attempt` consecutive failures, counted from 1. `random` must be uniformly distributed:
+    /// 0 gives the shortest delay and `u64::MAX` the longest.
     pub fn delay(&self, attempt: u32, random: u64) -> Duration {
         let doublings = attempt.saturating_sub(1).min(31);
         let ceiling = self.initial.saturating_mul(1 << doublings).min(self.max);

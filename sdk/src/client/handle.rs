@@ -285,7 +285,7 @@ impl Zms {
         let lease = self.inner.router.member(&group, registration).await?;
         let (route, peers) = (lease.routes.clone(), Some(lease.peers()));
         let answering =
-            Some(Answering { voice: Arc::clone(&lease.voice), runtime: Handle::current(), broadcast });
+            Some(Answering { voice: Arc::clone(&lease.writer), runtime: Handle::current(), broadcast });
         let engine = Arc::clone(&self.inner.engine);
         let dead_letters: Arc<dyn DeadLetterSink> = Arc::new(Arc::clone(&self.inner.dead_letters));
         let registry = Some(self.registry_probe(&lease));

@@ -1,4 +1,4 @@
-//! Headers of messages that were read, as views into the memory that the messages share.
+//! Headers of consumed messages, borrowed from their batch.
 
 use std::{fmt, ops::Range, slice};
 
@@ -6,15 +6,15 @@ use bytes::Bytes;
 
 use crate::message::Header;
 
-/// One header of a message that was read.
+/// A header of a consumed message.
 ///
-/// [`Header`]`::from` makes one of its own out of it.
+/// Use [`Header`]`::from` to get an owned copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HeaderRef<'a> {
-    /// The header's name. Bytes that are no UTF-8 became U+FFFD.
+    /// The name. Invalid UTF-8 is replaced with U+FFFD.
     pub name: &'a str,
-    /// Its value; absent and empty differ.
+    /// The value. A null value is distinct from an empty one.
     pub value: Option<&'a [u8]>,
 }
 
@@ -24,7 +24,7 @@ impl From<HeaderRef<'_>> for Header {
     }
 }
 
-/// The headers of a message that was read, in order. Names may repeat.
+/// The headers of a consumed message, in order. Names may repeat.
 ///
 /// ```
 /// # fn handle(delivery: &zms_sdk::Delivery) {
@@ -40,34 +40,34 @@ pub struct Headers<'a> {
 }
 
 impl<'a> Headers<'a> {
-    /// How many there are.
+    /// Returns the number of headers.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there is none.
+    /// Returns `true` if there are no headers.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// The last header of this name: the one that counts where a name repeats.
+    /// Returns the last header with the given name.
     pub fn last(&self, name: &str) -> Option<HeaderRef<'a>> {
         self.iter().rev().find(|header| header.name == name)
     }
 
-    /// One after the other.
+    /// Returns an iterator over the headers.
     pub fn iter(&self) -> HeadersIter<'a> {
         HeadersIter { table: self.table, entries: self.entries.iter() }
     }
 
-    /// Bytes of names and values.
+    /// Returns the total size of names and values in bytes.
     pub(crate) fn size(&self) -> usize {
         self.iter().map(|header| header.name.len() + header.value.map_or(0, <[u8]>::len)).sum()
     }
 }
 
 impl fmt::Debug for Headers<'_> {
-    /// Values are left out: they are the service's data.
+    /// Omits the values, which may be sensitive.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.iter().map(|header| header.name)).finish()
     }
@@ -91,7 +91,7 @@ impl<'a> IntoIterator for &Headers<'a> {
     }
 }
 
-/// Goes through [`Headers`].
+/// An iterator over [`Headers`].
 #[derive(Debug, Clone)]
 pub struct HeadersIter<'a> {
     table: Option<&'a HeaderTable>,
@@ -118,7 +118,7 @@ impl DoubleEndedIterator for HeadersIter<'_> {
 
 impl ExactSizeIterator for HeadersIter<'_> {}
 
-/// The headers of many messages. Empty, it takes no memory of its own.
+/// Storage for the headers of a batch. Does not allocate while empty.
 #[derive(Debug, Default)]
 pub(crate) struct HeaderTable {
     names: String,
@@ -137,7 +137,7 @@ impl HeaderTable {
         self.entries.len()
     }
 
-    /// Bytes of names and values.
+    /// Returns the total size of names and values in bytes.
     pub(crate) fn size(&self) -> usize {
         self.names.len() + self.values.len()
     }
@@ -153,7 +153,7 @@ impl HeaderTable {
         self.entries.push(Entry { name: start..self.names.len(), value });
     }
 
-    /// Those of one message, which were pushed one after the other.
+    /// Returns the headers of one message, given their index range.
     pub(crate) fn part(&self, range: Range<usize>) -> Headers<'_> {
         Headers { table: Some(self), entries: &self.entries[range] }
     }
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn none_are_empty() {
+    fn default_headers_are_empty() {
         let headers = Headers::default();
         assert!(headers.is_empty());
         assert_eq!(headers.iter().next(), None);
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_not_shown() {
+    fn debug_omits_values() {
         let mut table = HeaderTable::default();
         table.push("token", Some(b"secret"));
         assert_eq!(format!("{:?}", table.part(0..1)), r#"["token"]"#);

@@ -1,12 +1,14 @@
-//! Messages as services see them: what is sent, and what the cluster answered.
+//! Outgoing messages, their headers and their receipts.
 
 pub(crate) mod headers;
 
 use bytes::Bytes;
 use zms_core::metadata::name::{ClusterName, TopicName};
 
-/// A message to send. Key, headers, timestamp, partition and an absent payload reach the broker unchanged; an absent
-/// payload (a tombstone) and an empty one differ.
+/// A message to send.
+///
+/// The key, headers, timestamp and partition reach the broker unchanged. A null payload (a tombstone) is distinct from
+/// an empty one.
 ///
 /// ```
 /// use zms_sdk::Message;
@@ -22,12 +24,12 @@ pub struct Message {
     pub(crate) partition: Option<i32>,
 }
 
-/// One header: a name, and a value that may be absent. Names may repeat; order is kept.
+/// A message header. Names may repeat, and order is preserved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
-    /// The header's name.
+    /// The name.
     pub name: String,
-    /// Its value; absent and empty differ.
+    /// The value. A null value is distinct from an empty one.
     pub value: Option<Bytes>,
 }
 
@@ -38,32 +40,32 @@ impl Message {
     /// The name of the header that holds a message's tag, as `RocketMQ` names it.
     pub const TAG_HEADER: &'static str = TAG_HEADER;
 
-    /// A message with a payload.
+    /// Creates a message with the given payload.
     pub fn new(payload: impl Into<Bytes>) -> Self {
         Self { payload: Some(payload.into()), ..Self::default() }
     }
 
-    /// A message without a payload: on a compacted topic it deletes its key.
+    /// Creates a message with a null payload, which deletes `key` from a compacted topic.
     pub fn tombstone(key: impl Into<Bytes>) -> Self {
         Self { key: Some(key.into()), ..Self::default() }
     }
 
-    /// Sets the payload: turns a tombstone into a message, or replaces what was there.
+    /// Sets or replaces the payload.
     #[must_use]
     pub fn with_payload(mut self, payload: impl Into<Bytes>) -> Self {
         self.payload = Some(payload.into());
         self
     }
 
-    /// Sets the key. Messages of one key go to one partition and keep their order.
+    /// Sets the key. Messages with the same key go to the same partition, in order.
     #[must_use]
     pub fn key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self
     }
 
-    /// Sets the tag, by which subscriptions may choose ([`Subscriber::tags`](crate::Subscriber::tags)): the header
-    /// [`TAG_HEADER`](Self::TAG_HEADER). Of several the last one counts.
+    /// Adds a [`TAG_HEADER`](Self::TAG_HEADER) header, which subscriptions can filter on with
+    /// [`Subscriber::tags`](crate::Subscriber::tags). If there are several, the last one applies.
     #[must_use]
     pub fn tag(self, tag: impl Into<String>) -> Self {
         self.header(TAG_HEADER, tag.into())
@@ -76,43 +78,44 @@ impl Message {
         self
     }
 
-    /// Adds a header without a value.
+    /// Adds a header with a null value.
     #[must_use]
     pub fn null_header(mut self, name: impl Into<String>) -> Self {
         self.headers.push(Header { name: name.into(), value: None });
         self
     }
 
-    /// Sets the timestamp, in milliseconds since the Unix epoch. Default: the time of the hand-over to the client.
+    /// Sets the timestamp in milliseconds since the Unix epoch. Defaults to the time at which the message is passed to
+    /// the Kafka client.
     #[must_use]
     pub fn timestamp_ms(mut self, timestamp: i64) -> Self {
         self.timestamp_ms = Some(timestamp);
         self
     }
 
-    /// Sends to this partition in place of the one that the key selects.
+    /// Sets the partition, overriding the partitioner.
     #[must_use]
     pub fn partition(mut self, partition: i32) -> Self {
         self.partition = Some(partition);
         self
     }
 
-    /// The payload; `None` is a tombstone.
+    /// Returns the payload, or `None` for a tombstone.
     pub fn payload(&self) -> Option<&Bytes> {
         self.payload.as_ref()
     }
 
-    /// The key.
+    /// Returns the key.
     pub fn key_bytes(&self) -> Option<&Bytes> {
         self.key.as_ref()
     }
 
-    /// The headers, in order.
+    /// Returns the headers, in order.
     pub fn headers(&self) -> &[Header] {
         &self.headers
     }
 
-    /// Bytes of key, payload and headers.
+    /// Returns the total size of the key, payload and headers in bytes.
     pub fn size(&self) -> usize {
         let headers: usize =
             self.headers.iter().map(|h| h.name.len() + h.value.as_ref().map_or(0, Bytes::len)).sum();
@@ -120,17 +123,17 @@ impl Message {
     }
 }
 
-/// Where an acknowledged message lies.
+/// The location of an acknowledged message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Receipt {
-    /// The cluster that acknowledged it.
+    /// The cluster that acknowledged the message.
     pub cluster: ClusterName,
-    /// Its topic.
+    /// The topic.
     pub topic: TopicName,
-    /// Its partition.
+    /// The partition.
     pub partition: i32,
-    /// Its offset; `None` where the broker does not tell (acks=0, or a duplicate that idempotence removed).
+    /// The offset, or `None` if the broker did not report one: with `acks=0`, or for a deduplicated retry.
     pub offset: Option<i64>,
-    /// Its timestamp in milliseconds since the Unix epoch, where known.
+    /// The timestamp in milliseconds since the Unix epoch, if known.
     pub timestamp_ms: Option<i64>,
 }

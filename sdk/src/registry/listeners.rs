@@ -1,23 +1,25 @@
-//! Who is told of changes.
+//! The set of listeners for watch events.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 use super::port::ChangeListener;
 
-/// Listeners, held weakly; bounded by the listeners that live.
+/// Weakly held listeners. Dropped ones are pruned when another is added.
 #[derive(Default)]
 pub(super) struct Listeners(Mutex<Vec<Weak<dyn ChangeListener>>>);
 
 impl Listeners {
     pub(super) fn add(&self, listener: Weak<dyn ChangeListener>) {
-        let mut listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut listeners = self.0.lock();
         listeners.retain(|listener| listener.strong_count() > 0);
         listeners.push(listener);
     }
 
-    /// The listeners of now, to be called without any lock held.
+    /// Returns the live listeners, so that they can be called without holding a lock.
     pub(super) fn live(&self) -> Vec<Arc<dyn ChangeListener>> {
-        let listeners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let listeners = self.0.lock();
         listeners.iter().filter_map(Weak::upgrade).collect()
     }
 }

@@ -1,4 +1,6 @@
-//! The metadata store: which cluster a topic lives on, who is connected. A port and its adapters.
+//! The metadata store that maps topics and groups to clusters and lists the connected clients.
+//!
+//! [`ZooKeeper`] is the production implementation.
 
 mod listeners;
 mod memory;

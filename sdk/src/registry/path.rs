@@ -1,12 +1,11 @@
-//! What a registry path must look like; the same for every adapter.
+//! Request validation shared by all registry implementations.
 
 use super::port::RegistryError;
 
-/// Limit on a node's data, in bytes: `ZooKeeper` drops the connection on larger requests (1 MiB with the rest of the
-/// request), and nothing that belongs into the registry comes near it.
+/// The maximum size of a node's data in bytes. `ZooKeeper` closes the connection on a request above 1 MiB.
 pub(super) const MAX_DATA: usize = 1024 * 1024 - 4096;
 
-/// Refuses what `ZooKeeper` would refuse, before it costs a round trip.
+/// Rejects a path that `ZooKeeper` would reject, without a round trip.
 pub(super) fn check_path(path: &str) -> Result<(), RegistryError> {
     let Some(rest) = path.strip_prefix('/') else {
         return Err(invalid(path, "does not start with '/'"));
@@ -14,7 +13,7 @@ pub(super) fn check_path(path: &str) -> Result<(), RegistryError> {
     if path.chars().any(is_refused) {
         return Err(invalid(
             path,
-            "has characters that ZooKeeper refuses: control, private-use, or from U+FFF0 up, such as emoji",
+            "contains characters that ZooKeeper rejects: control, private-use, or from U+FFF0 up, such as emoji",
         ));
     }
     let is_bad = |segment: &str| matches!(segment, "" | "." | "..");
@@ -24,7 +23,7 @@ pub(super) fn check_path(path: &str) -> Result<(), RegistryError> {
     Ok(())
 }
 
-/// Refuses data above [`MAX_DATA`].
+/// Rejects data larger than [`MAX_DATA`].
 pub(super) fn check_data(path: &str, data: &[u8]) -> Result<(), RegistryError> {
     if data.len() <= MAX_DATA {
         return Ok(());
@@ -33,15 +32,15 @@ pub(super) fn check_data(path: &str, data: &[u8]) -> Result<(), RegistryError> {
     Err(RegistryError::Invalid { reason })
 }
 
-/// Refuses versions that no node has; to `ZooKeeper` -1 would mean "whatever stands there".
+/// Rejects negative versions. `ZooKeeper` would treat -1 as matching any version.
 pub(super) fn check_version(path: &str, version: i32) -> Result<(), RegistryError> {
     if version >= 0 {
         return Ok(());
     }
-    Err(RegistryError::Invalid { reason: format!("{path}: a version is never negative, but {version} is") })
+    Err(RegistryError::Invalid { reason: format!("{path}: version {version} is negative") })
 }
 
-/// The path of the parent; `None` for the root and its children, whose parent always exists.
+/// Returns the parent's path, or `None` for the root and its direct children.
 pub(super) fn parent(path: &str) -> Option<&str> {
     path.rsplit_once('/').map(|(parent, _)| parent).filter(|parent| !parent.is_empty())
 }
@@ -59,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_absolute_and_have_no_odd_segments() {
+    fn paths_must_be_absolute_and_well_formed() {
         for good in ["/", "/zms", "/zms/topic/a.b", "/zms/topic/x||y"] {
             assert!(check_path(good).is_ok(), "{good}");
         }

@@ -1,4 +1,4 @@
-//! The port: what the SDK needs of a metadata store, in the store's own terms (paths, versions, sessions).
+//! The [`Registry`] trait: the operations that the SDK needs from a metadata store.
 
 use std::{fmt, future::Future, pin::Pin, sync::Arc};
 
@@ -8,28 +8,28 @@ use zms_core::metadata::ChangeId;
 
 pub use super::rights::{AnonymousRights, Right};
 
-/// A boxed future, so that the port can be used as a trait object.
+/// A boxed future, which keeps [`Registry`] usable as a trait object.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// What stands at a path.
+/// The data and version of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// The data; empty is legal.
+    /// The data, which may be empty.
     pub data: Bytes,
-    /// The version for compare-and-set. Starts anew at 0 when a node is created again.
+    /// The version for compare-and-set. It restarts at 0 when a node is recreated.
     pub version: i32,
-    /// Place of the last change in the store's total order.
+    /// The position of the last modification in the store's total order, like `ZooKeeper`'s `mzxid`.
     pub changed: ChangeId,
 }
 
-/// One write of a [`Registry::commit`]: all take effect, or none.
+/// An operation in a [`Registry::commit`] transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Op {
-    /// The node must stand at this version.
+    /// Checks that a node has the expected version.
     Check {
-        /// Its path.
+        /// The node's path.
         path: String,
-        /// The version expected.
+        /// The expected version.
         version: i32,
     },
     /// Creates a persistent node. Its parent must exist.
@@ -37,82 +37,82 @@ pub enum Op {
     /// On `ZooKeeper` 3.4 the node may appear without data before the transaction, stay so if the transaction fails, and
     /// have version 1 if it succeeds. There, an empty node at version 0 counts as absent.
     Create {
-        /// Its path.
+        /// The node's path.
         path: String,
-        /// Its data.
+        /// The initial data.
         data: Bytes,
     },
     /// Replaces a node's data.
     Set {
-        /// Its path.
+        /// The node's path.
         path: String,
-        /// Its new data.
+        /// The new data.
         data: Bytes,
-        /// The version expected.
+        /// The expected version.
         version: i32,
     },
     /// Deletes a node without children.
     Delete {
-        /// Its path.
+        /// The node's path.
         path: String,
-        /// The version expected.
+        /// The expected version.
         version: i32,
     },
 }
 
-/// Why a registry call did not do what it was asked.
+/// An error from a registry call.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RegistryError {
-    /// No server answered within the limit, or the connection broke. A write may or may not have taken effect:
-    /// read again.
+    /// The request timed out or the connection was lost. A write may or may not have been applied; read the node to
+    /// find out.
     #[error("registry unavailable: {reason}")]
     Unavailable {
-        /// What happened, in words.
+        /// The cause.
         reason: String,
     },
-    /// The node does not exist (or the parent of a node to create).
+    /// The node, or the parent of a node to create, does not exist.
     #[error("{path} does not exist in the registry")]
     Missing {
-        /// The path asked for.
+        /// The missing path.
         path: String,
     },
-    /// A node to create exists.
-    #[error("{path} exists already")]
+    /// The node to create already exists.
+    #[error("{path} already exists")]
     Exists {
-        /// The path asked for.
+        /// The requested path.
         path: String,
     },
-    /// The node stands at another version than expected: somebody else wrote it. Read again and decide again.
-    #[error("{path} was changed by somebody else meanwhile")]
+    /// The node does not have the expected version because another client modified it. Read it again before retrying.
+    #[error("{path} was modified concurrently")]
     Conflict {
-        /// The path asked for; in a multi, that of the check or write that failed.
+        /// The requested path. In a transaction, the path of the operation that failed.
         path: String,
     },
-    /// A node to delete has children.
+    /// The node to delete has children.
     #[error("{path} has children")]
     NotEmpty {
-        /// The path asked for.
+        /// The requested path.
         path: String,
     },
-    /// The servers refuse this client: it has no identity that they accept, or a wrong password.
-    #[error("the registry refuses this client: {reason}")]
+    /// Authentication failed: the credentials are missing or wrong.
+    #[error("registry authentication failed: {reason}")]
     Unauthenticated {
-        /// What it showed, without the password.
+        /// The cause. Never contains the password.
         reason: String,
     },
-    /// The server does not allow this identity the request.
+    /// The node's ACL does not permit the request.
     #[error(
         "no permission for {path} in the registry; check its ACL and the ZooKeeper password (spaces in a password file count)"
     )]
     Denied {
-        /// The path asked for.
+        /// The requested path.
         path: String,
     },
-    /// The request is malformed (a bad path, data above the limit, a bad connect string).
+    /// The request is invalid, for example because of a bad path, oversized data or a bad connect string.
     #[error("registry request refused: {reason}")]
     Invalid {
-        /// What is wrong, in words.
+        /// The cause.
         reason: String,
     },
     /// The registry handle was closed.
@@ -120,61 +120,62 @@ pub enum RegistryError {
     Closed,
 }
 
-/// Connection state, as a latest value.
+/// The state of the registry session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Session {
-    /// Whether requests are answered now.
+    /// Whether the client is connected.
     pub state: SessionState,
-    /// Number of the session, counted from 1; another number means that all ephemeral nodes of earlier ones are gone
-    /// or about to go. 0: no session yet.
+    /// The session number, counted from 1, or 0 before the first session. When it changes, the ephemeral nodes of
+    /// earlier sessions are gone or about to be deleted.
     pub epoch: u64,
-    /// Counts connections within and across sessions: another number means that events may have been missed and
-    /// everything has to be read again.
+    /// The number of connections so far, across sessions. When it changes, events may have been missed and all watched
+    /// nodes must be read again.
     pub connection: u64,
 }
 
-/// See [`Session`].
+/// The connection state of a [`Session`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum SessionState {
-    /// No connection yet, or lost and being restored.
+    /// Not yet connected, or reconnecting.
     #[default]
     Disconnected,
     /// Connected.
     Connected,
-    /// Closed by [`Registry::close`]; final.
+    /// Permanently closed by [`Registry::close`].
     Closed,
 }
 
-/// Receives what changed. Called on the registry's own task: must neither block nor call back, only mark work to do.
+/// Receives watch events. It is called on the registry's own task, so it must not block or call the registry.
 pub trait ChangeListener: Send + Sync {
-    /// The node at `path` was created, changed or deleted since it was last read by [`Registry::watch`]. Its watch is
-    /// used up: read it by [`Registry::watch`] to arm it again.
+    /// Called when the node at `path` was created, modified or deleted. The watch is one-shot: call [`Registry::watch`]
+    /// again to renew it.
     fn changed(&self, path: &str);
 }
 
-/// A metadata store: hierarchical, versioned, with one-shot watches and sessions.
+/// A hierarchical, versioned metadata store with one-shot watches and sessions.
 ///
-/// Every call ends within the adapter's request timeout with [`RegistryError::Unavailable`] at the latest. Dropping a
-/// future abandons the wait, not the request: a write may still take effect.
+/// A call that exceeds the request timeout fails with [`RegistryError::Unavailable`]. Dropping a future does not cancel
+/// its request, so a write may still be applied.
 pub trait Registry: Send + Sync + fmt::Debug + 'static {
-    /// Reads a node; `None` when there is none.
+    /// Reads a node. Returns `None` if it does not exist.
     fn read<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>>;
 
-    /// Reads a node and arms a one-shot watch on it by the same call, also on a node that is missing. Fires
-    /// [`ChangeListener::changed`] once for the next creation, change of data, or deletion. Several armed watches on
-    /// one path fire once. Watches do not survive a new session; after a new [`Session::connection`] read again.
+    /// Reads a node and sets a one-shot watch on it, even if the node does not exist.
+    ///
+    /// The next creation, modification or deletion calls [`ChangeListener::changed`] once, however many watches were
+    /// set on the path. Watches may be lost when [`Session::connection`] changes, so set them again then.
     fn watch<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>>;
 
-    /// Names (not paths) of a node's children, sorted; `None` when the node is missing.
+    /// Returns the sorted names of a node's children, or `None` if the node does not exist.
     fn children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Vec<String>>, RegistryError>>;
 
-    /// Creates a persistent node with data in one step, and its missing parents without data.
+    /// Creates a persistent node together with its data. Missing parents are created empty.
     fn create<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<(), RegistryError>>;
 
-    /// Creates an empty persistent node with the ACL of the node at `model`. Without that node, and by default, this is
-    /// [`create`](Self::create).
+    /// Creates an empty persistent node with the ACL of the node at `model`. If `model` does not exist, and in the
+    /// default implementation, it behaves like [`create`](Self::create).
     fn create_like<'a>(&'a self, path: &'a str, model: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
         let _ = model;
         self.create(path, Bytes::new())
@@ -198,7 +199,7 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
         Box::pin(async { Ok(None) })
     }
 
-    /// Replaces data if the node stands at `version`; the new version.
+    /// Replaces a node's data if it has the given `version`, and returns the new version.
     fn set<'a>(
         &'a self,
         path: &'a str,
@@ -206,18 +207,19 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
         version: i32,
     ) -> BoxFuture<'a, Result<i32, RegistryError>>;
 
-    /// Deletes a node if it stands at `version`.
+    /// Deletes a node if it has the given `version`.
     fn delete<'a>(&'a self, path: &'a str, version: i32) -> BoxFuture<'a, Result<(), RegistryError>>;
 
-    /// Carries out all writes or none.
+    /// Applies all operations atomically.
     fn commit(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<(), RegistryError>>;
 
-    /// Makes sure that an ephemeral node of the *current* session stands at `path` with `data`; the session's epoch.
-    /// One that an earlier session of this process left is replaced; within a session it is created once and only its
-    /// data is ever changed. The parent must exist.
+    /// Ensures that the *current* session has an ephemeral node at `path` with `data`, and returns the session's epoch.
+    ///
+    /// A node left by an earlier session is replaced. Within a session, the node is created once and then only updated.
+    /// The parent must exist.
     fn register<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<u64, RegistryError>>;
 
-    /// Removes an ephemeral node; a node already gone is fine.
+    /// Deletes an ephemeral node. Succeeds if the node does not exist.
     fn unregister<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), RegistryError>>;
 
     /// Returns the rights of clients without credentials on a node; `None` if the node is missing or the store has no ACLs.
@@ -237,13 +239,14 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
         Box::pin(async { Err(RegistryError::Invalid { reason: "this registry has no ACLs".to_owned() }) })
     }
 
-    /// Adds a listener for watch events. Held weakly: it ends with its last strong reference.
+    /// Adds a listener for watch events. It is removed when its last strong reference is dropped.
     fn listen(&self, listener: std::sync::Weak<dyn ChangeListener>);
 
-    /// The session, as a latest value.
+    /// Returns a receiver for the session state.
     fn session(&self) -> watch::Receiver<Session>;
 
-    /// Ends the session; ephemeral nodes go. Later calls answer [`RegistryError::Closed`]. Idempotent.
+    /// Closes the session, which deletes its ephemeral nodes. Later calls fail with [`RegistryError::Closed`].
+    /// Idempotent.
     fn close(&self) -> BoxFuture<'_, ()>;
 }
 

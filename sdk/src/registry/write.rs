@@ -1,10 +1,10 @@
-//! The writes of moves, as the registry takes them.
+//! Applies the registry writes that the migration state machines request.
 
 use zms_core::migration::{Write, WriteOp, Written};
 
 use super::port::{Op, Registry, RegistryError};
 
-/// Carries out a write, all of it or nothing.
+/// Applies a write as one transaction.
 pub(crate) async fn commit(registry: &dyn Registry, write: Write) -> Result<(), RegistryError> {
     registry.commit(write.ops.into_iter().map(op).collect()).await
 }
@@ -25,7 +25,7 @@ pub(crate) async fn is_current(
     }
 }
 
-/// How a write ended, as machines have to be told.
+/// Converts the result of a write into the state machines' input.
 pub(crate) fn written(result: &Result<(), RegistryError>) -> Written {
     match result {
         Ok(()) => Written::Done,
@@ -34,7 +34,6 @@ pub(crate) fn written(result: &Result<(), RegistryError>) -> Written {
     }
 }
 
-/// One to one.
 fn op(op: WriteOp) -> Op {
     match op {
         WriteOp::Check { path, version } => Op::Check { path, version },

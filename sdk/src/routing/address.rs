@@ -1,22 +1,22 @@
-//! The address by which gray release and registrations know this process, unless it is stated.
+//! Detects the local IP address, which gray release and registrations use unless one is configured.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 
-/// The address from which the first reachable server of `connect` is reached, else the loopback address.
+/// Returns the local address that routes to the first usable server in `connect`, or the loopback address.
 ///
-/// Blocking: resolves host names.
+/// Blocks while it resolves host names.
 pub(crate) fn own_address(connect: &str) -> IpAddr {
     servers(connect).find_map(source_address).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
-/// `h1:2181,h2:2181/chroot`, with or without a scheme in front.
+/// Splits a connect string such as `h1:2181,h2:2181/chroot`, with or without a scheme.
 fn servers(connect: &str) -> impl Iterator<Item = &str> {
     let hosts = connect.split_once("://").map_or(connect, |(_, rest)| rest);
     let hosts = hosts.split_once('/').map_or(hosts, |(hosts, _)| hosts);
     hosts.split(',').map(str::trim).filter(|host| !host.is_empty())
 }
 
-/// Connecting a datagram socket sends nothing: the system only chooses the route, and with it the source address.
+/// Connecting a UDP socket sends nothing. It only makes the kernel choose a route, and with it the source address.
 fn source_address(server: &str) -> Option<IpAddr> {
     let target = match server.parse::<IpAddr>() {
         Ok(address) => SocketAddr::new(address, ZOOKEEPER_PORT),
@@ -40,14 +40,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_address_towards_the_registry_is_found() {
+    fn finds_the_address_that_routes_to_the_registry() {
         for connect in ["127.0.0.1:2181/prod", "zk://127.0.0.1", ",127.0.0.1:1,10.0.0.1:2"] {
             assert_eq!(own_address(connect), IpAddr::V4(Ipv4Addr::LOCALHOST), "{connect}");
         }
     }
 
     #[test]
-    fn a_connect_string_without_a_usable_server_still_gives_an_address() {
+    fn falls_back_to_loopback_without_a_usable_server() {
         assert_eq!(own_address(" , "), IpAddr::V4(Ipv4Addr::LOCALHOST));
     }
 }

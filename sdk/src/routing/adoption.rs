@@ -1,83 +1,82 @@
-//! What an entry has adopted, and whether something newly read may take its place.
+//! Tracks the route that an entry has adopted, and decides whether a newly read route may replace it.
 
 use std::sync::Arc;
 
 use zms_core::metadata::{ChangeId, Format, path::MIGRATIONS};
 
 use super::{
+    fault::{Rejection, RouteFault},
     peers::group_format,
-    refusal::{Complaint, Refusal},
     route::{Resolution, Route},
 };
 use crate::registry::port::Node;
 
-/// The adopted route of one entry, and the nodes that it rests on.
+/// The adopted route of one entry, and the versions of the nodes that it was built from.
 #[derive(Debug, Default)]
 pub(super) struct Adoption {
     route: Option<Route>,
-    /// The latest state adopted of each path. Kept also for clusters not used any more: coming back to one must not bring
-    /// back an older description.
-    adopted: Vec<(Arc<str>, Stamp)>,
-    /// A move of the topic is running.
+    /// The latest adopted version of each path. Clusters that are no longer used stay in the list, so that a switch
+    /// back cannot adopt an older description.
+    adopted: Vec<(Arc<str>, NodeVersion)>,
+    /// Whether the topic is being migrated.
     moving: bool,
-    complaint: Option<Complaint>,
+    rejection: Option<Rejection>,
     pub(super) group_format: Option<Format>,
 }
 
-/// A node's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Stamp {
+struct NodeVersion {
     changed: ChangeId,
     version: i32,
 }
 
-/// What to do with a resolution.
+/// The result of comparing a resolution with the adopted route.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Verdict {
-    /// Push it, then [`Adoption::adopted`].
+pub(super) enum Comparison {
+    /// The route differs. Push it to the client, then call [`Adoption::adopted`].
     New,
-    /// It says what is adopted already: only [`Adoption::adopted`].
+    /// The route is unchanged. Only call [`Adoption::adopted`].
     Same,
-    /// A node is older than what was adopted. Keep what there is.
-    Older(Complaint),
+    /// A node is older than the adopted one. Keep the current route.
+    Older(Rejection),
 }
 
 impl Adoption {
-    /// Compares node by node: a newer cluster node must not hide an older topic node.
-    pub(super) fn judge(&self, resolution: &Resolution) -> Verdict {
+    /// Compares node by node, so that a newer cluster node cannot hide an older topic node.
+    pub(super) fn compare(&self, resolution: &Resolution) -> Comparison {
         for (path, node) in &resolution.nodes {
             let Some(adopted) = self.stamp(path) else { continue };
             let changed = node.as_ref().map(|node| node.changed);
-            // Nobody ever deletes the nodes of a move.
+            // Migration nodes are never deleted, so a missing one indicates a stale read.
             let vanished = self.moving && path.starts_with(MIGRATIONS);
             if changed.map_or(vanished, |changed| changed < adopted.changed) {
-                let refusal = Refusal::Older { path: path.to_string() };
-                return Verdict::Older(Complaint { refusal, changed });
+                let fault = RouteFault::Older { path: path.to_string() };
+                return Comparison::Older(Rejection { fault, changed });
             }
         }
-        let same = self.route.as_ref().is_some_and(|route| route.says_the_same(&resolution.route));
-        if same { Verdict::Same } else { Verdict::New }
+        let same = self.route.as_ref().is_some_and(|route| route.is_equivalent(&resolution.route));
+        if same { Comparison::Same } else { Comparison::New }
     }
 
-    /// Whether the node at `path` is another one than that which was adopted: a change without a higher version.
-    pub(super) fn was_created_anew(&self, resolution: &Resolution, path: &str) -> bool {
+    /// Returns whether the node at `path` was deleted and created again: it changed, but its version did not increase.
+    pub(super) fn was_recreated(&self, resolution: &Resolution, path: &str) -> bool {
         let now = resolution.nodes.get(path).and_then(Option::as_ref);
         let (Some(now), Some(adopted)) = (now, self.stamp(path)) else { return false };
         now.changed != adopted.changed && now.version <= adopted.version
     }
 
-    /// The node at `path` was seen to be another one.
+    /// Resets the version of a recreated node, so that the next read is accepted.
     pub(super) fn forget_version(&mut self, path: &str) {
         if let Some((_, adopted)) = self.adopted.iter_mut().find(|(known, _)| **known == *path) {
             adopted.version = -1;
         }
     }
 
-    /// The resolution is in force.
+    /// Records that the client now uses `resolution`.
     pub(super) fn adopted(&mut self, resolution: &Resolution) {
         for (path, node) in &resolution.nodes {
             let Some(Node { changed, version, .. }) = node else { continue };
-            let stamp = Stamp { changed: *changed, version: *version };
+            let stamp = NodeVersion { changed: *changed, version: *version };
             match self.adopted.iter_mut().find(|(known, _)| known == path) {
                 Some((_, adopted)) => *adopted = stamp,
                 None => self.adopted.push((Arc::clone(path), stamp)),
@@ -85,25 +84,25 @@ impl Adoption {
         }
         self.route = Some(resolution.route.clone());
         self.moving = resolution.moving;
-        self.complaint = None;
+        self.rejection = None;
         self.group_format = group_format(&resolution.nodes);
     }
 
-    fn stamp(&self, path: &str) -> Option<Stamp> {
+    fn stamp(&self, path: &str) -> Option<NodeVersion> {
         self.adopted.iter().find(|(known, _)| **known == *path).map(|(_, stamp)| *stamp)
     }
 
-    /// Nothing was adopted yet.
+    /// Returns whether no route has been adopted yet.
     pub(super) fn is_empty(&self) -> bool {
         self.route.is_none()
     }
 
-    /// Notes a complaint. True when it is not the one noted last: worth a line in the log.
-    pub(super) fn complain(&mut self, complaint: &Complaint) -> bool {
-        let is_news = self.complaint.as_ref() != Some(complaint);
-        if is_news {
-            self.complaint = Some(complaint.clone());
+    /// Records a rejection. Returns `true` if it differs from the previous one and should be logged.
+    pub(super) fn record_rejection(&mut self, rejection: &Rejection) -> bool {
+        let is_new = self.rejection.as_ref() != Some(rejection);
+        if is_new {
+            self.rejection = Some(rejection.clone());
         }
-        is_news
+        is_new
     }
 }

@@ -1,42 +1,41 @@
-//! How the routing driver behaves.
+//! Router configuration.
 
 use std::{path::PathBuf, time::Duration};
 
 use tokio::time::Instant;
 use zms_core::metadata::BrokerKind;
 
-/// Settings of a [`Router`](super::Router), complete: whoever builds it has read the environment.
+/// Settings of a [`Router`](super::router::Router). The caller has already applied environment variables.
 #[derive(Debug, Clone)]
 pub(crate) struct RoutingConfig {
-    /// The connect string: tells whether a snapshot belongs to this registry.
+    /// The connect string, which identifies the snapshot of this registry.
     pub(crate) registry: String,
-    /// Name of this instance in registrations.
+    /// The name of this instance in registrations.
     pub(crate) instance: String,
-    /// Own addresses, for gray release; the first one stands in registrations.
+    /// Local addresses, for gray release. Registrations use the first one.
     pub(crate) addresses: Vec<String>,
     /// The kinds of broker that have an engine. A cluster of any other kind is refused.
     pub(crate) broker_kinds: Vec<BrokerKind>,
-    /// How long a name that leads nowhere is waited for.
+    /// How long to wait for a name that does not resolve.
     pub(crate) resolve_timeout: Duration,
-    /// How long the registry may be silent before the snapshot is used.
+    /// How long the registry may be unreachable before the snapshot is used.
     pub(crate) offline_grace: Duration,
-    /// Since when it has been, if it was asked before.
+    /// The start of the outage, if the registry was already unreachable before the router started.
     pub(crate) silent_since: Option<Instant>,
-    /// Mean time between re-reads of everything behind the watches.
+    /// The mean interval between full re-reads, which cover for lost watch events.
     pub(crate) reread_every: Duration,
-    /// Registry calls under way at once.
+    /// The maximum number of concurrent registry calls.
     pub(crate) concurrent_calls: usize,
-    /// The snapshot's file; `None`: no snapshot.
+    /// The snapshot file. `None` disables the snapshot.
     pub(crate) snapshot: Option<PathBuf>,
-    /// How long changes are gathered before the snapshot is written.
+    /// How long changes are collected before the snapshot is written.
     pub(crate) snapshot_debounce: Duration,
 }
 
 impl RoutingConfig {
-    /// The defaults for the registry that `connect` leads to, with what the system says: the own address on the way to
-    /// the registry, and the state directory for the snapshot.
+    /// Returns the defaults, with the detected local address and the default snapshot path.
     ///
-    /// Blocking: may resolve host names.
+    /// Blocks while it resolves host names.
     pub(crate) fn found(connect: &str, instance: &str) -> Self {
         Self {
             addresses: vec![super::address::own_address(connect).to_string()],
@@ -45,7 +44,7 @@ impl RoutingConfig {
         }
     }
 
-    /// The defaults, without own addresses and without a snapshot.
+    /// Returns the defaults, without local addresses or a snapshot.
     pub(crate) fn new(connect: &str, instance: &str) -> Self {
         Self {
             registry: connect.to_owned(),
@@ -62,7 +61,7 @@ impl RoutingConfig {
         }
     }
 
-    /// Keeps the snapshot in this directory, under a name that belongs to the registry.
+    /// Stores the snapshot in `directory`, under a file name derived from the connect string.
     pub(crate) fn keep_snapshot_in(&mut self, directory: &std::path::Path) {
         self.snapshot = Some(super::snapshot::path_in(directory, &self.registry));
     }

@@ -1,91 +1,91 @@
-//! One topic or group in use.
+//! The router's state for one topic or group in use.
 
 use std::{
     ops::Deref,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use zms_core::{migration::registration::RegistrationData, routing::route::Source};
 
 use super::{
-    adoption::Adoption, migration_writer::MigrationWriter, refusal::Refusal, registration::Registration,
-    route::Route, target::RouteTarget, watch_index::EntryId, work::Work,
+    adoption::Adoption, fault::RouteFault, migration_writer::MigrationWriter, registration::Registration,
+    route::Route, target::RouteTarget, task_state::TaskState, watch_index::EntryId,
 };
 
-/// Everything of one entry. Each lease has its own, so that leases of one name never get into each other's way.
+/// A topic or group in use. Each lease has its own entry, so leases of the same name are independent.
 pub(super) struct Entry {
     pub(super) id: EntryId,
-    pub(super) subject: RouteTarget,
-    /// Handed on with its routes.
-    pub(super) voice: Arc<dyn MigrationWriter>,
+    pub(super) target: RouteTarget,
+    /// Passed to the client with each route.
+    pub(super) writer: Arc<dyn MigrationWriter>,
     /// Held across registry calls.
     pub(super) registration: tokio::sync::Mutex<Registration>,
-    /// What its client states about itself, in which session. Short: a value is put in or taken out.
-    statement: Mutex<Option<(u64, RegistrationData)>>,
-    /// Held while a route is pushed, so that routes of one entry are adopted one after another.
+    /// The latest migration acknowledgement that has not been passed to the registration yet, and its session.
+    pending_ack: Mutex<Option<(u64, RegistrationData)>>,
+    /// Held while a route is pushed, so that the routes of one entry are adopted in order.
     pub(super) adoption: tokio::sync::Mutex<Adoption>,
-    progress: watch::Sender<Progress>,
-    /// Short: one comparison.
-    work: Mutex<Work>,
-    /// Rounds that its task has begun.
+    status: watch::Sender<EntryStatus>,
+    work: Mutex<TaskState>,
+    /// The number of rounds that the reconciler has started.
     rounds: AtomicU64,
     wake: Notify,
     retired: AtomicBool,
 }
 
-/// How far an entry has come; for those who wait for its first route, and for inspection.
+/// The observable state of an entry, for callers that wait for the first route and for inspection.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Progress {
-    /// The route in force.
+pub(super) struct EntryStatus {
+    /// The route in use.
     pub(super) route: Option<Route>,
-    /// A first route is being pushed.
+    /// Whether a route is being pushed to the client.
     pub(super) adopting: bool,
-    /// Why what was read last cannot be adopted.
-    pub(super) refusal: Option<Refusal>,
-    /// What the registry said when it did not answer; cleared by an answer.
-    pub(super) silence: Option<String>,
-    /// The registry has answered once.
+    /// Why the latest read was rejected.
+    pub(super) fault: Option<RouteFault>,
+    /// The error of the latest read, if it failed.
+    pub(super) last_error: Option<String>,
+    /// Whether the registry has responded at least once.
     pub(super) answered: bool,
-    /// The last round whose reading is in force.
+    /// The latest round whose result is in use.
     pub(super) confirmed: u64,
 }
 
-/// A first route is being pushed, until this is dropped: also when the task that pushes ends early. Whoever waits for it
-/// has no time limit meanwhile.
-pub(super) struct Adopting<E: Deref<Target = Entry>>(pub(super) E);
+/// Sets [`EntryStatus::adopting`] until it is dropped, even if the task ends early. The resolve timeout does not apply
+/// while the flag is set.
+pub(super) struct AdoptionGuard<E: Deref<Target = Entry>>(pub(super) E);
 
-impl<E: Deref<Target = Entry>> Adopting<E> {
+impl<E: Deref<Target = Entry>> AdoptionGuard<E> {
     pub(super) fn begin(entry: E) -> Self {
-        entry.update(|progress| progress.adopting = true);
+        entry.update(|status| status.adopting = true);
         Self(entry)
     }
 }
 
-impl<E: Deref<Target = Entry>> Drop for Adopting<E> {
+impl<E: Deref<Target = Entry>> Drop for AdoptionGuard<E> {
     fn drop(&mut self) {
-        self.0.update(|progress| progress.adopting = false);
+        self.0.update(|status| status.adopting = false);
     }
 }
 
 impl Entry {
     pub(super) fn new(
         id: EntryId,
-        subject: RouteTarget,
-        voice: Arc<dyn MigrationWriter>,
+        target: RouteTarget,
+        writer: Arc<dyn MigrationWriter>,
         registration: Registration,
     ) -> Self {
         Self {
             id,
-            subject,
-            voice,
+            target,
+            writer,
             registration: tokio::sync::Mutex::new(registration),
-            statement: Mutex::default(),
+            pending_ack: Mutex::default(),
             adoption: tokio::sync::Mutex::default(),
-            progress: watch::Sender::default(),
+            status: watch::Sender::default(),
             work: Mutex::default(),
             rounds: AtomicU64::new(0),
             wake: Notify::new(),
@@ -93,52 +93,52 @@ impl Entry {
         }
     }
 
-    /// Its client states this about itself now.
-    pub(super) fn state(&self, session: u64, data: RegistrationData) {
-        *self.statement.lock().unwrap_or_else(PoisonError::into_inner) = Some((session, data));
+    /// Stores the client's latest acknowledgement.
+    pub(super) fn set_ack(&self, session: u64, data: RegistrationData) {
+        *self.pending_ack.lock() = Some((session, data));
     }
 
-    /// What it stated last, to be said once.
-    pub(super) fn stated(&self) -> Option<(u64, RegistrationData)> {
-        self.statement.lock().unwrap_or_else(PoisonError::into_inner).take()
+    /// Takes the acknowledgement that has not been written yet.
+    pub(super) fn take_ack(&self) -> Option<(u64, RegistrationData)> {
+        self.pending_ack.lock().take()
     }
 
-    /// Something that it rests on may have changed. True when the caller has to start its task.
-    pub(super) fn mark(&self) -> bool {
-        let start = self.work().mark();
+    /// Marks the entry as needing a read. Returns `true` if the caller must spawn the reconciler.
+    pub(super) fn mark_dirty(&self) -> bool {
+        let start = self.work.lock().mark_dirty();
         if !start {
             self.wake.notify_one();
         }
         start
     }
 
-    /// A round of the task begins: whatever was marked before is read in it.
+    /// Starts a round, which covers all changes signalled so far.
     pub(super) fn begin(&self) {
-        self.work().begin();
+        self.work.lock().begin();
         self.rounds.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// A round that begins after this has a number above it.
+    /// Returns the number of rounds started. Any later round has a higher number.
     pub(super) fn rounds_begun(&self) -> u64 {
         self.rounds.load(Ordering::SeqCst)
     }
 
-    /// What the present round has read is in force.
+    /// Records that the result of the current round is in use.
     pub(super) fn confirm(&self) {
-        self.update(|progress| progress.confirmed = self.rounds_begun());
+        self.update(|status| status.confirmed = self.rounds_begun());
     }
 
-    /// A round of the task ended; true when there is another.
+    /// Ends a round. Returns `true` if another one is needed.
     pub(super) fn finish(&self) -> bool {
-        self.work().finish()
+        self.work.lock().finish()
     }
 
-    /// Waits for the next mark.
+    /// Waits until the entry is marked dirty or retired.
     pub(super) async fn marked(&self) {
         self.wake.notified().await;
     }
 
-    /// Nobody uses it any more.
+    /// Marks the entry as unused, which stops its reconciler.
     pub(super) fn retire(&self) {
         self.retired.store(true, Ordering::Release);
         self.wake.notify_one();
@@ -148,25 +148,26 @@ impl Entry {
         self.retired.load(Ordering::Acquire)
     }
 
-    pub(super) fn update(&self, change: impl FnOnce(&mut Progress)) {
-        self.progress.send_modify(change);
+    pub(super) fn update(&self, change: impl FnOnce(&mut EntryStatus)) {
+        self.status.send_modify(change);
     }
 
-    /// `route` is in force.
-    pub(super) fn in_force(&self, route: &Route) {
-        self.update(|progress| {
-            progress.answered |= route.source() == Source::Registry;
-            progress.route = Some(route.clone());
-            progress.refusal = None;
+    /// Publishes the route that the client now uses.
+    pub(super) fn set_route(&self, route: &Route) {
+        self.update(|status| {
+            status.answered |= route.source() == Source::Registry;
+            status.route = Some(route.clone());
+            status.fault = None;
         });
     }
 
-    pub(super) fn progress(&self) -> watch::Receiver<Progress> {
-        self.progress.subscribe()
+    pub(super) fn status(&self) -> watch::Receiver<EntryStatus> {
+        self.status.subscribe()
     }
 
-    /// A panic elsewhere leaves the machine whole: each change is one assignment.
-    fn work(&self) -> MutexGuard<'_, Work> {
-        self.work.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Returns why the route in use differs from the one in the registry, if it does.
+    pub(super) fn stale_reason(&self) -> Option<String> {
+        let status = self.status.borrow();
+        status.route.as_ref().and(status.fault.as_ref()).map(ToString::to_string)
     }
 }

@@ -1,14 +1,14 @@
-//! Why a name does not lead to a cluster.
+//! Errors from resolving a topic or group.
 
 use std::time::Duration;
 
 use zms_core::metadata::name::NameError;
 
-/// Why a topic or group could not be resolved to a cluster.
+/// An error from resolving a topic or group to a cluster.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ResolveError {
-    /// The text is no topic or group name, so that the registry cannot know it.
+    /// The topic or group name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
     /// The registry has no such topic.
@@ -16,7 +16,7 @@ pub enum ResolveError {
         "topic {topic} is not in the registry (waited {waited:?}); add it with `zmsctl topic add {topic} --cluster <cluster>`"
     )]
     UnknownTopic {
-        /// The topic asked for.
+        /// The requested topic.
         topic: String,
         /// How long the SDK waited for it to appear.
         waited: Duration,
@@ -27,14 +27,15 @@ pub enum ResolveError {
         zms_core::metadata::name::shell_quoted(group)
     )]
     UnknownGroup {
-        /// The group asked for.
+        /// The requested group.
         group: String,
         /// How long the SDK waited for it to appear.
         waited: Duration,
     },
-    /// A topic or group names a cluster that the registry does not have.
+    /// The topic or group refers to a cluster that is not in the registry.
     #[error(
-        "{entry} lives on cluster {cluster}, which is not in the registry; add it with `zmsctl cluster add {cluster} --bootstrap <host:port,…>`"
+        "{entry} is on cluster {cluster}, which is not in the registry; add it with `zmsctl cluster add {cluster} \
+         --bootstrap <host:port,…>`"
     )]
     UnknownCluster {
         /// `topic orders` or `group billing`.
@@ -42,35 +43,36 @@ pub enum ResolveError {
         /// The cluster that is missing.
         cluster: String,
     },
-    /// A node cannot be understood, and there is no earlier good value.
-    #[error("{path} cannot be read: {reason}; look at it with `zmsctl doctor`")]
+    /// A registry node is invalid, and no earlier valid value is known.
+    #[error("{path} cannot be read: {reason}; check it with `zmsctl doctor`")]
     Unreadable {
         /// The node's path.
         path: String,
-        /// What is wrong with it, with the field.
+        /// The parse error, including the field.
         reason: String,
     },
-    /// The cluster is of a kind that this SDK has no engine for.
-    #[error("{entry} lives on cluster {cluster} of type {kind}, which is not supported; only kafka is")]
+    /// The SDK has no engine for the cluster's broker type.
+    #[error("{entry} is on cluster {cluster} of type {kind}, which is not supported; only kafka is")]
     UnsupportedBroker {
         /// `topic orders` or `group billing`.
         entry: String,
         /// The cluster.
         cluster: String,
-        /// The type that the registry states.
+        /// The broker type in the registry.
         kind: String,
     },
-    /// The registry cannot be reached, and the snapshot on disk does not know the entry.
-    #[error("{entry} cannot be resolved: the registry is unavailable ({reason}) and no snapshot knows it")]
+    /// The registry is unreachable, and the entry is not in the snapshot on disk.
+    #[error("{entry} cannot be resolved: the registry is unavailable ({reason}) and no snapshot contains it")]
     RegistryUnavailable {
         /// `topic orders` or `group billing`.
         entry: String,
-        /// What the registry said last.
+        /// The latest registry error.
         reason: String,
     },
-    /// The topic's route is not known yet, and the call never waits: it is being fetched now.
+    /// The route is still being fetched, and the call does not wait for it.
     #[error(
-        "the route of topic {topic} is still being fetched; send again in a moment, or await `Zms::producer` first, which also says what is wrong if it never comes"
+        "the route of topic {topic} is still being fetched; retry shortly, or await `Zms::producer` first, which \
+         reports why a route cannot be resolved"
     )]
     NotYet {
         /// The topic.

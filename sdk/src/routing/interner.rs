@@ -1,16 +1,13 @@
-//! Values that many have alike, kept once.
+//! Shares one allocation among equal values.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
-/// More values than there are clusters: beyond it they are kept one by one.
-const MOST: usize = 256;
+/// More than any deployment has clusters. Further values are not shared.
+const MAX_VALUES: usize = 256;
 
-/// The values in use, each for all that say the same.
+/// A set of weakly held values.
 #[derive(Debug)]
-pub(super) struct Interner<T>(
-    // Short: values are compared.
-    Mutex<Vec<Weak<T>>>,
-);
+pub(super) struct Interner<T>(Mutex<Vec<Weak<T>>>);
 
 impl<T> Default for Interner<T> {
     fn default() -> Self {
@@ -19,18 +16,18 @@ impl<T> Default for Interner<T> {
 }
 
 impl<T: PartialEq> Interner<T> {
-    /// The one that says the same as `value`; itself, if it is the first.
-    pub(super) fn one(&self, value: T) -> Arc<T> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(one) = known.iter().filter_map(Weak::upgrade).find(|one| **one == value) {
-            return one;
+    /// Returns the shared value that equals `value`, adding it if there is none.
+    pub(super) fn intern(&self, value: T) -> Arc<T> {
+        let mut values = self.0.lock();
+        if let Some(shared) = values.iter().filter_map(Weak::upgrade).find(|shared| **shared == value) {
+            return shared;
         }
-        let one = Arc::new(value);
-        known.retain(|known| known.strong_count() > 0);
-        if known.len() < MOST {
-            known.push(Arc::downgrade(&one));
+        let shared = Arc::new(value);
+        values.retain(|values| values.strong_count() > 0);
+        if values.len() < MAX_VALUES {
+            values.push(Arc::downgrade(&shared));
         }
-        one
+        shared
     }
 }
 
@@ -39,12 +36,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_values_are_one_as_long_as_somebody_has_it() {
-        let common = Interner::default();
-        let [a, again, b] = ["a", "a", "b"].map(|text| common.one(text.to_owned()));
+    fn equal_values_are_shared_while_in_use() {
+        let interner = Interner::default();
+        let [a, again, b] = ["a", "a", "b"].map(|text| interner.intern(text.to_owned()));
         assert!(Arc::ptr_eq(&a, &again) && !Arc::ptr_eq(&a, &b));
         drop((a, again));
-        common.one("c".to_owned());
-        assert_eq!(common.0.lock().unwrap().len(), 2, "b and c");
+        interner.intern("c".to_owned());
+        assert_eq!(interner.0.lock().len(), 2, "b and c");
     }
 }

@@ -1,4 +1,4 @@
-//! The use of an entry: while a lease lives, its route is kept up to date; with it goes the registration.
+//! Leases. While a lease exists, the router keeps its route up to date and its client registered.
 
 use std::{fmt, sync::Arc};
 
@@ -6,13 +6,14 @@ use tokio::sync::{oneshot, watch};
 use zms_core::routing::route::GroupRoute;
 
 use super::{
-    chance::random, entry::Entry, migration_writer::MigrationWriter, peers::PeerReader, reconcile::RETRY,
-    router::Router,
+    entry::Entry, migration_writer::MigrationWriter, peers::PeerReader, reconcile::RETRY, router::Router,
 };
 use crate::registry::port::RegistryError;
 
-/// The use of a topic. Dropping it leaves the registry: the sink gets no further route and takes no more sends, and when
-/// nothing is in flight the registration is removed in the background, or, while the registry is away, when it is back.
+/// A lease on a topic's route.
+///
+/// When it is dropped, the sink gets no further routes and rejects new sends. Once no record is in flight, the
+/// registration is removed in the background, after a reconnect if necessary.
 #[derive(Debug)]
 pub(crate) struct TopicLease {
     lease: Lease,
@@ -26,24 +27,24 @@ impl TopicLease {
 
 impl Drop for TopicLease {
     fn drop(&mut self) {
-        self.lease.entry().subject.give_up();
+        self.lease.entry().target.give_up();
     }
 }
 
-/// The use of a group. Dropping it leaves the registry as with [`TopicLease`]; drop it with nothing in hand.
+/// A lease on a group's route. Dropping it removes the registration, so drop it only when no record is being processed.
 pub(crate) struct GroupLease {
-    /// The group's route, as a latest value.
+    /// The latest route of the group.
     pub(crate) routes: watch::Receiver<Arc<GroupRoute>>,
-    /// How the member answers what a move of the topic asks for.
-    pub(crate) voice: Arc<dyn MigrationWriter>,
+    /// Writes the member's migration acknowledgements.
+    pub(crate) writer: Arc<dyn MigrationWriter>,
     lease: Lease,
 }
 
 impl GroupLease {
-    /// `None` when the group has no route yet.
+    /// Returns `None` if the group has no route yet.
     pub(super) fn new(lease: Lease) -> Option<Self> {
-        let (routes, voice) = (lease.entry().subject.routes()?, Arc::clone(&lease.entry().voice));
-        Some(Self { routes, voice, lease })
+        let (routes, writer) = (lease.entry().target.routes()?, Arc::clone(&lease.entry().writer));
+        Some(Self { routes, writer, lease })
     }
 
     pub(crate) fn peers(&self) -> PeerReader {
@@ -63,7 +64,7 @@ impl fmt::Debug for GroupLease {
     }
 }
 
-/// Gives its entry back when it goes.
+/// Releases its entry on drop.
 pub(super) struct Lease {
     router: Arc<Router>,
     entry: Arc<Entry>,
@@ -89,46 +90,35 @@ impl Drop for Lease {
 
 impl fmt::Debug for Lease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Lease of {}", self.entry.subject)
+        write!(f, "Lease of {}", self.entry.target)
     }
 }
 
-impl Router {
-    /// Gives an entry back, in a task of its own. What it returns waits for the registration to be removed, or for the
-    /// first attempt at it to fail.
-    pub(super) fn retire(self: &Arc<Self>, entry: Arc<Entry>) -> impl Future<Output = ()> + use<> {
-        self.forget(&entry);
-        let (tried, first_attempt) = oneshot::channel();
-        self.runtime.spawn(leave(Arc::clone(self), entry, tried));
-        async move {
-            // An error is the end of the task, which is as good.
-            first_attempt.await.unwrap_or_default();
-        }
-    }
-}
-
-/// Removes an entry's registration; while the registry is away, until it is back or the session is over.
+/// Removes an entry's registration, retrying until the registry is reachable or the session has ended.
 ///
-/// Not before its client is at rest: whoever counts the registered clients believes that one which is gone has nothing on
-/// its way to the cluster that a topic is leaving.
-async fn leave(router: Arc<Router>, entry: Arc<Entry>, tried: oneshot::Sender<()>) {
+/// Waits for the client to be idle first: the migration coordinator assumes that an unregistered client has no records
+/// in flight to the source cluster.
+pub(super) async fn unregister(router: Arc<Router>, entry: Arc<Entry>, tried: oneshot::Sender<()>) {
     let mut tried = Some(tried);
     let mut stop = router.stop.subscribe();
     tokio::select! {
-        () = entry.subject.at_rest() => {}
+        () = entry.target.at_rest() => {}
         _ = stop.wait_for(|stopped| *stopped) => return,
     }
     for attempt in 1.. {
         let mut session = router.session.clone();
         let epoch = session.borrow_and_update().epoch;
         let mut registration = entry.registration.lock().await;
-        let is_over = registration.made_in().is_some_and(|made_in| made_in < epoch);
-        let left = router.leave_once(&mut registration).await;
+        let is_over = registration.created_in().is_some_and(|created_in| created_in < epoch);
+        let left = {
+            let _permit = router.calls.acquire().await;
+            registration.leave(&*router.registry).await
+        };
         drop(registration);
         match left {
             Err(RegistryError::Unavailable { .. }) if !is_over => {}
             Err(error) if !matches!(error, RegistryError::Unavailable { .. } | RegistryError::Closed) => {
-                tracing::warn!(entry = %entry.subject, %error, "a registration cannot be removed; the session's end removes it");
+                tracing::warn!(entry = %entry.target, %error, "cannot remove the registration; it expires with the session");
                 return;
             }
             _ => return,
@@ -136,7 +126,7 @@ async fn leave(router: Arc<Router>, entry: Arc<Entry>, tried: oneshot::Sender<()
         drop(tried.take());
         tokio::select! {
             _ = session.changed() => {}
-            () = tokio::time::sleep(RETRY.delay(attempt, random())) => {}
+            () = tokio::time::sleep(RETRY.delay(attempt, fastrand::u64(..))) => {}
             _ = stop.wait_for(|stopped| *stopped) => return,
         }
     }

@@ -1,5 +1,5 @@
-//! What a client says in the registry of its part in a move: its acknowledgement in its own node, and the writes that
-//! take the move on.
+//! A client's registry writes during a migration: acknowledgements in its registration, and writes that advance the
+//! migration.
 
 use std::sync::{Arc, Weak};
 
@@ -11,87 +11,85 @@ use crate::registry::{
     write::{commit, written},
 };
 
-/// How whoever follows a route answers in the registry.
+/// Writes to the registry on behalf of a producer or consumer that takes part in a migration.
 pub(crate) trait MigrationWriter: Send + Sync {
-    /// Makes the client's own node say this, as long as `session` lasts; what it said before is replaced. Written in the
-    /// background, again and again until it stands, after a reconnect too.
+    /// Replaces the data of the client's registration for the rest of `session`. The write runs in the background and
+    /// is retried until it succeeds, across reconnects.
     ///
-    /// `session` is that of the route that it answers. In a later one it is passed over: that one has its own
-    /// registration, which says nothing of a move before a route was read under it and answered.
+    /// `session` is that of the acknowledged route. The call is ignored in a later session, whose registration must not
+    /// acknowledge anything until a route has been read in that session.
     fn acknowledge(&self, session: u64, data: RegistrationData);
 
-    /// Carries out a write, and has everything read again, whatever became of it.
+    /// Applies a write and then triggers a re-read, whatever the outcome.
     fn commit(&self, write: Write) -> BoxFuture<'_, Written>;
 
-    /// Has everything read again: what is known may be out of date. Ends when a view is in force that was read after this
-    /// call, however long that takes; `false` when there will be none any more.
+    /// Triggers a re-read and waits, without a timeout, until a route read after this call is in use. Returns `false`
+    /// if the entry was released.
     fn refresh(&self) -> BoxFuture<'_, bool>;
 }
 
-/// The voice of an entry's client, as long as its lease lives.
+/// The [`MigrationWriter`] of an entry. It does nothing once the lease is gone.
 pub(super) struct EntryWriter {
     pub(super) router: Weak<Router>,
     pub(super) entry: Weak<Entry>,
 }
 
 impl EntryWriter {
-    fn speaker(&self) -> Option<(Arc<Router>, Arc<Entry>)> {
+    fn upgrade(&self) -> Option<(Arc<Router>, Arc<Entry>)> {
         Some((self.router.upgrade()?, self.entry.upgrade()?))
     }
 }
 
 impl MigrationWriter for EntryWriter {
     fn acknowledge(&self, session: u64, data: RegistrationData) {
-        let Some((router, entry)) = self.speaker() else { return };
-        entry.state(session, data);
+        let Some((router, entry)) = self.upgrade() else { return };
+        entry.set_ack(session, data);
         router.clone().runtime.spawn(async move {
-            if let Err(error) = router.say(&entry).await {
-                tracing::debug!(entry = %entry.subject, %error, "an acknowledgement has to be written again");
-                router.mark(&entry);
+            if let Err(error) = write_ack(&router, &entry).await {
+                tracing::debug!(entry = %entry.target, %error, "cannot write the acknowledgement; retrying");
+                router.mark_dirty(&entry);
             }
         });
     }
 
     fn commit(&self, write: Write) -> BoxFuture<'_, Written> {
         Box::pin(async move {
-            let Some((router, entry)) = self.speaker() else { return Written::Unknown };
-            let written = router.write(&entry, write).await;
-            router.mark(&entry);
+            let Some((router, entry)) = self.upgrade() else { return Written::Unknown };
+            let written = write_step(&router, &entry, write).await;
+            router.mark_dirty(&entry);
             written
         })
     }
 
     fn refresh(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
-            let Some((router, entry)) = self.speaker() else { return false };
-            let mut progress = entry.progress();
+            let Some((router, entry)) = self.upgrade() else { return false };
+            let mut status = entry.status();
             let begun = entry.rounds_begun();
-            router.mark(&entry);
+            router.mark_dirty(&entry);
             drop((router, entry));
-            progress.wait_for(|progress| progress.confirmed > begun).await.is_ok()
+            status.wait_for(|status| status.confirmed > begun).await.is_ok()
         })
     }
 }
 
-impl Router {
-    /// Writes the latest statement: of several tasks it does not matter which comes first.
-    async fn say(&self, entry: &Entry) -> Result<(), RegistryError> {
-        let mut registration = entry.registration.lock().await;
-        let Some((session, data)) = entry.stated() else { return Ok(()) };
-        if !registration.say(session, &data) {
-            return Ok(());
-        }
-        let _permit = self.calls.acquire().await;
-        registration.renew(&*self.registry).await
+/// Writes the latest acknowledgement, so the order in which concurrent tasks run does not matter.
+async fn write_ack(router: &Router, entry: &Entry) -> Result<(), RegistryError> {
+    let mut registration = entry.registration.lock().await;
+    let Some((session, data)) = entry.take_ack() else { return Ok(()) };
+    if !registration.set_ack(session, &data) {
+        return Ok(());
     }
+    let _permit = router.calls.acquire().await;
+    registration.renew(&*router.registry).await
+}
 
-    async fn write(&self, entry: &Entry, write: Write) -> Written {
-        tracing::debug!(entry = %entry.subject, write = %write.purpose, "writing a step of a move");
-        let _permit = self.calls.acquire().await;
-        let result = commit(&*self.registry, write).await;
-        if let Err(error) = &result {
-            tracing::debug!(entry = %entry.subject, %error, "a write of a move did not take effect");
-        }
-        written(&result)
+async fn write_step(router: &Router, entry: &Entry, write: Write) -> Written {
+    tracing::debug!(entry = %entry.target, write = %write.purpose, "writing a migration step");
+    let _permit = router.calls.acquire().await;
+    let result = commit(&*router.registry, write).await;
+    if let Err(error) = &result {
+        tracing::debug!(entry = %entry.target, %error, "migration write failed");
     }
+    written(&result)
 }

@@ -1,13 +1,18 @@
-//! Routes: read with their watches, resolved, adopted whole, one reconciler per entry.
+//! Resolves topics and groups to clusters, and keeps their routes up to date.
+//!
+//! The [`Router`] has one entry per lease. A watch event marks the affected entries dirty. Each dirty entry runs a
+//! reconciler task (`reconcile`), which registers the client (`registration`), reads the entry's nodes (`read`), checks
+//! that they are not stale (`adoption`) and pushes the new route to the producer or subscription (`target`). Adopted
+//! nodes are saved to disk (`snapshot`), so that a process can start while the registry is down.
 
 mod address;
 mod adoption;
-mod chance;
 mod config;
-mod counters;
 mod entry;
 mod error;
-mod first;
+mod fault;
+mod first_route;
+mod inspection;
 mod interner;
 mod lease;
 mod migration_writer;
@@ -15,28 +20,26 @@ mod peers;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod probe;
+mod read;
 mod reconcile;
-mod refusal;
 mod registration;
 mod route;
 mod router;
 mod secrets;
 pub(crate) mod sink;
 mod snapshot;
-mod stale;
 mod target;
+mod task_state;
 #[cfg(test)]
 mod tests;
-mod view;
 mod watch_index;
-mod work;
 
-pub(crate) use self::migration_writer::MigrationWriter;
 pub(crate) use config::RoutingConfig;
-pub use counters::RoutingCounters;
-pub(crate) use counters::{EntryInspection, RoutingInspection};
 pub use error::ResolveError;
+pub use inspection::RoutingCounters;
+pub(crate) use inspection::{EntryInspection, RoutingInspection};
 pub(crate) use lease::{GroupLease, TopicLease};
+pub(crate) use migration_writer::MigrationWriter;
 pub(crate) use peers::PeerReader;
 pub(crate) use router::Router;
 pub(crate) use secrets::Secrets;

@@ -33,15 +33,15 @@ impl PeerReader {
         Self { router: Arc::downgrade(router), entry: Arc::downgrade(entry), known: Arc::default() }
     }
 
-    /// The format of the adopted entry, which may come from the snapshot.
+    /// Returns the format of the adopted entry, which may come from the snapshot.
     pub(crate) fn format(&self) -> Option<Format> {
         self.entry.upgrade()?.adoption.blocking_lock().group_format
     }
 
-    /// The registered consumers, or `None` if the registry does not list them in time.
+    /// Returns the registered consumers, or `None` if the registry does not list them in time.
     pub(crate) fn peers(&self, timeout: Duration) -> Option<Vec<Peer>> {
         let router = self.router.upgrade().filter(|router| router.away_since().is_none())?;
-        let path = self.entry.upgrade()?.subject.path();
+        let path = self.entry.upgrade()?.target.path();
         let mut known = Arc::clone(&self.known).try_lock_owned().ok()?;
         let (sender, receiver) = sync_channel(1);
         router.runtime.clone().spawn(async move {
@@ -72,7 +72,7 @@ async fn list(router: &Router, path: &str, known: &KnownPeers) -> Result<KnownPe
     Ok(listed?.into_iter().flatten().collect())
 }
 
-/// The format of the group entry among the nodes of a route.
+/// Returns the format of the group entry among the nodes of a route.
 pub(super) fn group_format(nodes: &Nodes) -> Option<Format> {
     let (path, node) = nodes.iter().find(|(path, _)| path.starts_with(GROUPS))?;
     Some(GroupMeta::parse(path, &node.as_ref()?.data).ok()??.format())

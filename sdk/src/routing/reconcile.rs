@@ -1,4 +1,4 @@
-//! One entry's reconciler: register, read in the binding order, adopt all at once; again while there is news.
+//! The reconciler of an entry. Each round registers the client, reads the entry's nodes and adopts the resulting route.
 
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
@@ -10,33 +10,32 @@ use zms_core::{
 };
 
 use super::{
-    adoption::{Adoption, Verdict},
-    chance::random,
-    entry::{Adopting, Entry},
-    refusal::{Complaint, Refusal},
-    registration::{Registration, Standing},
+    adoption::{Adoption, Comparison},
+    entry::{AdoptionGuard, Entry},
+    fault::{Rejection, RouteFault},
+    read::{self, NodeSource, ReadContext, ReadOutcome, ReadResult},
+    registration::RegistrationStatus,
     route::{Resolution, Route},
     router::Router,
+    sink::TopicSink,
     target::RouteTarget,
-    view::{self, NodeSource, Outcome, View, Viewer},
 };
 use crate::{
     registry::port::{BoxFuture, Node, RegistryError, SessionState},
-    routing::sink::TopicSink,
     settings::ReadError,
 };
 
-/// How a round ended that the registry answered.
+/// The result of a round in which all registry calls succeeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Round {
-    /// Nothing to do until something changes.
+    /// Nothing to do until the next change.
     Settled,
-    /// What was read does not fit together: read again, a little later.
+    /// The nodes were inconsistent. Read them again after a backoff.
     Again,
 }
 
 impl Router {
-    /// The entry's task: ends when there is nothing to do, so that idle entries cost none.
+    /// Runs rounds until the entry is clean. The task then ends, so an idle entry has no task.
     pub(super) async fn reconcile(self: Arc<Self>, entry: Arc<Entry>) {
         let mut attempt = 0_u32;
         while !entry.is_retired() {
@@ -48,7 +47,7 @@ impl Router {
             };
             if again {
                 attempt = attempt.saturating_add(1);
-                let delay = RETRY.delay(attempt, random());
+                let delay = RETRY.delay(attempt, fastrand::u64(..));
                 let _elapsed_or_marked = tokio::time::timeout(delay, entry.marked()).await;
                 continue;
             }
@@ -59,43 +58,45 @@ impl Router {
         }
     }
 
-    /// One complete reading. An error says that the registry did not answer: nothing was adopted.
+    /// Runs one round. If a registry call fails, nothing is adopted.
     async fn round(&self, entry: &Entry) -> Result<Round, RegistryError> {
         let session = *self.session.borrow();
         if session.state != SessionState::Connected {
             return Err(RegistryError::Unavailable { reason: "not connected".to_owned() });
         }
-        let standing = self.register(entry, session.epoch).await?;
+        let registered = self.register(entry, session.epoch).await?;
         let reader = LiveNodes { router: self, entry: Some(entry) };
-        let viewer = self.viewer(&reader, Source::Registry, Some(session.epoch));
-        let View { outcome, nodes, moving } = view::read(&entry.subject, bound_topic(entry), viewer).await?;
-        self.with_interests(entry, |interests| interests.retain(entry.id, |path| nodes.contains_key(path)));
-        // A session that ended in between took the registration along: what was read after that must not be used.
+        let context = self.read_context(&reader, Source::Registry, Some(session.epoch));
+        let ReadResult { outcome, nodes, moving } =
+            read::read(&entry.target, bound_topic(entry), context).await?;
+        self.update_watches(entry, |watches| watches.retain(entry.id, |path| nodes.contains_key(path)));
+        // If the session expired during the read, the client was unregistered for part of it, and a migration may have
+        // advanced without waiting for this client.
         if self.session.borrow().epoch != session.epoch {
             return Ok(Round::Again);
         }
-        entry.update(|progress| progress.silence = None);
+        entry.update(|status| status.last_error = None);
         match outcome {
-            Outcome::Changing => Ok(Round::Again),
-            Outcome::Refused(complaint) => {
-                self.refuse(entry, complaint).await;
+            ReadOutcome::Changing => Ok(Round::Again),
+            ReadOutcome::Refused(rejection) => {
+                self.reject(entry, rejection).await;
                 Ok(Round::Settled)
             }
-            Outcome::Route(_) if matches!(standing, Standing::NoParent) => Ok(Round::Again),
-            Outcome::Route(route) => Ok(self.adopt(entry, &Resolution { route, nodes, moving }).await),
+            ReadOutcome::Route(_) if matches!(registered, RegistrationStatus::NoParent) => Ok(Round::Again),
+            ReadOutcome::Route(route) => Ok(self.adopt(entry, &Resolution { route, nodes, moving }).await),
         }
     }
 
-    /// Whether a topic leads to a cluster now. Nobody follows it by that; the snapshot knows it from then on.
+    /// Returns whether a topic currently resolves, and saves its nodes in the snapshot. Sets no watch.
     pub(crate) async fn finds(&self, topic: &TopicName, sink: Arc<dyn TopicSink>) -> bool {
         let session = *self.session.borrow();
         if session.state != SessionState::Connected {
             return false;
         }
         let reader = LiveNodes { router: self, entry: None };
-        let viewer = self.viewer(&reader, Source::Registry, Some(session.epoch));
-        match view::read(&RouteTarget::topic(topic.clone(), sink), None, viewer).await {
-            Ok(View { outcome: Outcome::Route(_), nodes, .. }) => {
+        let context = self.read_context(&reader, Source::Registry, Some(session.epoch));
+        match read::read(&RouteTarget::topic(topic.clone(), sink), None, context).await {
+            Ok(ReadResult { outcome: ReadOutcome::Route(_), nodes, .. }) => {
                 self.snapshot.put(&nodes);
                 true
             }
@@ -103,13 +104,13 @@ impl Router {
         }
     }
 
-    pub(super) fn viewer<'a>(
+    pub(super) fn read_context<'a>(
         &'a self,
         source: &'a dyn NodeSource,
         origin: Source,
         session: Option<u64>,
-    ) -> Viewer<'a> {
-        Viewer {
+    ) -> ReadContext<'a> {
+        ReadContext {
             source,
             addresses: &self.config.addresses,
             broker_kinds: &self.config.broker_kinds,
@@ -120,127 +121,122 @@ impl Router {
         }
     }
 
-    async fn register(&self, entry: &Entry, epoch: u64) -> Result<Standing, RegistryError> {
+    async fn register(&self, entry: &Entry, epoch: u64) -> Result<RegistrationStatus, RegistryError> {
         let mut registration = entry.registration.lock().await;
-        let standing = {
+        let registered = {
             let _permit = self.calls.acquire().await;
             registration.ensure(&*self.registry, epoch).await?
         };
-        if let Standing::Refused(Some(error)) = &standing {
+        if let RegistrationStatus::Refused(Some(error)) = &registered {
             self.counters.failed_registrations.increment();
-            tracing::warn!(entry = %entry.subject, %error, "cannot be registered; traffic goes on without");
+            tracing::warn!(entry = %entry.target, %error, "cannot register; continuing unregistered");
         }
-        Ok(standing)
+        Ok(registered)
     }
 
-    pub(super) async fn leave_once(&self, registration: &mut Registration) -> Result<(), RegistryError> {
-        let _permit = self.calls.acquire().await;
-        registration.leave(&*self.registry).await
-    }
-
-    /// The one place where a route read from the registry takes effect.
+    /// Applies a route read from the registry. All live route changes go through here.
     async fn adopt(&self, entry: &Entry, resolution: &Resolution) -> Round {
         let mut adoption = entry.adoption.lock().await;
         if entry.is_retired() {
             return Round::Settled;
         }
-        let verdict = adoption.judge(resolution);
-        if let Verdict::Older(complaint) = verdict {
+        let comparison = adoption.compare(resolution);
+        if let Comparison::Older(rejection) = comparison {
             self.counters.stale_reads.increment();
-            self.complain(entry, &mut adoption, complaint);
+            self.record_rejection(entry, &mut adoption, rejection);
             return Round::Settled;
         }
-        // A node created anew has lost what stood below it.
-        if adoption.was_created_anew(resolution, &entry.subject.path()) {
+        // Deleting the node also deleted the registration below it.
+        if adoption.was_recreated(resolution, &entry.target.path()) {
             entry.registration.lock().await.parent_was_deleted();
-            adoption.forget_version(&entry.subject.path());
+            adoption.forget_version(&entry.target.path());
             return Round::Again;
         }
-        if verdict == Verdict::New && !self.push(entry, &resolution.route).await {
+        if comparison == Comparison::New && !self.push(entry, &resolution.route).await {
             return Round::Settled;
         }
         adoption.adopted(resolution);
-        entry.in_force(&resolution.route);
+        entry.set_route(&resolution.route);
         entry.confirm();
         self.snapshot.put(&resolution.nodes);
         Round::Settled
     }
 
-    /// False when whoever adopts panicked: the route is not in force, and the next event tries again.
+    /// Pushes a route to the client. Returns `false` if the client panicked; the next event then retries.
     pub(super) async fn push(&self, entry: &Entry, route: &Route) -> bool {
-        let adopting = Adopting::begin(entry);
-        let pushed = AssertUnwindSafe(entry.subject.push(route, &entry.voice)).catch_unwind().await;
+        let adopting = AdoptionGuard::begin(entry);
+        let pushed = AssertUnwindSafe(entry.target.push(route, &entry.writer)).catch_unwind().await;
         drop(adopting);
         if pushed.is_err() {
             self.counters.failed_adoptions.increment();
-            tracing::error!(entry = %entry.subject, cluster = %route.cluster(), "adopting a route panicked");
+            tracing::error!(entry = %entry.target, cluster = %route.cluster(), "the client panicked while adopting a route");
             return false;
         }
         self.counters.adoptions.increment();
         tracing::info!(
-            entry = %entry.subject, cluster = %route.cluster(), changed = route.changed().0, source = ?route.source(),
+            entry = %entry.target, cluster = %route.cluster(), changed = route.changed().0, source = ?route.source(),
             "route adopted"
         );
         true
     }
 
-    async fn refuse(&self, entry: &Entry, complaint: Complaint) {
-        if complaint.refusal == Refusal::Missing {
+    async fn reject(&self, entry: &Entry, rejection: Rejection) {
+        if rejection.fault == RouteFault::Missing {
             entry.registration.lock().await.parent_was_deleted();
         }
         let mut adoption = entry.adoption.lock().await;
-        self.complain(entry, &mut adoption, complaint);
+        self.record_rejection(entry, &mut adoption, rejection);
     }
 
-    /// Once per state of the registry, however often that is read.
-    fn complain(&self, entry: &Entry, adoption: &mut Adoption, complaint: Complaint) {
-        let is_news = adoption.complain(&complaint);
-        if is_news {
-            self.count(&complaint.refusal, adoption.is_empty());
+    /// Publishes a rejection. Counts and logs it once per registry state, however often that state is read.
+    fn record_rejection(&self, entry: &Entry, adoption: &mut Adoption, rejection: Rejection) {
+        let is_new = adoption.record_rejection(&rejection);
+        if is_new {
+            self.count(&rejection.fault, adoption.is_empty());
         }
-        if is_news && !adoption.is_empty() {
+        if is_new && !adoption.is_empty() {
             tracing::warn!(
-                entry = %entry.subject, reason = %complaint.refusal, changed = ?complaint.changed,
-                "what the registry says now cannot be followed; the last route stays"
+                entry = %entry.target, reason = %rejection.fault, changed = ?rejection.changed,
+                "cannot use the registry's current data; keeping the last route"
             );
         }
-        entry.update(|progress| {
-            progress.answered = true;
-            progress.refusal = Some(complaint.refusal);
+        entry.update(|status| {
+            status.answered = true;
+            status.fault = Some(rejection.fault);
         });
     }
 
-    fn count(&self, refusal: &Refusal, unused: bool) {
-        match refusal {
-            Refusal::Unreadable { .. } | Refusal::Unsupported { .. } => {
+    fn count(&self, fault: &RouteFault, unused: bool) {
+        match fault {
+            RouteFault::Unreadable { .. } | RouteFault::Unsupported { .. } => {
                 self.counters.unreadable_nodes.increment()
             }
-            Refusal::Missing | Refusal::UnknownCluster { .. } if !unused => {
+            RouteFault::Missing | RouteFault::UnknownCluster { .. } if !unused => {
                 self.counters.missing_in_use.increment();
             }
-            Refusal::Missing | Refusal::UnknownCluster { .. } | Refusal::Older { .. } => {}
+            RouteFault::Missing | RouteFault::UnknownCluster { .. } | RouteFault::Older { .. } => {}
         }
     }
 
-    /// A round that the registry did not answer. True when to try again by and by; without a connection the next one
-    /// marks the entry.
+    /// Records a failed round and returns whether to retry. While disconnected there is no need: the reconnect marks
+    /// every entry dirty.
     fn failed(&self, entry: &Entry, error: &RegistryError) -> bool {
         let mut is_first = false;
-        entry.update(|progress| is_first = progress.silence.replace(error.to_string()).is_none());
+        entry.update(|status| is_first = status.last_error.replace(error.to_string()).is_none());
         // A registry that is closing stays connected until its session has ended.
         let connected =
             self.session.borrow().state == SessionState::Connected && !matches!(error, RegistryError::Closed);
         if connected {
             self.counters.failed_reads.increment();
             if is_first {
-                tracing::warn!(entry = %entry.subject, %error, "the registry did not answer; trying again");
+                tracing::warn!(entry = %entry.target, %error, "registry read failed; retrying");
             }
         }
         connected
     }
 }
 
-/// Reads with a watch, known to the entry before it can fire; for nobody, without one.
+/// Reads nodes from the registry. With an entry, each read sets a watch, which is indexed before it can fire.
 struct LiveNodes<'a> {
     router: &'a Router,
     entry: Option<&'a Entry>,
@@ -250,7 +246,7 @@ impl NodeSource for LiveNodes<'_> {
     fn node<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, ReadError>> {
         Box::pin(async move {
             if let Some(entry) = self.entry {
-                self.router.with_interests(entry, |interests| interests.add(entry.id, path));
+                self.router.update_watches(entry, |watches| watches.add(entry.id, path));
             }
             let _permit = self.router.calls.acquire().await;
             let Router { registry, security, snapshot, .. } = self.router;
@@ -278,28 +274,28 @@ impl NodeSource for LiveNodes<'_> {
         self.router.shared(path)
     }
 
-    fn passed_over(&self, path: &str, changed: Option<ChangeId>, reason: &Refusal) {
+    fn report_skipped(&self, path: &str, changed: Option<ChangeId>, reason: &RouteFault) {
         if self.router.is_first_report(path, changed.unwrap_or_default()) {
-            tracing::warn!(path, %reason, "a move rests on what cannot be used; it is passed over");
+            tracing::warn!(path, %reason, "ignoring an unusable node that the migration refers to");
         }
     }
 
     fn dropped(&self, path: &str, changed: ChangeId, dropped: &[Dropped]) {
         if self.router.is_first_report(path, changed) {
             for Dropped { name, reason } in dropped {
-                tracing::warn!(path, name, reason, "a property in the registry is left out");
+                tracing::warn!(path, name, reason, "ignoring a property in the registry");
             }
         }
     }
 }
 
-/// The topic that a group was bound to when last read.
+/// Returns the topic that a group was bound to in its last route.
 fn bound_topic(entry: &Entry) -> Option<TopicName> {
-    match &entry.progress().borrow().route {
+    match &entry.status().borrow().route {
         Some(Route::Group(route)) => Some(route.topic.clone()),
         _ => None,
     }
 }
 
-/// Between attempts at a registry that does not answer although it is connected.
+/// The backoff for registry calls that fail while the session is connected.
 pub(super) const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));

@@ -1,4 +1,4 @@
-//! The ephemeral node by which operators and the Java console see this client.
+//! The ephemeral node that makes a client visible to operators, the migration coordinator and the ZMS console.
 
 use bytes::Bytes;
 use zms_core::{
@@ -6,176 +6,180 @@ use zms_core::{
     stats::statistics::is_internal,
 };
 
-use super::{RoutingConfig, chance::random, snapshot::now_ms, target::RouteTarget};
+use super::{config::RoutingConfig, snapshot::now_ms, target::RouteTarget};
 use crate::registry::port::{Registry, RegistryError};
 
-/// One entry's registration. Made once per session; locked across the call, so that a registration under way and the
-/// leaving never cross.
+/// The registration of one entry, created once per session. Its lock is held across registry calls, so that registering
+/// and unregistering cannot race.
 #[derive(Debug)]
 pub(super) struct Registration {
-    /// `None`: an entry that is not registered (statistics, pings, readers without a group).
-    node: Option<OwnNode>,
-    /// The session epoch in which it was made.
-    made_in: Option<u64>,
-    /// A call was made whose effect may stand, whatever it answered.
-    may_stand: bool,
+    /// `None` for entries that do not register: statistics, pings and standalone readers.
+    node: Option<EphemeralNode>,
+    /// The session epoch in which the node was created.
+    created_in: Option<u64>,
+    /// Whether a create request was sent. The node may then exist even if the request failed.
+    may_exist: bool,
     left: bool,
-    complained: bool,
+    warned: bool,
 }
 
 #[derive(Debug)]
-struct OwnNode {
+struct EphemeralNode {
     path: String,
-    /// What it says when it is made: nothing of any move.
-    plain: Bytes,
-    /// What it has to say in this session instead.
-    said: Option<(u64, Bytes)>,
-    /// What `said` was last known to be written as, and the version of the node then.
+    /// The data at creation, which acknowledges no migration.
+    initial: Bytes,
+    /// The acknowledgement that replaces the initial data, and the session that it is valid in.
+    ack: Option<(u64, Bytes)>,
+    /// The last acknowledgement known to be written, and the resulting node version.
     written: Option<(Bytes, i32)>,
 }
 
-/// How a registration stands.
+/// The result of [`Registration::ensure`].
 #[derive(Debug)]
-pub(super) enum Standing {
-    /// As it should; or there is none to make.
-    Good,
-    /// The entry's own node does not exist, so nothing can stand under it.
+pub(super) enum RegistrationStatus {
+    /// The node exists, or the entry does not register.
+    Registered,
+    /// The topic or group node does not exist.
     NoParent,
-    /// The registry refuses it. Traffic goes on without. The error, when it is the first in a row.
+    /// The registry rejected the node, and the client continues unregistered. Carries the first of consecutive errors.
     Refused(Option<RegistryError>),
 }
 
 impl Registration {
-    /// The registration of a client of `subject`; its name stays the same across sessions.
-    pub(super) fn of(subject: &RouteTarget, config: &RoutingConfig) -> Self {
+    /// Creates the registration for a client of `target`. The node name stays the same across sessions.
+    pub(super) fn of(target: &RouteTarget, config: &RoutingConfig) -> Self {
         let address = config.addresses.first().map_or("127.0.0.1", String::as_str);
         let started_at = StartedAt::from_unix_ms(i64::try_from(now_ms()).unwrap_or_default());
         let version = env!("CARGO_PKG_VERSION");
-        let name = RegistrationName::new(address, &config.instance, version, started_at, random());
-        let plain = Bytes::from(subject.registration().to_json());
-        let node = OwnNode { path: format!("{}/{name}", subject.path()), plain, said: None, written: None };
-        let node = (subject.is_visible() && !is_internal(subject.name())).then_some(node);
-        Self { node, made_in: None, may_stand: false, left: false, complained: false }
+        let name = RegistrationName::new(address, &config.instance, version, started_at, fastrand::u64(..));
+        let initial = Bytes::from(target.registration().to_json());
+        let node =
+            EphemeralNode { path: format!("{}/{name}", target.path()), initial, ack: None, written: None };
+        let node = (target.registers() && !is_internal(target.name())).then_some(node);
+        Self { node, created_in: None, may_exist: false, left: false, warned: false }
     }
 
-    /// Makes sure that it stands in session `epoch`, and says there what it has to.
+    /// Ensures that the node exists in session `epoch` and holds the current acknowledgement.
     ///
-    /// A node of a former session is replaced by one that says nothing of a move: whoever made that statement has to
-    /// read what is true now before it is made again.
+    /// A node from an earlier session is replaced by one that acknowledges nothing: the client must read the current
+    /// migration state before it acknowledges again.
     ///
     /// # Errors
-    /// When the registry did not answer: nothing read after it may be used.
+    /// Fails if the registry did not respond. The caller must then abandon the round.
     pub(super) async fn ensure(
         &mut self,
         registry: &dyn Registry,
         epoch: u64,
-    ) -> Result<Standing, RegistryError> {
-        let Some(node) = self.node.as_mut().filter(|_| !self.left) else { return Ok(Standing::Good) };
-        if self.made_in == Some(epoch) {
+    ) -> Result<RegistrationStatus, RegistryError> {
+        let Some(node) = self.node.as_mut().filter(|_| !self.left) else {
+            return Ok(RegistrationStatus::Registered);
+        };
+        if self.created_in == Some(epoch) {
             let renewed = self.renew(registry).await;
-            return self.judge(renewed);
+            return self.check_write(renewed);
         }
         node.written = None;
-        node.said.take_if(|(session, _)| *session != epoch);
-        self.may_stand = true;
-        match registry.register(&node.path, node.plain.clone()).await {
-            Ok(made_in) => {
-                self.made_in = Some(made_in);
-                // Deleted by somebody in the middle of the session: what was said is as true as before.
+        node.ack.take_if(|(session, _)| *session != epoch);
+        self.may_exist = true;
+        match registry.register(&node.path, node.initial.clone()).await {
+            Ok(created_in) => {
+                self.created_in = Some(created_in);
+                // If the node was deleted within this session, its acknowledgement is still valid.
                 let renewed = self.renew(registry).await;
-                self.judge(renewed)
+                self.check_write(renewed)
             }
-            Err(RegistryError::Missing { .. }) => Ok(Standing::NoParent),
-            Err(error) => self.judge(Err(error)),
+            Err(RegistryError::Missing { .. }) => Ok(RegistrationStatus::NoParent),
+            Err(error) => self.check_write(Err(error)),
         }
     }
 
-    fn judge(&mut self, written: Result<(), RegistryError>) -> Result<Standing, RegistryError> {
+    fn check_write(
+        &mut self,
+        written: Result<(), RegistryError>,
+    ) -> Result<RegistrationStatus, RegistryError> {
         use RegistryError as Error;
         match written {
             Ok(()) => {
-                self.complained = false;
-                Ok(Standing::Good)
+                self.warned = false;
+                Ok(RegistrationStatus::Registered)
             }
             Err(error @ (Error::Unavailable { .. } | Error::Closed)) => Err(error),
-            // Somebody was at the node: try again.
+            // Another client changed or deleted the node. Retry.
             Err(error) if matches!(error, Error::Missing { .. } | Error::Conflict { .. }) => Err(error),
             Err(error) => {
-                let first = !std::mem::replace(&mut self.complained, true);
-                Ok(Standing::Refused(first.then_some(error)))
+                let first = !std::mem::replace(&mut self.warned, true);
+                Ok(RegistrationStatus::Refused(first.then_some(error)))
             }
         }
     }
 
-    /// Notes what it has to say in `session`. False when there is nobody to say it: another session has begun, it was
-    /// left, or the entry is not registered.
-    pub(super) fn say(&mut self, session: u64, data: &RegistrationData) -> bool {
-        let Some(node) = self.node.as_mut().filter(|_| !self.left && self.made_in == Some(session)) else {
+    /// Sets the acknowledgement for `session`. Returns `false` if the node does not exist in that session, was removed,
+    /// or the entry does not register.
+    pub(super) fn set_ack(&mut self, session: u64, data: &RegistrationData) -> bool {
+        let Some(node) = self.node.as_mut().filter(|_| !self.left && self.created_in == Some(session)) else {
             return false;
         };
-        node.said = Some((session, Bytes::from(data.to_json())));
+        node.ack = Some((session, Bytes::from(data.to_json())));
         true
     }
 
-    /// Writes what it has to say, if that does not stand yet.
+    /// Writes the acknowledgement unless it is already written.
     ///
-    /// By the node's version, read from the very node: in a session that began meanwhile there is another node, or none,
-    /// and nothing of an earlier session gets into it.
+    /// The write is conditional on a version read from this node. If a new session has started, the node is missing or
+    /// different, so an acknowledgement cannot leak from one session into the next.
     ///
     /// # Errors
-    /// When it may not stand: try again.
+    /// Fails if the acknowledgement may not have been written. The caller retries.
     pub(super) async fn renew(&mut self, registry: &dyn Registry) -> Result<(), RegistryError> {
-        let (Some(node), Some(made_in)) = (self.node.as_mut().filter(|_| !self.left), self.made_in) else {
+        let (Some(node), Some(created_in)) = (self.node.as_mut().filter(|_| !self.left), self.created_in)
+        else {
             return Ok(());
         };
-        let Some((_, said)) = node.said.clone().filter(|(session, _)| *session == made_in) else {
+        let Some((_, ack)) = node.ack.clone().filter(|(session, _)| *session == created_in) else {
             return Ok(());
         };
-        let stands = match node.written.take() {
-            Some((written, version)) if written == said => Some((written, version)),
-            Some((_, version)) => node.write(registry, said, version).await?,
+        let written = match node.written.take() {
+            Some((written, version)) if written == ack => Some((written, version)),
+            Some((_, version)) => node.write(registry, ack, version).await?,
             None => match registry.read(&node.path).await? {
-                Some(found) if found.data == said => Some((said, found.version)),
-                Some(found) => node.write(registry, said, found.version).await?,
+                Some(found) if found.data == ack => Some((ack, found.version)),
+                Some(found) => node.write(registry, ack, found.version).await?,
                 None => None,
             },
         };
         let path = node.path.clone();
-        node.written = stands;
+        node.written = written;
         if node.written.is_none() {
-            // Somebody deleted it: to be made again.
-            self.made_in = None;
+            // Another client deleted the node. The next round recreates it.
+            self.created_in = None;
             return Err(RegistryError::Missing { path });
         }
         Ok(())
     }
 
-    /// The entry's node was deleted, and with it everything below: to be made again.
+    /// Records that the parent node was deleted, so that the next round registers again.
     pub(super) fn parent_was_deleted(&mut self) {
-        self.made_in = None;
+        self.created_in = None;
     }
 
-    /// Removes it, for good.
-    ///
-    /// # Errors
-    /// As the registry answers; while it is unavailable, try again.
+    /// Removes the node permanently. The caller retries while the registry is unavailable.
     pub(super) async fn leave(&mut self, registry: &dyn Registry) -> Result<(), RegistryError> {
         self.left = true;
-        if let Some(node) = self.node.as_ref().filter(|_| self.may_stand) {
+        if let Some(node) = self.node.as_ref().filter(|_| self.may_exist) {
             registry.unregister(&node.path).await?;
-            self.may_stand = false;
+            self.may_exist = false;
         }
         Ok(())
     }
 
-    /// The session in which it was last known to stand.
-    pub(super) fn made_in(&self) -> Option<u64> {
-        self.made_in
+    /// Returns the last session in which the node was known to exist.
+    pub(super) fn created_in(&self) -> Option<u64> {
+        self.created_in
     }
 }
 
-impl OwnNode {
-    /// `None` when the node is gone.
+impl EphemeralNode {
+    /// Returns the data and the new version, or `None` if the node is missing.
     async fn write(
         &self,
         registry: &dyn Registry,
@@ -206,16 +210,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_who_left_is_never_registered_again() {
+    async fn a_removed_registration_is_never_recreated() {
         let registry = MemoryRegistry::new();
         registry.create("/zms/consumergroup/g", Bytes::new()).await.unwrap();
-        let subject = RouteTarget::group(GroupName::new("g").unwrap(), RegistrationData::new(Role::Member));
-        let mut registration = Registration::of(&subject, &RoutingConfig::new("memory", "tests"));
-        assert!(matches!(registration.ensure(&registry, 1).await, Ok(Standing::Good)));
+        let target = RouteTarget::group(GroupName::new("g").unwrap(), RegistrationData::new(Role::Member));
+        let mut registration = Registration::of(&target, &RoutingConfig::new("memory", "tests"));
+        assert!(matches!(registration.ensure(&registry, 1).await, Ok(RegistrationStatus::Registered)));
         assert_eq!(registry.children("/zms/consumergroup/g").await.unwrap().unwrap().len(), 1);
         registration.leave(&registry).await.unwrap();
-        // A round that was about to register when the lease was given back.
-        assert!(matches!(registration.ensure(&registry, 2).await, Ok(Standing::Good)));
+        // Simulates a round that was about to register when the lease was dropped.
+        assert!(matches!(registration.ensure(&registry, 2).await, Ok(RegistrationStatus::Registered)));
         assert_eq!(registry.children("/zms/consumergroup/g").await.unwrap().unwrap(), Vec::<String>::new());
     }
 }

@@ -1,4 +1,4 @@
-//! Routes of both kinds, as the reconciler handles them.
+//! A common view of topic and group routes, for the reconciler.
 
 use std::sync::Arc;
 
@@ -13,17 +13,15 @@ use zms_core::{
 
 use super::snapshot::Nodes;
 
-/// What one complete reading of an entry came to.
+/// A route and the nodes that it was built from.
 #[derive(Debug, Clone)]
 pub(super) struct Resolution {
     pub(super) route: Route,
-    /// All nodes read for it; `None` for one that does not exist and need not.
     pub(super) nodes: Nodes,
-    /// A move of the topic is running.
+    /// Whether the topic is being migrated.
     pub(super) moving: bool,
 }
 
-/// A topic's or a group's route.
 #[derive(Debug, Clone)]
 pub(super) enum Route {
     Topic(Arc<TopicRoute>),
@@ -35,7 +33,7 @@ impl Route {
         &self.spec().name
     }
 
-    /// The topic, if it moves, and how far it is.
+    /// Returns the topic and phase of the running migration, if any.
     pub(super) fn moving(&self) -> Option<(TopicName, Phase)> {
         let (topic, moving) = match self {
             Self::Topic(route) => (&route.topic, &route.moving),
@@ -59,8 +57,8 @@ impl Route {
         }
     }
 
-    /// Whether whoever follows `self` has nothing to learn from `other`: all is equal but the changes they stem from.
-    pub(super) fn says_the_same(&self, other: &Self) -> bool {
+    /// Returns whether the routes are equal apart from their change IDs.
+    pub(super) fn is_equivalent(&self, other: &Self) -> bool {
         let same_way = self.spec().same_client(other.spec()) && self.source() == other.source();
         same_way
             && match (self, other) {
@@ -78,8 +76,8 @@ impl Route {
     }
 }
 
-/// Taken apart field by field, so that a new field cannot be forgotten here. A new session is news where a move may have to
-/// be answered under it.
+/// Destructures the route, so that a new field cannot be forgotten. A new session counts as a change if there is a
+/// migration record, because the client must acknowledge it again.
 fn same_topic(a: &TopicRoute, b: &TopicRoute) -> bool {
     let TopicRoute {
         topic,
@@ -100,7 +98,7 @@ fn same_topic(a: &TopicRoute, b: &TopicRoute) -> bool {
         && (moving.is_none() || *session == b.session)
 }
 
-/// The same.
+/// Like [`same_topic`], for a group.
 fn same_group(a: &GroupRoute, b: &GroupRoute) -> bool {
     let GroupRoute {
         group,

@@ -1,16 +1,17 @@
-//! The routing driver: entries in use, the events that concern them, and the tasks that keep them right.
+//! The router: the table of entries, and the dispatch of watch and session events to them.
 
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::{Duration, SystemTime},
 };
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
-    sync::{Semaphore, watch},
+    sync::{Semaphore, oneshot, watch},
     time::Instant,
 };
 use zms_core::{
@@ -22,66 +23,66 @@ use zms_core::{
 };
 
 use super::{
-    ResolveError, RoutingConfig,
-    chance::jittered,
-    counters::{Counters, EntryInspection, RoutingInspection},
+    config::RoutingConfig,
     entry::Entry,
+    error::ResolveError,
+    inspection::{Counters, EntryInspection, RoutingInspection},
     interner::Interner,
-    lease::{GroupLease, Lease, TopicLease},
+    lease::{GroupLease, Lease, TopicLease, unregister},
     migration_writer::EntryWriter,
     registration::Registration,
     route::Route,
     secrets::Secrets,
+    sink::TopicSink,
     snapshot::{Snapshot, now_ms},
     target::RouteTarget,
     watch_index::{EntryId, WatchIndex},
 };
 use crate::{
     registry::port::{ChangeListener, Session, SessionState, SharedRegistry},
-    routing::sink::TopicSink,
     settings::SecurityGuard,
 };
 
-/// Follows the registry for all topics and groups of one handle.
+/// Keeps the routes of all topics and groups of one handle up to date.
 ///
-/// An event only marks the entries that it concerns; an entry has a task as long as it has work, and at most one, so
-/// that an entry which waits never delays another. An idle entry costs no task.
+/// An event only marks the affected entries dirty. Each dirty entry has exactly one task, so a slow entry never delays
+/// another, and an idle entry has no task.
 pub(crate) struct Router {
     me: Weak<Self>,
     pub(super) registry: SharedRegistry,
     pub(super) config: RoutingConfig,
     pub(super) runtime: Handle,
     pub(super) session: watch::Receiver<Session>,
-    /// Bounds registry calls under way: a re-read of everything must not flood the registry.
+    /// Limits concurrent registry calls, so that a full re-read does not flood the registry.
     pub(super) calls: Semaphore,
     pub(super) counters: Counters,
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) secrets: Secrets,
     pub(super) security: SecurityGuard,
     pub(super) clusters: Interner<ClusterSpec>,
-    /// Short: maps are looked up and changed, nothing is called under it.
+    /// No registry or client code is called under this lock.
     table: Mutex<Table>,
-    /// Since when there is no connection, by both clocks; short, a copy.
+    /// The start of the current outage, on the monotonic clock and the wall clock.
     down_since: Mutex<Option<(Instant, SystemTime)>>,
     pub(super) stop: watch::Sender<bool>,
-    /// Changes of cluster nodes whose left-out properties were logged; short.
+    /// The last change of each path for which a warning was logged.
     reported: Mutex<BTreeMap<String, ChangeId>>,
 }
 
 #[derive(Default)]
 struct Table {
     entries: BTreeMap<EntryId, Arc<Entry>>,
-    interests: WatchIndex,
+    watches: WatchIndex,
     last_id: u64,
     closed: bool,
 }
 
 impl Router {
-    /// Starts following `registry`. Must be called within a tokio runtime, on which its tasks then run.
+    /// Starts the router. Must be called within a tokio runtime, which then runs its tasks.
     pub(crate) fn start(registry: SharedRegistry, config: RoutingConfig) -> Arc<Self> {
         let mut session = registry.session();
         let at_start = *session.borrow_and_update();
-        let silent_since = both_clocks_at(config.silent_since.unwrap_or_else(Instant::now));
+        let silent_since = with_wall_clock(config.silent_since.unwrap_or_else(Instant::now));
         let snapshot = Arc::new(Snapshot::new(config.snapshot.clone(), &config.registry));
         let router = Arc::new_cyclic(|me| Self {
             me: Weak::clone(me),
@@ -108,10 +109,10 @@ impl Router {
         router
     }
 
-    /// Resolves a topic, has `sink` adopt its route, and keeps it adopting until the lease is given back.
+    /// Resolves a topic and pushes its routes to `sink` until the lease is dropped.
     ///
-    /// Waits up to `resolve_timeout` for what is missing, and as long as the sink takes once there is a route.
-    /// Dropping the future gives the topic up.
+    /// Waits up to `resolve_timeout` for a route, and then for as long as the sink takes to adopt it. Dropping the
+    /// future releases the topic.
     pub(crate) async fn topic(
         self: &Arc<Self>,
         topic: &TopicName,
@@ -122,8 +123,8 @@ impl Router {
         Ok(TopicLease::new(lease))
     }
 
-    /// The same for one who may lose interest before there is a route; `None` then. Once a route is being adopted, that is
-    /// carried through.
+    /// Like [`Router::topic`], but returns `None` if `unwanted` completes before there is a route. An adoption in
+    /// progress always finishes.
     pub(crate) async fn topic_unless(
         self: &Arc<Self>,
         topic: &TopicName,
@@ -135,15 +136,14 @@ impl Router {
         Ok(has_route.then(|| TopicLease::new(lease)))
     }
 
-    /// Resolves a group for one who only follows its route, and keeps that up to date until the lease is given back.
-    /// Waits and may be dropped as [`Router::topic`].
+    /// Like [`Router::member`], with a default registration.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) async fn group(self: &Arc<Self>, group: &GroupName) -> Result<GroupLease, ResolveError> {
         self.member(group, RegistrationData::new(zms_core::migration::registration::Role::Member)).await
     }
 
-    /// As [`Router::group`], for one whose registration begins with what is given here, and who answers moves by the
-    /// lease's voice.
+    /// Resolves a group and registers a member with `registration` as its initial data. Timeout and cancellation are as
+    /// for [`Router::topic`].
     pub(crate) async fn member(
         self: &Arc<Self>,
         group: &GroupName,
@@ -154,8 +154,7 @@ impl Router {
         GroupLease::new(lease).ok_or(ResolveError::Closed)
     }
 
-    /// Resolves a topic for a subscription that reads it without a group, called `group` where a name is needed.
-    /// Otherwise as [`Router::group`].
+    /// Resolves a topic for a standalone reader, which does not register. `group` only names the reader in its routes.
     pub(crate) async fn reader(
         self: &Arc<Self>,
         topic: &TopicName,
@@ -166,7 +165,7 @@ impl Router {
         GroupLease::new(lease).ok_or(ResolveError::Closed)
     }
 
-    /// What it does now.
+    /// Returns the current state of all entries.
     pub(crate) fn inspect(&self) -> RoutingInspection {
         let age = |at| Duration::from_millis(now_ms().saturating_sub(at));
         RoutingInspection {
@@ -176,9 +175,18 @@ impl Router {
         }
     }
 
+    /// Returns the topics whose producers use a stale route, each with the reason.
+    pub(crate) fn stale_topics(&self) -> Vec<(TopicName, String)> {
+        let stale = |entry: &Arc<Entry>| match &entry.target {
+            RouteTarget::Topic { topic, .. } => entry.stale_reason().map(|reason| (topic.clone(), reason)),
+            RouteTarget::Group { .. } | RouteTarget::Reader { .. } => None,
+        };
+        self.entries().iter().filter_map(stale).collect()
+    }
+
     /// Returns a warning for each cluster in use whose entry has lost its security settings.
     pub(crate) fn refused_downgrades(&self) -> Vec<String> {
-        let is_used = |path: &str| self.table().interests.users(path).next().is_some();
+        let is_used = |path: &str| self.table.lock().watches.watchers(path).next().is_some();
         self.security
             .warnings()
             .into_iter()
@@ -186,119 +194,119 @@ impl Router {
             .collect()
     }
 
-    /// Gives all leases back, writes the snapshot and ends all tasks, within `limit`. Leases are of no use after it,
-    /// and nothing can be resolved any more. Does not close the registry. Idempotent.
+    /// Releases all leases, writes the snapshot and stops all tasks, within `limit`. Later resolutions fail. Does not
+    /// close the registry. Idempotent.
     pub(crate) async fn close(self: &Arc<Self>, limit: Duration) {
         let entries = {
-            let mut table = self.table();
+            let mut table = self.table.lock();
             table.closed = true;
             std::mem::take(&mut table.entries)
         };
-        // Side by side: a registry that hangs must not cost the snapshot.
+        // Run both concurrently, so that an unresponsive registry cannot prevent the snapshot write.
         let leave = join_all(entries.into_values().map(|entry| self.retire(entry)));
         let work = async { tokio::join!(leave, self.snapshot.flush()) };
         if tokio::time::timeout(limit, work).await.is_err() {
-            tracing::warn!(
-                ?limit,
-                "leaving the registry took longer than allowed; the session's end does the rest"
-            );
+            tracing::warn!(?limit, "timed out removing registrations; they expire with the session");
         }
         self.stop.send_replace(true);
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.table().closed
+        self.table.lock().closed
     }
 
-    fn open(self: &Arc<Self>, subject: RouteTarget) -> Result<Lease, ResolveError> {
-        let registration = Registration::of(&subject, &self.config);
+    fn open(self: &Arc<Self>, target: RouteTarget) -> Result<Lease, ResolveError> {
+        let registration = Registration::of(&target, &self.config);
         let entry = {
-            let mut table = self.table();
+            let mut table = self.table.lock();
             if table.closed {
                 return Err(ResolveError::Closed);
             }
             table.last_id += 1;
             let id = EntryId(table.last_id);
             let entry = Arc::new_cyclic(|entry| {
-                let voice = EntryWriter { router: Weak::clone(&self.me), entry: Weak::clone(entry) };
-                Entry::new(id, subject, Arc::new(voice), registration)
+                let writer = EntryWriter { router: Weak::clone(&self.me), entry: Weak::clone(entry) };
+                Entry::new(id, target, Arc::new(writer), registration)
             });
             table.entries.insert(id, Arc::clone(&entry));
             entry
         };
-        self.mark(&entry);
+        self.mark_dirty(&entry);
         Ok(Lease::new(Arc::clone(self), entry))
     }
 
-    /// The entry is of no use any more: events do not find it.
-    pub(super) fn forget(&self, entry: &Entry) {
+    /// Releases an entry and unregisters it in the background. The returned future completes after the first attempt.
+    pub(super) fn retire(self: &Arc<Self>, entry: Arc<Entry>) -> impl Future<Output = ()> + use<> {
         entry.retire();
-        let mut table = self.table();
+        let mut table = self.table.lock();
         table.entries.remove(&entry.id);
-        table.interests.remove(entry.id);
-    }
-
-    /// A path to be kept, as all others keep it.
-    pub(super) fn shared(&self, path: &str) -> Arc<str> {
-        self.table().interests.shared(path)
-    }
-
-    pub(super) fn with_interests(&self, entry: &Entry, change: impl FnOnce(&mut WatchIndex)) {
-        let mut table = self.table();
-        // An entry given back meanwhile must not come back in.
-        if table.entries.contains_key(&entry.id) {
-            change(&mut table.interests);
+        table.watches.remove(entry.id);
+        drop(table);
+        let (tried, first_attempt) = oneshot::channel();
+        self.runtime.spawn(unregister(Arc::clone(self), entry, tried));
+        async move {
+            // An error means that the task has ended, which also ends the wait.
+            first_attempt.await.unwrap_or_default();
         }
     }
 
-    /// The registry has been silent for as long as it may be before the snapshot is used.
+    /// Returns the shared copy of `path`.
+    pub(super) fn shared(&self, path: &str) -> Arc<str> {
+        self.table.lock().watches.shared(path)
+    }
+
+    pub(super) fn update_watches(&self, entry: &Entry, change: impl FnOnce(&mut WatchIndex)) {
+        let mut table = self.table.lock();
+        // An entry that was released in the meantime must not be indexed again.
+        if table.entries.contains_key(&entry.id) {
+            change(&mut table.watches);
+        }
+    }
+
+    /// Returns the time at which an unresolved entry falls back to the snapshot.
     pub(super) fn grace_end(&self) -> Instant {
-        let since = *self.down_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = *self.down_since.lock();
         since.map_or_else(Instant::now, |(since, _)| since) + self.config.offline_grace
     }
 
-    /// Since when the registry is away, if it is.
+    /// Returns the start of the current registry outage, if any.
     pub(crate) fn away_since(&self) -> Option<SystemTime> {
-        self.down_since.lock().unwrap_or_else(PoisonError::into_inner).map(|(_, since)| since)
+        self.down_since.lock().map(|(_, since)| since)
     }
 
-    /// Whether what is wrong with this change of `path` was not logged before; many entries share a cluster.
+    /// Returns `true` once for each change of `path`. Many entries share a cluster node, and only one should log a
+    /// warning.
     pub(super) fn is_first_report(&self, path: &str, changed: ChangeId) -> bool {
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.reported.lock();
         reported.insert(path.to_owned(), changed) != Some(changed)
     }
 
     fn session_changed(&self, before: Session, now: Session) {
         let connected = now.state == SessionState::Connected;
-        let mut down_since = self.down_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut down_since = self.down_since.lock();
         *down_since =
-            if connected { None } else { down_since.or_else(|| Some(both_clocks_at(Instant::now()))) };
+            if connected { None } else { down_since.or_else(|| Some(with_wall_clock(Instant::now()))) };
         drop(down_since);
         if before.state == SessionState::Connected && now.state == SessionState::Disconnected {
-            tracing::warn!("the registry is away; all routes stay as they are until it is back");
+            tracing::warn!("lost the connection to the registry; keeping all routes until it is restored");
         }
         if connected && now.connection != before.connection {
             if before.connection > 0 {
                 self.counters.reconnects.increment();
-                tracing::info!(epoch = now.epoch, "connected to the registry again; reading everything anew");
+                tracing::info!(epoch = now.epoch, "reconnected to the registry; re-reading all entries");
             }
-            self.mark_all();
+            self.mark_all_dirty();
         }
     }
 
-    fn reread(&self) {
-        self.counters.rereads.increment();
-        self.mark_all();
-    }
-
-    fn mark_all(&self) {
+    fn mark_all_dirty(&self) {
         for entry in self.entries() {
-            self.mark(&entry);
+            self.mark_dirty(&entry);
         }
     }
 
-    pub(super) fn mark(&self, entry: &Arc<Entry>) {
-        if entry.mark()
+    pub(super) fn mark_dirty(&self, entry: &Arc<Entry>) {
+        if entry.mark_dirty()
             && let Some(router) = self.me.upgrade()
         {
             self.runtime.spawn(router.reconcile(Arc::clone(entry)));
@@ -306,23 +314,18 @@ impl Router {
     }
 
     pub(super) fn entries(&self) -> Vec<Arc<Entry>> {
-        self.table().entries.values().cloned().collect()
-    }
-
-    /// A panic elsewhere leaves the maps usable: at worst an event finds an entry that is gone.
-    fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock().entries.values().cloned().collect()
     }
 }
 
 impl ChangeListener for Router {
     fn changed(&self, path: &str) {
         let concerned: Vec<Arc<Entry>> = {
-            let table = self.table();
-            table.interests.users(path).filter_map(|id| table.entries.get(&id).cloned()).collect()
+            let table = self.table.lock();
+            table.watches.watchers(path).filter_map(|id| table.entries.get(&id).cloned()).collect()
         };
         for entry in concerned {
-            self.mark(&entry);
+            self.mark_dirty(&entry);
         }
     }
 }
@@ -333,8 +336,8 @@ impl fmt::Debug for Router {
     }
 }
 
-/// Marks everything after each new connection and, behind the watches, now and then. Holds no strong reference while
-/// it waits, so that a router which nobody uses goes.
+/// Marks all entries dirty after each reconnect, and periodically in case a watch event was lost. Holds only a weak
+/// reference while it waits, so that an unused router is dropped.
 async fn follow_session(router: Weak<Router>, mut session: watch::Receiver<Session>, mut seen: Session) {
     let Some((mut stop, every)) = router.upgrade().map(|it| (it.stop.subscribe(), it.config.reread_every))
     else {
@@ -353,7 +356,8 @@ async fn follow_session(router: Weak<Router>, mut session: watch::Receiver<Sessi
         let Some(router) = router.upgrade() else { return };
         if is_time {
             next_reread = Instant::now() + jittered(every);
-            router.reread();
+            router.counters.rereads.increment();
+            router.mark_all_dirty();
             continue;
         }
         let now = *session.borrow_and_update();
@@ -365,19 +369,37 @@ async fn follow_session(router: Weak<Router>, mut session: watch::Receiver<Sessi
     }
 }
 
-fn both_clocks_at(since: Instant) -> (Instant, SystemTime) {
+/// Returns a random duration within 25% of `mean`.
+fn jittered(mean: Duration) -> Duration {
+    mean * 3 / 4 + mean / 2 * fastrand::u32(..1000) / 1000
+}
+
+fn with_wall_clock(since: Instant) -> (Instant, SystemTime) {
     let now = SystemTime::now();
     (since, now.checked_sub(since.elapsed()).unwrap_or(now))
 }
 
 fn inspect_entry(entry: &Entry) -> EntryInspection {
-    let progress = entry.progress();
-    let progress = progress.borrow();
-    let refusal = progress.refusal.as_ref().map(ToString::to_string);
+    let status = entry.status();
+    let status = status.borrow();
+    let fault = status.fault.as_ref().map(ToString::to_string);
     EntryInspection {
-        entry: entry.subject.to_string(),
-        route: progress.route.as_ref().map(|route| (route.cluster().clone(), route.source())),
-        trouble: refusal.or_else(|| progress.silence.clone()),
-        moving: progress.route.as_ref().and_then(Route::moving),
+        entry: entry.target.to_string(),
+        route: status.route.as_ref().map(|route| (route.cluster().clone(), route.source())),
+        trouble: fault.or_else(|| status.last_error.clone()),
+        moving: status.route.as_ref().and_then(Route::moving),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn jitter_spreads_around_the_mean() {
+        let mean = Duration::from_secs(60);
+        let drawn: Vec<Duration> = (0..1000).map(|_| jittered(mean)).collect();
+        assert!(drawn.iter().all(|delay| *delay >= mean * 3 / 4 && *delay < mean * 5 / 4));
+        assert!(drawn.iter().any(|delay| *delay < mean) && drawn.iter().any(|delay| *delay > mean));
     }
 }

@@ -1,28 +1,27 @@
-//! Notices that what a cluster's properties refer to has changed, such as a password's file.
+//! Detects changes in the secrets that a cluster's properties refer to, such as a rotated password file.
 
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher, RandomState},
-    sync::{Mutex, PoisonError},
 };
 
+use parking_lot::Mutex;
 use zms_core::metadata::{ClusterSpec, SecretsMark, name::ClusterName};
 
 use crate::config::secret;
 
-/// Marks what references lead to, without keeping it.
+/// Hashes resolved secrets without retaining them.
 #[derive(Debug, Default)]
 pub(crate) struct Secrets {
-    /// Drawn at random, so that a mark says nothing to anybody else.
+    /// Randomly keyed, so that a hash reveals nothing outside this process.
     hasher: RandomState,
-    /// The last mark of each cluster, while a file cannot be read: it is about to be replaced, or its client still works.
-    /// Short: a number is looked up or put in.
+    /// The last hash of each cluster. It is reused while a file is unreadable: the file is probably being replaced, and
+    /// the existing clients still work.
     last: Mutex<BTreeMap<ClusterName, SecretsMark>>,
 }
 
 impl Secrets {
-    /// The mark of what the references of a cluster lead to now. The environment of a process does not change, so that only
-    /// files are looked at.
+    /// Returns a hash of the cluster's current secrets. Only files are read, because the process environment is fixed.
     pub(crate) async fn mark(&self, cluster: &ClusterSpec) -> SecretsMark {
         let references = cluster.properties.values().filter(|value| value.contains("${file:"));
         let references: Vec<String> = references.cloned().collect();
@@ -31,12 +30,12 @@ impl Secrets {
         }
         let read = move || references.iter().map(|it| secret::resolve(it)).collect::<Result<Vec<_>, _>>();
         let found = tokio::task::spawn_blocking(read).await;
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         match found {
             Ok(Ok(secrets)) => {
                 let mark = SecretsMark(self.hasher.hash_one(secrets));
                 if last.insert(cluster.name.clone(), mark).is_some_and(|before| before != mark) {
-                    tracing::info!(cluster = %cluster.name, "credentials have changed; clients are replaced");
+                    tracing::info!(cluster = %cluster.name, "credentials changed; replacing clients");
                 }
                 mark
             }
@@ -52,7 +51,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_mark_changes_with_the_file_and_outlives_it() {
+    async fn the_hash_follows_the_file_and_survives_its_removal() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut cluster = ClusterSpec {
             name: ClusterName::new("a").unwrap(),

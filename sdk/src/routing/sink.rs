@@ -1,4 +1,4 @@
-//! How routes reach the producers: the routing driver pushes, one reconciler per topic.
+//! The interface through which the router pushes routes to producers.
 
 use std::sync::Arc;
 
@@ -8,37 +8,39 @@ use zms_core::{
     routing::route::TopicRoute,
 };
 
-use crate::{registry::port::BoxFuture, routing::MigrationWriter};
+use super::migration_writer::MigrationWriter;
+use crate::registry::port::BoxFuture;
 
-/// Takes a topic's route as adopted by its reconciler. The reconciler awaits it before it looks at the next change of
-/// this topic.
+/// Receives the routes of a topic. The reconciler awaits each call before it processes the topic's next change.
 pub(crate) trait TopicSink: Send + Sync {
-    /// What the client's registration says when it is made: nothing of any move yet.
+    /// Returns the initial data of the producer's registration, which acknowledges no migration.
     fn registration(&self) -> RegistrationData {
         RegistrationData::new(Role::Producer)
     }
 
-    /// Makes `route` the one that sends of its topic follow, from the call on. The future ends when they do: a held
-    /// route holds new sends by then; an open one on another client has sent what was held, after the messages in
-    /// flight on the old client had their results, or the limit for waiting on them had passed.
+    /// Routes all sends of the topic by `route`, starting with this call.
     ///
-    /// Dropping the future does not undo or stop the change; it goes on in the background.
+    /// For a held route, the future completes once new sends are held. For an open route on another client, it
+    /// completes once in-flight records on the old client have finished or timed out, and the held records have been
+    /// sent.
+    ///
+    /// Dropping the future does not cancel the change.
     fn adopt(self: Arc<Self>, route: Arc<TopicRoute>) -> BoxFuture<'static, ()>;
 
-    /// The same for one who also answers in the registry what a move of the topic asks for. Of a route in a move that
-    /// holds sends, the future ends when they are held.
+    /// Like [`adopt`](Self::adopt), with a writer for migration acknowledgements. If the migration pauses producers,
+    /// the future completes once sends are held.
     fn adopt_with(
         self: Arc<Self>,
         route: Arc<TopicRoute>,
-        _voice: Arc<dyn MigrationWriter>,
+        _writer: Arc<dyn MigrationWriter>,
     ) -> BoxFuture<'static, ()> {
         self.adopt(route)
     }
 
-    /// Nobody will send to the topic any more: takes no new sends, and ends those that wait.
+    /// Rejects new sends to the topic and fails the waiting ones. Called when the lease is dropped.
     fn give_up(&self, _topic: &TopicName) {}
 
-    /// Ends when nothing of the topic is in flight, so that its registration may go.
+    /// Waits until the topic has no records in flight, so that its registration can be removed.
     fn at_rest(self: Arc<Self>, _topic: &TopicName) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
     }

@@ -1,5 +1,4 @@
-//! What an entry is about: a topic with the producers that follow it, a topic that is read without a group, or a group
-//! with its subscription.
+//! The topic or group that an entry resolves, and the client that receives its routes.
 
 use std::{
     collections::BTreeMap,
@@ -19,8 +18,7 @@ use zms_core::{
     routing::route::{GroupRoute, TopicRoute},
 };
 
-use super::{ResolveError, migration_writer::MigrationWriter, route::Route};
-use crate::routing::sink::TopicSink;
+use super::{error::ResolveError, migration_writer::MigrationWriter, route::Route, sink::TopicSink};
 
 pub(super) enum RouteTarget {
     Topic {
@@ -29,17 +27,16 @@ pub(super) enum RouteTarget {
     },
     Group {
         group: GroupName,
-        /// What its member's registration says when it is made.
+        /// The initial data of the member's registration.
         registration: RegistrationData,
-        /// Set by the first adoption, so that whoever has the receiver always finds a route in it.
+        /// Created with the first route, so that a receiver always holds a route.
         routes: OnceLock<watch::Sender<Arc<GroupRoute>>>,
     },
-    /// Not registered: no move of the topic waits for such a reader.
+    /// A standalone reader. It does not register, so migrations do not wait for it.
     Reader {
         topic: TopicName,
-        /// What stands for the group: a name of its own, which no entry of the registry has to have.
+        /// A name for the reader, which need not exist in the registry.
         group: GroupName,
-        /// As of a group.
         routes: OnceLock<watch::Sender<Arc<GroupRoute>>>,
     },
 }
@@ -57,37 +54,37 @@ impl RouteTarget {
         Self::Reader { topic, group, routes: OnceLock::new() }
     }
 
-    /// Hands a route of this subject's kind over; ends when it is in force.
-    pub(super) async fn push(&self, route: &Route, voice: &Arc<dyn MigrationWriter>) {
+    /// Passes a route to the client and waits until the client uses it.
+    pub(super) async fn push(&self, route: &Route, writer: &Arc<dyn MigrationWriter>) {
         match (self, route) {
             (Self::Topic { sink, .. }, Route::Topic(route)) => {
-                Arc::clone(sink).adopt_with(Arc::clone(route), Arc::clone(voice)).await;
+                Arc::clone(sink).adopt_with(Arc::clone(route), Arc::clone(writer)).await;
             }
             (Self::Group { routes, .. }, Route::Group(route)) => {
-                show(routes, Arc::clone(route));
+                publish(routes, Arc::clone(route));
             }
             (Self::Reader { group, routes, .. }, Route::Topic(route)) => {
-                show(routes, Arc::new(read_alone(group, route)));
+                publish(routes, Arc::new(standalone_route(group, route)));
             }
-            _ => debug_assert!(false, "a subject is resolved to routes of its own kind"),
+            _ => debug_assert!(false, "the route's kind must match the target's"),
         }
     }
 
-    /// Its client begins nothing any more.
+    /// Tells a producer to reject new sends.
     pub(super) fn give_up(&self) {
         if let Self::Topic { topic, sink } = self {
             sink.give_up(topic);
         }
     }
 
-    /// Ends when nothing that its client began may still reach a cluster.
+    /// Waits until a producer has no records in flight.
     pub(super) async fn at_rest(&self) {
         if let Self::Topic { topic, sink } = self {
             Arc::clone(sink).at_rest(topic).await;
         }
     }
 
-    /// Where a subscription finds its routes.
+    /// Returns the route channel of a subscription, once it has a route.
     pub(super) fn routes(&self) -> Option<watch::Receiver<Arc<GroupRoute>>> {
         match self {
             Self::Topic { .. } => None,
@@ -95,12 +92,12 @@ impl RouteTarget {
         }
     }
 
-    /// Whether operators see its client in the registry.
-    pub(super) fn is_visible(&self) -> bool {
+    /// Returns whether the client registers.
+    pub(super) fn registers(&self) -> bool {
         !matches!(self, Self::Reader { .. })
     }
 
-    /// The path of its node.
+    /// Returns the path of the topic or group node.
     pub(super) fn path(&self) -> String {
         match self {
             Self::Topic { topic, .. } | Self::Reader { topic, .. } => path::topic(topic),
@@ -108,7 +105,6 @@ impl RouteTarget {
         }
     }
 
-    /// Its name in the registry.
     pub(super) fn name(&self) -> &str {
         match self {
             Self::Topic { topic, .. } | Self::Reader { topic, .. } => topic.as_str(),
@@ -116,7 +112,7 @@ impl RouteTarget {
         }
     }
 
-    /// What its client's registration says when it is made.
+    /// Returns the initial data of the client's registration.
     pub(super) fn registration(&self) -> RegistrationData {
         match self {
             Self::Topic { sink, .. } => sink.registration(),
@@ -135,13 +131,13 @@ impl RouteTarget {
     }
 }
 
-fn show(routes: &OnceLock<watch::Sender<Arc<GroupRoute>>>, route: Arc<GroupRoute>) {
+fn publish(routes: &OnceLock<watch::Sender<Arc<GroupRoute>>>, route: Arc<GroupRoute>) {
     let sender = routes.get_or_init(|| watch::channel(Arc::clone(&route)).0);
     sender.send_replace(route);
 }
 
-/// A topic's route as a group's that reads it and has no entry: whatever its producers do now, what is there is read.
-fn read_alone(group: &GroupName, route: &TopicRoute) -> GroupRoute {
+/// Converts a topic route for a standalone reader, which keeps reading even while producers are paused.
+fn standalone_route(group: &GroupName, route: &TopicRoute) -> GroupRoute {
     GroupRoute {
         group: group.clone(),
         topic: route.topic.clone(),

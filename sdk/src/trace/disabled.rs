@@ -1,16 +1,13 @@
-//! No traces.
-#![allow(clippy::unused_self, reason = "as with traces")]
+//! No-op spans, for builds without the `opentelemetry` feature.
+#![allow(clippy::unused_self, reason = "the signatures match those of the real spans")]
 
 use super::ConsumedRecord;
 use crate::message::{Message, Receipt};
 
-/// What the header takes of the send buffer.
 pub(crate) const COST: usize = 0;
 
-/// A message on its way.
 pub(crate) struct SendSpan;
 
-/// A call of a handler.
 pub(crate) struct ProcessSpan;
 
 impl SendSpan {

@@ -1,4 +1,4 @@
-//! Spans, as OpenTelemetry wants those of messaging.
+//! Spans that follow the OpenTelemetry conventions for messaging.
 
 use opentelemetry::{
     Context, KeyValue, global,
@@ -11,19 +11,20 @@ use super::{
 };
 use crate::message::{Message, Receipt};
 
-/// What the header takes of the send buffer: its bytes twice, and what any header costs.
+/// The bytes that the trace header takes in the buffer pool: two copies, plus the overhead of any header.
 pub(crate) const COST: usize = 2 * (PARENT.len() + 55) + 160;
 
 const SCOPE: &str = "zms-sdk";
 
-/// A message on its way, as a span. Dropped without an [`end`](Self::end), it was not sent.
+/// The span of a send. If it is dropped before [`end`](Self::end), it records the message as not sent.
 pub(crate) struct SendSpan(Option<Context>);
 
-/// A call of a handler, as a span that is current within the handler.
+/// The span of a handler call. It is the current span within the handler.
 pub(crate) struct ProcessSpan(Context);
 
 impl SendSpan {
-    /// Goes on with the trace that the message names, else with that of the caller, which the message then names.
+    /// Continues the trace in the message's headers. If there is none, continues the caller's trace and adds the
+    /// headers.
     pub(crate) fn begin(topic: &str, message: &mut Message) -> Self {
         let header = |name: &str| {
             let found = message.headers.iter().rfind(|header| header.name == name);
@@ -89,7 +90,7 @@ impl Drop for SendSpan {
 }
 
 impl ProcessSpan {
-    /// One message goes on with the trace that it names. Several have a trace of their own, with links to those.
+    /// Continues the trace of a single message. A batch starts a new trace, with a link to that of each message.
     pub(crate) fn begin<T>(messages: &[T], describe: impl Fn(&T) -> ConsumedRecord<'_>) -> Self {
         let tracer = global::tracer(SCOPE);
         let named = |message: &T| {
@@ -119,13 +120,13 @@ impl ProcessSpan {
         Self(parent.with_span(span))
     }
 
-    /// Calls a handler that blocks.
+    /// Calls a blocking handler within the span.
     pub(crate) fn call<T>(&self, handler: impl FnOnce() -> T) -> T {
         let _current = self.0.clone().attach();
         handler()
     }
 
-    /// Waits for a handler that is a future.
+    /// Runs an async handler within the span.
     pub(crate) fn wait<F: Future>(&self, handler: F) -> impl Future<Output = F::Output> + use<F> {
         handler.with_context(self.0.clone())
     }

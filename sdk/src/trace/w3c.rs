@@ -1,4 +1,4 @@
-//! The form in which a trace goes from process to process: <https://www.w3.org/TR/trace-context/>.
+//! The W3C Trace Context header format: <https://www.w3.org/TR/trace-context/>.
 
 use std::str::FromStr;
 
@@ -7,19 +7,19 @@ use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId, TraceState}
 pub(super) const PARENT: &str = "traceparent";
 pub(super) const STATE: &str = "tracestate";
 
-/// `traceparent` of what a span causes.
+/// Formats the `traceparent` header for the children of `span`.
 pub(super) fn parent(span: &SpanContext) -> String {
     let sampled = span.trace_flags() & TraceFlags::SAMPLED;
     format!("00-{}-{}-{:02x}", span.trace_id(), span.span_id(), sampled.to_u8())
 }
 
-/// The span that these headers name. Anybody may have written them: what is not of the form names none.
+/// Parses the headers, which are untrusted input. Returns `None` if `parent` is malformed.
 pub(super) fn span(parent: &[u8], state: Option<&[u8]>) -> Option<SpanContext> {
     let parent = str::from_utf8(parent).ok()?;
     let mut parts = parent.split('-');
     let mut part = |length| parts.next().filter(|part| part.len() == length && part.bytes().all(is_hex));
     let (version, trace, span, flags) = (part(2)?, part(32)?, part(16)?, part(2)?);
-    // Later versions may add parts; this one has none, and ff is none.
+    // Version ff is invalid. Later versions may add fields, but version 00 has exactly four.
     if version == "ff" || (version == "00" && parts.next().is_some()) {
         return None;
     }
@@ -41,7 +41,7 @@ mod tests {
     const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
     #[test]
-    fn what_is_written_is_read() {
+    fn headers_round_trip() {
         let read = span(PARENT.as_bytes(), Some(b"vendor=1")).unwrap();
         assert_eq!(parent(&read), PARENT);
         assert_eq!(
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_of_the_form_names_no_span() {
+    fn malformed_headers_are_ignored() {
         let longer = format!("{PARENT}-00");
         let later = longer.replacen("00", "01", 1);
         for (text, is_read) in [

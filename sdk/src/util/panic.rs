@@ -1,18 +1,17 @@
-//! What is left of a panic that was caught.
+//! Handling of caught panics.
 
 use std::{
     any::Any,
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-/// The words of a panic. Ends what it carried, which may panic once more: that must not get past whoever caught the
-/// first one.
+/// Returns the message of a caught panic and drops its payload. If that drop panics too, the second panic is contained.
 pub(crate) fn panic_message(panic: Box<dyn Any + Send>) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let words = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message");
     let words = words.to_owned();
     if let Err(again) = catch_unwind(AssertUnwindSafe(|| drop(panic))) {
-        // Nobody can tell whether this one would end in peace; it is kept for ever.
+        // Dropping this payload could panic again, so leak it.
         Box::leak(again);
     }
     words
@@ -37,14 +36,14 @@ mod tests {
     }
 
     #[test]
-    fn words_are_found_whatever_their_type() {
+    fn extracts_the_message_from_any_payload() {
         assert_eq!(words(|| panic!("plain")), "plain");
         assert_eq!(words(|| panic!("number {}", 7)), "number 7");
         assert_eq!(words(|| panic_any(7)), "no message");
     }
 
     #[test]
-    fn a_panic_that_panics_again_goes_no_further() {
+    fn a_payload_that_panics_on_drop_is_contained() {
         let panic: Box<dyn Any + Send> = Box::new(Again);
         assert_eq!(panic_message(panic), "no message");
     }

@@ -1,4 +1,4 @@
-//! How public views are written by serde: names for programs, times in milliseconds.
+//! Serde helpers for status types. Durations and times are written as integers.
 
 use std::{
     fmt::Display,
@@ -15,7 +15,7 @@ pub(crate) fn micros<S: Serializer>(duration: &Duration, to: S) -> Result<S::Ok,
     to.serialize_u64(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX))
 }
 
-#[expect(clippy::ref_option, reason = "serde hands over a reference to the field")]
+#[expect(clippy::ref_option, reason = "serde passes the field by reference")]
 pub(crate) fn some_millis<S: Serializer>(duration: &Option<Duration>, to: S) -> Result<S::Ok, S::Error> {
     match duration {
         Some(duration) => to.serialize_some(&whole(*duration)),
@@ -23,13 +23,13 @@ pub(crate) fn some_millis<S: Serializer>(duration: &Option<Duration>, to: S) -> 
     }
 }
 
-/// Milliseconds since the Unix epoch.
+/// Writes milliseconds since the Unix epoch.
 pub(crate) fn time<S: Serializer>(time: &SystemTime, to: S) -> Result<S::Ok, S::Error> {
     to.serialize_u64(whole(time.duration_since(UNIX_EPOCH).unwrap_or_default()))
 }
 
-/// Milliseconds since the Unix epoch.
-#[expect(clippy::ref_option, reason = "serde hands over a reference to the field")]
+/// Writes milliseconds since the Unix epoch.
+#[expect(clippy::ref_option, reason = "serde passes the field by reference")]
 pub(crate) fn some_time<S: Serializer>(at: &Option<SystemTime>, to: S) -> Result<S::Ok, S::Error> {
     match at {
         Some(at) => to.serialize_some(&whole(at.duration_since(UNIX_EPOCH).unwrap_or_default())),
@@ -45,7 +45,7 @@ pub(crate) fn texts<T: Display, S: Serializer>(shown: &[T], to: S) -> Result<S::
     to.collect_seq(shown.iter().map(ToString::to_string))
 }
 
-#[expect(clippy::ref_option, reason = "serde hands over a reference to the field")]
+#[expect(clippy::ref_option, reason = "serde passes the field by reference")]
 pub(crate) fn some_text<T: Display, S: Serializer>(shown: &Option<T>, to: S) -> Result<S::Ok, S::Error> {
     match shown {
         Some(shown) => to.serialize_some(&format_args!("{shown}")),
@@ -53,8 +53,8 @@ pub(crate) fn some_text<T: Display, S: Serializer>(shown: &Option<T>, to: S) -> 
     }
 }
 
-/// JSON's numbers are exact up to 53 bits in many programs.
-#[expect(clippy::ref_option, reason = "serde hands over a reference to the field")]
+/// Writes hex digits, because many JSON parsers keep only 53 bits of a number.
+#[expect(clippy::ref_option, reason = "serde passes the field by reference")]
 pub(crate) fn some_hash<S: Serializer>(hash: &Option<u64>, to: S) -> Result<S::Ok, S::Error> {
     match hash {
         Some(hash) => to.serialize_some(&format_args!("{hash:016x}")),

@@ -1,8 +1,8 @@
-//! Limits in time, as callers give them.
+//! Timeouts supplied by callers.
 
 use std::time::Duration;
 
-/// A limit that can be added to any clock's time: for ever is a year.
+/// Caps a timeout at one year, so that adding it to an instant cannot overflow.
 pub(crate) fn bounded(limit: Duration) -> Duration {
     limit.min(Duration::from_secs(365 * 24 * 60 * 60))
 }

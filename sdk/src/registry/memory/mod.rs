@@ -1,4 +1,4 @@
-//! A registry in memory, with sessions and faults to order: for tests, the demo and sandboxes.
+//! An in-memory registry with sessions and fault injection, for tests and the sandbox.
 
 mod store;
 #[cfg(test)]
@@ -7,10 +7,11 @@ mod tree;
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use zms_core::metadata::ChangeId;
 
@@ -23,14 +24,13 @@ use super::{
     port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session, SharedRegistry},
 };
 
-/// One client of a metadata store that lives in memory.
+/// A client of an in-memory registry.
 ///
-/// Clones share the client and its session; [`MemoryRegistry::connect`] makes another client of the same store. The
-/// store lives as long as its clients. When a call that writes returns, the listeners of all clients with a watch on
-/// the changed nodes have been called, on the thread of the writer.
+/// Clones share one session, and [`MemoryRegistry::connect`] creates another client of the same store. The store lives
+/// as long as any client. Watch listeners run on the writer's thread, before the write returns.
 ///
-/// Its faults are harsher than `ZooKeeper`'s: a lost connection forgets all watches, so that only a client which
-/// reads everything again after a reconnect sees what it missed.
+/// Unlike in `ZooKeeper`, a disconnect always drops all watches. This exposes clients that do not re-read after a
+/// reconnect.
 ///
 /// ```
 /// # tokio::runtime::Builder::new_current_thread().build()?.block_on(async {
@@ -51,24 +51,24 @@ pub struct MemoryRegistry {
     client: Arc<Client>,
 }
 
-/// What is to go wrong with one call; see [`MemoryRegistry::fail_next`].
+/// A fault to inject with [`MemoryRegistry::fail_next`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// The call answers [`RegistryError::Unavailable`] and has no effect.
+    /// The call has no effect and fails with [`RegistryError::Unavailable`].
     RequestLost,
-    /// The call takes effect, yet answers [`RegistryError::Unavailable`].
+    /// The call takes effect but fails with [`RegistryError::Unavailable`].
     AnswerLost,
 }
 
 impl MemoryRegistry {
-    /// A connected client of a new, empty store.
+    /// Creates an empty store and returns a connected client.
     pub fn new() -> Self {
         let registry = Self::join(&Arc::new(Mutex::new(Store::default())));
         registry.reconnect();
         registry
     }
 
-    /// Another connected client of the same store, with its own session, listeners and faults.
+    /// Connects another client to the same store, with its own session, listeners and faults.
     #[must_use]
     pub fn connect(&self) -> Self {
         let registry = self.connect_offline();
@@ -76,66 +76,66 @@ impl MemoryRegistry {
         registry
     }
 
-    /// Another client of the same store that has no session before [`MemoryRegistry::reconnect`]: a start while the
-    /// registry is down.
+    /// Creates another client that has no session until [`MemoryRegistry::reconnect`]. This simulates a start during a
+    /// registry outage.
     #[must_use]
     pub fn connect_offline(&self) -> Self {
         Self::join(&self.client.store)
     }
 
-    /// This client as long as somebody else holds it, too.
+    /// Returns a weak handle to this client.
     #[cfg(feature = "testing")]
     pub(crate) fn observed(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
         let client = Arc::downgrade(&self.client);
         move || Some(Self { client: client.upgrade()? })
     }
 
-    /// This client as the SDK takes it.
+    /// Returns this client as a trait object.
     pub fn shared(&self) -> SharedRegistry {
         Arc::new(self.clone())
     }
 
-    /// Cuts this client off: its calls answer [`RegistryError::Unavailable`] and its watches are forgotten. Its session
-    /// lives on, and so do its ephemeral nodes. Without effect on a client that is cut off or closed.
+    /// Disconnects this client and drops its watches. Calls fail with [`RegistryError::Unavailable`], but the session
+    /// and its ephemeral nodes remain. Does nothing unless the client is connected.
     pub fn disconnect(&self) {
-        self.client.store().disconnect(self.client.id);
+        self.client.store.lock().disconnect(self.client.id);
     }
 
-    /// Connects this client again, in a new session if its own expired meanwhile. Without effect on a client that is
-    /// connected or closed.
+    /// Reconnects this client, with a new session if the old one has expired. Does nothing if the client is connected
+    /// or closed.
     pub fn reconnect(&self) {
-        self.client.store().reconnect(self.client.id);
+        self.client.store.lock().reconnect(self.client.id);
     }
 
-    /// Ends this client's session as the server does: its ephemeral nodes and its watches go. A connected client gets
-    /// a new session at once, one that is cut off on [`MemoryRegistry::reconnect`].
+    /// Expires this client's session, which removes its ephemeral nodes and watches. A connected client gets a new
+    /// session immediately, and a disconnected one on [`MemoryRegistry::reconnect`].
     pub fn expire_session(&self) {
         self.client.write(|store, id| Ok(((), store.expire(id)))).unwrap_or_default();
     }
 
-    /// Makes one later call of this client fail; several wait in line for as many calls.
+    /// Makes the next call of this client fail. Several faults apply to consecutive calls.
     pub fn fail_next(&self, fault: Fault) {
-        self.client.store().client(self.client.id).faults.push_back(fault);
+        self.client.store.lock().client(self.client.id).faults.push_back(fault);
     }
 
     fn join(store: &Arc<Mutex<Store>>) -> Self {
         let (publish, session) = watch::channel(Session::default());
-        let id = lock(store).join(publish);
+        let id = store.lock().join(publish);
         Self { client: Arc::new(Client { id, store: Arc::clone(store), session }) }
     }
 
-    /// A call of this client: refused when it cannot be made, else carried out, its watchers told.
+    /// Runs a call, subject to the connection state and any injected fault.
     fn call<T>(
         &self,
         act: impl FnOnce(&mut Store, ClientId) -> Result<(T, Touched), RegistryError>,
     ) -> Result<T, RegistryError> {
-        let fault = self.client.store().admit(self.client.id)?;
+        let fault = self.client.store.lock().admit(self.client.id)?;
         if fault == Some(Fault::RequestLost) {
             return Err(unavailable("the request was lost"));
         }
         let result = self.client.write(act);
         if fault == Some(Fault::AnswerLost) {
-            return Err(unavailable("the answer was lost"));
+            return Err(unavailable("the response was lost"));
         }
         result
     }
@@ -221,7 +221,7 @@ impl Registry for MemoryRegistry {
     }
 
     fn listen(&self, listener: Weak<dyn ChangeListener>) {
-        self.client.store().client(self.client.id).listeners.add(listener);
+        self.client.store.lock().client(self.client.id).listeners.add(listener);
     }
 
     fn session(&self) -> watch::Receiver<Session> {
@@ -235,7 +235,7 @@ impl Registry for MemoryRegistry {
     }
 }
 
-/// Ends its session when the last handle goes, as a connection that breaks for good does.
+/// Closes its session when the last handle is dropped.
 struct Client {
     id: ClientId,
     store: Arc<Mutex<Store>>,
@@ -243,18 +243,14 @@ struct Client {
 }
 
 impl Client {
-    fn store(&self) -> MutexGuard<'_, Store> {
-        lock(&self.store)
-    }
-
-    /// Listeners are called after the lock is given back: one that calls the registry must not hang.
+    /// Calls listeners after releasing the lock, so that a listener that uses the registry does not deadlock.
     fn write<T>(
         &self,
         act: impl FnOnce(&mut Store, ClientId) -> Result<(T, Touched), RegistryError>,
     ) -> Result<T, RegistryError> {
-        let mut store = self.store();
+        let mut store = self.store.lock();
         let (value, touched) = act(&mut store, self.id)?;
-        let calls = store.use_up_watches(&touched);
+        let calls = store.fire_watches(&touched);
         drop(store);
         for (path, listener) in calls {
             listener.changed(&path);
@@ -267,9 +263,4 @@ impl Drop for Client {
     fn drop(&mut self) {
         self.write(|store, id| Ok(((), store.leave(id)))).unwrap_or_default();
     }
-}
-
-/// A panic of one test thread must not hide the state from the others; every change is complete or not begun.
-fn lock(store: &Mutex<Store>) -> MutexGuard<'_, Store> {
-    store.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,4 @@
-//! What the clients of one in-memory registry share.
+//! The state shared by all clients of an in-memory registry.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -21,7 +21,7 @@ use crate::registry::{
 
 pub(super) type ClientId = u64;
 
-/// All clients' state under one lock, so that what a test sees is one order of events.
+/// One lock covers all clients, so that a test observes a single order of events.
 #[derive(Default)]
 pub(super) struct Store {
     pub(super) tree: Tree,
@@ -31,7 +31,7 @@ pub(super) struct Store {
 }
 
 pub(super) struct ClientState {
-    /// 0: none.
+    /// 0 if the client has no session.
     pub(super) session: SessionId,
     pub(super) armed: BTreeSet<String>,
     pub(super) listeners: Listeners,
@@ -53,7 +53,6 @@ impl Store {
         self.last_client
     }
 
-    /// A handle's client is in the table until its `Drop`.
     pub(super) fn client(&mut self, id: ClientId) -> &mut ClientState {
         self.clients.get_mut(&id).expect("a client leaves only when its last handle is dropped")
     }
@@ -136,7 +135,7 @@ impl Store {
         touched
     }
 
-    pub(super) fn use_up_watches(&mut self, touched: &[String]) -> Vec<(String, Arc<dyn ChangeListener>)> {
+    pub(super) fn fire_watches(&mut self, touched: &[String]) -> Vec<(String, Arc<dyn ChangeListener>)> {
         let mut calls = Vec::new();
         for path in touched {
             for client in self.clients.values_mut() {

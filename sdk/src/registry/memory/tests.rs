@@ -15,13 +15,13 @@ impl Recorder {
     }
 
     fn take(&self) -> Vec<String> {
-        std::mem::take(&mut *self.0.lock().unwrap())
+        std::mem::take(&mut *self.0.lock())
     }
 }
 
 impl ChangeListener for Recorder {
     fn changed(&self, path: &str) {
-        self.0.lock().unwrap().push(path.to_owned());
+        self.0.lock().push(path.to_owned());
     }
 }
 
@@ -57,7 +57,7 @@ async fn a_lost_connection_forgets_watches_and_keeps_the_session() {
 }
 
 #[tokio::test]
-async fn an_expired_session_loses_its_nodes_and_its_number() {
+async fn session_expiry_removes_nodes_and_starts_a_new_epoch() {
     let client = MemoryRegistry::new();
     let operator = client.connect();
     let recorder = Recorder::listening_to(&operator);
@@ -90,7 +90,7 @@ async fn a_client_can_start_offline() {
 }
 
 #[tokio::test]
-async fn injected_faults_lose_a_request_or_its_answer() {
+async fn injected_faults_lose_a_request_or_its_response() {
     let client = MemoryRegistry::new();
     client.fail_next(Fault::RequestLost);
     client.fail_next(Fault::AnswerLost);
@@ -100,7 +100,7 @@ async fn injected_faults_lose_a_request_or_its_answer() {
 }
 
 #[tokio::test]
-async fn faults_of_one_client_are_not_those_of_another() {
+async fn faults_affect_only_their_own_client() {
     let client = MemoryRegistry::new();
     let other = client.connect();
     client.fail_next(Fault::RequestLost);
@@ -124,12 +124,12 @@ async fn a_closed_client_stays_closed() {
 }
 
 #[tokio::test]
-async fn a_listener_may_use_the_registry_and_ends_with_its_owner() {
+async fn a_listener_may_call_the_registry_and_is_held_weakly() {
     struct Reader(MemoryRegistry, Mutex<usize>);
     impl ChangeListener for Reader {
         fn changed(&self, _path: &str) {
             self.0.disconnect();
-            *self.1.lock().unwrap() += 1;
+            *self.1.lock() += 1;
         }
     }
     let client = MemoryRegistry::new();
@@ -139,7 +139,7 @@ async fn a_listener_may_use_the_registry_and_ends_with_its_owner() {
     client.listen(weak);
     client.watch("/n").await.unwrap();
     client.create("/n", "".into()).await.unwrap();
-    assert_eq!(*reader.1.lock().unwrap(), 1);
+    assert_eq!(*reader.1.lock(), 1);
     assert_eq!(state(&other).0, SessionState::Disconnected);
 
     client.watch("/m").await.unwrap();

@@ -1,4 +1,4 @@
-//! The nodes of an in-memory registry: versions, total order, all-or-nothing writes. Knows no sessions but their ids.
+//! The node tree of the in-memory registry, with versions and atomic transactions.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +10,18 @@ use crate::registry::{
     port::{Node, Op, RegistryError},
 };
 
-/// Whose ephemeral nodes are whose.
+/// Identifies the owner of an ephemeral node.
 pub(super) type SessionId = u64;
 
 #[derive(Debug, Clone)]
 pub(super) struct Entry {
     pub(super) node: Node,
     pub(super) created: ChangeId,
-    /// The session that an ephemeral node lives with.
+    /// The owning session, if the node is ephemeral.
     pub(super) owner: Option<SessionId>,
 }
 
-/// Paths that a write touched, for the watches on them.
+/// The paths that a write modified, whose watches must fire.
 pub(super) type Touched = Vec<String>;
 
 /// The root always exists and is not stored.
@@ -45,9 +45,9 @@ impl Tree {
         Some(names.filter(|name| !name.contains('/')).map(str::to_owned).collect())
     }
 
-    /// Creates a persistent node and the parents that it lacks.
+    /// Creates a persistent node and any missing parents.
     pub(super) fn create_with_parents(&mut self, path: &str, data: Bytes) -> Result<Touched, RegistryError> {
-        self.all_or_nothing(|tree, touched| {
+        self.transaction(|tree, touched| {
             check_path(path)?;
             for (end, _) in path.match_indices('/').skip(1) {
                 if !tree.nodes.contains_key(&path[..end]) {
@@ -59,7 +59,7 @@ impl Tree {
     }
 
     pub(super) fn commit(&mut self, ops: &[Op]) -> Result<Touched, RegistryError> {
-        self.all_or_nothing(|tree, touched| ops.iter().try_for_each(|op| tree.apply(op, touched)))
+        self.transaction(|tree, touched| ops.iter().try_for_each(|op| tree.apply(op, touched)))
     }
 
     /// See [`crate::registry::port::Registry::register`].
@@ -70,30 +70,28 @@ impl Tree {
         owner: SessionId,
     ) -> Result<Touched, RegistryError> {
         let Some(entry) = self.nodes.get(path) else {
-            return self.all_or_nothing(|tree, touched| tree.create(path, data, Some(owner), touched));
+            return self.transaction(|tree, touched| tree.create(path, data, Some(owner), touched));
         };
         let version = entry.node.version;
         match entry.owner {
             None => Err(RegistryError::Exists { path: path.to_owned() }),
             Some(found) if found == owner && entry.node.data == data => Ok(Touched::new()),
             Some(found) if found == owner => {
-                self.all_or_nothing(|tree, touched| tree.set(path, data, version, touched))
+                self.transaction(|tree, touched| tree.set(path, data, version, touched))
             }
-            Some(_) => self.all_or_nothing(|tree, touched| {
+            Some(_) => self.transaction(|tree, touched| {
                 tree.delete(path, version, touched)?;
                 tree.create(path, data, Some(owner), touched)
             }),
         }
     }
 
-    /// Removes an ephemeral node, whoever owns it; one that is gone is fine.
+    /// Removes an ephemeral node of any session. Succeeds if it does not exist.
     pub(super) fn unregister(&mut self, path: &str) -> Result<Touched, RegistryError> {
         match self.nodes.get(path).map(|entry| (entry.owner, entry.node.version)) {
             None => Ok(Touched::new()),
             Some((None, _)) => Err(RegistryError::Invalid { reason: format!("{path} is not ephemeral") }),
-            Some((Some(_), version)) => {
-                self.all_or_nothing(|tree, touched| tree.delete(path, version, touched))
-            }
+            Some((Some(_), version)) => self.transaction(|tree, touched| tree.delete(path, version, touched)),
         }
     }
 
@@ -112,8 +110,8 @@ impl Tree {
         gone
     }
 
-    /// One transaction: a copy is changed and takes the tree's place only when every step succeeded.
-    fn all_or_nothing(
+    /// Applies `change` to a copy, which replaces the tree only if every step succeeds.
+    fn transaction(
         &mut self,
         change: impl FnOnce(&mut Self, &mut Touched) -> Result<(), RegistryError>,
     ) -> Result<Touched, RegistryError> {

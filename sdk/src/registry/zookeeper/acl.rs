@@ -1,4 +1,4 @@
-//! Who may do what with the nodes that are created.
+//! ACLs for newly created nodes.
 
 use std::{fmt, str::FromStr, sync::Arc};
 
@@ -11,7 +11,7 @@ use crate::registry::{
     port::{AnonymousRights, RegistryError, Right},
 };
 
-/// Who may do what with the persistent nodes that a connection creates; those that exist keep what they have.
+/// The ACL for the persistent nodes that a connection creates. Existing nodes keep their ACL.
 ///
 /// ```
 /// use zms_sdk::registry::{NodeAcl, ZooKeeperOptions};
@@ -28,14 +28,14 @@ pub struct NodeAcl {
 }
 
 impl NodeAcl {
-    /// Everybody may do everything, as with the nodes of ZMS. The default.
+    /// Grants all permissions to everyone, as ZMS does. This is the default.
     pub fn open() -> Self {
         Self { entries: Acls::anyone_all().to_vec().into(), for_java: None }
     }
 
-    /// Those with an identity of this connection may do everything; everybody else may read, and register as a client.
-    /// Needs a connection with an identity ([`ZooKeeperOptions::digest`](super::ZooKeeperOptions::digest) or
-    /// [`sasl`](super::ZooKeeperOptions::sasl)).
+    /// Grants all permissions to this connection's identities. Everyone else may read nodes and register as a client.
+    /// Requires [`ZooKeeperOptions::digest`](super::ZooKeeperOptions::digest) or
+    /// [`sasl`](super::ZooKeeperOptions::sasl).
     ///
     /// Under topics and groups in ZMS's format, every client may also delete registrations. ZMS's Java client has no
     /// credentials, and stops at a route change if it cannot delete its own.
@@ -46,7 +46,7 @@ impl NodeAcl {
         Self { entries: acl(register), for_java: Some(acl(register | Permission::DELETE)) }
     }
 
-    /// The bytes that it adds to a request.
+    /// Returns the number of bytes that the ACL adds to a request.
     pub(super) fn encoded_len(&self) -> usize {
         4 + self.entries.iter().map(|acl| 12 + acl.scheme().len() + acl.id().len()).sum::<usize>()
     }
@@ -165,7 +165,7 @@ pub(super) fn is_masked(acl: &[Acl]) -> bool {
 impl FromStr for NodeAcl {
     type Err = RegistryError;
 
-    /// `open`, `guarded`, or a list as `ZooKeeper`'s own tools take it: `scheme:id:permissions`, separated by commas.
+    /// Parses `open`, `guarded`, or a comma-separated list of `scheme:id:permissions`, as in `zkCli.sh`.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let wrong = || RegistryError::Invalid {
             reason: "an ACL is open, guarded, or scheme:id:permissions separated by commas, such as \
@@ -204,7 +204,7 @@ const LETTERS: [(char, Permission); 5] = [
     ('a', Permission::ADMIN),
 ];
 
-/// An id may have colons, as that of a digest does.
+/// Parses one ACL entry. The ID may contain colons, as a digest does.
 fn entry_of(text: &str) -> Option<Acl> {
     let (scheme, rest) = text.split_once(':')?;
     let (id, letters) = rest.rsplit_once(':')?;
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_written_as_zookeepers_tools_write_them() {
+    fn lists_use_the_zookeeper_cli_syntax() {
         for (given, shown) in [
             ("open", "world:anyone:cdrwa"),
             ("guarded", "auth::cdrwa,world:anyone:cr"),

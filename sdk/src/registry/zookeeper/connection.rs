@@ -1,4 +1,4 @@
-//! A connection with the tasks behind it: made, lost, given up, or ended together with its session.
+//! The lifecycle of one connection and its background tasks.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,29 +6,29 @@ use tokio::{task::JoinHandle, time::timeout};
 use zookeeper_client::{Error, SessionInfo, SessionState, StateWatcher};
 
 use super::{
-    capture::capture, detection::VersionDetector, error::translate, link::Link, options::ZooKeeperOptions,
-    watches::Watches,
+    capture::capture, detection::VersionDetector, error::translate, options::ZooKeeperOptions,
+    requests::RequestSender, watches::Watches,
 };
 use crate::registry::{listeners::Listeners, port::RegistryError};
 
 /// One connection of one session.
 pub(super) struct Connection {
-    pub(super) link: Arc<Link>,
+    pub(super) sender: Arc<RequestSender>,
     session: SessionInfo,
     states: StateWatcher,
     tasks: Tasks,
 }
 
-/// Why there is no connection.
+/// An error from a connection attempt.
 pub(super) enum ConnectError {
-    /// The session to take up again is gone.
+    /// The session to resume has expired.
     SessionExpired,
     Failed(RegistryError),
 }
 
 impl Connection {
-    /// Connects and takes up `session` again, or begins a new one. When this returns, reads show at least everything
-    /// that was written before: the server may lag behind the one that the session was with.
+    /// Connects, and resumes `session` or starts a new one. Syncs with the leader before it returns, because the new
+    /// server may lag behind the previous one.
     pub(super) async fn establish(
         options: &ZooKeeperOptions,
         session: Option<&SessionInfo>,
@@ -37,7 +37,7 @@ impl Connection {
     ) -> Result<Self, ConnectError> {
         let credentials = options.credentials.read().await.map_err(ConnectError::Failed)?;
         let (client, library) = capture(options.connect(&credentials, session)).await;
-        let mut tasks = Tasks { library, pump: None };
+        let mut tasks = Tasks { library, watch_task: None };
         let client = client?;
         let states = client.state_watcher();
         let session = client.session().clone();
@@ -47,49 +47,55 @@ impl Connection {
             tasks.abort().await;
             return Err(ConnectError::new(options, error));
         }
-        let (watches, pump) = Watches::new(listeners);
-        tasks.pump = Some(tokio::spawn(pump));
-        let link =
-            Arc::new(Link::new(client, epoch, watches, options.acl.clone(), VersionDetector::new(options)));
-        Ok(Self { link, session, states, tasks })
+        let (watches, watch_task) = Watches::new(listeners);
+        tasks.watch_task = Some(tokio::spawn(watch_task));
+        let sender = Arc::new(RequestSender::new(
+            client,
+            epoch,
+            watches,
+            options.acl.clone(),
+            VersionDetector::new(options),
+        ));
+        Ok(Self { sender, session, states, tasks })
     }
 
-    /// Returns when the connection is lost, its session expired, or its events ended.
+    /// Waits until the connection is lost, the session expires or the watch task ends.
     pub(super) async fn lost(&mut self) {
-        // The library connects again by itself, perhaps before anybody looks: any change of state means that events
-        // may have been missed.
+        // The library may reconnect by itself before we notice, so any state change means that events may have been
+        // missed.
         if self.states.peek_state() != SessionState::SyncConnected {
             return;
         }
-        let Some(pump) = &mut self.tasks.pump else { return };
+        let Some(watch_task) = &mut self.tasks.watch_task else { return };
         tokio::select! {
             _ = self.states.changed() => {}
-            _ = pump => self.tasks.pump = None,
+            _ = watch_task => self.tasks.watch_task = None,
         }
     }
 
-    /// Drops the connection; its session lives on and can be taken up again.
-    pub(super) async fn give_up(mut self) -> SessionInfo {
+    /// Drops the connection but keeps the session, and returns what is needed to resume it.
+    pub(super) async fn detach(mut self) -> SessionInfo {
         self.tasks.abort().await;
         self.session
     }
 
-    /// Ends the session at the server, within `limit`; a session that cannot be ended expires there.
+    /// Closes the session, waiting at most `limit`. If that fails, the session expires on the server.
     pub(super) async fn end_session(self, limit: Duration) {
-        let Self { link, mut tasks, .. } = self;
-        // The pump keeps its watchers until the link is gone: on 3.4, removing one would close the connection and leave the session.
-        // The library ends the session when its client's last handle goes; calls under way hold others for a while.
-        drop(link);
+        let Self { sender, mut tasks, .. } = self;
+        // The library closes the session when the last client handle is dropped; requests in flight hold handles too.
+        // The watch task keeps its watchers until then, because on 3.4 removing one would close the connection and
+        // leave the session open.
+        drop(sender);
         let library = std::mem::take(&mut tasks.library);
         let stops: Vec<_> = library.iter().map(JoinHandle::abort_handle).collect();
         let ended = async {
             for task in library {
-                // An error is a panic of the library: it ended, too.
+                // An error means that the task panicked, so it has ended too.
                 let _ = task.await;
             }
         };
         let has_ended = timeout(limit, ended).await.is_ok();
-        tasks.stop_pump().await;
+        tasks.stop_watch_task().await;
         if !has_ended {
             stops.iter().for_each(tokio::task::AbortHandle::abort);
         }
@@ -110,7 +116,7 @@ impl ConnectError {
                 reason: format!("no ZooKeeper can be reached at {}{hint}", options.connect),
             }),
             Error::Timeout => Self::Failed(RegistryError::Unavailable {
-                reason: format!("none of {} answers", options.connect),
+                reason: format!("no response from {}", options.connect),
             }),
             error => Self::Failed(translate("/", error)),
         }
@@ -118,32 +124,32 @@ impl ConnectError {
 }
 
 struct Tasks {
-    /// The library's; aborting them drops the connection and leaves the session.
+    /// The client library's tasks. Aborting them drops the connection but keeps the session.
     library: Vec<JoinHandle<()>>,
-    pump: Option<JoinHandle<()>>,
+    watch_task: Option<JoinHandle<()>>,
 }
 
 impl Tasks {
     async fn abort(&mut self) {
-        self.stop_pump().await;
+        self.stop_watch_task().await;
         for task in std::mem::take(&mut self.library) {
             task.abort();
-            // Waited for, since a client dropped before its task is gone would make it end the session.
+            // Wait for the task: if the client were dropped first, the task would close the session.
             let _ = task.await;
         }
     }
 
-    /// Always before the library's tasks: a watcher whose session task vanishes panics when it is polled.
-    async fn stop_pump(&mut self) {
-        if let Some(pump) = self.pump.take() {
-            pump.abort();
-            let _ = pump.await;
+    /// Must run before the library's tasks are stopped, because a watcher panics if it is polled without them.
+    async fn stop_watch_task(&mut self) {
+        if let Some(watch_task) = self.watch_task.take() {
+            watch_task.abort();
+            let _ = watch_task.await;
         }
     }
 }
 
 impl Drop for Tasks {
     fn drop(&mut self) {
-        self.pump.iter().chain(&self.library).for_each(JoinHandle::abort);
+        self.watch_task.iter().chain(&self.library).for_each(JoinHandle::abort);
     }
 }

@@ -1,4 +1,4 @@
-//! What a connection shows to the servers, and what it demands of them.
+//! Credentials and TLS settings for `ZooKeeper`.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ pub(super) const TLS: Feature = Feature { name: "zookeeper-tls", is_built: cfg!(
 pub(super) const SASL: Feature =
     Feature { name: "zookeeper-sasl", is_built: cfg!(feature = "zookeeper-sasl") };
 
-/// Passwords and certificates are as they are, or references that each connection reads anew.
+/// Passwords and certificates are literals, or references that are resolved for each connection.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Credentials {
     pub(super) digest: Option<Login>,
@@ -23,7 +23,7 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
-    /// What speaks against them before any connection, if something does.
+    /// Returns a configuration error that can be detected without connecting, if there is one.
     pub(super) fn fault(&self) -> Option<String> {
         let wanted = [(self.tls.is_some(), TLS), (self.sasl.is_some(), SASL)];
         let missing = wanted.into_iter().find(|(is_wanted, feature)| *is_wanted && !feature.is_built);
@@ -34,10 +34,10 @@ impl Credentials {
         }
     }
 
-    /// The same with what the references lead to at this time.
+    /// Returns a copy with all secret references resolved.
     pub(super) async fn read(&self) -> Result<Self, RegistryError> {
         let mut read = self.clone();
-        for (what, text) in read.texts() {
+        for (what, text) in read.secrets_mut() {
             if !secret::is_reference(text) {
                 continue;
             }
@@ -49,14 +49,14 @@ impl Credentials {
         Ok(read)
     }
 
-    fn texts(&mut self) -> impl Iterator<Item = (&'static str, &mut String)> {
+    fn secrets_mut(&mut self) -> impl Iterator<Item = (&'static str, &mut String)> {
         let digest = self.digest.iter_mut().map(|login| ("password", &mut login.password));
         let sasl = self.sasl.iter_mut().map(|login| ("SASL password", &mut login.password));
-        digest.chain(sasl).chain(self.tls.iter_mut().flat_map(ZooKeeperTls::texts))
+        digest.chain(sasl).chain(self.tls.iter_mut().flat_map(ZooKeeperTls::secrets_mut))
     }
 
-    /// Gives the identities, once they are read, to a connector.
-    pub(super) fn equip(&self, mut connector: Connector) -> Connector {
+    /// Adds the resolved credentials to a connector.
+    pub(super) fn apply_to(&self, mut connector: Connector) -> Connector {
         if let Some(Login { user, password }) = &self.digest {
             connector = connector.with_auth("digest", format!("{user}:{password}").as_bytes());
         }
@@ -68,14 +68,14 @@ impl Credentials {
         connector
     }
 
-    /// What a refused identity is told.
+    /// Returns the error for a failed authentication.
     pub(super) fn refused(&self) -> RegistryError {
         let reason = match &self.sasl {
             Some(login) => format!(
                 "SASL user {:?} or its password is wrong (spaces in a password file count)",
                 login.user
             ),
-            None => "it demands authentication, by SASL perhaps, and this client has none".to_owned(),
+            None => "the server requires authentication, probably SASL, and this client has none".to_owned(),
         };
         RegistryError::Unauthenticated { reason }
     }

@@ -1,11 +1,11 @@
-//! The client library's errors in the port's terms.
+//! Translates the client library's errors into [`RegistryError`].
 
 use tracing::debug;
 use zookeeper_client::Error;
 
 use crate::registry::{path::parent, port::RegistryError};
 
-/// Translates what a call about `path` answered.
+/// Translates the error of a request for `path`.
 pub(super) fn translate(path: &str, error: Error) -> RegistryError {
     let path = path.to_owned();
     match error {
@@ -25,17 +25,17 @@ pub(super) fn translate(path: &str, error: Error) -> RegistryError {
         Error::ConnectionLoss | Error::SessionExpired | Error::SessionMoved | Error::ClientClosed => {
             unavailable(error.to_string())
         }
-        // What a request gets whose connection was given up while it waited; the text is the library's own affair.
+        // The connection was dropped while the request was pending. The text only describes the library's internals.
         Error::UnexpectedError(text) => {
-            debug!(path, text, "request without an answer");
+            debug!(path, text, "request got no response");
             unavailable(Error::ConnectionLoss.to_string())
         }
-        // Answers that only a connection in trouble gives: what became of the request is open.
+        // The remaining errors indicate a broken connection, so the outcome of the request is unknown.
         other => unavailable(format!("{path}: {other}")),
     }
 }
 
-/// When a node to create is "missing", its parent is meant.
+/// Translates the error of a create request, where `NoNode` refers to the parent.
 pub(super) fn translate_creation(path: &str, error: Error) -> RegistryError {
     let path = if error == Error::NoNode { parent(path).unwrap_or("/") } else { path };
     translate(path, error)

@@ -1,4 +1,4 @@
-//! Connections by TLS, and what is wrong when there is none: the client library keeps that to itself.
+//! TLS connections, and diagnosis of failed handshakes, whose cause the client library does not report.
 
 use std::{
     io::{self, Read, Write},
@@ -20,10 +20,10 @@ use super::{
 };
 use crate::registry::port::RegistryError;
 
-/// For each answer of a server that is asked why.
+/// The timeout of each step of the diagnosis.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// Connects with certificates that are read already.
+/// Connects with TLS. The references in `tls` must already be resolved.
 pub(super) async fn connect(
     options: &ZooKeeperOptions,
     tls: &ZooKeeperTls,
@@ -35,9 +35,9 @@ pub(super) async fn connect(
         Ok(client) => return Ok(client),
         Err(error) => error,
     };
-    // Also the library's word for servers that listen and refuse.
+    // The library also returns these errors if a server is listening but the handshake fails.
     if matches!(error, Error::NoHosts | Error::Timeout)
-        && let Some(reason) = refusal(tls.clone(), servers.clone()).await
+        && let Some(reason) = diagnose(tls.clone(), servers.clone()).await
     {
         return Err(ConnectError::Failed(unavailable(reason)));
     }
@@ -45,14 +45,14 @@ pub(super) async fn connect(
 }
 
 fn library_options(tls: &ZooKeeperTls, connect: &str) -> Result<TlsOptions, RegistryError> {
-    // The library panics at such a name.
+    // The library panics on such a name.
     if let Some((_, host)) = servers(connect).find(|(_, host)| ServerName::try_from(*host).is_err()) {
-        return Err(invalid(format!("connect string {connect:?}: no certificate can name {host:?}")));
+        return Err(invalid(format!("connect string {connect:?}: {host:?} is not a valid TLS server name")));
     }
-    // Rustls panics when a service has built it with several of these and chosen none. An error means that one is chosen.
+    // Rustls panics if several crypto providers are compiled in and none is installed. An error means that one is.
     let _chosen = aws_lc_rs::default_provider().install_default();
-    // Without what the texts say: one of them is a private key.
-    let no_pem = |what: &str| invalid(format!("ZooKeeper's {what} is no valid PEM"));
+    // Omit the contents, which may be a private key.
+    let no_pem = |what: &str| invalid(format!("ZooKeeper's {what} is not valid PEM"));
     let ca = tls.ca.as_deref().unwrap_or_default();
     let options = TlsOptions::new().with_pem_ca(ca).map_err(|_| no_pem("CA certificate"))?;
     match (&tls.certificate, &tls.key) {
@@ -63,18 +63,19 @@ fn library_options(tls: &ZooKeeperTls, connect: &str) -> Result<TlsOptions, Regi
     }
 }
 
-/// Asks the first server that accepts a connection what is wrong with TLS. None when none does, or nothing is.
-async fn refusal(tls: ZooKeeperTls, connect: String) -> Option<String> {
+/// Repeats the handshake with the first server that accepts a connection, and describes the failure. Returns `None` if
+/// no server is reachable or the handshake succeeds.
+async fn diagnose(tls: ZooKeeperTls, connect: String) -> Option<String> {
     let asked = tokio::task::spawn_blocking(move || {
         let (address, host, stream) =
             servers(&connect).find_map(|(address, host)| Some((address, host, open(address)?)))?;
-        let error = converse(&tls, host, stream).err()?;
-        Some(format!("{address} listens, but there is no TLS with it: {}", words(&error)))
+        let error = probe_handshake(&tls, host, stream).err()?;
+        Some(format!("{address} is listening, but the TLS handshake failed: {}", describe(&error)))
     });
     asked.await.ok().flatten()
 }
 
-/// Each server's address, and its host alone.
+/// Returns the address and the host of each server.
 fn servers(connect: &str) -> impl Iterator<Item = (&str, &str)> {
     let servers = connect.split('/').next().unwrap_or_default().split(',');
     servers.map(|address| {
@@ -91,8 +92,8 @@ fn open(address: &str) -> Option<TcpStream> {
     Some(stream)
 }
 
-/// A handshake, and a question: a server that misses a client certificate says so only after the handshake.
-fn converse(tls: &ZooKeeperTls, host: &str, mut stream: TcpStream) -> io::Result<()> {
+/// Performs a handshake and one request. A server reports a missing client certificate only after the handshake.
+fn probe_handshake(tls: &ZooKeeperTls, host: &str, mut stream: TcpStream) -> io::Result<()> {
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     let config = client_config(tls).map_err(io::Error::other)?;
     let mut session = ClientConnection::new(Arc::new(config), name).map_err(io::Error::other)?;
@@ -119,13 +120,13 @@ fn certificates(pem: Option<&str>) -> impl Iterator<Item = CertificateDer<'stati
     CertificateDer::pem_slice_iter(pem.unwrap_or_default().as_bytes()).flatten()
 }
 
-/// What happened, and what to do about it.
-fn words(error: &io::Error) -> String {
+/// Formats a handshake error with a hint.
+fn describe(error: &io::Error) -> String {
     let advice = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(_)) => {
-            "; its certificate must name this host and be signed by the CA given"
+            "; its certificate must name this host and be signed by the configured CA"
         }
-        Some(rustls::Error::AlertReceived(_)) => "; it may demand a client certificate that it trusts",
+        Some(rustls::Error::AlertReceived(_)) => "; it may require a client certificate that it trusts",
         _ => "",
     };
     format!("{error}{advice}")

@@ -1,26 +1,26 @@
-//! The registry in `ZooKeeper`.
+//! The `ZooKeeper` implementation of the registry.
 //!
-//! A supervisor task keeps one connection at a time. Each is a client of the library of its own: when a connection is
-//! lost, its client is given up without ending the session, and the session is taken up again by a new client at a pace
-//! of ours. The library's own way back sleeps for as long as the outage lasted so far, forgets persistent watches, and
-//! queues requests without bound meanwhile. Watches end with their connection, as the port allows: who follows
-//! [`Session::connection`] reads everything again anyway.
+//! A supervisor task maintains one connection at a time, each with its own library client. When a connection is lost,
+//! the supervisor drops the client, keeps the session, and resumes it with a new client. We avoid the library's own
+//! reconnection because it sleeps for as long as the outage has lasted, loses persistent watches, and queues requests
+//! without bound. Watches end with their connection, which is safe because callers re-read everything when
+//! [`Session::connection`] changes.
 
 mod acl;
 mod capture;
-mod configured;
+mod config_keys;
 mod connection;
 mod credentials;
 mod detection;
 mod error;
 #[cfg(feature = "zookeeper-tls")]
 mod handshake;
-mod link;
 mod multi;
 mod options;
-mod pace;
 mod placeholders;
+mod reconnect;
 mod request_size;
+mod requests;
 mod supervisor;
 mod tls;
 mod watches;
@@ -36,45 +36,44 @@ use tokio::{runtime::Handle, sync::watch, time::timeout};
 use zms_core::metadata::ChangeId;
 
 pub use self::acl::NodeAcl;
-pub(crate) use self::configured::KEYS;
+pub(crate) use self::config_keys::KEYS;
 pub use self::options::ZooKeeperOptions;
 pub use self::tls::ZooKeeperTls;
 use self::{
     error::unavailable,
-    link::Link,
     request_size::RequestLimit,
-    supervisor::{Shared, Supervisor},
+    requests::RequestSender,
+    supervisor::{SessionShared, Supervisor},
 };
 use super::port::{
     AnonymousRights, BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
     SessionState,
 };
 
-/// One client of a `ZooKeeper` ensemble, with its session.
+/// A client of a `ZooKeeper` ensemble.
 ///
-/// Lost connections are restored and expired sessions replaced in the background, for as long as the handle lives.
-/// Meanwhile calls answer [`RegistryError::Unavailable`] at once. The nodes it creates are open to everybody, as those
-/// of ZMS are, unless [`ZooKeeperOptions::acl`] says otherwise. Sessions are never read-only: a server without its quorum counts as down.
+/// It reconnects and replaces expired sessions in the background. While it is disconnected, calls fail immediately with
+/// [`RegistryError::Unavailable`]. A server without a quorum counts as down; sessions are never read-only. New nodes
+/// have an open ACL, as in ZMS, unless [`ZooKeeperOptions::acl`] sets another.
 ///
-/// Servers 3.4 to 3.9 work without a setting. See [`Op::Create`] for the difference on 3.4.
+/// Server versions 3.4 to 3.9 are supported without configuration. See [`Op::Create`] for a difference on 3.4.
 ///
-/// Dropping the handle ends the session in the background; [`Registry::close`] also waits for that.
+/// Dropping the client closes the session in the background. [`Registry::close`] also waits for that.
 pub struct ZooKeeper {
     servers: String,
     request_timeout: Duration,
     request_limit: RequestLimit,
-    shared: Arc<Shared>,
+    shared: Arc<SessionShared>,
     stop: watch::Sender<bool>,
 }
 
 impl ZooKeeper {
-    /// Connects, and waits for the first session for at most [`ZooKeeperOptions::connect_timeout`].
-    ///
-    /// Dropping the future gives up.
+    /// Connects and waits up to [`ZooKeeperOptions::connect_timeout`] for the first session. Dropping the future
+    /// cancels the attempt.
     ///
     /// # Errors
-    /// [`RegistryError::Unavailable`] when no server gave a session in time, [`RegistryError::Unauthenticated`] when one
-    /// refused the identity, [`RegistryError::Invalid`] for options that cannot work.
+    /// Returns [`RegistryError::Unavailable`] on timeout, [`RegistryError::Unauthenticated`] if a server rejects the
+    /// credentials, and [`RegistryError::Invalid`] for invalid options.
     pub async fn connect(options: ZooKeeperOptions) -> Result<Self, RegistryError> {
         let limit = options.connect_timeout;
         let registry = Self::start(options)?;
@@ -88,16 +87,16 @@ impl ZooKeeper {
         Err(error)
     }
 
-    /// Starts connecting in the background and returns at once: for a process that has to come up while `ZooKeeper` is
-    /// down. Follow [`Registry::session`] to see when it is there.
+    /// Starts connecting in the background and returns immediately, so that a process can start while `ZooKeeper` is
+    /// down. Use [`Registry::session`] to observe the connection.
     ///
     /// # Errors
-    /// [`RegistryError::Invalid`] for options that cannot work, and outside a Tokio runtime.
+    /// Returns [`RegistryError::Invalid`] for invalid options, or outside a Tokio runtime.
     pub fn start(options: ZooKeeperOptions) -> Result<Self, RegistryError> {
         let options = options.checked()?;
         let runtime =
             Handle::try_current().map_err(|error| RegistryError::Invalid { reason: error.to_string() })?;
-        let shared = Arc::new(Shared::new());
+        let shared = Arc::new(SessionShared::new());
         let (stop, stopped) = watch::channel(false);
         let registry = Self {
             servers: options.connect.clone(),
@@ -127,14 +126,14 @@ impl ZooKeeper {
         let last = match &*self.shared.failure.borrow() {
             Some(RegistryError::Unavailable { reason }) => reason.clone(),
             Some(error) => error.to_string(),
-            None => format!("{} did not answer", self.servers),
+            None => format!("no response from {}", self.servers),
         };
         unavailable(format!("no session within {waited:?}: {last}"))
     }
 
-    fn link(&self) -> Result<Arc<Link>, RegistryError> {
-        if let Some(link) = self.shared.link.load_full() {
-            return Ok(link);
+    fn sender(&self) -> Result<Arc<RequestSender>, RegistryError> {
+        if let Some(sender) = self.shared.sender.load_full() {
+            return Ok(sender);
         }
         if self.shared.session.borrow().state == SessionState::Closed || *self.stop.borrow() {
             return Err(RegistryError::Closed);
@@ -145,8 +144,8 @@ impl ZooKeeper {
         })
     }
 
-    /// Bounds a call: the library's requests have no limit of their own.
-    async fn within<T>(
+    /// Applies the request timeout. The library has none of its own.
+    async fn with_timeout<T>(
         &self,
         call: impl Future<Output = Result<T, RegistryError>>,
     ) -> Result<T, RegistryError> {
@@ -166,23 +165,23 @@ impl fmt::Debug for ZooKeeper {
 
 impl Registry for ZooKeeper {
     fn read<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
-        Box::pin(async move { self.within(self.link()?.read(path)).await })
+        Box::pin(async move { self.with_timeout(self.sender()?.read(path)).await })
     }
 
     fn watch<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
-        Box::pin(async move { self.within(self.link()?.watch(path)).await })
+        Box::pin(async move { self.with_timeout(self.sender()?.watch(path)).await })
     }
 
     fn children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Vec<String>>, RegistryError>> {
-        Box::pin(async move { self.within(self.link()?.children(path)).await })
+        Box::pin(async move { self.with_timeout(self.sender()?.children(path)).await })
     }
 
     fn create<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<(), RegistryError>> {
-        Box::pin(async move { self.within(self.link()?.create(path, &data)).await })
+        Box::pin(async move { self.with_timeout(self.sender()?.create(path, &data)).await })
     }
 
     fn create_like<'a>(&'a self, path: &'a str, model: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
-        Box::pin(async move { self.within(self.link()?.create_like(path, model)).await })
+        Box::pin(async move { self.with_timeout(self.sender()?.create_like(path, model)).await })
     }
 
     fn restrict_like<'a>(
@@ -190,11 +189,11 @@ impl Registry for ZooKeeper {
         path: &'a str,
         model: &'a str,
     ) -> BoxFuture<'a, Result<(), RegistryError>> {
-        Box::pin(async move { self.within(self.link()?.restrict_like(path, model)).await })
+        Box::pin(async move { self.with_timeout(self.sender()?.restrict_like(path, model)).await })
     }
 
     fn created<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
-        Box::pin(async move { self.within(self.link()?.created(path)).await })
+        Box::pin(async move { self.with_timeout(self.sender()?.created(path)).await })
     }
 
     fn set<'a>(
@@ -203,30 +202,30 @@ impl Registry for ZooKeeper {
         data: Bytes,
         version: i32,
     ) -> BoxFuture<'a, Result<i32, RegistryError>> {
-        Box::pin(async move { self.within(self.link()?.set(path, &data, version)).await })
+        Box::pin(async move { self.with_timeout(self.sender()?.set(path, &data, version)).await })
     }
 
     fn delete<'a>(&'a self, path: &'a str, version: i32) -> BoxFuture<'a, Result<(), RegistryError>> {
-        Box::pin(async move { self.within(self.link()?.delete(path, version)).await })
+        Box::pin(async move { self.with_timeout(self.sender()?.delete(path, version)).await })
     }
 
     fn commit(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<(), RegistryError>> {
-        Box::pin(async move { self.within(self.link()?.commit(&ops, &self.request_limit)).await })
+        Box::pin(async move { self.with_timeout(self.sender()?.commit(&ops, &self.request_limit)).await })
     }
 
     fn register<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<u64, RegistryError>> {
-        Box::pin(async move { self.within(self.link()?.register(path, &data)).await })
+        Box::pin(async move { self.with_timeout(self.sender()?.register(path, &data)).await })
     }
 
     fn unregister<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
-        Box::pin(async move { self.within(self.link()?.unregister(path)).await })
+        Box::pin(async move { self.with_timeout(self.sender()?.unregister(path)).await })
     }
 
     fn anonymous_rights<'a>(
         &'a self,
         path: &'a str,
     ) -> BoxFuture<'a, Result<Option<AnonymousRights>, RegistryError>> {
-        Box::pin(async move { self.within(acl::anonymous_rights(&self.link()?.client, path)).await })
+        Box::pin(async move { self.with_timeout(acl::anonymous_rights(&self.sender()?.client, path)).await })
     }
 
     fn grant_anonymous<'a>(
@@ -234,7 +233,9 @@ impl Registry for ZooKeeper {
         path: &'a str,
         rights: &'a [Right],
     ) -> BoxFuture<'a, Result<(), RegistryError>> {
-        Box::pin(async move { self.within(acl::grant_anonymous(&self.link()?.client, path, rights)).await })
+        Box::pin(async move {
+            self.with_timeout(acl::grant_anonymous(&self.sender()?.client, path, rights)).await
+        })
     }
 
     fn listen(&self, listener: Weak<dyn ChangeListener>) {
@@ -245,13 +246,13 @@ impl Registry for ZooKeeper {
         self.shared.session.subscribe()
     }
 
-    /// Takes at most the request timeout longer than the calls under way; the session of a client that is cut off
-    /// expires at the servers instead.
+    /// Waits for calls in flight, plus at most one request timeout. If the client is disconnected, the session expires
+    /// on the server instead.
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.stop.send_replace(true);
             let mut session = self.shared.session.subscribe();
-            // The supervisor's limits bound this; an error is impossible while `self` holds the sender.
+            // The supervisor's timeouts bound this wait. It cannot fail while `self` holds the sender.
             let _ = session.wait_for(|session| session.state == SessionState::Closed).await;
         })
     }

@@ -71,7 +71,7 @@ impl MultiSender<'_> {
         }
     }
 
-    /// The length of a multi request on the wire.
+    /// Returns the size of the request on the wire.
     fn request_size(&self, ops: &[Op]) -> usize {
         const OP_HEADER: usize = 9;
         let size = |op: &Op| match op {

@@ -1,4 +1,4 @@
-//! How to reach `ZooKeeper`.
+//! Connection options for `ZooKeeper`.
 
 use std::time::Duration;
 
@@ -18,8 +18,8 @@ use crate::{
 /// `ZooKeeper` takes the session timeout as milliseconds in 31 bits.
 const MAX_SESSION_TIMEOUT: Duration = Duration::from_millis(i32::MAX as u64);
 
-/// How to reach `ZooKeeper`. All settings are fixed for the life of a [`super::ZooKeeper`]; they are checked when it is
-/// started.
+/// Connection options for a [`ZooKeeper`](super::ZooKeeper) client. They are validated when the client starts and
+/// cannot change afterwards.
 ///
 /// ```
 /// use std::time::Duration;
@@ -41,12 +41,10 @@ pub struct ZooKeeperOptions {
 }
 
 impl ZooKeeperOptions {
-    /// Options for the servers of a connect string: `host:port` separated by commas, the port 2181 when left out, IPv6
-    /// addresses in brackets; behind the last one a chroot may follow, which then stands before every path. The chroot
-    /// is created with the first node that is.
+    /// Creates options for a connect string: comma-separated `host:port` pairs, optionally followed by a chroot. The
+    /// port defaults to 2181, and IPv6 addresses go in brackets. The chroot is created with the first node.
     ///
-    /// Servers are tried in random order, so that clients spread over them. Some may be down or unknown to the name
-    /// service.
+    /// Servers are tried in random order to spread the load. Some of them may be down or unresolvable.
     pub fn new(connect: impl Into<String>) -> Self {
         Self {
             connect: connect.into(),
@@ -58,88 +56,85 @@ impl ZooKeeperOptions {
         }
     }
 
-    /// How long the servers keep the session, and with it this client's registrations, without a word from it.
-    /// Default: 10 s. The servers bound it, by 2 to 20 of their ticks (4 s to 40 s by default).
+    /// Sets how long the servers keep the session and its registrations without a heartbeat. Default: 10 s. The servers
+    /// clamp it to between 2 and 20 ticks (4 s to 40 s by default).
     ///
-    /// Longer: a pause of the process or the network is survived without a new registration, but a client that died
-    /// stays listed for longer, and a migration waits for it. A server that went silent is given up after two fifths of
-    /// it.
+    /// A longer timeout tolerates longer process or network pauses, but a dead client stays registered longer, and a
+    /// migration waits for it. The client abandons an unresponsive server after two fifths of the timeout.
     #[must_use]
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.session_timeout = timeout;
         self
     }
 
-    /// How long one call may take until it answers [`RegistryError::Unavailable`]. Default: 5 s.
+    /// Sets how long a call may take before it fails with [`RegistryError::Unavailable`]. Default: 5 s.
     #[must_use]
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.request_timeout = timeout;
         self
     }
 
-    /// How long [`super::ZooKeeper::connect`] waits for the first session. Default: 10 s. It does not bound anything
-    /// later, and means nothing to [`super::ZooKeeper::start`].
+    /// Sets how long [`ZooKeeper::connect`](super::ZooKeeper::connect) waits for the first session. Default: 10 s. It
+    /// does not apply to reconnects or to [`ZooKeeper::start`](super::ZooKeeper::start).
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
     }
 
-    /// Authenticates every connection by `ZooKeeper`'s `digest` scheme. Default: none.
+    /// Authenticates with `ZooKeeper`'s `digest` scheme. Default: none.
     ///
-    /// It gives access to nodes whose ACL names this identity; [`acl`](Self::acl) says what stands on nodes created. Without
-    /// [TLS](Self::tls) the password crosses the network in plain text. It may be a reference, `${env:NAME}` or
-    /// `${file:/path}`, which is read anew for each connection.
+    /// This grants access to nodes whose ACL names the identity; [`acl`](Self::acl) sets the ACL of new nodes. Without
+    /// [TLS](Self::tls), the password is sent in plain text. It may be a reference, `${env:NAME}` or `${file:/path}`,
+    /// which is resolved for each connection.
     #[must_use]
     pub fn digest(mut self, user: impl Into<String>, password: impl Into<String>) -> Self {
         self.credentials.digest = Some(Login::new(user, password));
         self
     }
 
-    /// Authenticates every connection by SASL (DIGEST-MD5), which servers may demand of all clients. Default: none. Needs
-    /// the feature `zookeeper-sasl`.
+    /// Authenticates with SASL (DIGEST-MD5). Default: none. Requires the `zookeeper-sasl` feature.
     ///
-    /// It is an identity beside that of [`digest`](Self::digest), with the scheme `sasl`. The password does not cross the
-    /// network; it may be a reference, as there.
+    /// The identity has the scheme `sasl` and can be combined with [`digest`](Self::digest). The password is not sent
+    /// over the network, and may be a reference.
     #[must_use]
     pub fn sasl(mut self, user: impl Into<String>, password: impl Into<String>) -> Self {
         self.credentials.sasl = Some(Login::new(user, password));
         self
     }
 
-    /// Who may do what with the persistent nodes that are created, as an operator's tool does. Registrations of clients are
-    /// open. Default: [`NodeAcl::open`].
+    /// Sets the ACL of new persistent nodes. Client registrations always have an open ACL. Default: [`NodeAcl::open`].
     #[must_use]
     pub fn acl(mut self, acl: NodeAcl) -> Self {
         self.acl = acl;
         self
     }
 
-    /// Encrypts every connection; the servers' port for that is their `secureClientPort`. Default: none. Needs the feature
-    /// `zookeeper-tls`.
+    /// Enables TLS. The connect string must name the servers' `secureClientPort`. Default: none. Requires the
+    /// `zookeeper-tls` feature.
     #[must_use]
     pub fn tls(mut self, tls: ZooKeeperTls) -> Self {
         self.credentials.tls = Some(tls);
         self
     }
 
-    /// The servers, and the chroot if there is one, as given.
+    /// Returns the connect string as it was given.
     pub fn connect_string(&self) -> &str {
         &self.connect
     }
 
-    /// The same options for other servers.
+    /// Replaces the connect string.
     pub(crate) fn at(mut self, connect: impl Into<String>) -> Self {
         self.connect = connect.into();
         self
     }
 
-    /// What speaks against the credentials before any connection, if something does.
+    /// Returns an error in the credentials that can be detected without connecting, if there is one.
     pub(crate) fn credentials_fault(&self) -> Option<String> {
         self.credentials.fault()
     }
 
-    /// The same options with the connect string in one form, or what is wrong with them.
+    /// Validates the options and normalizes the connect string.
     pub(super) fn checked(mut self) -> Result<Self, RegistryError> {
         self.connect = normalize(&self.connect)?;
         for (name, timeout, limit) in [
@@ -154,8 +149,8 @@ impl ZooKeeperOptions {
         self.credentials.fault().map_or(Ok(self), |fault| Err(invalid(fault)))
     }
 
-    /// Tries each server once, to take up `session` or to begin a new one: when to try again is decided above. The
-    /// credentials are these options' own, with what they refer to.
+    /// Tries each server once, and resumes `session` or starts a new one. The supervisor handles retries. `credentials`
+    /// are those of these options, with their references resolved.
     pub(super) async fn connect(
         &self,
         credentials: &Credentials,
@@ -163,7 +158,7 @@ impl ZooKeeperOptions {
     ) -> Result<Client, ConnectError> {
         let connector = Client::connector().with_session_timeout(self.session_timeout).with_fail_eagerly();
         // Selects `create`, which every release accepts, instead of `create2`.
-        let mut connector = credentials.equip(connector.with_server_version(3, 4, 0));
+        let mut connector = credentials.apply_to(connector.with_server_version(3, 4, 0));
         if let Some(session) = session {
             connector = connector.with_session(session.clone());
         }

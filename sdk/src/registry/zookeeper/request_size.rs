@@ -4,7 +4,7 @@
 //! After such a loss, the next large transaction is preceded by a read of the same size. If those reads lose the connection
 //! as well, the transaction is refused without being sent.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 
 use crate::registry::port::RegistryError;
 
@@ -26,23 +26,23 @@ struct Suspect {
 impl RequestLimit {
     /// Returns the size of the probe that has to precede a transaction of `size` bytes.
     pub(super) fn probe_for(&self, size: usize) -> Option<usize> {
-        self.lock().map(|suspect| suspect.size).filter(|suspect| size >= *suspect)
+        self.0.lock().map(|suspect| suspect.size).filter(|suspect| size >= *suspect)
     }
 
     pub(super) fn transaction_lost(&self, size: usize) {
-        let mut suspect = self.lock();
+        let mut suspect = self.0.lock();
         if size > ALWAYS_FITS && suspect.is_none_or(|suspect| size < suspect.size) {
             *suspect = Some(Suspect { size, lost_probes: 0 });
         }
     }
 
     pub(super) fn probe_answered(&self) {
-        *self.lock() = None;
+        *self.0.lock() = None;
     }
 
     /// Fails once the size is certain to be the cause.
     pub(super) fn probe_lost(&self, size: usize) -> Result<(), RegistryError> {
-        let mut suspect = self.lock();
+        let mut suspect = self.0.lock();
         let Some(suspect) = suspect.as_mut() else { return Ok(()) };
         suspect.lost_probes = suspect.lost_probes.saturating_add(1);
         if suspect.lost_probes < PROBES {
@@ -52,10 +52,6 @@ impl RequestLimit {
             "a transaction of {size} bytes exceeds ZooKeeper's request limit; raise jute.maxbuffer on all servers"
         );
         Err(RegistryError::Invalid { reason })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Suspect>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The task that owns the session: keeps one connection, publishes what became of it, ends it on close.
+//! The task that owns the session. It reconnects, publishes the session state and closes the session on shutdown.
 
 use std::{sync::Arc, time::Instant};
 
@@ -10,29 +10,29 @@ use zookeeper_client::SessionInfo;
 use super::{
     connection::{ConnectError, Connection},
     error::unavailable,
-    link::Link,
     options::ZooKeeperOptions,
-    pace::Pace,
+    reconnect::ReconnectBackoff,
+    requests::RequestSender,
 };
 use crate::registry::{
     listeners::Listeners,
     port::{RegistryError, Session, SessionState},
 };
 
-/// What the handle and the supervisor share.
-pub(super) struct Shared {
-    /// The connection of now.
-    pub(super) link: ArcSwapOption<Link>,
+/// The state shared by the client handle and the supervisor.
+pub(super) struct SessionShared {
+    /// The current connection, if any.
+    pub(super) sender: ArcSwapOption<RequestSender>,
     pub(super) session: watch::Sender<Session>,
-    /// Why the last attempt to connect failed; none once one succeeded.
+    /// The error of the last connection attempt, if it failed.
     pub(super) failure: watch::Sender<Option<RegistryError>>,
     pub(super) listeners: Arc<Listeners>,
 }
 
-impl Shared {
+impl SessionShared {
     pub(super) fn new() -> Self {
         Self {
-            link: ArcSwapOption::empty(),
+            sender: ArcSwapOption::empty(),
             session: watch::Sender::new(Session::default()),
             failure: watch::Sender::new(None),
             listeners: Arc::default(),
@@ -40,19 +40,19 @@ impl Shared {
     }
 }
 
-/// Runs until `stop` says true or its sender is gone.
+/// Runs until `stop` is set or its sender is dropped.
 pub(super) struct Supervisor {
     options: ZooKeeperOptions,
-    shared: Arc<Shared>,
-    /// The session to take up again.
+    shared: Arc<SessionShared>,
+    /// The session to resume.
     session: Option<SessionInfo>,
     epoch: u64,
-    pace: Pace,
+    backoff: ReconnectBackoff,
 }
 
 impl Supervisor {
-    pub(super) fn new(options: ZooKeeperOptions, shared: Arc<Shared>) -> Self {
-        Self { options, shared, session: None, epoch: 0, pace: Pace::default() }
+    pub(super) fn new(options: ZooKeeperOptions, shared: Arc<SessionShared>) -> Self {
+        Self { options, shared, session: None, epoch: 0, backoff: ReconnectBackoff::default() }
     }
 
     pub(super) async fn run(mut self, mut stop: watch::Receiver<bool>) {
@@ -69,23 +69,23 @@ impl Supervisor {
                 () = stopped(&mut stop) => true,
                 () = connection.lost() => false,
             };
-            self.shared.link.store(None);
+            self.shared.sender.store(None);
             if is_stopped {
                 // `Disconnected` would report an outage. `Closed` follows once the session has ended.
                 connection.end_session(self.options.request_timeout).await;
                 break;
             }
             self.shared.session.send_modify(|session| session.state = SessionState::Disconnected);
-            warn!(servers = %self.options.connect, "connection to ZooKeeper lost, connecting again");
-            self.session = Some(connection.give_up().await);
-            self.pace.connection_ended(since.elapsed());
+            warn!(servers = %self.options.connect, "connection to ZooKeeper lost; reconnecting");
+            self.session = Some(connection.detach().await);
+            self.backoff.connection_ended(since.elapsed());
         }
     }
 
-    /// Tries until it succeeds.
+    /// Connects, retrying indefinitely.
     async fn establish(&mut self) -> Connection {
         loop {
-            tokio::time::sleep(self.pace.next_delay()).await;
+            tokio::time::sleep(self.backoff.next_delay()).await;
             let epoch = if self.session.is_some() { self.epoch } else { self.epoch + 1 };
             let listeners = Arc::clone(&self.shared.listeners);
             match Connection::establish(&self.options, self.session.as_ref(), epoch, listeners).await {
@@ -95,9 +95,9 @@ impl Supervisor {
                 }
                 Err(ConnectError::SessionExpired) => {
                     if self.session.take().is_some() {
-                        warn!(epoch = self.epoch, "ZooKeeper session expired, beginning a new one");
+                        warn!(epoch = self.epoch, "ZooKeeper session expired; starting a new one");
                     } else {
-                        self.failed(&unavailable("the session expired at once"));
+                        self.failed(&unavailable("the new session expired immediately"));
                     }
                 }
                 Err(ConnectError::Failed(error)) => self.failed(&error),
@@ -105,18 +105,18 @@ impl Supervisor {
         }
     }
 
-    /// Logged once per outage.
+    /// Records a failed attempt. Only the first of an outage is logged as a warning.
     fn failed(&self, error: &RegistryError) {
         let is_first = self.shared.failure.send_replace(Some(error.clone())).is_none();
         if is_first {
-            warn!(%error, "cannot connect to ZooKeeper, trying on");
+            warn!(%error, "cannot connect to ZooKeeper; retrying");
         } else {
             debug!(%error, "cannot connect to ZooKeeper");
         }
     }
 
     fn publish(&self, connection: &Connection) {
-        self.shared.link.store(Some(Arc::clone(&connection.link)));
+        self.shared.sender.store(Some(Arc::clone(&connection.sender)));
         self.shared.failure.send_replace(None);
         self.shared.session.send_modify(|session| {
             session.state = SessionState::Connected;
@@ -127,10 +127,10 @@ impl Supervisor {
     }
 }
 
-/// However the task ends, nobody waits for it in vain.
+/// Publishes `Closed` however the task ends, so that no caller waits forever.
 impl Drop for Supervisor {
     fn drop(&mut self) {
-        self.shared.link.store(None);
+        self.shared.sender.store(None);
         self.shared.session.send_modify(|session| session.state = SessionState::Closed);
     }
 }

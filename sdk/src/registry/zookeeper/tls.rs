@@ -1,11 +1,11 @@
-//! TLS to `ZooKeeper`.
+//! TLS settings for `ZooKeeper`.
 
 use std::fmt;
 
-/// Certificates for TLS to `ZooKeeper`. Host names are always checked.
+/// Certificates for TLS connections to `ZooKeeper`. Host names are always verified.
 ///
-/// Each is PEM text, or better a reference, `${file:/path}` or `${env:NAME}`, which is read anew for each connection: a
-/// renewed certificate needs no restart.
+/// Each value is PEM text or, preferably, a reference such as `${file:/path}` or `${env:NAME}`. References are resolved
+/// for each connection, so a renewed certificate needs no restart.
 ///
 /// ```
 /// use zms_sdk::registry::{ZooKeeperOptions, ZooKeeperTls};
@@ -22,13 +22,12 @@ pub struct ZooKeeperTls {
 }
 
 impl ZooKeeperTls {
-    /// Trusts servers whose certificate one of these authorities signed.
+    /// Creates settings that trust the certificate authorities in `ca`.
     pub fn new(ca: impl Into<String>) -> Self {
         Self { ca: Some(ca.into()), ..Self::default() }
     }
 
-    /// The client's certificate, with those between it and the authority, and its private key: for servers that ask for
-    /// one. Default: none.
+    /// Sets the client's certificate chain and private key, for servers that require mutual TLS. Default: none.
     #[must_use]
     pub fn identity(self, certificate: impl Into<String>, key: impl Into<String>) -> Self {
         Self { certificate: Some(certificate.into()), key: Some(key.into()), ..self }
@@ -36,15 +35,15 @@ impl ZooKeeperTls {
 
     pub(super) fn fault(&self) -> Option<&'static str> {
         match (&self.ca, &self.certificate, &self.key) {
-            (None, ..) => Some("a client certificate for ZooKeeper needs the CA of the servers beside it"),
+            (None, ..) => Some("a client certificate for ZooKeeper also needs the CA of the servers"),
             (_, Some(_), None) => Some("ZooKeeper's client certificate needs its key"),
             (_, None, Some(_)) => Some("ZooKeeper's client key needs its certificate"),
             _ => None,
         }
     }
 
-    /// With what they are.
-    pub(super) fn texts(&mut self) -> impl Iterator<Item = (&'static str, &mut String)> {
+    /// Returns each configured value with its name for error messages.
+    pub(super) fn secrets_mut(&mut self) -> impl Iterator<Item = (&'static str, &mut String)> {
         let parts = [(CA, &mut self.ca), (CERTIFICATE, &mut self.certificate), (KEY, &mut self.key)];
         parts.into_iter().filter_map(|(what, text)| Some((what, text.as_mut()?)))
     }

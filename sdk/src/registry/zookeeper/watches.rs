@@ -4,12 +4,10 @@
 //! by closing the connection. The task therefore owns every watcher, and every request that returns one, so that cancelling
 //! a call drops neither.
 
-use std::{
-    collections::HashSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashSet, sync::Arc};
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use zookeeper_client::{Client, Error, EventType, OneshotWatcher, Stat};
 
@@ -18,7 +16,7 @@ use crate::registry::listeners::Listeners;
 /// The limit on requests in flight, and on queued ones. Further callers wait.
 const MAX_REQUESTS: usize = 64;
 
-/// The side of the callers. Bookkeeping ends with the connection: callers read again after it.
+/// The handle through which callers set watches. All watches end with the connection.
 pub(super) struct Watches {
     armed: Armed,
     requests: mpsc::Sender<WatchRequest>,
@@ -40,16 +38,16 @@ struct WatchRequest {
 }
 
 impl Watches {
-    /// The callers' side, and the task's future. The future ends when its connection's events do.
+    /// Returns the handle and the future of the watch task, which ends with the connection.
     pub(super) fn new(listeners: Arc<Listeners>) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (requests, queue) = mpsc::channel(MAX_REQUESTS);
         let armed = Armed::default();
-        let pump = pump(queue, armed.clone(), listeners);
-        (Self { armed, requests }, pump)
+        let watch_task = watch_task(queue, armed.clone(), listeners);
+        (Self { armed, requests }, watch_task)
     }
 
-    /// Arms a watch unless an event for `path` is still to come. An event that is on its way counts: it reaches the
-    /// listeners after this check, so they read the node again.
+    /// Sets a watch unless one on `path` is still pending. That includes a watch whose event is in transit: the event
+    /// reaches the listeners after this check, so they read the node again.
     pub(super) async fn arm(&self, client: &Client, path: &str) -> Result<WatchedNode, Error> {
         if self.armed.lock().contains(path) {
             return Ok(WatchedNode::Unread);
@@ -75,18 +73,11 @@ impl WatchRequest {
     }
 }
 
-/// Paths with a watcher that has not fired; bounded by the paths that callers ask for.
-#[derive(Clone, Default)]
-struct Armed(Arc<Mutex<HashSet<String>>>);
-
-impl Armed {
-    fn lock(&self) -> MutexGuard<'_, HashSet<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+/// The paths whose watch has not fired yet.
+type Armed = Arc<Mutex<HashSet<String>>>;
 
 /// Arms watches and passes their events to the listeners. It disarms a path first, so that a listener can arm it again at once.
-async fn pump(mut queue: mpsc::Receiver<WatchRequest>, armed: Armed, listeners: Arc<Listeners>) {
+async fn watch_task(mut queue: mpsc::Receiver<WatchRequest>, armed: Armed, listeners: Arc<Listeners>) {
     let mut watchers = FuturesUnordered::new();
     let mut in_flight = FuturesUnordered::new();
     let mut is_open = true;

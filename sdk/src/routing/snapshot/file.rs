@@ -1,4 +1,4 @@
-//! The snapshot's file: its format, and its replacement in one step. Blocking.
+//! The snapshot file format and its atomic replacement. All functions block.
 
 use std::{
     borrow::Cow,
@@ -14,7 +14,7 @@ use zms_core::metadata::ChangeId;
 use super::Nodes;
 use crate::registry::port::Node;
 
-/// What a snapshot holds, and since when.
+/// The decoded contents of a snapshot file.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
     /// In milliseconds since the Unix epoch.
@@ -22,23 +22,22 @@ pub(super) struct Contents {
     pub(super) nodes: BTreeMap<String, Node>,
 }
 
-/// What a file turned out to be.
+/// The result of loading a snapshot file.
 #[derive(Debug)]
 pub(super) enum Loaded {
-    /// There is none.
     Absent,
-    /// It is not a snapshot of this registry that this SDK understands: why.
+    /// The file is invalid or belongs to another registry, for the given reason.
     Ignored(String),
     Contents(Contents),
 }
 
-/// What one process has to write.
+/// The nodes that this process saves.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Change<'a> {
-    /// All that it adopted, for a file that has to be begun anew.
+pub(super) struct PendingNodes<'a> {
+    /// All adopted nodes. Used if the file is missing or invalid.
     pub(super) adopted: &'a Nodes,
-    /// What it adopted since it last wrote.
-    pub(super) news: &'a Nodes,
+    /// The nodes adopted since the last write.
+    pub(super) changed_nodes: &'a Nodes,
 }
 
 /// Reads the snapshot of `registry` at `path`.
@@ -50,27 +49,27 @@ pub(super) fn load(path: &Path, registry: &str) -> Loaded {
     }
 }
 
-/// Writes the news over what the file holds of the same registry, so that processes which share it keep one another's
-/// entries. A file that no SDK wrote is never overwritten.
-pub(super) fn save(path: &Path, registry: &str, now_ms: u64, change: Change<'_>) -> io::Result<()> {
+/// Merges the changed nodes into the file, so that processes that share it keep each other's entries. Never overwrites
+/// a file that is not a snapshot.
+pub(super) fn save(path: &Path, registry: &str, now_ms: u64, change: PendingNodes<'_>) -> io::Result<()> {
     let existing = read(path)?.unwrap_or_default();
     if !is_ours(&existing) {
-        return Err(io::Error::other("the file there is not a registry snapshot; choose another path"));
+        return Err(io::Error::other("the existing file is not a registry snapshot; choose another path"));
     }
-    let (mut nodes, over_it) = match decode(&existing, registry) {
-        Ok(contents) => (contents.nodes, change.news),
+    let (mut nodes, overlay) = match decode(&existing, registry) {
+        Ok(contents) => (contents.nodes, change.changed_nodes),
         Err(_) => (BTreeMap::new(), change.adopted),
     };
-    for (path, node) in over_it {
+    for (path, node) in overlay {
         match node {
             Some(node) => drop(nodes.insert(path.to_string(), node.clone())),
             None => drop(nodes.remove(&**path)),
         }
     }
-    // Ten thousand topics make megabytes of each of these.
+    // With ten thousand topics this is several megabytes.
     drop(existing);
     let (format, schema, nodes) = (FORMAT, SCHEMA, Entries(&nodes));
-    replace(path, &Whole { format, schema, registry, written_at_ms: now_ms, nodes })
+    replace(path, &SnapshotFile { format, schema, registry, written_at_ms: now_ms, nodes })
 }
 
 fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
@@ -86,7 +85,7 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(bytes))
 }
 
-/// An empty file stands for one that is yet to be written.
+/// Returns whether the file may be overwritten: it is a snapshot, or empty.
 fn is_ours(bytes: &[u8]) -> bool {
     bytes.is_empty() || bytes.starts_with(HEAD.as_bytes())
 }
@@ -105,10 +104,10 @@ fn decode(bytes: &[u8], registry: &str) -> Result<Contents, String> {
     Ok(Contents { written_at_ms: body.written_at_ms, nodes: nodes.collect() })
 }
 
-/// The file: begins with [`HEAD`], whatever else is in it.
+/// The file as written. The field order makes it start with [`HEAD`].
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Whole<'a> {
+struct SnapshotFile<'a> {
     format: &'a str,
     schema: u64,
     registry: &'a str,
@@ -116,7 +115,7 @@ struct Whole<'a> {
     nodes: Entries<'a>,
 }
 
-/// Nodes, made into entries one by one.
+/// Serializes nodes without building a second map.
 struct Entries<'a>(&'a BTreeMap<String, Node>);
 
 impl Serialize for Entries<'_> {
@@ -125,7 +124,7 @@ impl Serialize for Entries<'_> {
     }
 }
 
-/// What is read of the file once its head is understood.
+/// The fields that are decoded once the header has been checked.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Body<'a> {
@@ -134,7 +133,7 @@ struct Body<'a> {
     nodes: BTreeMap<Cow<'a, str>, Entry<'a>>,
 }
 
-/// What says whether the rest can be understood.
+/// The fields that identify the format and the registry.
 #[derive(Deserialize)]
 struct Head {
     format: String,
@@ -150,7 +149,7 @@ struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    /// Bytes that are not UTF-8 are kept as the codecs read them: as U+FFFD.
+    /// Replaces invalid UTF-8 with U+FFFD, as the metadata codecs do.
     fn of(node: &'a Node) -> Self {
         Self { data: String::from_utf8_lossy(&node.data), version: node.version, changed: node.changed.0 }
     }
@@ -161,38 +160,37 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// A crash at any point leaves the old file or the new one, whole.
-fn replace(path: &Path, whole: &Whole<'_>) -> io::Result<()> {
+/// Replaces the file atomically: a crash leaves either the old or the new contents.
+fn replace(path: &Path, contents: &SnapshotFile<'_>) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     fs::create_dir_all(directory)?;
     let temporary = temporary_name(path);
-    let written = write_new(&temporary, whole).and_then(|()| fs::rename(&temporary, path));
+    let written = write_new(&temporary, contents).and_then(|()| fs::rename(&temporary, path));
     if written.is_err() {
-        // What is left of it would never be looked at again.
         let _ = fs::remove_file(&temporary);
     }
     written?;
     sync_directory(directory)
 }
 
-/// Two processes never share it.
+/// Returns a temporary path that is unique to this process.
 fn temporary_name(path: &Path) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}.tmp", std::process::id()));
     path.with_file_name(name)
 }
 
-fn write_new(path: &Path, whole: &Whole<'_>) -> io::Result<()> {
+fn write_new(path: &Path, contents: &SnapshotFile<'_>) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true);
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let mut file = BufWriter::new(options.open(path)?);
-    serde_json::to_writer(&mut file, whole)?;
+    serde_json::to_writer(&mut file, contents)?;
     file.into_inner()?.sync_all()
 }
 
-/// The rename itself lies in the directory.
+/// Makes the rename durable.
 fn sync_directory(directory: &Path) -> io::Result<()> {
     if cfg!(unix) { File::open(directory)?.sync_all() } else { Ok(()) }
 }
@@ -212,7 +210,7 @@ mod tests {
 
     fn save_one(path: &Path) -> io::Result<()> {
         let nodes = Nodes::from([("/t/x".into(), Some(node("a", 1)))]);
-        save(path, "r1", 1, Change { adopted: &nodes, news: &nodes })
+        save(path, "r1", 1, PendingNodes { adopted: &nodes, changed_nodes: &nodes })
     }
 
     fn ignored(path: &Path, registry: &str) -> String {
@@ -223,12 +221,12 @@ mod tests {
     }
 
     #[test]
-    fn a_file_reads_as_it_was_written() {
+    fn a_file_round_trips() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("snapshot.json");
         let written = node("a=\"1\"\r\n\\u00e9 é", i64::MAX);
         let nodes = Nodes::from([("/t/x".into(), Some(written.clone()))]);
-        save(&path, "r1", 7, Change { adopted: &nodes, news: &nodes }).unwrap();
+        save(&path, "r1", 7, PendingNodes { adopted: &nodes, changed_nodes: &nodes }).unwrap();
         let Loaded::Contents(saved) = load(&path, "r1") else { panic!("it is not understood") };
         assert_eq!((saved.written_at_ms, saved.nodes), (7, BTreeMap::from([("/t/x".to_owned(), written)])));
     }
@@ -247,7 +245,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = path_in(dir.path(), connect);
         let nodes: Nodes = saved.nodes.into_iter().map(|(path, node)| (path.into(), Some(node))).collect();
-        save(&path, &registry, saved.written_at_ms, Change { adopted: &nodes, news: &nodes }).unwrap();
+        save(&path, &registry, saved.written_at_ms, PendingNodes { adopted: &nodes, changed_nodes: &nodes })
+            .unwrap();
         assert_eq!(fs::read_to_string(path).unwrap(), fs::read_to_string(released).unwrap());
     }
 
@@ -275,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_snapshot_is_replaced_and_somebody_elses_file_is_not() {
+    fn a_damaged_snapshot_is_replaced_but_an_unrelated_file_is_not() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("snapshot.json");
         fs::write(&path, format!("{HEAD},\"schema\":1,")).unwrap();
@@ -289,7 +288,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn only_the_owner_may_read_it_and_nothing_else_is_left_behind() {
+    fn the_file_is_private_and_no_temporary_file_remains() {
         use std::os::unix::fs::PermissionsExt;
 
         let dir = tempfile::tempdir().unwrap();

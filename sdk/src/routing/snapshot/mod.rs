@@ -1,7 +1,7 @@
-//! The last-known-good registry data on disk, for a start while the registry is down.
+//! The last known good registry data on disk, so that a process can start while the registry is down.
 //!
-//! Holds the nodes of adopted entries, so that a route from it comes about exactly as one from the registry does. Node
-//! data only refers to secrets; the file is readable by its owner alone all the same.
+//! The snapshot stores raw nodes, so routes are built from it by the same code as from the registry. Nodes contain only
+//! references to secrets, but the file is still readable by its owner only.
 
 mod file;
 mod path;
@@ -11,12 +11,13 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell, watch};
 
 pub(crate) use self::path::{default_path, path_in};
@@ -26,39 +27,39 @@ use self::{
 };
 use crate::{registry::port::Node, settings::is_cluster};
 
-/// Nodes by path; `None` says that there certainly is no such node.
+/// Nodes by path. `None` means that the node is known not to exist.
 pub(super) type Nodes = BTreeMap<Arc<str>, Option<Node>>;
 
-/// Keeps what was adopted and writes it, debounced, off the async threads.
+/// Collects adopted nodes and writes them on a blocking thread, debounced.
 #[derive(Debug)]
 pub(super) struct Snapshot {
     path: Option<PathBuf>,
     registry: String,
     state: Mutex<State>,
-    /// What the file held when it was first needed.
+    /// The file's contents, loaded on first use.
     loaded: OnceCell<Contents>,
-    /// The cluster entries that the file held when one was first needed.
+    /// The file's cluster entries, loaded on first use.
     clusters: OnceCell<BTreeMap<String, Node>>,
-    /// One writer at a time; held across the write, on blocking threads only.
+    /// Serializes writes. Taken on blocking threads only.
     writing: Mutex<()>,
     dirty: Notify,
     written_at_ms: AtomicU64,
     failures: AtomicU64,
-    announced: AtomicBool,
+    use_logged: AtomicBool,
 }
 
-/// Short lock: nothing is awaited and no file is touched under it.
+/// No I/O is done under the lock of this state.
 #[derive(Debug, Default)]
 struct State {
     adopted: Nodes,
-    /// Of it, what is not on disk yet. Nothing else is written: what this process does not use any more, another one
-    /// may know better.
+    /// The adopted nodes that are not on disk yet. Only these are written, because another process may have newer
+    /// versions of the others.
     unwritten: Nodes,
-    complained: bool,
+    warned: bool,
 }
 
 impl Snapshot {
-    /// A snapshot at `path` of the registry that `connect` leads to; `None`: off.
+    /// Creates the snapshot of the registry at `connect`. Without a `path`, the snapshot is disabled.
     pub(super) fn new(path: Option<PathBuf>, connect: &str) -> Self {
         Self {
             path,
@@ -70,16 +71,16 @@ impl Snapshot {
             dirty: Notify::new(),
             written_at_ms: AtomicU64::new(0),
             failures: AtomicU64::new(0),
-            announced: AtomicBool::new(false),
+            use_logged: AtomicBool::new(false),
         }
     }
 
-    /// Takes over nodes that were adopted together, in place of earlier ones.
+    /// Stores the nodes of an adopted route and schedules a write.
     pub(super) fn put(&self, nodes: &Nodes) {
         if self.path.is_none() {
             return;
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         for (path, node) in nodes {
             if state.adopted.get(path) != Some(node) {
                 state.adopted.insert(path.clone(), node.clone());
@@ -91,7 +92,7 @@ impl Snapshot {
         }
     }
 
-    /// Everything known without the registry. Reads the file once.
+    /// Returns the nodes that are known without the registry. Reads the file on first use.
     pub(super) async fn saved(&self) -> Saved<'_> {
         Saved { snapshot: self, contents: self.loaded.get_or_init(|| self.load()).await }
     }
@@ -113,11 +114,11 @@ impl Snapshot {
             Ok(Loaded::Ignored(reason)) => reason,
             Err(error) => error.to_string(),
         };
-        tracing::warn!(path = ?self.path, reason, "the registry snapshot is ignored");
+        tracing::warn!(path = ?self.path, reason, "ignoring the registry snapshot");
         Contents::default()
     }
 
-    /// Writes whenever something new was adopted, `debounce` later; ends when `stop` does.
+    /// Writes the file `debounce` after each change, until `stop` is set.
     pub(super) async fn write_until(self: Arc<Self>, debounce: Duration, mut stop: watch::Receiver<bool>) {
         let work = async {
             loop {
@@ -135,8 +136,8 @@ impl Snapshot {
         }
     }
 
-    /// Writes what is not on disk yet. False when that failed: it stays to be written. A dropped future does not stop
-    /// a write that has begun.
+    /// Writes pending nodes. On failure, keeps them pending and returns `false`. Dropping the future does not cancel a
+    /// write in progress.
     pub(super) async fn flush(self: &Arc<Self>) -> bool {
         let Some(path) = self.path.clone() else { return true };
         let writing = Arc::clone(self);
@@ -145,59 +146,59 @@ impl Snapshot {
     }
 
     fn flush_blocking(&self, path: &Path) -> bool {
-        let _one_writer = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let (adopted, news) = {
-            let mut state = self.state();
+        let _one_writer = self.writing.lock();
+        let (adopted, changed_nodes) = {
+            let mut state = self.state.lock();
             if state.unwritten.is_empty() {
                 return true;
             }
             (state.adopted.clone(), std::mem::take(&mut state.unwritten))
         };
         let now = now_ms();
-        let saved = file::save(path, &self.registry, now, file::Change { adopted: &adopted, news: &news });
+        let saved = file::save(
+            path,
+            &self.registry,
+            now,
+            file::PendingNodes { adopted: &adopted, changed_nodes: &changed_nodes },
+        );
         match saved {
             Ok(()) => {
                 self.written_at_ms.store(now, Ordering::Relaxed);
-                self.state().complained = false;
+                self.state.lock().warned = false;
                 true
             }
             Err(error) => {
-                self.failed(news, &error);
+                self.failed(changed_nodes, &error);
                 false
             }
         }
     }
 
-    /// When it was written last, by this process or, as read at its start, by another; in milliseconds since the Unix
-    /// epoch. `None` while there is none, or it was not needed yet.
+    /// Returns the time of the last known write by any process, in milliseconds since the Unix epoch. Returns `None` if
+    /// the file has been neither loaded nor written.
     pub(super) fn written_at_ms(&self) -> Option<u64> {
         let found = self.loaded.get().map_or(0, |contents| contents.written_at_ms);
         Some(self.written_at_ms.load(Ordering::Relaxed).max(found)).filter(|at| *at > 0)
     }
 
-    /// Number of writes that failed.
+    /// Returns the number of failed writes.
     pub(super) fn failures(&self) -> u64 {
         self.failures.load(Ordering::Relaxed)
     }
 
-    fn failed(&self, news: Nodes, error: &io::Error) {
+    fn failed(&self, changed_nodes: Nodes, error: &io::Error) {
         self.failures.fetch_add(1, Ordering::Relaxed);
-        let mut state = self.state();
-        for (path, node) in news {
+        let mut state = self.state.lock();
+        for (path, node) in changed_nodes {
             state.unwritten.entry(path).or_insert(node);
         }
-        if !std::mem::replace(&mut state.complained, true) {
-            tracing::warn!(path = ?self.path, %error, "the registry snapshot cannot be written; trying again");
+        if !std::mem::replace(&mut state.warned, true) {
+            tracing::warn!(path = ?self.path, %error, "cannot write the registry snapshot; retrying");
         }
-    }
-
-    /// A panic elsewhere leaves the maps usable: each change is one call.
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// What is known without the registry: the file, and what this process adopted since.
+/// The file's nodes, overlaid with those that this process has adopted since.
 #[derive(Debug)]
 pub(super) struct Saved<'a> {
     snapshot: &'a Snapshot,
@@ -205,10 +206,10 @@ pub(super) struct Saved<'a> {
 }
 
 impl Saved<'_> {
-    /// The later of what the file and this process know.
+    /// Returns the newer of the saved and the adopted node.
     pub(super) fn node(&self, path: &str) -> Option<Node> {
         let in_file = self.contents.nodes.get(path);
-        match self.snapshot.state().adopted.get(path) {
+        match self.snapshot.state.lock().adopted.get(path) {
             None => in_file.cloned(),
             Some(None) => None,
             Some(Some(adopted)) => {
@@ -218,21 +219,21 @@ impl Saved<'_> {
         }
     }
 
-    /// When it was written last, in milliseconds since the Unix epoch; 0: never.
+    /// Returns the time of the last write in milliseconds since the Unix epoch, or 0.
     pub(super) fn written_at_ms(&self) -> u64 {
         self.snapshot.written_at_ms().unwrap_or_default()
     }
 
-    /// Says, once, that it is used, and how old it is.
-    pub(super) fn announce(&self) {
-        if !self.snapshot.announced.swap(true, Ordering::Relaxed) {
+    /// Logs once that the snapshot is in use.
+    pub(super) fn log_use(&self) {
+        if !self.snapshot.use_logged.swap(true, Ordering::Relaxed) {
             let age = Duration::from_millis(now_ms().saturating_sub(self.written_at_ms()));
-            tracing::warn!(path = ?self.snapshot.path, ?age, "the registry does not answer; using its snapshot on disk");
+            tracing::warn!(path = ?self.snapshot.path, ?age, "the registry is unreachable; using its snapshot on disk");
         }
     }
 }
 
-/// Milliseconds since the Unix epoch; 0 on a clock before it.
+/// Returns the milliseconds since the Unix epoch, or 0 if the clock is set before it.
 pub(super) fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
@@ -260,7 +261,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_adopted_is_found_again_by_the_next_process() {
+    async fn the_next_process_finds_adopted_nodes() {
         let dir = tempfile::tempdir().unwrap();
         let first = open(&dir);
         first.put(&at("/t/x", 1));
@@ -282,7 +283,7 @@ mod tests {
         assert!(other.flush().await);
         assert_eq!(change_known(&open(&dir), "/t/x").await, Some(1));
 
-        // `one` no longer uses x; what it once knew of it must not come back over what `other` knows.
+        // `one` no longer uses x, so its stale copy must not overwrite the one from `other`.
         other.put(&at("/t/x", 3));
         assert!(other.flush().await);
         one.put(&at("/t/z", 4));
@@ -292,7 +293,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_registry_set_up_anew_replaces_what_was_known_of_the_old_one() {
+    async fn a_rebuilt_registry_replaces_the_old_nodes() {
         let dir = tempfile::tempdir().unwrap();
         let before = open(&dir);
         before.put(&at("/t/x", 9000));
@@ -304,7 +305,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_known_to_be_gone_is_not_remembered() {
+    async fn a_deleted_node_is_removed() {
         let dir = tempfile::tempdir().unwrap();
         let snapshot = open(&dir);
         snapshot.put(&at("/m/x", 1));
@@ -316,7 +317,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_that_was_deleted_is_written_whole() {
+    async fn a_deleted_file_is_rewritten_in_full() {
         let dir = tempfile::tempdir().unwrap();
         let snapshot = open(&dir);
         snapshot.put(&at("/t/x", 1));
@@ -328,7 +329,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failed_write_is_counted_and_stays_to_be_done() {
+    async fn a_failed_write_is_counted_and_retried() {
         let dir = tempfile::tempdir().unwrap();
         let in_the_way = dir.path().join("state");
         std::fs::write(&in_the_way, "not a directory").unwrap();
@@ -342,7 +343,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn switched_off_it_neither_keeps_nor_knows_anything() {
+    async fn a_disabled_snapshot_stores_nothing() {
         let snapshot = Arc::new(Snapshot::new(None, "zk:2181"));
         snapshot.put(&at("/t/x", 1));
         assert!(snapshot.flush().await);

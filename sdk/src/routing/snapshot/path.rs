@@ -1,16 +1,16 @@
-//! Where the snapshot lies when nobody says otherwise.
+//! The location of the snapshot file.
 
 use std::path::{Path, PathBuf};
 
-/// `$XDG_STATE_HOME/zms`, else `$HOME/.local/state/zms`; in it one file per registry. `None`
-/// when the environment names no such directory.
+/// Returns the registry's file in `$XDG_STATE_HOME/zms` or `$HOME/.local/state/zms`, or `None` if neither variable is
+/// set.
 pub(crate) fn default_path(connect: &str) -> Option<PathBuf> {
     let directory =
         directory(|name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from))?;
     Some(path_in(&directory, connect))
 }
 
-/// The file of one registry in a directory.
+/// Returns the path of the registry's file in `directory`.
 pub(crate) fn path_in(directory: &Path, connect: &str) -> PathBuf {
     directory.join(format!("registry-{}.json", fingerprint(connect)))
 }
@@ -21,7 +21,7 @@ fn directory(variable: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
         .or_else(|| Some(variable("HOME")?.join(".local").join("state").join("zms")))
 }
 
-/// FNV-1a, 64 bits, of the connect string: the same in every build, which the standard library's hashers are not.
+/// Hashes the connect string with 64-bit FNV-1a. Unlike the standard library's hashers, it is stable across builds.
 pub(super) fn fingerprint(connect: &str) -> String {
     let hash = connect.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)

@@ -3,7 +3,7 @@
 mod adopting;
 mod console;
 mod leaving;
-mod moving;
+mod migration;
 mod offline;
 mod outage;
 mod reading;

@@ -1,4 +1,4 @@
-//! What the routing driver counts, and what it tells when asked.
+//! Router counters and inspection data.
 
 use std::time::Duration;
 
@@ -23,30 +23,30 @@ pub(super) struct Counters {
     pub(super) failed_adoptions: Counter,
 }
 
-/// Counts since the start.
+/// Routing counters since the handle was created.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct RoutingCounters {
-    /// Routes pushed to producers and groups.
+    /// Routes pushed to producers and subscriptions.
     pub adoptions: u64,
-    /// Readings older than what was adopted; not followed.
+    /// Reads that were ignored because they were older than the adopted route.
     pub stale_reads: u64,
-    /// States of nodes that were not understood or not supported; the last good route stayed.
+    /// Node versions that were invalid or unsupported. The last valid route stayed in use.
     pub unreadable_nodes: u64,
-    /// Times that an entry in use, or the cluster it names, was found missing; the last good route stayed.
+    /// Times that an entry in use, or its cluster, was missing. The last valid route stayed in use.
     pub missing_in_use: u64,
-    /// Readings that the registry did not answer.
+    /// Registry reads that failed.
     pub failed_reads: u64,
-    /// Connections after the first.
+    /// Reconnections to the registry.
     pub reconnects: u64,
-    /// Slow periodic re-reads of everything.
+    /// Periodic re-reads of all entries.
     pub rereads: u64,
-    /// Registrations that the registry refused; traffic goes on without.
+    /// Registrations that the registry rejected. The client keeps running unregistered.
     pub failed_registrations: u64,
-    /// Adoptions that ended in a panic of whoever adopts.
+    /// Route changes that failed because the client panicked.
     pub failed_adoptions: u64,
-    /// Snapshots that could not be written.
+    /// Snapshot writes that failed.
     pub failed_snapshots: u64,
 }
 
@@ -67,32 +67,31 @@ impl Counters {
     }
 }
 
-/// The routing driver at one moment.
+/// The state of the router at one point in time.
 #[derive(Debug, Clone)]
 pub(crate) struct RoutingInspection {
     /// All entries in use.
     pub(crate) entries: Vec<EntryInspection>,
-    /// Counts since the start.
     pub(crate) counters: RoutingCounters,
-    /// Age of the snapshot that this process wrote last; `None` before the first.
+    /// The age of the latest snapshot, if there is one.
     pub(crate) snapshot_age: Option<Duration>,
 }
 
-/// One topic or group in use.
+/// The state of one topic or group in use.
 #[derive(Debug, Clone)]
 pub(crate) struct EntryInspection {
     /// `topic orders` or `group billing`.
     pub(crate) entry: String,
-    /// Where it leads, and how that was learnt; `None` before the first adoption.
+    /// The cluster and the origin of the route. `None` before the first route.
     pub(crate) route: Option<(ClusterName, Source)>,
-    /// Why it has no route yet, or why what was read last was not adopted.
+    /// Why there is no route yet, or why the latest read was rejected.
     pub(crate) trouble: Option<String>,
-    /// The topic that moves, if one does, and how far it is.
+    /// The topic and phase of the running migration, if any.
     pub(crate) moving: Option<(TopicName, Phase)>,
 }
 
 impl RoutingInspection {
-    /// Number of routes read from the registry, and of those taken from the snapshot.
+    /// Returns the number of routes from the registry and the number from the snapshot.
     pub(crate) fn routes_by_source(&self) -> (usize, usize) {
         let sources = || self.entries.iter().filter_map(|entry| Some(entry.route.as_ref()?.1));
         let live = sources().filter(|source| *source == Source::Registry).count();

@@ -1,45 +1,45 @@
-//! Why a reading of the registry did not lead to a route that can be adopted.
+//! Reasons why a registry read yields no usable route.
 
 use std::{fmt, time::Duration};
 
 use zms_core::metadata::ChangeId;
 
-use super::{ResolveError, target::RouteTarget};
+use super::{error::ResolveError, target::RouteTarget};
 
-/// What stands in the way.
+/// The reason why a route cannot be adopted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Refusal {
+pub(super) enum RouteFault {
     /// The entry's node does not exist, or has no data yet.
     Missing,
-    /// The entry names a cluster that does not exist, or has no data yet.
+    /// The entry refers to a cluster that does not exist, or has no data yet.
     UnknownCluster { cluster: String },
-    /// A node was not understood.
+    /// A node cannot be parsed.
     Unreadable { path: String, reason: String },
     /// There is no engine for the cluster.
     Unsupported { cluster: String, kind: String },
-    /// A node is older than what was adopted: a server that lags, or a registry restored from a backup.
+    /// A node is older than the adopted one, because a server lags or the registry was restored from a backup.
     Older { path: String },
 }
 
-/// A refusal of one state of the registry: the same state is reported once.
+/// A fault together with the registry change that caused it, so that each is reported once.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Complaint {
-    pub(super) refusal: Refusal,
-    /// The change at fault; `None` for what is missing.
+pub(super) struct Rejection {
+    pub(super) fault: RouteFault,
+    /// `None` if a node is missing.
     pub(super) changed: Option<ChangeId>,
 }
 
-impl Refusal {
-    /// Whether waiting may help: what is missing may be about to be created.
-    pub(super) fn may_pass(&self) -> bool {
+impl RouteFault {
+    /// Returns whether waiting may help. A missing node, for example, may be about to be created.
+    pub(super) fn is_transient(&self) -> bool {
         matches!(self, Self::Missing | Self::UnknownCluster { .. } | Self::Older { .. })
     }
 
-    /// The refusal as the caller learns it, after `waited`.
-    pub(super) fn error(&self, subject: &RouteTarget, waited: Duration) -> ResolveError {
-        let entry = subject.to_string();
+    /// Converts the fault into the error for a caller that has waited for `waited`.
+    pub(super) fn error(&self, target: &RouteTarget, waited: Duration) -> ResolveError {
+        let entry = target.to_string();
         match self.clone() {
-            Self::Missing => subject.unknown(waited),
+            Self::Missing => target.unknown(waited),
             Self::UnknownCluster { cluster } => ResolveError::UnknownCluster { entry, cluster },
             Self::Unreadable { path, reason } => ResolveError::Unreadable { path, reason },
             Self::Unsupported { cluster, kind } => ResolveError::UnsupportedBroker { entry, cluster, kind },
@@ -48,7 +48,7 @@ impl Refusal {
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for RouteFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Missing => f.write_str("it is not in the registry"),
@@ -59,8 +59,8 @@ impl fmt::Display for Refusal {
             }
             Self::Older { path } => write!(
                 f,
-                "the registry answers with a state of {path} older than the one in use; if it was restored from a \
-                 backup, restart this process"
+                "the registry returned a version of {path} older than the one in use; if it was restored from a backup, \
+                 restart this process"
             ),
         }
     }

@@ -1,4 +1,4 @@
-//! `ZooKeeper`'s settings as files and the environment name them.
+//! The `ZooKeeper` keys of configuration files and environment variables.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use crate::config::Key;
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
 
-const LOGIN: &str = "user:password, the password as it is or as ${env:NAME} or ${file:/path}";
+const LOGIN: &str = "user:password, where the password is literal, ${env:NAME} or ${file:/path}";
 const PEM: &str = "the path of a PEM file";
 
-/// The setters of [`ZooKeeperOptions`] document them.
+/// The keys are documented on the setters of [`ZooKeeperOptions`].
 pub(crate) const KEYS: &[Key<ZooKeeperOptions>] = &[
     Key::text(
         "connect",
-        "host:port separated by commas, and a chroot if there is one",
+        "host:port separated by commas, optionally followed by a chroot",
         |options: ZooKeeperOptions, servers| {
             ZooKeeperOptions::new(servers).checked().ok().map(|_| options.at(servers))
         },
@@ -56,7 +56,7 @@ fn login(text: &str) -> Option<(&str, &str)> {
     text.split_once(':').filter(|(user, _)| !user.is_empty() && !user.contains('$'))
 }
 
-/// Files are read when a connection is made, and again for the next one.
+/// Stores a file reference, so that each new connection reads the file again.
 fn certificates(
     mut options: ZooKeeperOptions,
     path: &str,

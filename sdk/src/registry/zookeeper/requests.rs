@@ -1,4 +1,4 @@
-//! One connection of a session, and the port's requests on it.
+//! The registry operations, implemented on one established connection.
 
 use bytes::Bytes;
 use zms_core::metadata::ChangeId;
@@ -18,14 +18,14 @@ use crate::registry::{
     port::{Node, Op, RegistryError},
 };
 
-/// Registrations are open, as those of ZMS are: they go with their session.
+/// Registrations have an open ACL, like those of ZMS's Java client.
 const EPHEMERAL: CreateOptions<'static> = CreateMode::Ephemeral.with_acls(Acls::anyone_all());
 
-/// How often a step that others interfered with is decided anew before the caller is asked to.
+/// The number of attempts to register before a conflict is returned to the caller.
 const ATTEMPTS: u32 = 8;
 
-/// A connection that was established; requests on it fail once it is lost. No request has a time limit here.
-pub(super) struct Link {
+/// Sends requests on one connection, and fails them once it is lost. The caller applies the request timeout.
+pub(super) struct RequestSender {
     /// Dropped before `watches`, so that the library sends no request for the dropped watchers.
     pub(super) client: Client,
     epoch: u64,
@@ -34,7 +34,7 @@ pub(super) struct Link {
     detector: VersionDetector,
 }
 
-impl Link {
+impl RequestSender {
     pub(super) fn new(
         client: Client,
         epoch: u64,
@@ -141,8 +141,8 @@ impl Link {
         sender.commit(ops).await
     }
 
-    /// See [`crate::registry::port::Registry::register`]. A node that an earlier session left is replaced:
-    /// taking it for ours would lose it when the server ends that session.
+    /// See [`crate::registry::port::Registry::register`]. A node of an earlier session must be replaced rather than
+    /// reused, because the server deletes it when that session expires.
     pub(super) async fn register(&self, path: &str, data: &[u8]) -> Result<u64, RegistryError> {
         check_path(path)?;
         check_data(path, data)?;
@@ -167,7 +167,7 @@ impl Link {
             };
             match outcome {
                 Ok(()) => return Ok(self.epoch),
-                // Somebody was faster, most likely the server ending the earlier session: look again.
+                // A concurrent change, most likely the expiry of the earlier session. Try again.
                 Err(Error::NoNode | Error::BadVersion | Error::NodeExists) => {}
                 Err(error) => return Err(translate(path, error)),
             }
@@ -188,7 +188,7 @@ impl Link {
         }
     }
 
-    /// Also creates the chroot, which is but a parent of everything.
+    /// Creates the missing parents of `path`, including the chroot.
     async fn create_parents(&self, path: &str) -> Result<(), RegistryError> {
         let parents = parent(path);
         let made = match parents {

@@ -1,4 +1,4 @@
-//! An entry's first adoption: waited for, and while the registry is silent taken from the snapshot.
+//! Waits for an entry's first route, and falls back to the snapshot while the registry is unreachable.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -10,14 +10,14 @@ use zms_core::{
 };
 
 use super::{
-    ResolveError,
-    adoption::Verdict,
-    entry::{Adopting, Entry},
-    refusal::Refusal,
+    adoption::Comparison,
+    entry::{AdoptionGuard, Entry},
+    error::ResolveError,
+    fault::RouteFault,
+    read::{self, NodeSource, ReadOutcome, ReadResult},
     route::Resolution,
     router::Router,
     snapshot::Saved,
-    view::{self, NodeSource, Outcome, View},
 };
 use crate::{
     registry::port::{BoxFuture, Node},
@@ -25,13 +25,14 @@ use crate::{
 };
 
 impl Router {
-    /// Waits for an entry's first adoption.
+    /// Waits until the entry has adopted its first route.
     pub(super) async fn first_adoption(self: &Arc<Self>, entry: &Arc<Entry>) -> Result<(), ResolveError> {
         self.first_adoption_unless(entry, std::future::pending()).await.map(drop)
     }
 
-    /// The same until it is `unwanted`; whether there is a route. Once one is being adopted that is carried through, wanted or
-    /// not; otherwise the entry is given back, and adopts none any more.
+    /// Waits for the first route until `unwanted` completes, and returns whether there is one.
+    ///
+    /// An adoption in progress always finishes. Otherwise the entry is released and never adopts a route.
     pub(super) async fn first_adoption_unless(
         self: &Arc<Self>,
         entry: &Arc<Entry>,
@@ -39,72 +40,73 @@ impl Router {
     ) -> Result<bool, ResolveError> {
         let mut unwanted = pin!(unwanted.fuse());
         let started = Instant::now();
-        let mut progress = entry.progress();
+        let mut status = entry.status();
         let mut stop = self.stop.subscribe();
         let mut grace = Some(self.grace_end());
         loop {
-            let now = progress.borrow_and_update().clone();
+            let now = status.borrow_and_update().clone();
             if now.route.is_some() {
                 return Ok(true);
             }
             if self.is_closed() {
                 return Err(ResolveError::Closed);
             }
-            if let Some(refusal) = now.refusal.as_ref().filter(|refusal| !refusal.may_pass()) {
-                let error = refusal.error(&entry.subject, started.elapsed());
-                if self.is_given_back(entry).await {
+            if let Some(fault) = now.fault.as_ref().filter(|fault| !fault.is_transient()) {
+                let error = fault.error(&entry.target, started.elapsed());
+                if self.release_if_unresolved(entry).await {
                     return Err(error);
                 }
                 continue;
             }
             let is_over = tokio::select! {
                 biased;
-                _ = progress.changed() => None,
+                _ = status.changed() => None,
                 _ = stop.wait_for(|stopped| *stopped) => return Err(ResolveError::Closed),
                 () = sleep_until(grace) => {
                     grace = None;
                     if !now.answered {
-                        // Begins here, so that it also ends when the runtime has gone and nothing is spawned.
-                        let adopting = Adopting::begin(Arc::clone(entry));
+                        // The guard is created outside the task, so that it is dropped even if the runtime has shut
+                        // down and the task never runs.
+                        let adopting = AdoptionGuard::begin(Arc::clone(entry));
                         self.runtime.spawn(Arc::clone(self).adopt_offline(adopting));
                     }
                     None
                 }
                 () = &mut unwanted, if !unwanted.is_terminated() => Some(Ok(false)),
-                // Once there is a route, how long it takes is up to whoever adopts it.
+                // The timeout covers resolution only, not the time that the client takes to adopt the route.
                 () = tokio::time::sleep_until(started + self.config.resolve_timeout), if !now.adopting => {
                     Some(Err(timed_out(entry, started.elapsed())))
                 }
             };
             if let Some(outcome) = is_over
-                && self.is_given_back(entry).await
+                && self.release_if_unresolved(entry).await
             {
                 return outcome;
             }
         }
     }
 
-    /// Gives an entry back that has no route; whether that is so. None is pushed afterwards: a route needs somebody who keeps it up
-    /// to date.
-    async fn is_given_back(self: &Arc<Self>, entry: &Arc<Entry>) -> bool {
-        // No route is pushed while this is held.
+    /// Releases the entry unless it has a route, and returns whether it did. No route is pushed afterwards, because
+    /// nothing would keep it up to date.
+    async fn release_if_unresolved(self: &Arc<Self>, entry: &Arc<Entry>) -> bool {
+        // Holding this lock excludes a concurrent push.
         let _adoption = entry.adoption.lock().await;
-        let has_route = entry.progress().borrow().route.is_some();
+        let has_route = entry.status().borrow().route.is_some();
         if !has_route {
             drop(self.retire(Arc::clone(entry)));
         }
         !has_route
     }
 
-    /// Adopts what the snapshot knows, unless the registry was faster. Dropped with the runtime only.
-    async fn adopt_offline(self: Arc<Self>, adopting: Adopting<Arc<Entry>>) {
+    /// Adopts the route in the snapshot, unless the registry has provided one in the meantime.
+    async fn adopt_offline(self: Arc<Self>, adopting: AdoptionGuard<Arc<Entry>>) {
         let entry = &adopting.0;
         if let Some(resolution) = self.saved(entry).await {
             let mut adoption = entry.adoption.lock().await;
-            let is_first = adoption.judge(&resolution) == Verdict::New && adoption.is_empty();
+            let is_first = adoption.compare(&resolution) == Comparison::New && adoption.is_empty();
             if is_first && !entry.is_retired() && self.push(entry, &resolution.route).await {
                 adoption.adopted(&resolution);
-                entry.in_force(&resolution.route);
+                entry.set_route(&resolution.route);
             }
         }
     }
@@ -112,10 +114,10 @@ impl Router {
     async fn saved(&self, entry: &Entry) -> Option<Resolution> {
         let saved = self.snapshot.saved().await;
         let origin = Source::Snapshot { written_at_ms: saved.written_at_ms() };
-        let viewer = self.viewer(&saved, origin, None);
-        let View { outcome, nodes, moving } = view::read(&entry.subject, None, viewer).await.ok()?;
-        let Outcome::Route(route) = outcome else { return None };
-        saved.announce();
+        let context = self.read_context(&saved, origin, None);
+        let ReadResult { outcome, nodes, moving } = read::read(&entry.target, None, context).await.ok()?;
+        let ReadOutcome::Route(route) = outcome else { return None };
+        saved.log_use();
         Some(Resolution { route, nodes, moving })
     }
 }
@@ -129,24 +131,23 @@ impl NodeSource for Saved<'_> {
         Arc::from(path)
     }
 
-    /// Was reported when it was read from the registry.
-    fn passed_over(&self, _: &str, _: Option<ChangeId>, _: &Refusal) {}
+    /// Both conditions were logged when the nodes were read from the registry.
+    fn report_skipped(&self, _: &str, _: Option<ChangeId>, _: &RouteFault) {}
 
-    /// The same.
     fn dropped(&self, _: &str, _: ChangeId, _: &[Dropped]) {}
 }
 
 fn timed_out(entry: &Entry, waited: Duration) -> ResolveError {
-    let progress = entry.progress();
-    let progress = progress.borrow();
-    if let Some(refusal) = &progress.refusal {
-        return refusal.error(&entry.subject, waited);
+    let status = entry.status();
+    let status = status.borrow();
+    if let Some(fault) = &status.fault {
+        return fault.error(&entry.target, waited);
     }
-    let silence = progress.silence.clone().unwrap_or_else(|| format!("no answer in {waited:?}"));
-    ResolveError::RegistryUnavailable { entry: entry.subject.to_string(), reason: silence }
+    let last_error = status.last_error.clone().unwrap_or_else(|| format!("no answer in {waited:?}"));
+    ResolveError::RegistryUnavailable { entry: entry.target.to_string(), reason: last_error }
 }
 
-/// Never, for `None`.
+/// Sleeps until `end`, or forever if it is `None`.
 async fn sleep_until(end: Option<Instant>) {
     match end {
         Some(end) => tokio::time::sleep_until(end).await,

@@ -1,0 +1,391 @@
+//! Reads the nodes of a topic or group and builds its route, from the registry or from the snapshot.
+//!
+//! The migration protocol depends on the read order: first the migration record and its children, then the topic or
+//! group node, then the cluster nodes.
+
+use std::sync::Arc;
+
+use zms_core::{
+    metadata::{
+        BrokerKind, ChangeId, ClusterMeta, ClusterSpec, GroupMeta, MetaError, TopicMeta,
+        name::{ClusterName, GroupName, TopicName},
+        path,
+        property::Dropped,
+    },
+    migration::{ActiveMigration, CutoverOffsets, GroupRecord, History, Record, Versioned},
+    routing::{
+        resolve::{ClusterFault, Target, group_target, resolve_cluster, topic_target},
+        route::{GroupRoute, Source, TopicRoute, Traffic},
+    },
+};
+
+use super::{
+    fault::{Rejection, RouteFault},
+    interner::Interner,
+    route::Route,
+    secrets::Secrets,
+    snapshot::Nodes,
+    target::RouteTarget,
+};
+use crate::{
+    registry::port::{BoxFuture, Node, RegistryError},
+    settings::ReadError,
+};
+
+/// A source of nodes: the registry or the snapshot.
+pub(super) trait NodeSource: Sync {
+    /// Reads a node and restores any settings that the ZMS console has erased. Returns `None` if it does not exist.
+    fn node<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, ReadError>>;
+
+    /// Returns the shared copy of `path`.
+    fn shared(&self, path: &str) -> Arc<str>;
+
+    /// Reports cluster properties that are ignored.
+    fn dropped(&self, path: &str, changed: ChangeId, dropped: &[Dropped]);
+
+    /// Reports an unusable node that the migration refers to, but that the route does not need.
+    fn report_skipped(&self, path: &str, changed: Option<ChangeId>, reason: &RouteFault);
+}
+
+#[derive(Debug)]
+pub(super) enum ReadOutcome {
+    Route(Route),
+    Refused(Rejection),
+    /// The group was bound to another topic during the read.
+    Changing,
+}
+
+/// The outcome of a read, and the nodes that it was based on.
+#[derive(Debug)]
+pub(super) struct ReadResult {
+    pub(super) outcome: ReadOutcome,
+    pub(super) nodes: Nodes,
+    /// Whether the topic is being migrated.
+    pub(super) moving: bool,
+}
+
+/// The inputs of a read.
+#[derive(Clone, Copy)]
+pub(super) struct ReadContext<'a> {
+    pub(super) source: &'a dyn NodeSource,
+    /// Local addresses, for gray release.
+    pub(super) addresses: &'a [String],
+    /// The kinds of broker that have an engine.
+    pub(super) broker_kinds: &'a [BrokerKind],
+    pub(super) secrets: &'a Secrets,
+    pub(super) clusters: &'a Interner<ClusterSpec>,
+    pub(super) origin: Source,
+    /// The registry session of the read. `None` for the snapshot.
+    pub(super) session: Option<u64>,
+}
+
+/// Reads the route of `target`. `bound` is the last known topic of a group; a wrong value only costs extra reads.
+pub(super) async fn read(
+    target: &RouteTarget,
+    bound: Option<TopicName>,
+    context: ReadContext<'_>,
+) -> Result<ReadResult, RegistryError> {
+    let mut reader = RouteReader { context, nodes: Nodes::new(), specs: Vec::new(), moving: false };
+    let read = match target {
+        RouteTarget::Topic { topic, .. } => {
+            reader.topic(topic, &target.path(), MigrationDetail::Record).await
+        }
+        RouteTarget::Reader { topic, .. } => {
+            reader.topic(topic, &target.path(), MigrationDetail::CutoverOffsets).await
+        }
+        RouteTarget::Group { group, .. } => reader.group(group, &target.path(), bound).await,
+    };
+    let outcome = match read {
+        Ok(Some(route)) => ReadOutcome::Route(route),
+        Ok(None) => ReadOutcome::Changing,
+        Err(ReadAbort::Refused(rejection)) => ReadOutcome::Refused(rejection),
+        Err(ReadAbort::Failed(error)) => return Err(error),
+    };
+    Ok(ReadResult { outcome, nodes: reader.nodes, moving: reader.moving })
+}
+
+/// The migration nodes to read with a topic. Cutover offsets are large, and only consumers need them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MigrationDetail {
+    Record,
+    CutoverOffsets,
+}
+
+struct RouteReader<'a> {
+    context: ReadContext<'a>,
+    nodes: Nodes,
+    /// The clusters read so far. Each is read once, so that the route is consistent.
+    specs: Vec<Arc<ClusterSpec>>,
+    moving: bool,
+}
+
+/// The reason why a read ended early.
+enum ReadAbort {
+    Refused(Rejection),
+    Failed(RegistryError),
+}
+
+impl From<RegistryError> for ReadAbort {
+    fn from(error: RegistryError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl RouteReader<'_> {
+    async fn topic(
+        &mut self,
+        topic: &TopicName,
+        path: &str,
+        detail: MigrationDetail,
+    ) -> Result<Option<Route>, ReadAbort> {
+        let mut moving = self.migration(topic).await?;
+        if let Some(moving) = moving.as_mut().filter(|_| detail == MigrationDetail::CutoverOffsets) {
+            self.add_cutover_offsets(topic, moving).await?;
+        }
+        let meta = self.parsed(path, TopicMeta::parse).await?.ok_or_else(missing)?;
+        let target = topic_target(record_of(moving.as_ref()), &meta, self.context.addresses);
+        let Target { cluster, traffic } = target;
+        let cluster = self.cluster(cluster).await?;
+        let mut moving = self.with_clusters(moving).await?;
+        if detail == MigrationDetail::CutoverOffsets {
+            moving = self.with_past_clusters(moving).await?;
+        }
+        Ok(Some(Route::Topic(Arc::new(TopicRoute {
+            topic: topic.clone(),
+            cluster,
+            traffic,
+            producer: meta.producer,
+            statistics: meta.statistics,
+            moving,
+            session: self.context.session,
+            changed: self.latest_change(),
+            source: self.context.origin,
+        }))))
+    }
+
+    /// The topic's migration record must be read before the group node, but only the group node names the topic. If the
+    /// topic is unknown, the group node is therefore read twice.
+    async fn group(
+        &mut self,
+        group: &GroupName,
+        path: &str,
+        bound: Option<TopicName>,
+    ) -> Result<Option<Route>, ReadAbort> {
+        let bound = match bound {
+            Some(topic) => topic,
+            None => self.parsed(path, GroupMeta::parse).await?.ok_or_else(missing)?.topic,
+        };
+        let mut moving = self.migration_for_group(&bound, group).await?;
+        let mut meta = self.versioned(path, GroupMeta::parse).await?.ok_or_else(missing)?;
+        if meta.value.topic != bound {
+            self.nodes.clear();
+            let now_bound = meta.value.topic;
+            moving = self.migration_for_group(&now_bound, group).await?;
+            meta = self.versioned(path, GroupMeta::parse).await?.ok_or_else(missing)?;
+            if meta.value.topic != now_bound {
+                return Ok(None);
+            }
+        }
+        let target = group_target(record_of(moving.as_ref()), &meta.value, self.context.addresses);
+        let Target { cluster, traffic } = target;
+        let cluster = self.cluster(cluster).await?;
+        let moving = moving.map(|moving| ActiveMigration { node: Some(meta.clone()), ..moving });
+        let moving = self.with_clusters(moving).await?;
+        let meta = meta.value;
+        Ok(Some(Route::Group(Arc::new(GroupRoute {
+            group: group.clone(),
+            topic: meta.topic,
+            cluster,
+            consume_from: meta.consume_from,
+            broadcast: meta.broadcast,
+            suspended: meta.suspend || traffic != Traffic::Open,
+            consumer: meta.consumer,
+            moving,
+            session: self.context.session,
+            changed: self.latest_change(),
+            source: self.context.origin,
+        }))))
+    }
+
+    /// Reads only the migration record of a topic.
+    async fn migration(&mut self, topic: &TopicName) -> Result<Option<ActiveMigration>, ReadAbort> {
+        let record = self.versioned(&path::migration(topic), Record::parse).await?;
+        self.moving = record.as_ref().is_some_and(|record| record.value.is_running());
+        let bare = |record| ActiveMigration {
+            record,
+            marks: None,
+            history: None,
+            part: None,
+            node: None,
+            specs: Vec::new(),
+        };
+        Ok(record.map(bare))
+    }
+
+    /// Reads the migration record, the cutover offsets, the history and the group's record.
+    async fn migration_for_group(
+        &mut self,
+        topic: &TopicName,
+        group: &GroupName,
+    ) -> Result<Option<ActiveMigration>, ReadAbort> {
+        let Some(mut moving) = self.migration(topic).await? else { return Ok(None) };
+        self.add_cutover_offsets(topic, &mut moving).await?;
+        moving.part = self.optional_node(&path::migration_group(topic, group), GroupRecord::parse).await?;
+        Ok(Some(moving))
+    }
+
+    async fn add_cutover_offsets(
+        &mut self,
+        topic: &TopicName,
+        moving: &mut ActiveMigration,
+    ) -> Result<(), ReadAbort> {
+        let marks = self.optional_node(&path::migration_offsets(topic), CutoverOffsets::parse).await?;
+        let history = self.optional_node(&path::migration_history(topic), History::parse).await?;
+        (moving.marks, moving.history) = (marks.map(|it| it.value), history.map(|it| it.value));
+        Ok(())
+    }
+
+    /// Adds the clusters that a running migration involves.
+    async fn with_clusters(
+        &mut self,
+        moving: Option<ActiveMigration>,
+    ) -> Result<Option<Arc<ActiveMigration>>, ReadAbort> {
+        let Some(mut moving) = moving else { return Ok(None) };
+        if moving.record.value.is_running() {
+            let Record { from, to, tail, .. } = moving.record.value.clone();
+            for cluster in [from, to, tail].into_iter().flatten() {
+                if moving.spec(&cluster).is_none() {
+                    moving.specs.extend(self.optional_cluster(&cluster).await?);
+                }
+            }
+        }
+        Ok(Some(Arc::new(moving)))
+    }
+
+    /// Adds the topic's former clusters, which a lagging reader may have to drain first.
+    async fn with_past_clusters(
+        &mut self,
+        moving: Option<Arc<ActiveMigration>>,
+    ) -> Result<Option<Arc<ActiveMigration>>, ReadAbort> {
+        let Some(mut moving) = moving else { return Ok(None) };
+        let past = moving.history.iter().flat_map(|history| &history.moves);
+        for cluster in past.map(|past| past.from.clone()).collect::<Vec<_>>() {
+            if moving.spec(&cluster).is_none() {
+                let optional_cluster = self.optional_cluster(&cluster).await?;
+                Arc::make_mut(&mut moving).specs.extend(optional_cluster);
+            }
+        }
+        Ok(Some(moving))
+    }
+
+    /// Reads a cluster that a migration refers to. An unusable one is skipped, so that the others remain usable.
+    async fn optional_cluster(
+        &mut self,
+        cluster: &ClusterName,
+    ) -> Result<Option<Arc<ClusterSpec>>, ReadAbort> {
+        match self.cluster(cluster.clone()).await {
+            Ok(spec) => Ok(Some(spec)),
+            Err(stop) => self.skip_rejected(&path::cluster(cluster), stop),
+        }
+    }
+
+    /// Reads a node, and returns `None` if it is missing, empty or invalid.
+    async fn optional_node<T>(
+        &mut self,
+        path: &str,
+        parse: impl FnOnce(&str, &[u8]) -> Result<Option<T>, MetaError>,
+    ) -> Result<Option<Versioned<T>>, ReadAbort> {
+        match self.versioned(path, parse).await {
+            Err(stop) => self.skip_rejected(path, stop),
+            read => read,
+        }
+    }
+
+    fn skip_rejected<T>(&self, path: &str, stop: ReadAbort) -> Result<Option<T>, ReadAbort> {
+        match stop {
+            ReadAbort::Refused(rejection) => {
+                self.context.source.report_skipped(path, rejection.changed, &rejection.fault);
+                Ok(None)
+            }
+            failed @ ReadAbort::Failed(_) => Err(failed),
+        }
+    }
+
+    async fn cluster(&mut self, cluster: ClusterName) -> Result<Arc<ClusterSpec>, ReadAbort> {
+        if let Some(spec) = self.specs.iter().find(|spec| spec.name == cluster) {
+            return Ok(Arc::clone(spec));
+        }
+        let path = path::cluster(&cluster);
+        let Some(meta) = self.parsed(&path, ClusterMeta::parse).await? else {
+            let fault = RouteFault::UnknownCluster { cluster: cluster.to_string() };
+            return Err(ReadAbort::Refused(Rejection { fault, changed: None }));
+        };
+        let changed = self.changed(&path).unwrap_or_default();
+        let described = resolve_cluster(&cluster, &meta, changed, self.context.broker_kinds)
+            .map_err(|fault| cluster_fault(&path, changed, fault))?;
+        if !described.dropped.is_empty() {
+            self.context.source.dropped(&path, changed, &described.dropped);
+        }
+        let mut spec = described.spec;
+        spec.secrets = self.context.secrets.mark(&spec).await;
+        let spec = self.context.clusters.intern(spec);
+        self.specs.push(Arc::clone(&spec));
+        Ok(spec)
+    }
+
+    /// Like [`parsed`](Self::parsed), with the node's version.
+    async fn versioned<T>(
+        &mut self,
+        path: &str,
+        parse: impl FnOnce(&str, &[u8]) -> Result<Option<T>, MetaError>,
+    ) -> Result<Option<Versioned<T>>, ReadAbort> {
+        let parsed = self.parsed(path, parse).await?;
+        let version = self.nodes.get(path).and_then(Option::as_ref).map(|node| node.version);
+        Ok(parsed.zip(version).map(|(value, version)| Versioned::new(value, version)))
+    }
+
+    /// Reads and parses a node. Returns `None` if it is missing or has no data yet.
+    async fn parsed<T>(
+        &mut self,
+        path: &str,
+        parse: impl FnOnce(&str, &[u8]) -> Result<Option<T>, MetaError>,
+    ) -> Result<Option<T>, ReadAbort> {
+        let (parsed, node) = match self.context.source.node(path).await {
+            Ok(node) => (node.as_ref().map_or(Ok(None), |node| parse(path, &node.data)), node),
+            Err(ReadError::Unreadable(error)) => (Err(error), None),
+            Err(ReadError::Registry(error)) => return Err(error.into()),
+        };
+        let changed = node.as_ref().map(|node| node.changed);
+        self.nodes.insert(self.context.source.shared(path), node);
+        parsed.map_err(|error| {
+            let fault = RouteFault::Unreadable { path: path.to_owned(), reason: error.to_string() };
+            ReadAbort::Refused(Rejection { fault, changed })
+        })
+    }
+
+    fn changed(&self, path: &str) -> Option<ChangeId> {
+        Some(self.nodes.get(path)?.as_ref()?.changed)
+    }
+
+    fn latest_change(&self) -> ChangeId {
+        self.nodes.values().flatten().map(|node| node.changed).max().unwrap_or_default()
+    }
+}
+
+fn record_of(moving: Option<&ActiveMigration>) -> Option<&Record> {
+    moving.map(|moving| &moving.record.value)
+}
+
+fn missing() -> ReadAbort {
+    ReadAbort::Refused(Rejection { fault: RouteFault::Missing, changed: None })
+}
+
+fn cluster_fault(path: &str, changed: ChangeId, fault: ClusterFault) -> ReadAbort {
+    let fault = match fault {
+        ClusterFault::UnsupportedBroker { cluster, kind } => {
+            RouteFault::Unsupported { cluster: cluster.to_string(), kind: kind.to_string() }
+        }
+        fault => RouteFault::Unreadable { path: path.to_owned(), reason: fault.to_string() },
+    };
+    ReadAbort::Refused(Rejection { fault, changed: Some(changed) })
+}
