@@ -106,7 +106,7 @@ fn key_order_reaches_across_partitions() {
     let kept = Guarantees::of_group("g", &[Kept::KeyOrder]);
     kept.handling(&at(1, 0, 0)).done();
     kept.handling(&at(0, 1, 0)).done();
-    assert!(broken(&kept).contains("key `k` from `p`: 0 came first time after 1"));
+    assert!(broken(&kept).contains("key `k` from `p`: 0 first started after 1"));
 }
 
 #[test]

@@ -200,7 +200,7 @@ async fn credentials_change_while_services_run_and_are_shown_nowhere() {
         "the entries are among it: {shown}"
     );
     shown += &logs::text();
-    assert!(shown.contains("credentials have changed"), "what is logged is among it");
+    assert!(shown.contains("credentials changed"), "what is logged is among it");
     let start_of_tokens = base64(br#"{"alg":"none"}"#);
     logs::assert_without(&shown, &[SECRET, &start_of_tokens]);
 }

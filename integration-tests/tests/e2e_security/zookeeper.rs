@@ -121,10 +121,10 @@ async fn a_refusal_says_what_is_wrong_and_no_secret() {
 
     let mut shown = String::new();
     for (options, is_final, words) in [
-        (ground.options(deceived).sasl("svc", RIGHT), false, "signed by the CA given"),
+        (ground.options(deceived).sasl("svc", RIGHT), false, "signed by the configured CA"),
         (ground.options(anonymous).sasl("svc", RIGHT), false, "client certificate"),
         (ground.options(tls.clone()).sasl("svc", WRONG), true, "\"svc\" or its password is wrong"),
-        (ground.options(tls), true, "by SASL"),
+        (ground.options(tls), true, "probably SASL"),
         (ground.options(gone), true, "CA certificate: ${file:/surely/not/there.pem} cannot be read"),
     ] {
         let _ = write!(shown, "{options:?}");

@@ -1,28 +1,28 @@
-//! Clients that are connected now, by what they registered.
+//! Connected clients, as described by their registrations.
 
 use zms_core::migration::registration::{RegistrationData, RegistrationName};
 
-/// A client that is registered below a topic (a producer) or a group (a consumer).
+/// A producer registered under a topic, or a consumer registered under a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveClient {
     /// The node's name.
     pub node: String,
     /// The client's address.
     pub ip: Option<String>,
-    /// The name of the instance.
+    /// The instance name.
     pub instance: Option<String>,
-    /// The version of its SDK.
+    /// The client's SDK version.
     pub version: Option<String>,
-    /// When it was started: its local time, ISO 8601.
+    /// The client's start time, as local time in ISO 8601.
     pub started: Option<String>,
-    /// The migration protocol that it speaks, 0 if none; `None` for a client of ZMS's own SDK.
+    /// The supported migration protocol version, or 0 for none. `None` for ZMS's Java client.
     pub proto: Option<u32>,
-    /// What it says of itself; clients of ZMS's own SDK say nothing.
+    /// The registration's data. ZMS's Java client writes none.
     pub data: Option<serde_json::Value>,
 }
 
 impl LiveClient {
-    /// Reads a name of the form `<ip>||<instance>||<version>||<started>||<random>`; parts that are missing stay `None`.
+    /// Parses a name of the form `<ip>||<instance>||<version>||<started>||<random>`. Missing parts become `None`.
     pub(super) fn new(node: String, data: &[u8]) -> Self {
         let name = RegistrationName::parse(&node);
         let part = |text: String| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn an_odd_name_is_shown_as_far_as_it_goes() {
+    fn missing_name_parts_are_none() {
         let client = LiveClient::new("10.0.0.1||||x".to_owned(), br#"{"proto":1,"role":"member"}"#);
         assert_eq!((client.instance, client.version.as_deref(), client.started), (None, Some("x"), None));
         assert_eq!(client.proto, Some(1));

@@ -1,26 +1,27 @@
-//! Clusters: `/zms/cluster/<cluster>`.
+//! Operations on cluster entries, `/zms/cluster/<cluster>`.
 
 use std::collections::BTreeMap;
 
 use zms_core::metadata::{
-    ClusterMeta, Format, GrayRelease, GroupMeta, TopicMeta,
+    ClusterMeta, Format, GroupMeta, TopicMeta,
     name::ClusterName,
     property::{self, Scope, combination::check_cluster},
 };
 
 use super::{
-    Admin, AdminError, Entry, Safety,
-    group::refused_settings,
-    store::{ATTEMPTS, Kind, contended},
+    Admin, Entry, Safety,
+    error::AdminError,
+    store::{ATTEMPTS, EntryKind, contended},
+    validate::{ensure_unused, may_use, refused_settings},
 };
 use crate::config::address;
 
 impl Admin {
-    /// Adds a cluster, as `fill` completes it: at least its `bootstrap`.
+    /// Adds a cluster. `fill` sets its fields, and must set `bootstrap`.
     ///
     /// # Errors
-    /// [`AdminError::Exists`]; [`AdminError::Invalid`] and [`AdminError::Secret`] for what no client could or should
-    /// use.
+    /// [`AdminError::Exists`]; [`AdminError::Invalid`] for unusable settings; [`AdminError::Secret`] for a secret in
+    /// plain text.
     pub async fn add_cluster(
         &self,
         name: &ClusterName,
@@ -42,7 +43,7 @@ impl Admin {
         Err(contended::<ClusterMeta>(name.as_str(), ATTEMPTS))
     }
 
-    /// A cluster. To connect to its brokers, use [`connectable_cluster`](Self::connectable_cluster).
+    /// Returns a cluster. To connect to its brokers, use [`connectable_cluster`](Self::connectable_cluster).
     ///
     /// # Errors
     /// [`AdminError::Missing`], [`AdminError::Unreadable`].
@@ -62,7 +63,7 @@ impl Admin {
         Ok(found.meta)
     }
 
-    /// All clusters, by name.
+    /// Lists all clusters, sorted by name.
     ///
     /// # Errors
     /// [`AdminError::Registry`].
@@ -70,18 +71,18 @@ impl Admin {
         self.store.list().await
     }
 
-    /// Changes a cluster; its clients are opened anew. `change` is called again if somebody else wrote meanwhile.
+    /// Updates a cluster, which makes its clients reconnect. `change` is called again after a concurrent write.
     ///
     /// # Errors
-    /// [`AdminError::Missing`]; [`AdminError::Invalid`] and [`AdminError::Secret`] for changes that no client could or
-    /// should use; [`AdminError::Downgraded`] unless the result states a `security.protocol`.
+    /// [`AdminError::Missing`]; [`AdminError::Invalid`] for unusable settings; [`AdminError::Secret`] for a secret in
+    /// plain text; [`AdminError::Downgraded`] unless the result has a `security.protocol`.
     pub async fn set_cluster(
         &self,
         name: &ClusterName,
         mut change: impl FnMut(&mut ClusterMeta),
     ) -> Result<ClusterMeta, AdminError> {
         for _ in 0..ATTEMPTS {
-            let found = self.find_for_edit::<ClusterMeta>(name.as_str(), &mut change).await?;
+            let found = self.store.find_for_edit::<ClusterMeta>(name.as_str(), &mut change).await?;
             let mut meta = found.meta.clone();
             change(&mut meta);
             check(&found.meta, &meta)?;
@@ -93,7 +94,7 @@ impl Admin {
         Err(contended::<ClusterMeta>(name.as_str(), ATTEMPTS))
     }
 
-    /// Removes a cluster. A topic that is put on it in this very moment can be missed.
+    /// Removes a cluster. The check for users can miss a topic that is added concurrently.
     ///
     /// # Errors
     /// [`AdminError::Missing`]; [`AdminError::InUse`] with the topics and groups on it, unless forced.
@@ -147,14 +148,14 @@ impl Admin {
         let groups =
             groups.iter().filter(|entry| may_use(entry, name, |group| (&group.cluster, group.gate.as_ref())));
         let topics = topics.map(|entry| format!("topic {}", entry.name));
-        refuse_used::<ClusterMeta>(
+        ensure_unused::<ClusterMeta>(
             name.as_str(),
             topics.chain(groups.map(|entry| format!("group {}", entry.name))),
         )
     }
 }
 
-/// A cluster's properties as they may be shown: a secret that stands there in plain text is hidden.
+/// Returns a cluster's properties for display, with plain-text secrets masked.
 pub fn shown_properties(cluster: &ClusterMeta) -> BTreeMap<String, String> {
     let shown = |(name, value): (&String, &String)| {
         let is_plain_secret = property::is_secret(name) && !property::is_reference(value);
@@ -163,62 +164,16 @@ pub fn shown_properties(cluster: &ClusterMeta) -> BTreeMap<String, String> {
     cluster.properties.iter().map(shown).collect()
 }
 
-/// Refuses to touch what somebody uses, naming the first few.
-pub(super) fn refuse_used<K: Kind>(
-    name: &str,
-    users: impl Iterator<Item = String>,
-) -> Result<(), AdminError> {
-    const SHOWN: usize = 10;
-    let mut users: Vec<String> = users.collect();
-    if users.is_empty() {
-        return Ok(());
-    }
-    let more = users.len().saturating_sub(SHOWN);
-    users.truncate(SHOWN);
-    if more > 0 {
-        users.push(format!("{more} more"));
-    }
-    Err(AdminError::InUse { what: K::WHAT, name: name.to_owned(), users })
-}
-
-/// Refuses a gate that would read back as another one, or as none.
-pub(super) fn check_gate(gate: Option<&GrayRelease>) -> Result<(), AdminError> {
-    let is_address = |entry: &String| address::is_host(entry);
-    let Some(gate) = gate.filter(|gate| gate.addresses.is_empty() || !gate.addresses.iter().all(is_address))
-    else {
-        return Ok(());
-    };
-    let reason =
-        format!("{:?} are not addresses; expected single addresses, separated by commas", gate.addresses);
-    Err(AdminError::Invalid { field: "gate".to_owned(), reason })
-}
-
-/// Whether an entry is on a cluster; one that cannot be read may be.
-pub(super) fn may_use<M>(
-    entry: &Entry<M>,
-    name: &ClusterName,
-    on: impl Fn(&M) -> (&ClusterName, Option<&GrayRelease>),
-) -> bool {
-    match &entry.meta {
-        Ok(None) => false,
-        Err(_) => true,
-        Ok(Some(meta)) => {
-            let (cluster, gate) = on(meta);
-            cluster == name || gate.is_some_and(|gate| &gate.cluster == name)
-        }
-    }
-}
-
-/// Refuses what no client could use, as far as it is new: what was wrong before must not stand in the way of mending.
+/// Rejects unusable settings. Existing errors are ignored, so that they do not block a partial fix.
 fn check(before: &ClusterMeta, after: &ClusterMeta) -> Result<(), AdminError> {
     if after.bootstrap.trim_matches([',', ' ']).is_empty() {
-        let reason = "names no server; expected host:port, separated by commas".to_owned();
+        let reason = "no server given; expected host:port, separated by commas".to_owned();
         return Err(AdminError::Invalid { field: "bootstrap".to_owned(), reason });
     }
     let servers = after.bootstrap.split(|c: char| c == ',' || c.is_whitespace());
     for server in servers.filter(|server| !server.is_empty()) {
         if !address::is_broker(server) && before.bootstrap != after.bootstrap {
-            let reason = format!("{server} is not host:port; expected such servers, separated by commas");
+            let reason = format!("{server} is not host:port; expected servers separated by commas");
             return Err(AdminError::Invalid { field: "bootstrap".to_owned(), reason });
         }
     }

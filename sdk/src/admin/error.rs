@@ -1,14 +1,14 @@
-//! Why an edit of the registry was not made.
+//! Errors from admin operations.
 
 use zms_core::metadata::{MetaError, property::Dropped};
 
 use crate::registry::port::RegistryError;
 
-/// Why an edit of the registry was not made, or a question not answered.
+/// An error from an [`Admin`](super::Admin) operation.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
-    /// The registry did not do it. After [`RegistryError::Unavailable`] a write may have taken effect: look again.
+    /// A registry call failed. After [`RegistryError::Unavailable`], a write may still have been applied.
     #[error(transparent)]
     Registry(#[from] RegistryError),
     /// A node cannot be parsed. An edit that assigns every invalid field repairs it.
@@ -16,83 +16,83 @@ pub enum AdminError {
         "{0}; give every invalid field of an entry a value in one `set` command, or remove it with --force and add it again"
     )]
     Unreadable(#[from] MetaError),
-    /// There is no such entry.
-    #[error("{what} {name} is not in the registry; `zmsctl {what} list` shows what is")]
+    /// The entry does not exist.
+    #[error("{what} {name} is not in the registry; see `zmsctl {what} list`")]
     Missing {
         /// `cluster`, `topic` or `group`.
         what: &'static str,
-        /// Its name.
+        /// The entry's name.
         name: String,
     },
-    /// An entry to add is there already.
+    /// The entry to add already exists.
     #[error(
-        "{what} {name} exists already; change it with `zmsctl {what} set {}`",
+        "{what} {name} already exists; change it with `zmsctl {what} set {}`",
         zms_core::metadata::name::shell_quoted(name)
     )]
     Exists {
         /// `cluster`, `topic` or `group`.
         what: &'static str,
-        /// Its name.
+        /// The entry's name.
         name: String,
     },
-    /// Something depends on the entry.
-    #[error("{what} {name} is in use by {}; end that first, or use --force", users.join(", "))]
+    /// Other entries or clients depend on the entry.
+    #[error("{what} {name} is in use by {}; stop or remove them first, or use --force", users.join(", "))]
     InUse {
         /// `cluster`, `topic` or `group`.
         what: &'static str,
-        /// Its name.
+        /// The entry's name.
         name: String,
-        /// What depends on it: `topic orders`, `client 10.0.0.1||…`; the first few.
+        /// The first few dependents, such as `topic orders` or `client 10.0.0.1||…`.
         users: Vec<String>,
     },
-    /// A group would read from a cluster on which its topic does not live.
+    /// The group would read from a different cluster than its topic's.
     #[error(
-        "group {group} would read {topic} from cluster {cluster}, but the topic lives on {lives_on}; use {lives_on}, or --force"
+        "group {group} would read {topic} from cluster {cluster}, but the topic is on {lives_on}; use {lives_on}, or --force"
     )]
     Misplaced {
         /// The group.
         group: String,
-        /// Its topic.
+        /// The group's topic.
         topic: String,
-        /// The cluster asked for.
+        /// The requested cluster.
         cluster: String,
         /// The topic's cluster.
         lives_on: String,
     },
-    /// A migration of the topic is running, which this edit would disturb.
+    /// The edit conflicts with a running migration of the topic.
     #[error(
-        "topic {topic} is being moved ({state}); the migration has to end first: `zmsctl migrate status {topic}`"
+        "topic {topic} is being migrated ({state}); wait for the migration to end: `zmsctl migrate status {topic}`"
     )]
     Moving {
         /// The topic.
         topic: String,
-        /// The move's id and phase.
+        /// The migration's ID and phase.
         state: String,
     },
-    /// A value is not one that can work.
+    /// A value is invalid.
     #[error("{field}: {reason}")]
     Invalid {
         /// The field.
         field: String,
-        /// What is wrong with it, and what is accepted.
+        /// The problem, and the accepted values.
         reason: String,
     },
-    /// A secret in plain text.
+    /// A secret was given in plain text.
     #[error(
-        "property {property} is a secret: write ${{env:NAME}} or ${{file:/path}}, which each client resolves for itself"
+        "property {property} is a secret: write ${{env:NAME}} or ${{file:/path}}, which each client resolves locally"
     )]
     Secret {
         /// The property.
         property: String,
     },
-    /// Others kept changing the node.
-    #[error("{what} {name} was changed by others {attempts} times in a row; try again")]
+    /// Every attempt failed because of a concurrent write.
+    #[error("{what} {name} was modified concurrently {attempts} times in a row; try again")]
     Contended {
         /// `cluster`, `topic` or `group`.
         what: &'static str,
-        /// Its name.
+        /// The entry's name.
         name: String,
-        /// How often the edit was tried.
+        /// The number of attempts.
         attempts: usize,
     },
     /// The edit would stop ZMS's Java clients. [`Safety::Forced`](super::Safety::Forced) does not override this.

@@ -7,14 +7,14 @@ use zms_core::metadata::{
 };
 
 use super::{
-    Admin, AdminError, Entry, EntryName, Safety,
-    cluster::{may_use, refuse_used},
+    Admin, Entry, Safety,
+    entry_name::EntryName,
+    error::AdminError,
     java::JavaRoute,
-    store::{ATTEMPTS, Kind},
+    store::{ATTEMPTS, CONCURRENT_READS, EntryKind},
+    validate::{ensure_unused, may_use},
 };
 use crate::registry::port::RegistryError;
-
-const CONCURRENT_READS: usize = 64;
 
 impl Admin {
     /// Returns the format for a new topic or group on `cluster`, or for a new cluster if `cluster` is `None`.
@@ -68,7 +68,7 @@ impl Admin {
         let found = self.store.find::<TopicMeta>(name.as_str()).await?;
         let meta = found.meta.converted(format).map_err(|error| not_convertible(&error))?;
         let (_, mut guards) = self.store.clusters(&meta.cluster, meta.gate.as_ref()).await?;
-        guards.push(self.store.not_moving(name).await?);
+        guards.push(self.store.no_migration_guard(name).await?);
         self.protect_java(Some(&JavaRoute::topic(name, &found.meta)), &JavaRoute::topic(name, &meta)).await?;
         self.store.replace(name.as_str(), &found, &meta, &guards).await
     }
@@ -77,7 +77,7 @@ impl Admin {
         let found = self.store.find::<GroupMeta>(name.as_str()).await?;
         let meta = found.meta.converted(format).map_err(|error| not_convertible(&error))?;
         let (_, mut guards) = self.store.clusters(&meta.cluster, meta.gate.as_ref()).await?;
-        guards.push(self.store.not_moving(&meta.topic).await?);
+        guards.push(self.store.no_migration_guard(&meta.topic).await?);
         self.protect_java(Some(&JavaRoute::group(name, &found.meta)), &JavaRoute::group(name, &meta)).await?;
         self.store.replace(name.as_str(), &found, &meta, &guards).await
     }
@@ -85,8 +85,8 @@ impl Admin {
     async fn refuse_if_java_depends(&self, entry: &EntryName) -> Result<(), AdminError> {
         let clients = self.java_clients(entry).await?.into_iter().map(|node| format!("Java client {node}"));
         let name = match entry {
-            EntryName::Topic(name) => return refuse_used::<TopicMeta>(name.as_str(), clients),
-            EntryName::Group(name) => return refuse_used::<GroupMeta>(name.as_str(), clients),
+            EntryName::Topic(name) => return ensure_unused::<TopicMeta>(name.as_str(), clients),
+            EntryName::Group(name) => return ensure_unused::<GroupMeta>(name.as_str(), clients),
             EntryName::Cluster(name) => name,
         };
         if self.cluster(name).await?.format() == Format::Json {
@@ -101,7 +101,7 @@ impl Admin {
         });
         let topics = topics.iter().map(|it| format!("topic {} in ZMS's format", it.name));
         let groups = groups.iter().map(|it| format!("group {} in ZMS's format", it.name));
-        refuse_used::<ClusterMeta>(name.as_str(), topics.chain(groups))
+        ensure_unused::<ClusterMeta>(name.as_str(), topics.chain(groups))
     }
 
     /// Skips entries that are invalid or hidden from this identity, so that they do not block the creation of others.

@@ -1,4 +1,4 @@
-//! Consumer groups: `/zms/consumergroup/<group>`.
+//! Operations on consumer group entries, `/zms/consumergroup/<group>`.
 
 use zms_core::metadata::{
     ClusterMeta, Format, GroupMeta, PLACEHOLDER_NAMES, TopicMeta,
@@ -7,20 +7,22 @@ use zms_core::metadata::{
 };
 
 use super::{
-    Admin, AdminError, Entry, LiveClient, Safety,
-    cluster::{check_gate, refuse_used},
+    Admin, Entry, Safety,
+    client::LiveClient,
+    error::AdminError,
     java::JavaRoute,
-    store::{ATTEMPTS, Kind, Properties, contended},
+    store::{ATTEMPTS, EntryKind, Properties, contended},
+    validate::{check_gate, ensure_unused, refused_settings},
 };
-use crate::{consumer::check_overrides_on, registry::port::Op};
+use crate::registry::port::Op;
 
 impl Admin {
-    /// Adds a group bound to a topic, on the topic's cluster, as `fill` completes it. `fill` is called
-    /// again if somebody else wrote meanwhile.
+    /// Adds a group that is bound to `topic`, on the topic's cluster. `fill` sets its other fields, and is called again
+    /// after a concurrent write.
     ///
     /// # Errors
-    /// [`AdminError::Exists`]; [`AdminError::Missing`] without the topic; [`AdminError::Moving`]; [`AdminError::Invalid`];
-    /// [`AdminError::Misplaced`] if `fill` put it on another cluster.
+    /// [`AdminError::Exists`]; [`AdminError::Missing`] if the topic does not exist; [`AdminError::Moving`];
+    /// [`AdminError::Invalid`]; [`AdminError::Misplaced`] if `fill` sets another cluster.
     pub async fn add_group(
         &self,
         name: &GroupName,
@@ -43,7 +45,7 @@ impl Admin {
         Err(contended::<GroupMeta>(name.as_str(), ATTEMPTS))
     }
 
-    /// A group.
+    /// Returns a group.
     ///
     /// # Errors
     /// [`AdminError::Missing`], [`AdminError::Unreadable`].
@@ -51,7 +53,7 @@ impl Admin {
         Ok(self.store.find::<GroupMeta>(name.as_str()).await?.meta)
     }
 
-    /// All groups, by name.
+    /// Lists all groups, sorted by name.
     ///
     /// # Errors
     /// [`AdminError::Registry`].
@@ -59,14 +61,15 @@ impl Admin {
         self.store.list().await
     }
 
-    /// Changes a group. `change` is called again if somebody else wrote meanwhile. Running members follow: after a
-    /// change by hand of the topic's cluster, this is how its groups are sent after it.
+    /// Updates a group. `change` is called again after a concurrent write.
+    ///
+    /// Running members pick up the change. After a manual switch of a topic, use this to switch its groups.
     ///
     /// # Errors
-    /// [`AdminError::Missing`] without the group, its topic or its cluster; [`AdminError::Moving`] if it would change
-    /// topic, cluster or gate during a move of the topic; [`AdminError::InUse`] if it would change the topic while
-    /// members are connected, and [`AdminError::Misplaced`] if the cluster is not the topic's, unless forced;
-    /// [`AdminError::Invalid`].
+    /// [`AdminError::Missing`] if the group, its topic or its cluster does not exist; [`AdminError::Moving`] if it
+    /// would change the topic, cluster or gray release during a migration; [`AdminError::Invalid`]. Unless forced,
+    /// [`AdminError::InUse`] if it would change the topic while members are connected, and [`AdminError::Misplaced`] if
+    /// the cluster is not the topic's.
     pub async fn set_group(
         &self,
         name: &GroupName,
@@ -74,7 +77,7 @@ impl Admin {
         mut change: impl FnMut(&mut GroupMeta),
     ) -> Result<GroupMeta, AdminError> {
         for _ in 0..ATTEMPTS {
-            let found = self.find_for_edit::<GroupMeta>(name.as_str(), &mut change).await?;
+            let found = self.store.find_for_edit::<GroupMeta>(name.as_str(), &mut change).await?;
             let mut meta = found.meta.clone();
             change(&mut meta);
             self.check_group(&found.meta, &meta).await?;
@@ -88,7 +91,7 @@ impl Admin {
         Err(contended::<GroupMeta>(name.as_str(), ATTEMPTS))
     }
 
-    /// Removes a group from the registry. Its positions on the Kafka cluster stay.
+    /// Removes a group from the registry. Its committed offsets remain in Kafka.
     ///
     /// # Errors
     /// [`AdminError::Missing`]; [`AdminError::Moving`]; [`AdminError::InUse`] with its members, unless forced.
@@ -98,10 +101,10 @@ impl Admin {
                 self.refuse_if_group_used(name).await?;
             }
             let guards = match self.store.find::<GroupMeta>(name.as_str()).await {
-                Ok(found) => vec![self.store.not_moving(&found.meta.topic).await?],
+                Ok(found) => vec![self.store.no_migration_guard(&found.meta.topic).await?],
                 // An empty node has no topic. The store reports a node that does not exist.
                 Err(AdminError::Missing { .. }) => Vec::new(),
-                // Nobody can tell its topic; force is the way to get rid of it.
+                // The topic is unknown, so only a forced removal is possible.
                 Err(AdminError::Unreadable(_)) if safety == Safety::Forced => Vec::new(),
                 Err(error) => return Err(error),
             };
@@ -112,7 +115,7 @@ impl Admin {
         Err(contended::<GroupMeta>(name.as_str(), ATTEMPTS))
     }
 
-    /// The members of a group that are connected now.
+    /// Lists the connected members of a group.
     ///
     /// # Errors
     /// [`AdminError::Missing`].
@@ -120,7 +123,7 @@ impl Admin {
         self.store.clients::<GroupMeta>(name.as_str()).await
     }
 
-    /// What must hold when a change takes effect; nothing if topic, cluster and gate stay.
+    /// Returns the checks that guard a change of topic, cluster or gray release.
     async fn change_guards(
         &self,
         name: &GroupName,
@@ -132,18 +135,18 @@ impl Admin {
         if !rebound && before.cluster == after.cluster && before.gate == after.gate {
             return Ok(Vec::new());
         }
-        // Members follow their topic to another cluster; what they handle for another topic is not theirs to know.
+        // Members can follow their topic to another cluster, but their handlers do not expect another topic.
         if safety == Safety::Checked && rebound {
             self.refuse_if_group_used(name).await?;
         }
         let mut guards = self.placement_guards(name, after, safety).await?;
         if rebound && !PLACEHOLDER_NAMES.contains(&before.topic.as_str()) {
-            guards.push(self.store.not_moving(&before.topic).await?);
+            guards.push(self.store.no_migration_guard(&before.topic).await?);
         }
         Ok(guards)
     }
 
-    /// That the topic stays where it is and is not being moved, and that the group's clusters exist.
+    /// Returns checks that the topic is unchanged and not being migrated, and that the group's clusters exist.
     async fn placement_guards(
         &self,
         name: &GroupName,
@@ -162,13 +165,13 @@ impl Admin {
         let path = TopicMeta::path(group.topic.as_str());
         let (_, mut guards) = self.store.clusters(&group.cluster, group.gate.as_ref()).await?;
         guards.push(Op::Check { path, version: topic.version });
-        guards.push(self.store.not_moving(&group.topic).await?);
+        guards.push(self.store.no_migration_guard(&group.topic).await?);
         Ok(guards)
     }
 
     async fn refuse_if_group_used(&self, name: &GroupName) -> Result<(), AdminError> {
         let members = self.store.registered::<GroupMeta>(name.as_str()).await?;
-        refuse_used::<GroupMeta>(name.as_str(), members.into_iter().map(|node| format!("member {node}")))
+        ensure_unused::<GroupMeta>(name.as_str(), members.into_iter().map(|node| format!("member {node}")))
     }
 
     /// Refuses only new faults: an existing one must not block the fix of another.
@@ -204,9 +207,4 @@ impl Admin {
         }
         Ok(refused)
     }
-}
-
-/// The group's settings that librdkafka would refuse on a cluster with these properties.
-pub(super) fn refused_settings(group: &GroupMeta, cluster: &Properties) -> Vec<Dropped> {
-    property::drop_refused(&mut group.consumer.clone(), |settings| check_overrides_on(settings, cluster))
 }

@@ -1,7 +1,7 @@
-//! Editing the registry: what operators do, as an API.
+//! The operator API for editing clusters, topics and groups in the registry.
 //!
-//! Every write is a compare-and-set on what was read, so that two operators, or an operator and ZMS's console, never
-//! overwrite one another unseen, and a node keeps its format and all that this version does not know of it.
+//! Every write is a compare-and-set, so concurrent edits by operators or the ZMS console never overwrite each other. An
+//! edited node keeps its format and any fields that this version does not know.
 //!
 //! ```
 //! # tokio::runtime::Builder::new_current_thread().build()?.block_on(async {
@@ -27,19 +27,19 @@
 
 mod client;
 mod cluster;
-mod edits;
 mod entry_name;
 mod error;
 mod format;
 mod group;
 pub(crate) mod java;
 pub(crate) mod membership;
-mod repair;
 mod settings;
 mod store;
 #[cfg(test)]
 mod tests;
 mod topic;
+mod topic_updates;
+mod validate;
 
 use std::sync::Arc;
 
@@ -48,15 +48,15 @@ pub use client::LiveClient;
 pub use cluster::shown_properties;
 pub use entry_name::EntryName;
 pub use error::AdminError;
+#[doc(hidden)]
 pub use membership::absent_consumers;
 pub use settings::{BackupState, UnsyncedEntry};
 pub use zms_core::metadata::{
-    BrokerKind, ClusterMeta, Format, GrayRelease, GroupMeta, JavaFault, MetaError, StatisticsLogger,
-    TopicMeta,
+    BrokerKind, ClusterMeta, Format, GrayRelease, GroupMeta, MetaError, StatisticsLogger, TopicMeta,
 };
-// Documented in `consumer`.
+// `ConsumeFrom` is documented in `consumer`. `JavaFault` is only used by zmsctl.
 #[doc(hidden)]
-pub use zms_core::metadata::ConsumeFrom;
+pub use zms_core::metadata::{ConsumeFrom, JavaFault};
 
 use self::store::Store;
 use crate::registry::port::SharedRegistry;
@@ -65,36 +65,36 @@ use crate::registry::port::SharedRegistry;
 #[doc(hidden)]
 pub use self::GrayRelease as Gate;
 
-/// Edits a registry. Clones share its connection.
+/// A handle for editing the registry. Clones share the connection.
 ///
-/// Dropping one of its futures abandons the wait, not the request: a write may still take effect.
+/// Dropping one of its futures does not cancel the request, so a write may still be applied.
 #[derive(Debug, Clone)]
 pub struct Admin {
     store: Arc<Store>,
 }
 
 impl Admin {
-    /// Edits this registry.
+    /// Creates a handle for `registry`.
     pub fn new(registry: SharedRegistry) -> Self {
         Self { store: Arc::new(Store::new(registry)) }
     }
 }
 
-/// Whether an operation that could harm running services is refused or done.
+/// Whether to refuse operations that could disrupt running services.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Safety {
-    /// Refused with [`AdminError::InUse`] or [`AdminError::Misplaced`].
+    /// Refuse them with [`AdminError::InUse`] or [`AdminError::Misplaced`].
     #[default]
     Checked,
-    /// Done. A running migration is respected even so.
+    /// Perform them. Edits that conflict with a running migration are still refused.
     Forced,
 }
 
-/// One entry of a list.
+/// An item in a list of clusters, topics or groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry<M> {
-    /// Its name.
+    /// The entry's name.
     pub name: String,
-    /// What it says; `None` while its node is empty, an error if it cannot be understood.
+    /// The parsed entry, `None` if its node is empty, or the parse error.
     pub meta: Result<Option<M>, MetaError>,
 }

@@ -4,15 +4,16 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_core::metadata::{ClusterMeta, GroupMeta, TopicMeta, name::TopicName, settings::EntrySettings};
 
 use super::{
-    Admin, AdminError,
-    store::{ATTEMPTS, Kind, PIPELINED, moving},
+    Admin,
+    error::AdminError,
+    store::{ATTEMPTS, CONCURRENT_READS, EntryKind, migration_running},
 };
 use crate::{
     registry::port::{Op, RegistryError},
     settings::{self, Backup, ReadError},
 };
 
-/// An entry whose settings ZMS's console has erased, or could erase for good.
+/// An entry whose settings ZMS's console has erased, or could erase permanently.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnsyncedEntry {
@@ -77,11 +78,11 @@ impl Admin {
                 }
                 Some(_) => {}
             }
-            if *kind == TopicMeta::WHAT
+            if *kind == TopicMeta::LABEL
                 && let Ok(topic) = TopicName::new(name)
                 && let Some(record) = self.store.abortable_migration(&topic).await?
             {
-                return Err(moving(&topic, &record));
+                return Err(migration_running(&topic, &record));
             }
             let version = node.version;
             let data = settings::restore(registry, path, node).await?.node.data;
@@ -95,14 +96,18 @@ impl Admin {
         Err(AdminError::Contended { what: kind, name: name.clone(), attempts: ATTEMPTS })
     }
 
-    async fn unsynced<K: Kind>(&self) -> Result<Vec<UnsyncedEntry>, RegistryError> {
+    async fn unsynced<K: EntryKind>(&self) -> Result<Vec<UnsyncedEntry>, RegistryError> {
         let names = self.store.registry().children(K::ROOT).await?.unwrap_or_default();
         let entries = stream::iter(names).map(|name| async move {
             let path = K::path(&name);
             let state = self.backup_state(&path).await?;
-            Ok(state.map(|(state, keys)| UnsyncedEntry { kind: K::WHAT, name, state, keys, path }))
+            Ok(state.map(|(state, keys)| UnsyncedEntry { kind: K::LABEL, name, state, keys, path }))
         });
-        entries.buffered(PIPELINED).try_filter_map(|entry| std::future::ready(Ok(entry))).try_collect().await
+        entries
+            .buffered(CONCURRENT_READS)
+            .try_filter_map(|entry| std::future::ready(Ok(entry)))
+            .try_collect()
+            .await
     }
 
     /// Returns how an entry differs from its backup, and in which keys.

@@ -1,4 +1,4 @@
-//! Nodes of the three kinds, read and written by compare-and-set.
+//! Reads and writes cluster, topic and group entries with compare-and-set.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use zms_core::{
     metadata::{
-        ClusterMeta, GrayRelease, GroupMeta, MetaError, TopicMeta,
+        ClusterMeta, GrayRelease, GroupMeta, MetaError, Repairable, TopicMeta,
         name::{ClusterName, TopicName},
         path,
         settings::EntrySettings,
@@ -14,27 +14,27 @@ use zms_core::{
     migration::{MigrationRecord, Phase},
 };
 
-use super::{AdminError, Entry, LiveClient};
+use super::{Entry, client::LiveClient, error::AdminError};
 use crate::{
     registry::port::{Op, Registry, RegistryError, SharedRegistry},
     settings::{self, BackupWrites, ReadError},
 };
 
-/// How often an edit is tried when others change the node in between.
+/// The number of attempts for an edit that meets concurrent writes.
 pub(super) const ATTEMPTS: usize = 8;
-/// Requests under way at a time in a listing.
-pub(super) const PIPELINED: usize = 64;
-/// The record of a topic that was never moved: something to compare-and-set against.
+/// The number of concurrent requests in a listing.
+pub(super) const CONCURRENT_READS: usize = 64;
+/// The migration record of a topic that was never migrated. It gives a transaction a version to check.
 const IDLE_RECORD: &str = r#"{"schema":1,"phase":"idle"}"#;
 
 /// Client properties of a cluster, by name.
 pub(super) type Properties = BTreeMap<String, String>;
 
-/// A kind of node.
-pub(super) trait Kind: Clone + PartialEq {
+/// A kind of entry: cluster, topic or group.
+pub(super) trait EntryKind: Clone + PartialEq {
     /// `cluster`, `topic` or `group`.
-    const WHAT: &'static str;
-    /// The parent of all nodes of the kind.
+    const LABEL: &'static str;
+    /// The parent node of all entries of this kind.
     const ROOT: &'static str;
     fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError>;
     fn encode(&self) -> Bytes;
@@ -46,8 +46,8 @@ pub(super) trait Kind: Clone + PartialEq {
 
 macro_rules! kind {
     ($meta:ty, $what:literal, $root:expr) => {
-        impl Kind for $meta {
-            const WHAT: &'static str = $what;
+        impl EntryKind for $meta {
+            const LABEL: &'static str = $what;
             const ROOT: &'static str = $root;
             fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
                 <$meta>::parse(path, data)
@@ -63,8 +63,8 @@ kind!(ClusterMeta, "cluster", path::CLUSTERS);
 kind!(TopicMeta, "topic", path::TOPICS);
 kind!(GroupMeta, "group", path::GROUPS);
 
-/// A node as it was read.
-pub(super) struct Found<K> {
+/// An entry and the version at which it was read.
+pub(super) struct VersionedEntry<K> {
     pub(super) meta: K,
     pub(super) version: i32,
     /// Some settings in `meta` come from the backup.
@@ -87,14 +87,14 @@ impl Store {
         &*self.registry
     }
 
-    /// Reads a node; a node without data counts as missing.
-    pub(super) async fn find<K: Kind>(&self, name: &str) -> Result<Found<K>, AdminError> {
+    /// Reads an entry. An empty node counts as missing.
+    pub(super) async fn find<K: EntryKind>(&self, name: &str) -> Result<VersionedEntry<K>, AdminError> {
         let path = K::path(name);
-        let missing = || AdminError::Missing { what: K::WHAT, name: name.to_owned() };
+        let missing = || AdminError::Missing { what: K::LABEL, name: name.to_owned() };
         let node = self.registry.read(&path).await?.ok_or_else(missing)?;
         let entry = settings::restore(self.registry(), &path, node).await?;
         let meta = K::parse(&path, &entry.node.data)?.ok_or_else(missing)?;
-        Ok(Found {
+        Ok(VersionedEntry {
             meta,
             version: entry.node.version,
             is_restored: !entry.erased.is_empty(),
@@ -102,8 +102,43 @@ impl Store {
         })
     }
 
-    /// All nodes of a kind, by name.
-    pub(super) async fn list<K: Kind>(&self) -> Result<Vec<Entry<K>>, AdminError> {
+    /// Reads an entry to apply `change` to. If it has invalid fields and `change` assigns all of them, they are read as
+    /// placeholders. No value is ever guessed: after any other change the entry stays unreadable.
+    pub(super) async fn find_for_edit<K: EntryKind + Repairable>(
+        &self,
+        name: &str,
+        mut change: impl FnMut(&mut K),
+    ) -> Result<VersionedEntry<K>, AdminError> {
+        let error = match self.find(name).await {
+            Err(error @ AdminError::Unreadable(_)) => error,
+            other => return other,
+        };
+        let path = K::path(name);
+        let Some(node) = self.registry().read(&path).await? else { return Err(error) };
+        let entry = settings::restore(self.registry(), &path, node).await?;
+        let Some([one, other]) = K::with_placeholders(&path, &entry.node.data) else { return Err(error) };
+        let (Some(one), Some(other)) = (K::parse(&path, &one)?, K::parse(&path, &other)?) else {
+            return Err(error);
+        };
+        let [changed, other_changed] = [one.clone(), other.clone()].map(|mut meta| {
+            change(&mut meta);
+            meta.encode()
+        });
+        if changed != other_changed {
+            return Err(error);
+        }
+        // An edit that changes nothing is not written.
+        let meta = if one.encode() == changed { other } else { one };
+        Ok(VersionedEntry {
+            meta,
+            version: entry.node.version,
+            is_restored: !entry.erased.is_empty(),
+            is_downgraded: entry.is_downgraded(&path),
+        })
+    }
+
+    /// Lists all entries of a kind, sorted by name.
+    pub(super) async fn list<K: EntryKind>(&self) -> Result<Vec<Entry<K>>, AdminError> {
         let names = self.registry.children(K::ROOT).await?.unwrap_or_default();
         let entries = stream::iter(names).map(|name| async move {
             let path = K::path(&name);
@@ -115,28 +150,32 @@ impl Store {
             };
             Ok(Some(Entry { name, meta }))
         });
-        let entries: Vec<Option<Entry<K>>> = entries.buffered(PIPELINED).try_collect().await?;
+        let entries: Vec<Option<Entry<K>>> = entries.buffered(CONCURRENT_READS).try_collect().await?;
         Ok(entries.into_iter().flatten().collect())
     }
 
-    /// Creates a node, or fills one that its creator left empty, together with `guards`; `false` if any of it was
-    /// changed meanwhile.
-    pub(super) async fn add<K: Kind>(&self, name: &str, meta: &K, guards: &[Op]) -> Result<bool, AdminError> {
+    /// Creates an entry, or fills an empty node, in one transaction with `guards`. Returns `false` on a conflict.
+    pub(super) async fn add<K: EntryKind>(
+        &self,
+        name: &str,
+        meta: &K,
+        guards: &[Op],
+    ) -> Result<bool, AdminError> {
         let path = K::path(name);
         let data = encode(&path, meta)?;
         let write = match self.registry.read(&path).await? {
             None => Op::Create { path, data },
             Some(node) if node.data.trim_ascii().is_empty() => Op::Set { path, data, version: node.version },
-            Some(_) => return Err(AdminError::Exists { what: K::WHAT, name: name.to_owned() }),
+            Some(_) => return Err(AdminError::Exists { what: K::LABEL, name: name.to_owned() }),
         };
         self.commit(with(guards, write)).await
     }
 
-    /// Replaces a node as it was read, together with `guards`; `false` if any of it was changed meanwhile.
-    pub(super) async fn replace<K: Kind>(
+    /// Replaces `found` with `meta`, in one transaction with `guards`. Returns `false` on a conflict.
+    pub(super) async fn replace<K: EntryKind>(
         &self,
         name: &str,
-        found: &Found<K>,
+        found: &VersionedEntry<K>,
         meta: &K,
         guards: &[Op],
     ) -> Result<bool, AdminError> {
@@ -146,12 +185,11 @@ impl Store {
         }
     }
 
-    /// Removes a node as it stands, with what is registered below it, together with `guards`; `false` if any of it
-    /// was changed meanwhile.
-    pub(super) async fn remove<K: Kind>(&self, name: &str, guards: Vec<Op>) -> Result<bool, AdminError> {
+    /// Deletes an entry and its registrations, in one transaction with `guards`. Returns `false` on a conflict.
+    pub(super) async fn remove<K: EntryKind>(&self, name: &str, guards: Vec<Op>) -> Result<bool, AdminError> {
         let path = K::path(name);
         let Some(node) = self.registry.read(&path).await? else {
-            return Err(AdminError::Missing { what: K::WHAT, name: name.to_owned() });
+            return Err(AdminError::Missing { what: K::LABEL, name: name.to_owned() });
         };
         let mut guards = guards;
         for child in self.registry.children(&path).await?.unwrap_or_default() {
@@ -164,26 +202,26 @@ impl Store {
         self.commit(guards).await
     }
 
-    /// Names of what is registered below a node.
-    pub(super) async fn registered<K: Kind>(&self, name: &str) -> Result<Vec<String>, AdminError> {
+    /// Returns the names of an entry's registrations.
+    pub(super) async fn registered<K: EntryKind>(&self, name: &str) -> Result<Vec<String>, AdminError> {
         Ok(self.registry.children(&K::path(name)).await?.unwrap_or_default())
     }
 
-    /// What is registered below a node, with its data.
-    pub(super) async fn clients<K: Kind>(&self, name: &str) -> Result<Vec<LiveClient>, AdminError> {
+    /// Reads an entry's registrations.
+    pub(super) async fn clients<K: EntryKind>(&self, name: &str) -> Result<Vec<LiveClient>, AdminError> {
         let path = K::path(name);
-        let missing = || AdminError::Missing { what: K::WHAT, name: name.to_owned() };
+        let missing = || AdminError::Missing { what: K::LABEL, name: name.to_owned() };
         let names = self.registry.children(&path).await?.ok_or_else(missing)?;
         let path = &path;
         let clients = stream::iter(names).map(|name| async move {
             let node = self.registry.read(&format!("{path}/{name}")).await?;
             Ok::<_, RegistryError>(node.map(|node| LiveClient::new(name, &node.data)))
         });
-        let clients: Vec<Option<LiveClient>> = clients.buffered(PIPELINED).try_collect().await?;
+        let clients: Vec<Option<LiveClient>> = clients.buffered(CONCURRENT_READS).try_collect().await?;
         Ok(clients.into_iter().flatten().collect())
     }
 
-    /// The properties of an entry's clusters, and checks that these still stand so when a write takes effect.
+    /// Returns the properties of an entry's clusters, and the version checks that guard them.
     pub(super) async fn clusters(
         &self,
         cluster: &ClusterName,
@@ -199,22 +237,22 @@ impl Store {
         Ok((clusters, checks))
     }
 
-    /// The record of a topic's present or last move.
+    /// Returns the record of a topic's current or last migration.
     pub(super) async fn record(&self, topic: &TopicName) -> Result<Option<MigrationRecord>, AdminError> {
         let path = path::migration(topic);
         let Some(node) = self.registry.read(&path).await? else { return Ok(None) };
         Ok(MigrationRecord::parse(&path, &node.data)?)
     }
 
-    /// A check that no migration of the topic has begun when a write takes effect; for a topic that was never moved
-    /// it creates the idle record, because the absence of a node cannot be checked together with a write.
-    pub(super) async fn not_moving(&self, topic: &TopicName) -> Result<Op, AdminError> {
+    /// Returns an operation that fails the transaction if a migration of the topic has started. If the topic has no
+    /// record, it creates an idle one, because a transaction cannot check that a node is absent.
+    pub(super) async fn no_migration_guard(&self, topic: &TopicName) -> Result<Op, AdminError> {
         let path = path::migration(topic);
         let Some(node) = self.registry.read(&path).await? else {
             return Ok(Op::Create { path, data: IDLE_RECORD.into() });
         };
         match MigrationRecord::parse(&path, &node.data)? {
-            Some(record) if record.is_running() => Err(moving(topic, &record)),
+            Some(record) if record.is_running() => Err(migration_running(topic, &record)),
             _ => Ok(Op::Check { path, version: node.version }),
         }
     }
@@ -235,7 +273,7 @@ impl Store {
         }
     }
 
-    /// Commits `ops` together with the backups of their entries; `false` if any of it was changed meanwhile.
+    /// Commits `ops` together with the backups of their entries. Returns `false` on a conflict.
     pub(super) async fn commit(&self, ops: Vec<Op>) -> Result<bool, AdminError> {
         let mut writes = BackupWrites::prepare(self.registry(), ops).await?;
         loop {
@@ -261,12 +299,16 @@ impl Store {
             }
             outcome => outcome,
         };
-        settled(outcome)
+        was_applied(outcome)
     }
 }
 
-/// What replaces a node as it was read; `None` if it says the same already.
-pub(super) fn replacement<K: Kind>(name: &str, found: &Found<K>, meta: &K) -> Result<Option<Op>, AdminError> {
+/// Returns the write that replaces `found` with `meta`, or `None` if nothing would change.
+pub(super) fn replacement<K: EntryKind>(
+    name: &str,
+    found: &VersionedEntry<K>,
+    meta: &K,
+) -> Result<Option<Op>, AdminError> {
     let path = K::path(name);
     let data = encode(&path, meta)?;
     // The write would add the marker and replace the backup, after which new clients would accept plaintext.
@@ -275,34 +317,34 @@ pub(super) fn replacement<K: Kind>(name: &str, found: &Found<K>, meta: &K) -> Re
     {
         return Err(AdminError::Downgraded { cluster: name.to_owned() });
     }
-    let is_news = found.is_restored || data != found.meta.encode();
-    Ok(is_news.then_some(Op::Set { path, data, version: found.version }))
+    let is_changed = found.is_restored || data != found.meta.encode();
+    Ok(is_changed.then_some(Op::Set { path, data, version: found.version }))
 }
 
 fn with(guards: &[Op], write: Op) -> Vec<Op> {
     guards.iter().cloned().chain([write]).collect()
 }
 
-pub(super) fn moving(topic: &TopicName, record: &MigrationRecord) -> AdminError {
+pub(super) fn migration_running(topic: &TopicName, record: &MigrationRecord) -> AdminError {
     AdminError::Moving {
         topic: topic.to_string(),
-        state: format!("move {}, phase {}", record.id, record.phase),
+        state: format!("migration {}, phase {}", record.id, record.phase),
     }
 }
 
-pub(super) fn contended<K: Kind>(name: &str, attempts: usize) -> AdminError {
-    AdminError::Contended { what: K::WHAT, name: name.to_owned(), attempts }
+pub(super) fn contended<K: EntryKind>(name: &str, attempts: usize) -> AdminError {
+    AdminError::Contended { what: K::LABEL, name: name.to_owned(), attempts }
 }
 
-/// The data to write, which must read back as what is meant: what cannot be read must not be written.
-fn encode<K: Kind>(path: &str, meta: &K) -> Result<Bytes, AdminError> {
+/// Encodes an entry and verifies that the result can be parsed.
+fn encode<K: EntryKind>(path: &str, meta: &K) -> Result<Bytes, AdminError> {
     let data = meta.encode();
     K::parse(path, &data)?;
     Ok(data)
 }
 
-/// Whether a commit took effect, `false` if others were faster.
-fn settled(result: Result<(), RegistryError>) -> Result<bool, AdminError> {
+/// Returns whether a transaction was applied. A conflict with another writer gives `false`.
+fn was_applied(result: Result<(), RegistryError>) -> Result<bool, AdminError> {
     match result {
         Ok(()) => Ok(true),
         Err(

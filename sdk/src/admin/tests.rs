@@ -6,7 +6,7 @@ use crate::registry::{
     port::{Registry, RegistryError},
 };
 
-struct Estate {
+struct Fixture {
     registry: MemoryRegistry,
     admin: Admin,
 }
@@ -24,7 +24,7 @@ fn group(name: &str) -> GroupName {
 }
 
 /// Clusters a and b, topic `orders` on a, group `billing` bound to it.
-async fn estate(format: Format) -> Estate {
+async fn fixture(format: Format) -> Fixture {
     let registry = MemoryRegistry::new();
     let admin = Admin::new(registry.shared());
     for name in ["a", "b"] {
@@ -35,10 +35,10 @@ async fn estate(format: Format) -> Estate {
     }
     admin.add_topic(&topic("orders"), format, &cluster("a"), |_| ()).await.unwrap();
     admin.add_group(&group("billing"), format, &topic("orders"), |_| ()).await.unwrap();
-    Estate { registry, admin }
+    Fixture { registry, admin }
 }
 
-impl Estate {
+impl Fixture {
     async fn text(&self, path: &str) -> String {
         let node = self.registry.read(path).await.unwrap().expect("a node");
         String::from_utf8(node.data.to_vec()).unwrap()
@@ -53,10 +53,13 @@ impl Estate {
 }
 
 #[tokio::test]
-async fn entries_are_written_in_the_format_asked_for_and_kept_in_it() {
-    let estate = estate(Format::Properties).await;
-    assert_eq!(estate.text("/zms/topic/orders").await, "clusterName=a\ntype=topic\ngatedIps=\ngatedCluster=");
-    estate
+async fn entries_keep_the_format_they_were_created_in() {
+    let fixture = fixture(Format::Properties).await;
+    assert_eq!(
+        fixture.text("/zms/topic/orders").await,
+        "clusterName=a\ntype=topic\ngatedIps=\ngatedCluster="
+    );
+    fixture
         .admin
         .set_topic(&topic("orders"), Safety::Checked, |meta| {
             meta.producer.insert("linger".to_owned(), "5ms".to_owned());
@@ -64,33 +67,33 @@ async fn entries_are_written_in_the_format_asked_for_and_kept_in_it() {
         .await
         .unwrap();
     assert_eq!(
-        estate.text("/zms/topic/orders").await,
+        fixture.text("/zms/topic/orders").await,
         "clusterName=a\ntype=topic\ngatedIps=\ngatedCluster=\nproducer.linger=5ms\nsdkSettingsSince=0"
     );
-    let billing = estate.admin.group(&group("billing")).await.unwrap();
+    let billing = fixture.admin.group(&group("billing")).await.unwrap();
     assert_eq!((billing.format(), billing.cluster), (Format::Properties, cluster("a")));
 }
 
 #[tokio::test]
-async fn a_group_gets_the_cluster_of_its_topic_and_no_other_unforced() {
-    let Estate { admin, .. } = estate(Format::Json).await;
+async fn a_group_is_on_the_cluster_of_its_topic_unless_forced() {
+    let Fixture { admin, .. } = fixture(Format::Json).await;
     let elsewhere =
         admin.add_group(&group("g"), Format::Json, &topic("orders"), |g| g.cluster = cluster("b")).await;
     assert!(
         matches!(elsewhere, Err(AdminError::Misplaced { ref lives_on, .. }) if lives_on == "a"),
         "{elsewhere:?}"
     );
-    let moved =
+    let switched =
         admin.set_group(&group("billing"), Safety::Checked, |group| group.cluster = cluster("b")).await;
-    assert!(matches!(moved, Err(AdminError::Misplaced { .. })), "{moved:?}");
+    assert!(matches!(switched, Err(AdminError::Misplaced { .. })), "{switched:?}");
     let forced =
         admin.set_group(&group("billing"), Safety::Forced, |group| group.cluster = cluster("b")).await;
     assert_eq!(forced.unwrap().cluster, cluster("b"));
 }
 
 #[tokio::test]
-async fn what_does_not_exist_is_said_and_not_created() {
-    let Estate { admin, .. } = estate(Format::Json).await;
+async fn missing_entries_are_reported_and_not_created() {
+    let Fixture { admin, .. } = fixture(Format::Json).await;
     let missing = [
         admin.add_topic(&topic("t"), Format::Json, &cluster("nowhere"), |_| ()).await.map(drop),
         admin.add_group(&group("g"), Format::Json, &topic("nowhere"), |_| ()).await.map(drop),
@@ -111,7 +114,7 @@ async fn what_does_not_exist_is_said_and_not_created() {
 
 #[tokio::test]
 async fn an_entry_is_added_once_and_an_empty_node_is_filled() {
-    let Estate { admin, registry } = estate(Format::Json).await;
+    let Fixture { admin, registry } = fixture(Format::Json).await;
     let twice =
         admin.add_cluster(&cluster("a"), Format::Json, |meta| meta.bootstrap = "h:9092".to_owned()).await;
     assert!(matches!(twice, Err(AdminError::Exists { what: "cluster", .. })), "{twice:?}");
@@ -122,8 +125,8 @@ async fn an_entry_is_added_once_and_an_empty_node_is_filled() {
 }
 
 #[tokio::test]
-async fn what_is_in_use_is_not_removed_unless_forced() {
-    let Estate { admin, registry } = estate(Format::Json).await;
+async fn entries_in_use_are_not_removed_unless_forced() {
+    let Fixture { admin, registry } = fixture(Format::Json).await;
     registry.register("/zms/topic/orders/10.0.0.1||p||1||t||2", "{}".into()).await.unwrap();
     registry.register("/zms/consumergroup/billing/10.0.0.2||c||1||t||2", "{}".into()).await.unwrap();
     let users = |result: Result<(), AdminError>| match result {
@@ -145,18 +148,18 @@ async fn what_is_in_use_is_not_removed_unless_forced() {
 
 #[tokio::test]
 async fn the_cluster_of_a_used_topic_is_not_changed_by_accident() {
-    let Estate { admin, .. } = estate(Format::Json).await;
-    let moved =
+    let Fixture { admin, .. } = fixture(Format::Json).await;
+    let switched =
         admin.set_topic(&topic("orders"), Safety::Checked, |topic| topic.cluster = cluster("b")).await;
-    assert!(matches!(moved, Err(AdminError::InUse { .. })), "{moved:?}");
+    assert!(matches!(switched, Err(AdminError::InUse { .. })), "{switched:?}");
     let forced =
         admin.set_topic(&topic("orders"), Safety::Forced, |topic| topic.cluster = cluster("b")).await;
     assert_eq!(forced.unwrap().cluster, cluster("b"));
 }
 
 #[tokio::test]
-async fn a_group_with_members_follows_its_topic_but_is_not_bound_to_another() {
-    let Estate { admin, registry } = estate(Format::Json).await;
+async fn a_group_with_members_can_change_cluster_but_not_topic() {
+    let Fixture { admin, registry } = fixture(Format::Json).await;
     registry.register("/zms/consumergroup/billing/10.0.0.2||c||1||t||2", "{}".into()).await.unwrap();
     admin.add_topic(&topic("refunds"), Format::Json, &cluster("a"), |_| ()).await.unwrap();
     let rebind = |group: &mut GroupMeta| group.topic = topic("refunds");
@@ -169,10 +172,10 @@ async fn a_group_with_members_follows_its_topic_but_is_not_bound_to_another() {
 }
 
 #[tokio::test]
-async fn a_running_move_is_left_alone_even_by_force() {
-    let estate = estate(Format::Json).await;
-    estate.record("prepare").await;
-    let admin = &estate.admin;
+async fn a_running_migration_blocks_even_forced_edits() {
+    let fixture = fixture(Format::Json).await;
+    fixture.record("prepare").await;
+    let admin = &fixture.admin;
     let (orders, billing) = (topic("orders"), group("billing"));
     let gate = GrayRelease { addresses: vec!["h".to_owned()], cluster: cluster("b") };
     let refused = [
@@ -191,13 +194,13 @@ async fn a_running_move_is_left_alone_even_by_force() {
     }
     let suspended = admin.set_group(&billing, Safety::Checked, |group| group.suspend = true).await;
     assert!(suspended.unwrap().suspend, "what does not touch the route goes on");
-    estate.record("idle").await;
+    fixture.record("idle").await;
     admin.set_topic(&orders, Safety::Forced, |topic| topic.cluster = cluster("b")).await.unwrap();
 }
 
 #[tokio::test]
-async fn an_edit_is_made_anew_on_what_somebody_else_wrote_meanwhile() {
-    let Estate { admin, registry } = estate(Format::Json).await;
+async fn an_edit_is_retried_after_a_concurrent_write() {
+    let Fixture { admin, registry } = fixture(Format::Json).await;
     let rival = registry.connect();
     let mut calls = 0;
     let written = admin
@@ -219,14 +222,14 @@ async fn an_edit_is_made_anew_on_what_somebody_else_wrote_meanwhile() {
 
 #[tokio::test]
 async fn an_edit_that_changes_nothing_writes_nothing() {
-    let Estate { admin, registry } = estate(Format::Json).await;
+    let Fixture { admin, registry } = fixture(Format::Json).await;
     admin.set_cluster(&cluster("a"), |_| ()).await.unwrap();
     assert_eq!(registry.read("/zms/cluster/a").await.unwrap().unwrap().version, 0);
 }
 
 #[tokio::test]
 async fn settings_that_could_not_work_are_refused() {
-    let Estate { admin, .. } = estate(Format::Json).await;
+    let Fixture { admin, .. } = fixture(Format::Json).await;
     let set = |name: &'static str, value: &'static str| {
         let admin = admin.clone();
         async move {
@@ -262,8 +265,8 @@ async fn settings_that_could_not_work_are_refused() {
 }
 
 #[tokio::test]
-async fn producer_settings_are_checked_over_the_properties_of_each_cluster_that_they_meet() {
-    let Estate { admin, .. } = estate(Format::Json).await;
+async fn producer_settings_are_checked_against_each_of_their_clusters() {
+    let Fixture { admin, .. } = fixture(Format::Json).await;
     let limit = |meta: &mut ClusterMeta| {
         drop(meta.properties.insert("message.max.bytes".to_owned(), "200000".to_owned()));
     };
@@ -285,8 +288,8 @@ async fn producer_settings_are_checked_over_the_properties_of_each_cluster_that_
 }
 
 #[tokio::test]
-async fn settings_of_others_that_cannot_work_do_not_stand_in_the_way_of_mending() {
-    let Estate { admin, registry } = estate(Format::Json).await;
+async fn existing_invalid_settings_do_not_block_a_fix() {
+    let Fixture { admin, registry } = fixture(Format::Json).await;
     let topics = r#"{"schema":1,"cluster":"a","producer":{"linger":"40s","acks":"0"}}"#;
     registry.create("/zms/topic/odd", topics.into()).await.unwrap();
     let groups = r#"{"schema":1,"cluster":"a","topic":"orders","consumer":{"sessionTimeout":"soon"}}"#;
@@ -313,7 +316,7 @@ async fn settings_of_others_that_cannot_work_do_not_stand_in_the_way_of_mending(
 
 #[tokio::test]
 async fn servers_without_a_host_or_a_port_are_refused() {
-    let Estate { admin, .. } = estate(Format::Json).await;
+    let Fixture { admin, .. } = fixture(Format::Json).await;
     for servers in ["nonsense", "h:9092,nonsense", ":9092", "h:0", "h:port"] {
         let added =
             admin.add_cluster(&cluster("c"), Format::Json, |meta| meta.bootstrap = servers.to_owned()).await;
@@ -328,7 +331,7 @@ async fn servers_without_a_host_or_a_port_are_refused() {
 
 #[tokio::test]
 async fn a_node_that_cannot_be_read_is_listed_blocks_removal_and_can_be_forced_out() {
-    let Estate { admin, registry } = estate(Format::Json).await;
+    let Fixture { admin, registry } = fixture(Format::Json).await;
     registry.create("/zms/consumergroup/broken", "bindingTopic=x,y".into()).await.unwrap();
     let groups = admin.groups().await.unwrap();
     assert_eq!(groups.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>(), ["billing", "broken"]);
@@ -344,8 +347,8 @@ async fn a_node_that_cannot_be_read_is_listed_blocks_removal_and_can_be_forced_o
 }
 
 #[tokio::test]
-async fn live_clients_are_listed_with_what_they_say() {
-    let Estate { admin, registry } = estate(Format::Json).await;
+async fn live_clients_are_listed_with_their_data() {
+    let Fixture { admin, registry } = fixture(Format::Json).await;
     registry
         .register("/zms/topic/orders/10.0.0.1||pod||2.1||2024-05-01T10:00:00||7", r#"{"proto":1}"#.into())
         .await
@@ -358,8 +361,8 @@ async fn live_clients_are_listed_with_what_they_say() {
 }
 
 #[tokio::test]
-async fn a_registry_that_does_not_answer_is_an_error() {
-    let Estate { admin, registry } = estate(Format::Json).await;
+async fn an_unreachable_registry_is_an_error() {
+    let Fixture { admin, registry } = fixture(Format::Json).await;
     registry.disconnect();
     let result = admin.clusters().await;
     assert!(matches!(result, Err(AdminError::Registry(RegistryError::Unavailable { .. }))), "{result:?}");
@@ -380,31 +383,31 @@ fn edits_can_be_made_on_any_thread() {
 }
 
 #[tokio::test]
-async fn the_record_of_a_move_is_shown_once_there_is_one() {
-    let estate = estate(Format::Json).await;
-    assert_eq!(estate.admin.migration(&topic("refunds")).await.unwrap(), None);
-    estate.record("fence").await;
-    let record = estate.admin.migration(&topic("orders")).await.unwrap().expect("just written");
+async fn the_migration_record_is_returned_once_it_exists() {
+    let fixture = fixture(Format::Json).await;
+    assert_eq!(fixture.admin.migration(&topic("refunds")).await.unwrap(), None);
+    fixture.record("fence").await;
+    let record = fixture.admin.migration(&topic("orders")).await.unwrap().expect("just written");
     assert!(record.is_running() && record.id == "m1", "{record:?}");
 }
 
 #[tokio::test]
-async fn many_topics_are_changed_by_few_writes_and_each_by_itself() {
-    let Estate { admin, registry } = estate(Format::Json).await;
+async fn many_topics_are_batched_and_fail_independently() {
+    let Fixture { admin, registry } = fixture(Format::Json).await;
     let mut names: Vec<TopicName> = (0..250).map(|number| topic(&format!("topic-{number}"))).collect();
     for name in &names {
         admin.add_topic(name, Format::Json, &cluster("a"), |_| ()).await.unwrap();
     }
     let to_b = |_: &TopicName, topic: &mut TopicMeta| topic.cluster = cluster("b");
-    let moved = admin.set_topics(&names, Safety::Checked, to_b).await;
-    assert!(moved.iter().all(|topic| topic.as_ref().unwrap().cluster == cluster("b")));
+    let switched = admin.set_topics(&names, Safety::Checked, to_b).await;
+    assert!(switched.iter().all(|topic| topic.as_ref().unwrap().cluster == cluster("b")));
     let mut writes = std::collections::BTreeSet::new();
     for name in &names {
         writes.insert(registry.read(&format!("/zms/topic/{name}")).await.unwrap().unwrap().changed);
     }
     assert_eq!(writes.len(), 3, "a hundred topics by each");
 
-    // One is in use, one moves, one is not there, and to one somebody writes meanwhile.
+    // One topic is in use, one is being migrated, one is missing, and one is written concurrently.
     names.truncate(5);
     names.extend([topic("orders"), topic("nowhere")]);
     let record = r#"{"schema":1,"id":"m1","phase":"prepare","from":"a","to":"b"}"#;
@@ -437,7 +440,7 @@ async fn many_topics_are_changed_by_few_writes_and_each_by_itself() {
 
 #[tokio::test]
 async fn repair_and_conversion_keep_settings_that_the_console_erased() {
-    let Estate { admin, registry } = estate(Format::Properties).await;
+    let Fixture { admin, registry } = fixture(Format::Properties).await;
     let (billing, path) = (group("billing"), "/zms/consumergroup/billing");
     let tune = |meta: &mut GroupMeta| drop(meta.consumer.insert("sessionTimeout".into(), "10s".into()));
     let settings = admin.set_group(&billing, Safety::Checked, tune).await.unwrap().consumer;

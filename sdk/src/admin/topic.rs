@@ -1,4 +1,4 @@
-//! Topics: `/zms/topic/<topic>`.
+//! Operations on topic entries, `/zms/topic/<topic>`.
 
 use zms_core::{
     metadata::{
@@ -10,19 +10,21 @@ use zms_core::{
 };
 
 use super::{
-    Admin, AdminError, Entry, LiveClient, Safety,
-    cluster::{check_gate, refuse_used},
+    Admin, Entry, Safety,
+    client::LiveClient,
+    error::AdminError,
     java::JavaRoute,
-    store::{ATTEMPTS, Kind, Properties, contended},
+    store::{ATTEMPTS, EntryKind, Properties, contended},
+    validate::{check_gate, ensure_unused},
 };
 use crate::producer::{ProducerConfigError, check_overrides};
 
 impl Admin {
-    /// Adds a topic on a cluster, as `fill` completes it. The topic on the Kafka cluster is not created.
+    /// Adds a topic on `cluster`. `fill` sets its other fields. This does not create the topic in Kafka.
     ///
     /// # Errors
-    /// [`AdminError::Exists`]; [`AdminError::Missing`] without the cluster; [`AdminError::Invalid`], also for producer
-    /// settings with which no producer could be opened on the cluster.
+    /// [`AdminError::Exists`]; [`AdminError::Missing`] if the cluster does not exist; [`AdminError::Invalid`],
+    /// including for producer settings that cannot work on the cluster.
     pub async fn add_topic(
         &self,
         name: &TopicName,
@@ -36,7 +38,7 @@ impl Admin {
         check(&empty, &meta)?;
         for _ in 0..ATTEMPTS {
             let (clusters, guards) = self.store.clusters(&meta.cluster, meta.gate.as_ref()).await?;
-            refuse_unfit(None, &meta, &clusters)?;
+            check_producer_settings(None, &meta, &clusters)?;
             self.protect_java(None, &JavaRoute::topic(name, &meta)).await?;
             if self.store.add(name.as_str(), &meta, &guards).await? {
                 return Ok(meta);
@@ -45,7 +47,7 @@ impl Admin {
         Err(contended::<TopicMeta>(name.as_str(), ATTEMPTS))
     }
 
-    /// A topic.
+    /// Returns a topic.
     ///
     /// # Errors
     /// [`AdminError::Missing`], [`AdminError::Unreadable`].
@@ -53,7 +55,7 @@ impl Admin {
         Ok(self.store.find::<TopicMeta>(name.as_str()).await?.meta)
     }
 
-    /// All topics, by name.
+    /// Lists all topics, sorted by name.
     ///
     /// # Errors
     /// [`AdminError::Registry`].
@@ -61,7 +63,7 @@ impl Admin {
         self.store.list().await
     }
 
-    /// Removes a topic from the registry. The topic on the Kafka cluster stays, and so does the record of its moves.
+    /// Removes a topic from the registry. The Kafka topic and its migration record remain.
     ///
     /// # Errors
     /// [`AdminError::Missing`]; [`AdminError::Moving`]; [`AdminError::InUse`] with its groups and producers, unless
@@ -71,7 +73,7 @@ impl Admin {
             if safety == Safety::Checked {
                 self.refuse_if_topic_used(name, &self.store.list().await?).await?;
             }
-            let guards = vec![self.store.not_moving(name).await?];
+            let guards = vec![self.store.no_migration_guard(name).await?];
             if self.store.remove::<TopicMeta>(name.as_str(), guards).await? {
                 return Ok(());
             }
@@ -79,7 +81,7 @@ impl Admin {
         Err(contended::<TopicMeta>(name.as_str(), ATTEMPTS))
     }
 
-    /// The producers of a topic that are connected now.
+    /// Lists the connected producers of a topic.
     ///
     /// # Errors
     /// [`AdminError::Missing`].
@@ -87,7 +89,7 @@ impl Admin {
         self.store.clients::<TopicMeta>(name.as_str()).await
     }
 
-    /// The record of a topic's present or last move; `None` if it was never moved.
+    /// Returns the record of a topic's current or last migration, or `None` if it was never migrated.
     ///
     /// # Errors
     /// [`AdminError::Unreadable`].
@@ -108,19 +110,19 @@ impl Admin {
         let producers = self.store.registered::<TopicMeta>(name.as_str()).await?;
         let bound = bound.map(|entry| format!("group {}", entry.name));
         let users = bound.chain(producers.into_iter().map(|node| format!("producer {node}")));
-        refuse_used::<TopicMeta>(name.as_str(), users)
+        ensure_unused::<TopicMeta>(name.as_str(), users)
     }
 }
 
-/// Refuses settings with which no producer could be opened on a topic's `clusters`, unless they could not work in the same way
-/// `before`: that must not stand in the way of mending something else.
-pub(super) fn refuse_unfit(
+/// Rejects producer settings that cannot work on the topic's `clusters`. An error that already existed `before` is
+/// ignored, so that it does not block an unrelated fix.
+pub(super) fn check_producer_settings(
     before: Option<(&TopicMeta, &[Properties])>,
     after: &TopicMeta,
     clusters: &[Properties],
 ) -> Result<(), AdminError> {
-    let Some(error) = unfit(after, clusters) else { return Ok(()) };
-    if before.and_then(|(topic, clusters)| unfit(topic, clusters)).as_ref() == Some(&error) {
+    let Some(error) = producer_error(after, clusters) else { return Ok(()) };
+    if before.and_then(|(topic, clusters)| producer_error(topic, clusters)).as_ref() == Some(&error) {
         return Ok(());
     }
     Err(AdminError::Invalid {
@@ -129,8 +131,8 @@ pub(super) fn refuse_unfit(
     })
 }
 
-/// Why a topic's settings cannot work on one of its clusters.
-fn unfit(topic: &TopicMeta, clusters: &[Properties]) -> Option<ProducerConfigError> {
+/// Returns the first error of the topic's producer settings on any of its clusters.
+fn producer_error(topic: &TopicMeta, clusters: &[Properties]) -> Option<ProducerConfigError> {
     clusters.iter().find_map(|cluster| check_overrides(&topic.producer, cluster).err())
 }
 

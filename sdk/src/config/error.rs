@@ -1,17 +1,17 @@
-//! What is wrong with a configuration.
+//! Configuration errors.
 
 use std::fmt;
 
-use super::Feature;
+use super::key::Feature;
 
-/// Everything that is wrong with a configuration, so that one look mends all of it. Displayed as a line for each.
+/// All errors found in a configuration. Displayed as one line per error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigError {
     pub(super) faults: Vec<ConfigFault>,
 }
 
 impl ConfigError {
-    /// At least one.
+    /// Returns the individual errors. There is at least one.
     pub fn faults(&self) -> &[ConfigFault] {
         &self.faults
     }
@@ -28,66 +28,66 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// One thing that is wrong with a configuration.
+/// A single error in a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigFault {
     /// The file cannot be read.
     #[error("{file}: {reason}")]
     Unreadable {
-        /// Its path, as given.
+        /// The path, as given.
         file: String,
-        /// The system's words.
+        /// The I/O error.
         reason: String,
     },
-    /// The file is not TOML.
+    /// The file is not valid TOML.
     #[error("{place}: {reason}")]
     Syntax {
-        /// File and line.
+        /// The file and line.
         place: String,
-        /// What was expected there.
+        /// The parser's message.
         reason: String,
     },
-    /// There is no such setting.
-    #[error("{place}: {key}: there is no such setting; {hint}")]
+    /// A key is not a known setting.
+    #[error("{place}: {key}: unknown setting; {hint}")]
     Unknown {
-        /// File and line.
+        /// The file and line.
         place: String,
-        /// The key as found, with its section.
+        /// The key, including its section.
         key: String,
-        /// The name that is near, or those that there are.
+        /// The closest known name, or a list of valid ones.
         hint: String,
     },
-    /// A value is not of its kind, or out of range.
+    /// A value has the wrong type or is out of range.
     #[error("{place}: {key} = {value:?}: expected {expected}")]
     Value {
-        /// File and line, or the variable of the environment.
+        /// The file and line, or the environment variable.
         place: String,
         /// The setting, with its section.
         key: String,
-        /// The value found; `…` where it may be a secret.
+        /// The value, or `…` if it may be a secret.
         value: String,
-        /// What is accepted, with the range.
+        /// The accepted values.
         expected: String,
     },
-    /// The setting needs a feature of this crate that the program was built without.
-    #[error("{place}: {key}: {}", Feature::lack(feature))]
+    /// The setting requires a Cargo feature that is not enabled.
+    #[error("{place}: {key}: {}", Feature::missing_message(feature))]
     Feature {
-        /// File and line, or the variable of the environment.
+        /// The file and line, or the environment variable.
         place: String,
         /// The setting, with its section.
         key: String,
         /// The feature's name.
         feature: &'static str,
     },
-    /// Settings that are fine by themselves do not work together, or the Kafka client refuses a property.
+    /// Individually valid settings conflict, or the Kafka client rejects a property.
     #[error("{place}: [{section}] {reason}")]
     Unfit {
-        /// The file, or the environment.
+        /// The file, or `environment`.
         place: String,
-        /// Where they stand.
+        /// The section that contains the settings.
         section: String,
-        /// What must hold, with the values.
+        /// The violated rule, with the values.
         reason: String,
     },
 }

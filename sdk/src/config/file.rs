@@ -1,29 +1,29 @@
-//! A TOML file as a flat list of settings with their lines.
+//! Flattens a TOML file into a list of settings with line numbers.
 
 use toml::de::{DeTable, DeValue};
 
 /// One setting of a file.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Entry {
-    /// Sections and name.
+pub(super) struct FileSetting {
+    /// The enclosing sections, followed by the name.
     pub(super) path: Vec<String>,
-    /// As text, whether it was quoted or not; the elements of a list are separated by commas.
+    /// The value as text. The elements of an array are joined by commas.
     pub(super) value: String,
     pub(super) line: usize,
 }
 
-/// Lists all settings, or says in which line what is wrong.
-pub(super) fn entries(text: &str) -> Result<Vec<Entry>, (usize, String)> {
+/// Returns all settings, or the line and message of a syntax error.
+pub(super) fn entries(text: &str) -> Result<Vec<FileSetting>, (usize, String)> {
     let line_ends: Vec<usize> = text.match_indices('\n').map(|(offset, _)| offset).collect();
     let line = |offset: usize| line_ends.partition_point(|end| *end < offset) + 1;
-    // The message alone: with its surroundings it would show a secret.
+    // Use only the message. The full error quotes the line, which may contain a secret.
     let table = DeTable::parse(text).map_err(|error| {
         let line = error.span().map_or(1, |span| line(span.start));
         let hint = text.lines().nth(line - 1).and_then(lookalike_hint).unwrap_or_default();
         (line, format!("{}{hint}", error.message()))
     })?;
     let mut entries = Vec::new();
-    gather(table.get_ref(), &mut Vec::new(), &line, &mut entries);
+    flatten(table.get_ref(), &mut Vec::new(), &line, &mut entries);
     entries.sort_by_key(|entry| entry.line);
     Ok(entries)
 }
@@ -40,19 +40,19 @@ fn lookalike_hint(line: &str) -> Option<&'static str> {
     })
 }
 
-fn gather(
+fn flatten(
     table: &DeTable<'_>,
     path: &mut Vec<String>,
     line: &impl Fn(usize) -> usize,
-    entries: &mut Vec<Entry>,
+    entries: &mut Vec<FileSetting>,
 ) {
     for (key, value) in table {
         path.push(key.get_ref().to_string());
         match value.get_ref() {
-            DeValue::Table(inner) => gather(inner, path, line, entries),
+            DeValue::Table(inner) => flatten(inner, path, line, entries),
             value => {
                 let line = line(key.span().start);
-                entries.push(Entry { path: path.clone(), value: as_text(value), line });
+                entries.push(FileSetting { path: path.clone(), value: as_text(value), line });
             }
         }
         path.pop();
@@ -70,7 +70,7 @@ fn as_text(value: &DeValue<'_>) -> String {
         DeValue::Array(values) => {
             values.iter().map(|value| as_text(value.get_ref())).collect::<Vec<_>>().join(",")
         }
-        // Of a table in a list, which no setting takes.
+        // A table inside an array, which no setting accepts.
         DeValue::Table(_) => "a table".to_owned(),
     }
 }
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn settings_are_listed_with_their_lines() {
         let text = "a = 5\n[s]\nb = [\"x\", \"y\"] # both\n[s.p]\n\"linger.ms\" = true\n";
-        let shown = |entry: &Entry| format!("{}:{}={}", entry.line, entry.path.join("/"), entry.value);
+        let shown = |entry: &FileSetting| format!("{}:{}={}", entry.line, entry.path.join("/"), entry.value);
         let entries: Vec<String> = entries(text).unwrap().iter().map(shown).collect();
         assert_eq!(entries, ["1:a=5", "3:s/b=x,y", "5:s/p/linger.ms=true"]);
     }
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_toml_is_told_by_its_line_and_without_its_text() {
+    fn a_syntax_error_gives_the_line_number_but_not_its_text() {
         let (line, reason) = entries("a = 1\nauth = \"svc:hunter2\n").unwrap_err();
         assert_eq!(line, 2);
         assert!(!reason.contains("hunter2"), "{reason}");

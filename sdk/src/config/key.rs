@@ -1,22 +1,22 @@
-//! Settings by name: what each accepts, and what takes it.
+//! Declarations of configuration keys: name, accepted values and setter.
 
 use std::time::Duration;
 
 use zms_core::metadata::input;
 
-/// A setting of a `T`, as files and the environment name it.
+/// A setting of `T` that can be set from a file or the environment.
 pub(crate) struct Key<T> {
     pub(crate) name: &'static str,
-    kind: Kind<T>,
-    /// Its variable in the environment, where that is older than this scheme.
+    kind: ValueType<T>,
+    /// Overrides the derived name of the environment variable.
     variable: Option<&'static str>,
-    /// Its value is never shown.
+    /// Whether errors must hide the value.
     pub(super) is_secret: bool,
-    /// What it means nothing without.
+    /// The Cargo feature that the setting requires.
     pub(super) feature: Option<Feature>,
 }
 
-/// A feature of this crate, and whether it is part of this build.
+/// A Cargo feature, and whether it is enabled in this build.
 #[derive(Clone, Copy)]
 pub(crate) struct Feature {
     pub(crate) name: &'static str,
@@ -24,14 +24,14 @@ pub(crate) struct Feature {
 }
 
 impl Feature {
-    /// What somebody is told who wants it in vain.
-    pub(crate) fn lack(name: &str) -> String {
+    /// Returns the error message for a missing feature.
+    pub(crate) fn missing_message(name: &str) -> String {
         format!("this program was built without the feature {name}")
     }
 }
 
-/// What a value has to be, with the smallest and the largest one.
-enum Kind<T> {
+/// The type of a value, its inclusive range and its setter.
+enum ValueType<T> {
     Text(&'static str, fn(T, &str) -> Option<T>),
     Flag(fn(T, bool) -> T),
     Count(u64, u64, fn(T, u64) -> T),
@@ -40,29 +40,29 @@ enum Kind<T> {
 }
 
 impl<T: Clone> Key<T> {
-    const fn new(name: &'static str, kind: Kind<T>) -> Self {
+    const fn new(name: &'static str, kind: ValueType<T>) -> Self {
         Self { name, kind, variable: None, is_secret: false, feature: None }
     }
 
-    /// `set` answers `None` to what it does not take; `expected` says what it does.
+    /// Declares a text setting. `set` returns `None` for an invalid value, and `expected` describes the valid ones.
     pub(crate) const fn text(
         name: &'static str,
         expected: &'static str,
         set: fn(T, &str) -> Option<T>,
     ) -> Self {
-        Self::new(name, Kind::Text(expected, set))
+        Self::new(name, ValueType::Text(expected, set))
     }
 
     pub(crate) const fn flag(name: &'static str, set: fn(T, bool) -> T) -> Self {
-        Self::new(name, Kind::Flag(set))
+        Self::new(name, ValueType::Flag(set))
     }
 
     pub(crate) const fn count(name: &'static str, (min, max): (u64, u64), set: fn(T, u64) -> T) -> Self {
-        Self::new(name, Kind::Count(min, max, set))
+        Self::new(name, ValueType::Count(min, max, set))
     }
 
     pub(crate) const fn size(name: &'static str, (min, max): (usize, usize), set: fn(T, usize) -> T) -> Self {
-        Self::new(name, Kind::Size(min, max, set))
+        Self::new(name, ValueType::Size(min, max, set))
     }
 
     pub(crate) const fn time(
@@ -70,25 +70,25 @@ impl<T: Clone> Key<T> {
         (min, max): (Duration, Duration),
         set: fn(T, Duration) -> T,
     ) -> Self {
-        Self::new(name, Kind::Time(min, max, set))
+        Self::new(name, ValueType::Time(min, max, set))
     }
 
-    /// Read from this variable of the environment.
+    /// Sets the name of the environment variable.
     pub(crate) const fn variable_named(self, name: &'static str) -> Self {
         Self { variable: Some(name), ..self }
     }
 
-    /// Its value may be a password.
+    /// Hides the value in errors.
     pub(crate) const fn secret(self) -> Self {
         Self { is_secret: true, ..self }
     }
 
-    /// Cannot be set without this feature.
+    /// Makes the setting require a Cargo feature.
     pub(crate) const fn with(self, feature: Feature) -> Self {
         Self { feature: Some(feature), ..self }
     }
 
-    /// The variable of the environment that sets it.
+    /// Returns the name of the environment variable.
     pub(super) fn variable(&self, section: &[&str]) -> String {
         let derived = || {
             let parts = section.iter().copied().chain([self.name]);
@@ -97,20 +97,20 @@ impl<T: Clone> Key<T> {
         self.variable.map_or_else(derived, ToOwned::to_owned)
     }
 
-    /// Gives the value to `target`, or says what is accepted.
+    /// Applies `value` to `target`. The error describes the accepted values.
     pub(super) fn apply(&self, target: &mut T, value: &str) -> Result<(), String> {
         let changed = match &self.kind {
-            Kind::Text(_, set) => set(target.clone(), value),
-            Kind::Flag(set) => input::flag(value).map(|flag| set(target.clone(), flag)),
-            Kind::Count(min, max, set) => {
+            ValueType::Text(_, set) => set(target.clone(), value),
+            ValueType::Flag(set) => input::flag(value).map(|flag| set(target.clone(), flag)),
+            ValueType::Count(min, max, set) => {
                 let count = input::count(value).filter(|count| (min..=max).contains(&count));
                 count.map(|count| set(target.clone(), count))
             }
-            Kind::Size(min, max, set) => {
+            ValueType::Size(min, max, set) => {
                 let size = input::size(value).and_then(|size| usize::try_from(size).ok());
                 size.filter(|size| (min..=max).contains(&size)).map(|size| set(target.clone(), size))
             }
-            Kind::Time(min, max, set) => {
+            ValueType::Time(min, max, set) => {
                 let time = input::duration(value).filter(|time| (min..=max).contains(&time));
                 time.map(|time| set(target.clone(), time))
             }
@@ -121,13 +121,13 @@ impl<T: Clone> Key<T> {
 
     fn expected(&self) -> String {
         match self.kind {
-            Kind::Text(expected, _) => expected.to_owned(),
-            Kind::Flag(_) => "true or false".to_owned(),
-            Kind::Count(min, max, _) => format!("a number from {min} to {max}"),
-            Kind::Size(min, max, _) => {
+            ValueType::Text(expected, _) => expected.to_owned(),
+            ValueType::Flag(_) => "true or false".to_owned(),
+            ValueType::Count(min, max, _) => format!("a number from {min} to {max}"),
+            ValueType::Size(min, max, _) => {
                 format!("a size such as 512KiB or 32MiB, from {} to {}", size(min), size(max))
             }
-            Kind::Time(min, max, _) => {
+            ValueType::Time(min, max, _) => {
                 format!("a duration such as 20ms, 5s or 2m, from {} to {}", time(min), time(max))
             }
         }
@@ -157,7 +157,7 @@ mod tests {
         Key::time("time", (Duration::from_millis(1), Duration::from_secs(7_200)), |_, time| time);
 
     #[test]
-    fn a_value_in_range_is_taken() {
+    fn a_value_in_range_is_applied() {
         let (mut count, mut size, mut time) = (0, 0, Duration::ZERO);
         COUNT.apply(&mut count, "100").unwrap();
         SIZE.apply(&mut size, "32MiB").unwrap();
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn any_other_is_answered_with_the_range_and_changes_nothing() {
+    fn an_invalid_value_reports_the_range_and_changes_nothing() {
         let mut count = 7;
         for wrong in ["0", "101", "-1", "many", "", "1.5"] {
             assert_eq!(COUNT.apply(&mut count, wrong).unwrap_err(), "a number from 1 to 100", "{wrong}");

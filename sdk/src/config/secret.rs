@@ -1,16 +1,12 @@
-//! References in property values: `${env:NAME}` and `${file:/path}`. Secrets live where the process runs, never in the
-//! registry.
+//! Resolves `${env:NAME}` and `${file:/path}` references in property values, so that secrets stay out of the registry.
 
-use std::{
-    collections::BTreeSet,
-    env::VarError,
-    path::Path,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, env::VarError, path::Path};
 
-use crate::config::user_file;
+use parking_lot::Mutex;
 
-/// Longest file that a reference may point to: enough for any certificate chain.
+use super::user_file;
+
+/// The maximum size of a referenced file, which fits any certificate chain.
 const MAX_FILE_BYTES: u64 = 256 * 1024;
 
 const NOT_SET: &str = "the variable is not set";
@@ -29,18 +25,18 @@ impl Unreadable {
         Self { reference: reference.to_owned(), cause: cause.to_owned() }
     }
 
-    /// The reference, followed by the cause in parentheses unless that is just an unset variable.
+    /// Returns the reference, followed by the cause in parentheses unless the variable is simply unset.
     pub(crate) fn annotated_reference(self) -> String {
         if self.cause == NOT_SET { self.reference } else { format!("{} ({})", self.reference, self.cause) }
     }
 }
 
-/// Whether a value contains a reference, so that what it resolves to must not be shown.
+/// Returns whether a value contains a reference, in which case the resolved value must not be logged.
 pub(crate) fn is_reference(value: &str) -> bool {
     value.contains("${env:") || value.contains("${file:")
 }
 
-/// Replaces every reference in `value`. Other text, also `${…}` of another kind, stays as it is.
+/// Replaces every reference in `value`. Other text, including other `${…}` forms, is left unchanged.
 pub(crate) fn resolve(value: &str) -> Result<String, Unreadable> {
     let mut resolved = String::with_capacity(value.len());
     let mut rest = value;
@@ -94,7 +90,7 @@ fn without_trailing_lines(text: &str) -> &str {
 /// Warns once per reference, since files are read again for every connection and every check for new credentials.
 fn warn_once(reference: &str, problem: &str) {
     static WARNED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    if WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(reference.to_owned()) {
+    if WARNED.lock().insert(reference.to_owned()) {
         tracing::warn!(reference, "{problem}");
     }
 }
@@ -104,14 +100,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_without_references_stays() {
+    fn text_without_references_is_unchanged() {
         for text in ["", "plain", "${other:x}", "a $ {env:b}", "${"] {
             assert_eq!(resolve(text).as_deref(), Ok(text));
         }
     }
 
     #[test]
-    fn an_environment_variable_is_put_in_anywhere() {
+    fn environment_references_are_replaced_anywhere() {
         let path = std::env::var("PATH").unwrap();
         assert_eq!(resolve("<${env:PATH}|${env:PATH}>"), Ok(format!("<{path}|{path}>")));
     }

@@ -1,31 +1,32 @@
-//! A file and the environment, read section by section.
+//! Applies a configuration file and the environment to options, section by section.
 
 use std::{ffi::OsString, path::Path};
 
 use zms_core::metadata::{input, property::nearest};
 
 use super::{
-    ConfigError, ConfigFault, Key,
-    file::{self, Entry},
+    error::{ConfigError, ConfigFault},
+    file::{self, FileSetting},
+    key::Key,
+    user_file,
 };
-use crate::config::user_file;
 
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// What a file and the environment say. Parts take their sections from it; what nobody takes is unknown.
+/// The settings from a file and the environment. Each component consumes its sections, and what remains is unknown.
 pub(crate) struct Sheet<'a> {
     file: Option<String>,
-    entries: Vec<Entry>,
+    entries: Vec<FileSetting>,
     variable: &'a dyn Fn(&str) -> Option<OsString>,
-    /// Sections and names that were asked for.
+    /// The sections and names that components have declared.
     known: Vec<(String, &'static str)>,
-    /// Variables that were asked for.
+    /// The environment variables that were looked up.
     variables: Vec<String>,
     faults: Vec<ConfigFault>,
 }
 
 impl<'a> Sheet<'a> {
-    /// The environment alone.
+    /// Creates a source with only the environment.
     pub(crate) fn new(variable: &'a dyn Fn(&str) -> Option<OsString>) -> Self {
         Self {
             file: None,
@@ -37,7 +38,7 @@ impl<'a> Sheet<'a> {
         }
     }
 
-    /// A file, under the environment. Blocking.
+    /// Reads a file, which the environment overrides. Blocks.
     pub(crate) fn read(path: &Path, variable: &'a dyn Fn(&str) -> Option<OsString>) -> Self {
         let mut sheet = Self::new(variable);
         let file = path.display().to_string();
@@ -57,7 +58,7 @@ impl<'a> Sheet<'a> {
         sheet
     }
 
-    /// Gives the settings of a section to `target`: the file's, and over them the environment's.
+    /// Applies a section to `target`: first from the file, then from the environment.
     pub(crate) fn fill<T: Clone>(&mut self, section: &[&str], keys: &[Key<T>], target: &mut T) {
         self.fill_from_file(section, keys, target);
         for key in keys {
@@ -68,7 +69,7 @@ impl<'a> Sheet<'a> {
                 Some(value) if value.trim().is_empty() => {}
                 // Environment files with CRLF, and secrets made with `echo`, leave a line ending behind.
                 Some(value) => {
-                    self.give(key, section, target, (variable, value.trim_end_matches(['\r', '\n'])));
+                    self.apply(key, section, target, variable, value.trim_end_matches(['\r', '\n']));
                 }
                 None => self.faults.push(ConfigFault::Value {
                     place: variable,
@@ -80,26 +81,26 @@ impl<'a> Sheet<'a> {
         }
     }
 
-    /// The same without the environment, for sections whose names are the user's.
+    /// Applies a section from the file only. Used for sections that the user names.
     pub(crate) fn fill_from_file<T: Clone>(&mut self, section: &[&str], keys: &[Key<T>], target: &mut T) {
         self.known.extend(keys.iter().map(|key| (section.join("."), key.name)));
-        let is_known = |entry: &Entry| {
+        let is_known = |entry: &FileSetting| {
             let (name, within) = entry.path.split_last()?;
             keys.iter().find(|key| key.name == name && within == section)
         };
         let (taken, left) =
             std::mem::take(&mut self.entries).into_iter().partition(|entry| is_known(entry).is_some());
         self.entries = left;
-        let taken: Vec<Entry> = taken;
+        let taken: Vec<FileSetting> = taken;
         for entry in taken {
             if let Some(key) = is_known(&entry) {
-                self.give(key, section, target, (self.place(entry.line), &entry.value));
+                self.apply(key, section, target, self.place(entry.line), &entry.value);
             }
         }
     }
 
-    /// The properties of the Kafka client in a section: names with their values.
-    /// One for which `missing_feature` names a feature becomes a fault instead.
+    /// Returns the Kafka client properties of a section. A property for which `missing_feature` names a feature becomes
+    /// an error instead.
     pub(crate) fn properties(
         &mut self,
         section: &[&str],
@@ -107,14 +108,14 @@ impl<'a> Sheet<'a> {
     ) -> Vec<(String, String)> {
         self.known.push((section.join("."), "properties"));
         let section: Vec<&str> = section.iter().copied().chain(["properties"]).collect();
-        let (taken, left) = std::mem::take(&mut self.entries).into_iter().partition(|entry: &Entry| {
+        let (taken, left) = std::mem::take(&mut self.entries).into_iter().partition(|entry: &FileSetting| {
             entry.path.len() > section.len() && entry.path[..section.len()] == section
         });
         self.entries = left;
-        let taken: Vec<Entry> = taken;
+        let taken: Vec<FileSetting> = taken;
         let mut properties = Vec::new();
         for entry in taken {
-            // Without quotes TOML makes tables of a name's parts.
+            // TOML splits an unquoted dotted name into nested tables.
             let name = entry.path[section.len()..].join(".");
             let value = input::property_value(&name, &entry.value).to_owned();
             match missing_feature(&name, &value) {
@@ -129,7 +130,7 @@ impl<'a> Sheet<'a> {
         properties
     }
 
-    /// Names of the sections within a section.
+    /// Returns the names of the subsections of `section`.
     pub(crate) fn sections(&self, section: &str) -> Vec<String> {
         let within = self.entries.iter().filter(|entry| entry.path.len() > 2 && entry.path[0] == section);
         let mut names: Vec<String> = within.map(|entry| entry.path[1].clone()).collect();
@@ -138,14 +139,14 @@ impl<'a> Sheet<'a> {
         names
     }
 
-    /// Notes that the settings of a section do not work.
+    /// Records that the settings of a section are invalid as a whole.
     pub(crate) fn unfit(&mut self, section: &[&str], reason: String) {
         let place = self.file.clone().unwrap_or_else(|| "environment".to_owned());
         self.faults.push(ConfigFault::Unfit { place, section: section.join("."), reason });
     }
 
-    /// Variables among `names` that nobody has asked for and that look like one that somebody has, with that one. Others
-    /// may belong to other programs.
+    /// Returns each unknown variable in `names` that resembles a known one, paired with that one. Other unknown
+    /// variables may belong to other programs.
     pub(crate) fn misspelt(&self, names: impl Iterator<Item = String>) -> Vec<(String, &str)> {
         let unknown = names.filter(|name| name.starts_with("ZMS_") && !self.variables.contains(name));
         unknown
@@ -156,7 +157,7 @@ impl<'a> Sheet<'a> {
             .collect()
     }
 
-    /// Everything that was wrong, what nobody has taken among it.
+    /// Returns all errors, including one for each key that no component consumed.
     pub(crate) fn finish(mut self) -> Result<(), ConfigError> {
         let unknown: Vec<ConfigFault> = self.entries.iter().map(|entry| self.unknown(entry)).collect();
         self.faults.extend(unknown);
@@ -164,12 +165,13 @@ impl<'a> Sheet<'a> {
         if self.faults.is_empty() { Ok(()) } else { Err(ConfigError { faults: self.faults }) }
     }
 
-    fn give<T: Clone>(
+    fn apply<T: Clone>(
         &mut self,
         key: &Key<T>,
         section: &[&str],
         target: &mut T,
-        (place, value): (String, &str),
+        place: String,
+        value: &str,
     ) {
         if let Some(feature) = key.feature.filter(|feature| !feature.is_built) {
             let key = dotted(section, key.name);
@@ -186,7 +188,7 @@ impl<'a> Sheet<'a> {
         format!("{}:{line}", self.file.as_deref().unwrap_or_default())
     }
 
-    fn unknown(&self, entry: &Entry) -> ConfigFault {
+    fn unknown(&self, entry: &FileSetting) -> ConfigFault {
         let key = entry.path.join(".");
         let names = self.known.iter().map(|(section, name)| dotted(&[section.as_str()], name));
         let names: Vec<String> = names.collect();
@@ -205,19 +207,19 @@ impl<'a> Sheet<'a> {
             if elsewhere.is_empty() {
                 format!("{name} belongs before the first section")
             } else {
-                format!("{name} belongs to [{elsewhere}]")
+                format!("{name} belongs in [{elsewhere}]")
             }
         } else if siblings().next().is_some() {
             let names = siblings().collect::<Vec<_>>().join(", ");
             let client = if siblings().any(|name| name == "properties") {
                 format!(
-                    "; the Kafka client's own, such as {}, belong to [{section}.properties]",
+                    "; Kafka client properties such as {} belong in [{section}.properties]",
                     example(&section)
                 )
             } else {
                 String::new()
             };
-            format!("there are {names}{client}")
+            format!("valid settings are {names}{client}")
         } else {
             "the sections are zookeeper, producer, consumer and group.NAME".to_owned()
         };
@@ -225,7 +227,7 @@ impl<'a> Sheet<'a> {
     }
 }
 
-/// The intended table header, if TOML has split a group's name at its dots.
+/// Returns the intended table header if TOML has split a group's name at its dots.
 fn quoted_group_header(path: &[String]) -> Option<String> {
     let [section, tables @ .., _] = path else { return None };
     let properties = tables.iter().position(|table| nearest(["properties"].into_iter(), table).is_some());
@@ -233,7 +235,7 @@ fn quoted_group_header(path: &[String]) -> Option<String> {
     (section == "group" && name.len() > 1).then(|| format!("[group.\"{}\"{suffix}]", name.join(".")))
 }
 
-/// A property of the Kafka client that is often set in a section.
+/// Returns a typical Kafka client property for a section.
 fn example(section: &str) -> &'static str {
     if section == "producer" { "linger.ms" } else { "fetch.min.bytes" }
 }

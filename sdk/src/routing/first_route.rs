@@ -58,7 +58,7 @@ impl Router {
                 }
                 continue;
             }
-            let is_over = tokio::select! {
+            let is_finished = tokio::select! {
                 biased;
                 _ = status.changed() => None,
                 _ = stop.wait_for(|stopped| *stopped) => return Err(ResolveError::Closed),
@@ -78,7 +78,7 @@ impl Router {
                     Some(Err(timed_out(entry, started.elapsed())))
                 }
             };
-            if let Some(outcome) = is_over
+            if let Some(outcome) = is_finished
                 && self.release_if_unresolved(entry).await
             {
                 return outcome;

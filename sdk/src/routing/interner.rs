@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
+
 /// More than any deployment has clusters. Further values are not shared.
 const MAX_VALUES: usize = 256;
 
@@ -23,7 +25,7 @@ impl<T: PartialEq> Interner<T> {
             return shared;
         }
         let shared = Arc::new(value);
-        values.retain(|values| values.strong_count() > 0);
+        values.retain(|value| value.strong_count() > 0);
         if values.len() < MAX_VALUES {
             values.push(Arc::downgrade(&shared));
         }

@@ -109,14 +109,14 @@ pub(super) async fn unregister(router: Arc<Router>, entry: Arc<Entry>, tried: on
         let mut session = router.session.clone();
         let epoch = session.borrow_and_update().epoch;
         let mut registration = entry.registration.lock().await;
-        let is_over = registration.created_in().is_some_and(|created_in| created_in < epoch);
+        let session_ended = registration.created_in().is_some_and(|created_in| created_in < epoch);
         let left = {
             let _permit = router.calls.acquire().await;
             registration.leave(&*router.registry).await
         };
         drop(registration);
         match left {
-            Err(RegistryError::Unavailable { .. }) if !is_over => {}
+            Err(RegistryError::Unavailable { .. }) if !session_ended => {}
             Err(error) if !matches!(error, RegistryError::Unavailable { .. } | RegistryError::Closed) => {
                 tracing::warn!(entry = %entry.target, %error, "cannot remove the registration; it expires with the session");
                 return;

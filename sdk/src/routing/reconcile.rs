@@ -209,7 +209,7 @@ impl Router {
     fn count(&self, fault: &RouteFault, unused: bool) {
         match fault {
             RouteFault::Unreadable { .. } | RouteFault::Unsupported { .. } => {
-                self.counters.unreadable_nodes.increment()
+                self.counters.unreadable_nodes.increment();
             }
             RouteFault::Missing | RouteFault::UnknownCluster { .. } if !unused => {
                 self.counters.missing_in_use.increment();

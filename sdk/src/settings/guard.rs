@@ -1,11 +1,8 @@
 //! Refuses the loss of a cluster's security settings where the backup is missing or out of date.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, fmt};
 
+use parking_lot::Mutex;
 use zms_core::metadata::{MetaError, settings::EntrySettings};
 
 use super::{
@@ -41,14 +38,14 @@ impl SecurityGuard {
             return restore(registry, path, node).await;
         }
         // Thousands of topics share a cluster: read its backup once per change.
-        if let Some(known) = self.clusters().get(path).filter(|known| known.stored == node) {
+        if let Some(known) = self.clusters.lock().get(path).filter(|known| known.stored == node) {
             return Ok(RestoredEntry { node: known.in_use.clone(), ..RestoredEntry::unchanged(node) });
         }
         let mut restored = restore(registry, path, node).await?;
         let Some(entry) = EntrySettings::of_entry(path, &restored.stored.data) else { return Ok(restored) };
         let saved = if entry.security_protocol().is_none() { saved.await } else { None };
 
-        let mut clusters = self.clusters();
+        let mut clusters = self.clusters.lock();
         let known = clusters.get(path);
         let is_latest = known.is_none_or(|known| known.stored.changed < restored.stored.changed);
         let previous = known.map(|known| &known.in_use).or(saved.as_ref());
@@ -87,13 +84,9 @@ impl SecurityGuard {
 
     /// Returns the path and a warning for each cluster whose settings are retained.
     pub(crate) fn warnings(&self) -> Vec<(String, String)> {
-        let clusters = self.clusters();
+        let clusters = self.clusters.lock();
         let retained = clusters.iter().filter(|(_, known)| known.is_retained);
         retained.map(|(path, _)| (path.clone(), warning(path))).collect()
-    }
-
-    fn clusters(&self) -> MutexGuard<'_, BTreeMap<String, KnownCluster>> {
-        self.clusters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

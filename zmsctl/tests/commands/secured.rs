@@ -16,7 +16,7 @@ fn servers_that_demand_an_identity_get_it() {
     assert!(operator.done(&[&["cluster", "list"], &right[..]].concat()).contains("a1:9092"));
 
     let nameless = operator.run(&["cluster", "list"]).expect(5);
-    assert!(nameless.stderr.contains("demands authentication"), "{nameless:?}");
+    assert!(nameless.stderr.contains("requires authentication"), "{nameless:?}");
     let mistaken = operator.run(&["cluster", "list", "--zk-sasl", "ops:hunter3"]).expect(5);
     assert!(mistaken.stderr.contains("\"ops\" or its password is wrong"), "{mistaken:?}");
     assert!(!format!("{mistaken:?}").contains("hunter3"));

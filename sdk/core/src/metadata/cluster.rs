@@ -1,10 +1,15 @@
-//! The node of a cluster: `/zms/cluster/<cluster>`.
+//! The cluster entry, `/zms/cluster/<cluster>`.
 
 use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 
-use super::{Document, Format, JavaFault, Key, MetaError, MetaWarning, java};
+use super::{
+    document::{Document, Format, Key},
+    error::MetaError,
+    java::{self, JavaFault},
+    warning::MetaWarning,
+};
 
 const BOOTSTRAP: Key = Key { properties: "bootAddr", json: &["bootstrap"] };
 const BROKER: Key = Key { properties: "brokerType", json: &["broker"] };
@@ -16,15 +21,15 @@ pub(super) const KEYS: &[Key] = &[BOOTSTRAP, BROKER, KAFKA_ID, PROPERTIES];
 /// The keys that ZMS's console writes, with their defaults.
 const ZMS_KEYS: &[(Key, &str)] = &[(BOOTSTRAP, ""), (BROKER, "kafka"), (SERVER_IPS, "")];
 
-/// What kind of broker a cluster runs.
+/// The type of broker that a cluster runs.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum BrokerKind {
-    /// Apache Kafka, or what speaks its protocol. Also what a node means that says nothing.
+    /// Apache Kafka or a compatible broker. This is the default if the entry names no type.
     #[default]
     Kafka,
-    /// Apache `RocketMQ`. ZMS knows it; this SDK has no engine for it.
+    /// Apache `RocketMQ`. ZMS supports it, but this SDK includes no engine for it.
     RocketMq,
-    /// Anything else, as found.
+    /// Any other type, as written in the entry.
     Other(String),
 }
 
@@ -38,7 +43,7 @@ impl BrokerKind {
         }
     }
 
-    /// The kind as the registry spells it.
+    /// Returns the name used in the registry.
     pub fn as_str(&self) -> &str {
         match self {
             Self::Kafka => "kafka",
@@ -54,23 +59,23 @@ impl fmt::Display for BrokerKind {
     }
 }
 
-/// The node of a cluster. Change its fields and [`encode`](Self::encode) it: all else in the node stays.
+/// A cluster entry. [`encode`](Self::encode) writes changed fields and preserves the rest of the node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterMeta {
-    /// Bootstrap servers as found, `host:port` separated by commas; empty if the node names none.
+    /// The bootstrap servers, as comma-separated `host:port` pairs. Empty if the entry has none.
     pub bootstrap: String,
-    /// The kind of broker.
+    /// The broker type.
     pub broker: BrokerKind,
-    /// Kafka's own cluster id, if stated (`clusterId`).
+    /// The expected Kafka cluster ID (`clusterId`), if any.
     pub kafka_id: Option<String>,
-    /// librdkafka properties, not yet checked against the allow-list. In `.properties` text their keys begin with
-    /// `properties.`; Java services pass over those.
+    /// librdkafka properties, not yet checked against the allow-list. In `.properties` format their keys start with
+    /// `properties.`, and Java clients ignore them.
     pub properties: BTreeMap<String, String>,
     document: Document,
 }
 
 impl ClusterMeta {
-    /// A Kafka cluster for a node to be created.
+    /// Creates an entry for a new Kafka cluster.
     pub fn new(path: &str, format: Format, bootstrap: impl Into<String>) -> Self {
         let mut document = Document::new(path, format);
         document.complete_for_java(ZMS_KEYS);
@@ -84,7 +89,7 @@ impl ClusterMeta {
         }
     }
 
-    /// Reads a node's data; `None` if it is empty: created and not yet filled.
+    /// Parses a node's data. Returns `None` if the node is empty.
     ///
     /// # Errors
     /// [`MetaError`] with the path and field.
@@ -103,7 +108,7 @@ impl ClusterMeta {
         })
     }
 
-    /// The data to write: in the format of the node, with every field that is not known here.
+    /// Encodes the entry in its original format, including unknown fields.
     pub fn encode(&self) -> Bytes {
         self.written_to(self.document.clone()).encode()
     }
@@ -175,14 +180,14 @@ impl ClusterMeta {
         self.document.warnings(KEYS)
     }
 
-    /// The node's format.
+    /// Returns the node's format.
     pub fn format(&self) -> Format {
         self.document.format()
     }
 }
 
 impl fmt::Debug for ClusterMeta {
-    /// Property values are left out: a careless registry may hold a secret in plain text.
+    /// Omits property values, which may contain plain-text secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClusterMeta")
             .field("bootstrap", &self.bootstrap)

@@ -4,35 +4,37 @@ use std::{collections::BTreeMap, fmt};
 
 use crate::metadata::name::ClusterName;
 
-/// Place of a change in the registry's total order (`ZooKeeper`'s `mzxid`). Later changes compare greater, also
-/// across deletion and new creation of a node.
+/// The position of a change in the registry's total order (`ZooKeeper`'s `mzxid`). Later changes compare greater, even
+/// if the node was deleted and recreated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChangeId(pub i64);
 
-/// Stands for what a cluster's references lead to in this process: another number, other secrets.
+/// A process-local hash of a cluster's resolved secrets. It changes when they are rotated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct SecretsMark(pub u64);
 
-/// A Kafka cluster as the registry describes it. Property values may still be references such as `${env:KAFKA_PW}`;
-/// they are resolved where the client is opened, so that no secret lives here.
+/// The connection settings of a cluster.
+///
+/// Property values may be references such as `${env:KAFKA_PW}`. They are resolved only when a client is created, so
+/// this type holds no secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterSpec {
-    /// Name in the registry.
+    /// The cluster's name in the registry.
     pub name: ClusterName,
-    /// Bootstrap servers, `host:port` separated by commas; never empty.
+    /// The bootstrap servers, as comma-separated `host:port` pairs. Never empty.
     pub bootstrap: String,
-    /// Kafka's own cluster id, when the registry states it; a client that finds another one refuses the cluster.
+    /// The expected Kafka cluster ID, if any. A client refuses a cluster with a different ID.
     pub kafka_id: Option<String>,
     /// librdkafka properties from the registry, already checked against the allow-list.
     pub properties: BTreeMap<String, String>,
-    /// What the references among them lead to.
+    /// A hash of the secrets that the properties refer to.
     pub secrets: SecretsMark,
-    /// The change that this description stems from.
+    /// The registry change that these settings come from.
     pub changed: ChangeId,
 }
 
 impl ClusterSpec {
-    /// Whether a client opened for `self` also serves `other`: the same servers, identity, properties and secrets.
+    /// Returns whether a client created for `self` can also serve `other`.
     pub fn same_client(&self, other: &Self) -> bool {
         self.name == other.name
             && self.bootstrap == other.bootstrap
@@ -43,7 +45,7 @@ impl ClusterSpec {
 }
 
 impl fmt::Debug for ClusterSpec {
-    /// Property values are left out: a careless registry may hold a secret in plain text.
+    /// Omits property values, which may contain plain-text secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClusterSpec")
             .field("name", &self.name)

@@ -1,26 +1,26 @@
-//! Where a new group begins.
+//! The start offset policy of a consumer group.
 
 use std::{fmt, str::FromStr};
 
 use crate::metadata::rfc3339::parse_millis;
 
-/// Where a group begins on a partition that it has no position on.
+/// Where a group starts on a partition without a committed offset, like Kafka's `auto.offset.reset`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum ConsumeFrom {
-    /// The oldest message still there.
+    /// At the oldest retained message.
     #[default]
     Earliest,
-    /// Only messages sent after the first assignment.
+    /// At the log end offset at the time of the first assignment.
     Latest,
-    /// The first message whose timestamp is not before this one, in milliseconds since the Unix epoch; where there is
-    /// none, messages sent after the first assignment.
+    /// At the first message with a timestamp at or after this one, in milliseconds since the Unix epoch. If there is
+    /// none, behaves like `Latest`.
     Timestamp(i64),
 }
 
-/// A text that says no place to begin at.
+/// An error from parsing a [`ConsumeFrom`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "not a place to begin at: {text:?}; use {expected}",
+    "invalid starting point {text:?}; use {expected}",
     expected = ConsumeFrom::ACCEPTED
 )]
 pub struct NotAStart {
@@ -28,7 +28,7 @@ pub struct NotAStart {
 }
 
 impl ConsumeFrom {
-    /// What is accepted as text, in words.
+    /// A description of the accepted syntax, for error messages.
     pub const ACCEPTED: &str = "earliest, latest, a date such as 2024-05-01 (UTC), a time with its UTC offset such as \
         2024-05-01T12:00:00Z or 2024-05-01T20:00+08:00, or timestamp:<milliseconds since 1970>";
 }
@@ -39,7 +39,7 @@ impl FromStr for ConsumeFrom {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let lower = text.trim().to_ascii_lowercase();
         let time = || match lower.strip_prefix("timestamp:") {
-            // A minus is refused: to the broker such numbers mean other things than times.
+            // Negative timestamps have special meanings in Kafka's protocol.
             Some(millis) => millis.trim().parse().ok().filter(|millis| *millis >= 0),
             None => parse_millis(&lower).filter(|millis| *millis >= 0),
         };
@@ -54,7 +54,7 @@ impl FromStr for ConsumeFrom {
 }
 
 impl fmt::Display for ConsumeFrom {
-    /// As it is read.
+    /// Writes a form that [`FromStr`] accepts.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Earliest => f.write_str("earliest"),
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shown_is_read_back() {
+    fn display_and_parse_round_trip() {
         for from in
             [ConsumeFrom::Earliest, ConsumeFrom::Latest, ConsumeFrom::Timestamp(0), ConsumeFrom::Timestamp(7)]
         {
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused_with_what_is_accepted() {
+    fn invalid_text_is_rejected_with_the_accepted_syntax() {
         for text in ["", "middle", "timestamp:", "timestamp:-1", "timestamp:soon", "1969-01-01T00:00:00Z"] {
             let refused = text.parse::<ConsumeFrom>().unwrap_err().to_string();
             assert!(refused.contains("earliest, latest"), "{refused}");

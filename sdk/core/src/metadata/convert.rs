@@ -1,6 +1,9 @@
 //! Carries the fields that this crate does not interpret from one format to the other.
 
-use super::{Document, Format, Key, MetaError, document::Body};
+use super::{
+    document::{Body, Document, Format, Key},
+    error::MetaError,
+};
 use crate::metadata::json_tree::Value;
 
 /// The JSON field that holds the comments of `.properties` text.

@@ -1,4 +1,4 @@
-//! A node's data with everything in it, known or not: read and set field by field, written in the format found.
+//! A format-independent view of a node's data that preserves unknown content.
 
 use std::{
     collections::BTreeMap,
@@ -20,10 +20,10 @@ pub const MAX_SIZE: usize = 256 * 1024;
 
 pub(super) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// How a node's data is written.
+/// The encoding of a node's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Format {
-    /// A JSON object. Java services of ZMS cannot read it.
+    /// A JSON object. ZMS's Java clients cannot read it.
     #[default]
     Json,
     /// Java's `.properties` text, as ZMS writes it.
@@ -39,12 +39,12 @@ impl fmt::Display for Format {
     }
 }
 
-/// Where a field stands in either format.
+/// The name of a field in each format.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Key {
-    /// The key; of a table, what its keys begin with.
+    /// The `.properties` key. For a table, the prefix of its keys.
     pub(crate) properties: &'static str,
-    /// The path of fields.
+    /// The path of JSON fields.
     pub(crate) json: &'static [&'static str],
 }
 
@@ -65,11 +65,11 @@ impl Key {
     }
 }
 
-/// A node's data.
+/// The parsed data of a node.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Document {
     pub(super) path: String,
-    /// The data as read; `None` once something was changed.
+    /// The original bytes, until the first change.
     pub(super) original: Option<Bytes>,
     pub(super) body: Body,
 }
@@ -81,7 +81,7 @@ pub(super) enum Body {
 }
 
 impl Document {
-    /// Reads a node's data; `None` if it is empty or blank: its writer has created the node and not yet filled it.
+    /// Parses a node's data. Returns `None` if it is blank, which means that the node was created but not yet written.
     pub(crate) fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
         if data.len() > MAX_SIZE {
             return Err(MetaError::TooLarge { path: path.to_owned(), size: data.len(), limit: MAX_SIZE });
@@ -100,7 +100,7 @@ impl Document {
         Ok(Some(Self { path: path.to_owned(), original: Some(Bytes::copy_from_slice(data)), body }))
     }
 
-    /// An empty document for a node to be created.
+    /// Creates an empty document for a new node.
     pub(crate) fn new(path: &str, format: Format) -> Self {
         let body = match format {
             Format::Json => Body::Json(Map::from_iter([("schema".to_owned(), json::SCHEMA.into())])),
@@ -116,7 +116,7 @@ impl Document {
         }
     }
 
-    /// Refuses `.properties` text where only JSON is written.
+    /// Fails unless the document is JSON.
     pub(crate) fn require_json(&self) -> Result<(), MetaError> {
         match self.body {
             Body::Json(_) => Ok(()),
@@ -128,7 +128,7 @@ impl Document {
         }
     }
 
-    /// Refuses a JSON document of a schema that this version does not know.
+    /// Fails for a JSON document with an unsupported schema.
     pub(crate) fn check_schema(&self) -> Result<(), MetaError> {
         match self.schema()? {
             Some(schema) if schema != json::SCHEMA => {
@@ -139,7 +139,7 @@ impl Document {
         }
     }
 
-    /// The schema of a JSON document; `.properties` have none.
+    /// Returns the schema of a JSON document, or `None` for `.properties`.
     pub(crate) fn schema(&self) -> Result<Option<u64>, MetaError> {
         let Body::Json(object) = &self.body else { return Ok(None) };
         match object.get("schema") {
@@ -151,7 +151,7 @@ impl Document {
         }
     }
 
-    /// A text without white space around it; `None` if missing or empty.
+    /// Returns a trimmed string, or `None` if it is missing or empty.
     pub(crate) fn text(&self, key: &Key) -> Result<Option<String>, MetaError> {
         let text = match &self.body {
             Body::Properties(properties) => {
@@ -160,13 +160,13 @@ impl Document {
             Body::Json(object) => match json::at(object, key.json) {
                 None => None,
                 Some(Value::String(text)) => Some(text.as_str()),
-                Some(other) => return Err(self.invalid(key, json::kind(other), "a text")),
+                Some(other) => return Err(self.invalid(key, json::kind(other), "a string")),
             },
         };
         Ok(text.map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned))
     }
 
-    /// A text that `parse` turns into something; `accepted` says what it takes.
+    /// Parses a string field. `accepted` describes the valid values for the error.
     pub(crate) fn parsed<T>(
         &self,
         key: &Key,
@@ -177,7 +177,7 @@ impl Document {
         parse(&text).map(Some).ok_or_else(|| self.invalid(key, &shown(&text), accepted))
     }
 
-    /// A yes or no; missing is no.
+    /// Returns a boolean, which defaults to `false`.
     pub(crate) fn flag(&self, key: &Key) -> Result<bool, MetaError> {
         if let Body::Json(object) = &self.body {
             return match json::at(object, key.json) {
@@ -190,7 +190,7 @@ impl Document {
         Ok(flag.unwrap_or(false))
     }
 
-    /// A whole number; missing is 0.
+    /// Returns an unsigned integer, which defaults to 0.
     pub(crate) fn number(&self, key: &Key) -> Result<u64, MetaError> {
         let Body::Json(object) = &self.body else {
             return Ok(self.parsed(key, "a whole number", |text| text.parse().ok())?.unwrap_or(0));
@@ -199,14 +199,14 @@ impl Document {
         value.as_u64().ok_or_else(|| self.invalid(key, json::kind(value), "a whole number"))
     }
 
-    /// Texts: a JSON array, or separated by commas or white space. Empty ones are left out.
+    /// Returns the non-empty strings of a JSON array, or of a list separated by commas or whitespace.
     pub(crate) fn list(&self, key: &Key) -> Result<Vec<String>, MetaError> {
         let Body::Json(object) = &self.body else {
             let text = self.text(key)?.unwrap_or_default();
             let entries = text.split(|char: char| char == ',' || char.is_whitespace());
             return Ok(entries.filter(|entry| !entry.is_empty()).map(str::to_owned).collect());
         };
-        let invalid = |value| self.invalid(key, json::kind(value), "an array of texts");
+        let invalid = |value| self.invalid(key, json::kind(value), "an array of strings");
         let Some(value) = json::at(object, key.json) else { return Ok(Vec::new()) };
         let entries = value.as_array().ok_or_else(|| invalid(value))?;
         let entries = entries.iter().map(|entry| Ok(entry.as_str().ok_or_else(|| invalid(entry))?.trim()));
@@ -214,7 +214,7 @@ impl Document {
         Ok(entries.into_iter().filter(|entry| !entry.is_empty()).map(str::to_owned).collect())
     }
 
-    /// Names with their values as text. Values are never part of the error.
+    /// Returns a table with its values as strings. Errors never quote a value.
     pub(crate) fn table(&self, key: &Key) -> Result<BTreeMap<String, String>, MetaError> {
         let object = match &self.body {
             Body::Json(object) => object,
@@ -227,38 +227,38 @@ impl Document {
             }
         };
         let Some(value) = json::at(object, key.json) else { return Ok(BTreeMap::new()) };
-        let accepted = "an object of texts, numbers, true and false";
+        let accepted = "an object of strings, numbers and booleans";
         let entries = value.as_object().ok_or_else(|| self.invalid(key, json::kind(value), accepted))?;
         let mut table = BTreeMap::new();
         for (name, value) in entries.iter().filter(|(_, value)| !value.is_null()) {
             let text = scalar(value).ok_or_else(|| {
-                self.invalid_field(&format!("{}.{name}", self.field(key)), json::kind(value), "a text")
+                self.invalid_field(&format!("{}.{name}", self.field(key)), json::kind(value), "a string")
             })?;
             table.insert(name.clone(), text);
         }
         Ok(table)
     }
 
-    /// A JSON document's field as it stands; `.properties` have none such.
+    /// Returns a top-level JSON field, or `None` for `.properties`.
     pub(crate) fn value(&self, field: &str) -> Option<&Value> {
         let Body::Json(object) = &self.body else { return None };
         object.get(field).filter(|value| !value.is_null())
     }
 
-    /// A JSON document's fields but for these.
+    /// Returns the top-level JSON fields that are not in `known`.
     pub(crate) fn fields_but(&self, known: &[&str]) -> Map {
         let Body::Json(object) = &self.body else { return Map::new() };
         let others = object.iter().filter(|(name, _)| !known.contains(&name.as_str()));
         others.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
-    /// The error for a field that is not what it should be.
+    /// Returns the error for a missing or mistyped JSON field.
     pub(crate) fn wrong(&self, field: &str, accepted: &str) -> MetaError {
         let found = self.value(field).map_or("is missing", json::kind);
         self.invalid_field(field, found, accepted)
     }
 
-    /// The data to write: byte for byte what was read if nothing was changed.
+    /// Encodes the document. If nothing changed, returns the original bytes.
     pub(crate) fn encode(&self) -> Bytes {
         if let Some(original) = &self.original {
             return original.clone();
@@ -269,12 +269,12 @@ impl Document {
         }
     }
 
-    /// A required field that is missing or empty.
+    /// Returns the error for a required field that is missing or empty.
     pub(crate) fn missing(&self, key: &Key, accepted: &str) -> MetaError {
         self.missing_field(&self.field(key), accepted)
     }
 
-    /// The field's name as this document spells it.
+    /// Returns the field's name in this document's format.
     pub(super) fn field(&self, key: &Key) -> String {
         match self.format() {
             Format::Json => key.json.join("."),
@@ -301,7 +301,7 @@ impl Document {
 }
 
 impl Hash for Document {
-    /// Equal documents have equal data; that not all others differ here does no harm.
+    /// Hashes the encoded form, which is the same for equal documents.
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.path.hash(state);
         self.encode().hash(state);
@@ -309,7 +309,7 @@ impl Hash for Document {
 }
 
 impl fmt::Debug for Document {
-    /// The content is left out: a careless registry may hold a secret in plain text.
+    /// Omits the content, which may contain plain-text secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Document")
             .field("path", &self.path)

@@ -1,4 +1,4 @@
-//! Changes of a document. Setting a field to the value that it has changes nothing, so that its spelling survives.
+//! Setters for a document. Setting a field to its current value is a no-op, which preserves its spelling.
 
 use std::collections::BTreeMap;
 

@@ -1,68 +1,67 @@
-//! Why a node's data was not understood.
+//! Errors from parsing a node.
 
-use super::Format;
+use super::document::Format;
 
-/// Why a node's data was not understood. Carries the node's path and, where one is at fault, the field as the node
-/// spells it. Values of librdkafka properties are never part of it: they may be secrets.
+/// An error from parsing a node. It never contains the value of a librdkafka property, which may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MetaError {
     /// The data is larger than [`MAX_SIZE`](super::MAX_SIZE).
     #[error("{path}: {size} bytes, more than the {limit} accepted")]
     TooLarge {
-        /// The node.
+        /// The node's path.
         path: String,
-        /// Size found, in bytes.
+        /// The actual size in bytes.
         size: usize,
-        /// Size accepted, in bytes.
+        /// The maximum size in bytes.
         limit: usize,
     },
-    /// The data is neither readable `.properties` text nor a JSON object.
+    /// The data is neither valid `.properties` text nor a JSON object.
     #[error("{path}: not readable as {format}: {reason}")]
     Syntax {
-        /// The node.
+        /// The node's path.
         path: String,
-        /// What it was read as; JSON if its first character is `{`.
+        /// The detected format. Data that starts with `{` is JSON.
         format: Format,
-        /// What is wrong and where.
+        /// The syntax error and its location.
         reason: String,
     },
-    /// A JSON node of a schema that this version does not know. A newer SDK may.
+    /// The JSON schema is newer than this version supports.
     #[error("{path}: schema {found} is not supported; this version reads schema {supported}")]
     Schema {
-        /// The node.
+        /// The node's path.
         path: String,
         /// The schema found.
         found: String,
         /// The highest schema supported.
         supported: u64,
     },
-    /// A field without which the node says nothing is missing or empty.
+    /// A required field is missing or empty.
     #[error("{path}: field {field} is missing or empty; expected {accepted}")]
     Missing {
-        /// The node.
+        /// The node's path.
         path: String,
         /// The field.
         field: String,
-        /// What belongs there.
+        /// The accepted values.
         accepted: String,
     },
-    /// A field holds something that is not accepted.
-    #[error("{path}: field {field} {found}; accepted is {accepted}")]
+    /// A field has an invalid value.
+    #[error("{path}: field {field} {found}; expected {accepted}")]
     Invalid {
-        /// The node.
+        /// The node's path.
         path: String,
         /// The field.
         field: String,
-        /// What was found, as a verb phrase (`is "maybe"`); without the value where that may be a secret.
+        /// The problem as a verb phrase, such as `is "maybe"`. Omits a value that may be a secret.
         found: String,
-        /// What is accepted.
+        /// The accepted values.
         accepted: String,
     },
     /// The data is in an encoding that neither this SDK nor ZMS reads.
     #[error("{path}: the data is encoded as {encoding}; save it as UTF-8")]
     Encoding {
-        /// The node.
+        /// The node's path.
         path: String,
         /// The encoding detected.
         encoding: &'static str,
@@ -77,7 +76,7 @@ pub enum MetaError {
     },
 }
 
-/// A value as an error shows it: quoted, and not longer than a line.
+/// Quotes and truncates a value for an error message.
 pub(super) fn shown(value: &str) -> String {
     const LONGEST: usize = 60;
     let short: String = value.chars().take(LONGEST).collect();

@@ -1,15 +1,18 @@
-//! The node of a consumer group: `/zms/consumergroup/<group>`.
+//! The consumer group entry, `/zms/consumergroup/<group>`.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use super::{
-    Document, Format, GrayRelease, JavaFault, Key, MetaError, MetaWarning,
-    gate::{self, cluster_name},
+    document::{Document, Format, Key},
+    error::MetaError,
+    gray_release::{self, GrayRelease, cluster_name},
+    java::JavaFault,
+    warning::MetaWarning,
 };
 use crate::metadata::{
-    ConsumeFrom,
+    consume_from::ConsumeFrom,
     name::{ClusterName, TopicName},
 };
 
@@ -21,8 +24,16 @@ const CONSUME_FROM: Key = Key { properties: "consumeFrom", json: &["consumeFrom"
 const SUSPEND: Key = Key { properties: "suspend", json: &["suspend"] };
 pub(super) const CONSUMER: Key = Key { properties: "consumer.", json: &["consumer"] };
 
-pub(super) const KEYS: &[Key] =
-    &[CLUSTER, TOPIC, BROADCAST, CONSUME_FROM, SUSPEND, CONSUMER, gate::ADDRESSES, gate::CLUSTER];
+pub(super) const KEYS: &[Key] = &[
+    CLUSTER,
+    TOPIC,
+    BROADCAST,
+    CONSUME_FROM,
+    SUSPEND,
+    CONSUMER,
+    gray_release::ADDRESSES,
+    gray_release::CLUSTER,
+];
 /// The keys that ZMS's console writes, with their defaults.
 const ZMS_KEYS: &[(Key, &str)] = &[
     (CLUSTER, ""),
@@ -31,34 +42,33 @@ const ZMS_KEYS: &[(Key, &str)] = &[
     (BROADCAST, "false"),
     (CONSUME_FROM, "earliest"),
     (SUSPEND, "false"),
-    (gate::ADDRESSES, ""),
-    (gate::CLUSTER, ""),
+    (gray_release::ADDRESSES, ""),
+    (gray_release::CLUSTER, ""),
 ];
 
-/// The node of a consumer group. Change its fields and [`encode`](Self::encode) it: all else in the node stays.
+/// A consumer group entry. [`encode`](Self::encode) writes changed fields and preserves the rest of the node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct GroupMeta {
     /// The cluster that the group reads from.
     pub cluster: ClusterName,
-    /// The one topic that it is bound to. ZMS also allows a list of topics, which is refused here rather than half
-    /// read.
+    /// The group's topic. ZMS also allows a list of topics, which this SDK rejects.
     pub topic: TopicName,
-    /// Gray release.
+    /// The gray release, if any.
     pub gate: Option<GrayRelease>,
-    /// Every member gets every message.
+    /// Whether every member receives every message.
     pub broadcast: bool,
-    /// Where it begins without a committed position. Java services of ZMS know `earliest` and `latest` only.
+    /// Where the group starts without a committed offset. ZMS's Java client supports only `earliest` and `latest`.
     pub consume_from: ConsumeFrom,
-    /// Nothing is handled.
+    /// Whether consumption is suspended.
     pub suspend: bool,
-    /// Consumer overrides, text as found, not yet checked. In `.properties` text their keys begin with `consumer.`;
-    /// Java services pass over those.
+    /// Consumer overrides, not yet validated. In `.properties` format their keys start with `consumer.`, and Java
+    /// clients ignore them.
     pub consumer: BTreeMap<String, String>,
     document: Document,
 }
 
 impl GroupMeta {
-    /// A group for a node to be created.
+    /// Creates an entry for a new group.
     pub fn new(path: &str, format: Format, topic: TopicName, cluster: ClusterName) -> Self {
         let mut document = Document::new(path, format);
         document.complete_for_java(ZMS_KEYS);
@@ -77,7 +87,7 @@ impl GroupMeta {
         }
     }
 
-    /// Reads a node's data; `None` if it is empty: created and not yet filled.
+    /// Parses a node's data. Returns `None` if the node is empty.
     ///
     /// # Errors
     /// [`MetaError`] with the path and field.
@@ -85,8 +95,8 @@ impl GroupMeta {
         Document::parse(path, data)?.map(Self::read).transpose()
     }
 
-    /// The topics that a group's node names, one or a list as ZMS allows it, whatever is wrong with the rest of the node; `None`
-    /// when that cannot be told.
+    /// Returns the topics that a group's node names, even if there are several or other fields are invalid. Returns
+    /// `None` if the field cannot be read.
     pub fn topics(path: &str, data: &[u8]) -> Option<Vec<String>> {
         let document = Document::parse(path, data).ok()??;
         let topics = document.text(&TOPIC).ok()??;
@@ -111,7 +121,7 @@ impl GroupMeta {
         })
     }
 
-    /// The data to write: in the format of the node, with every field that is not known here.
+    /// Encodes the entry in its original format, including unknown fields.
     pub fn encode(&self) -> Bytes {
         self.written_to(self.document.clone()).encode()
     }
@@ -122,7 +132,7 @@ impl GroupMeta {
     /// [`MetaError::Invalid`] if an unknown field has a name that `format` interprets.
     pub fn converted(&self, format: Format) -> Result<Self, MetaError> {
         let mut document = self.document.converted(format, KEYS)?;
-        gate::copy(&self.document, &mut document)?;
+        gray_release::copy(&self.document, &mut document)?;
         let mut document = self.written_to(document);
         document.complete_for_java(ZMS_KEYS);
         Self::read(document)
@@ -130,7 +140,7 @@ impl GroupMeta {
 
     /// Returns the reason why ZMS's Java client cannot use this entry, if there is one.
     pub fn java_fault(&self) -> Option<JavaFault> {
-        self.written_to(self.document.clone()).java_fault(&[CLUSTER, TOPIC, gate::CLUSTER])
+        self.written_to(self.document.clone()).java_fault(&[CLUSTER, TOPIC, gray_release::CLUSTER])
     }
 
     fn written_to(&self, mut document: Document) -> Document {
@@ -160,7 +170,7 @@ impl GroupMeta {
         self.document.warnings(KEYS)
     }
 
-    /// The node's format.
+    /// Returns the node's format.
     pub fn format(&self) -> Format {
         self.document.format()
     }

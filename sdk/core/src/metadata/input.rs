@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_parsed_and_stored_in_the_registrys_grammar() {
+    fn durations_are_parsed_and_stored_in_the_registry_grammar() {
         for (text, millis, stored) in [
             ("0", 0, "0"),
             ("20ms", 20, "20ms"),

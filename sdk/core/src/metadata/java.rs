@@ -1,6 +1,9 @@
 //! The conventions of ZMS's Java code for reading and writing entries.
 
-use super::{Document, Format, Key, properties::Properties};
+use super::{
+    document::{Document, Format, Key},
+    properties::Properties,
+};
 use crate::metadata::json_tree::Value;
 
 /// The reason why ZMS's Java client cannot use an entry. Converting the entry to [`Format::Properties`] fixes it.

@@ -1,18 +1,18 @@
-//! JSON node data: an object whose fields are kept in their order, numbers digit by digit.
+//! Access to nested JSON fields by path.
 
 use crate::metadata::json_tree::{Map, Value};
 
 /// The JSON schema that this version writes, and the highest that it reads.
 pub(super) const SCHEMA: u64 = 1;
 
-/// The value at a path of object fields; `null` counts as missing.
+/// Returns the value at `path`. `null` counts as missing.
 pub(super) fn at<'a>(object: &'a Map, path: &[&str]) -> Option<&'a Value> {
     let (first, rest) = path.split_first()?;
     let value = object.get(*first).filter(|value| !value.is_null())?;
     if rest.is_empty() { Some(value) } else { at(value.as_object()?, rest) }
 }
 
-/// Sets the value at a path, making objects on the way where there are none.
+/// Sets the value at `path`, creating intermediate objects.
 pub(super) fn set(object: &mut Map, path: &[&str], value: Value) {
     let Some((first, rest)) = path.split_first() else { return };
     if rest.is_empty() {
@@ -28,7 +28,7 @@ pub(super) fn set(object: &mut Map, path: &[&str], value: Value) {
     }
 }
 
-/// Removes the value at a path, and an object on the way that is empty then.
+/// Removes the value at `path`, and any intermediate object that becomes empty.
 pub(super) fn remove(object: &mut Map, path: &[&str]) {
     let Some((first, rest)) = path.split_first() else { return };
     if !rest.is_empty() {
@@ -41,13 +41,13 @@ pub(super) fn remove(object: &mut Map, path: &[&str]) {
     object.shift_remove(*first);
 }
 
-/// What a value is, for errors that must not show it.
+/// Describes a value's type, for errors that must not quote it.
 pub(super) fn kind(value: &Value) -> &'static str {
     match value {
         Value::Null => "is null",
-        Value::Bool(_) => "is true or false",
+        Value::Bool(_) => "is a boolean",
         Value::Number(_) => "is a number",
-        Value::String(_) => "is text",
+        Value::String(_) => "is a string",
         Value::Array(_) => "is an array",
         Value::Object(_) => "is an object",
     }

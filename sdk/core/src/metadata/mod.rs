@@ -1,9 +1,9 @@
-//! Metadata codecs: the registry's cluster, topic and group nodes, in ZMS's `.properties` text and in JSON.
+//! Codecs for the registry's cluster, topic and group nodes, in ZMS's `.properties` format and in JSON.
 //!
-//! A node is read by `ClusterMeta::parse`, `TopicMeta::parse` or `GroupMeta::parse`; its fields may then be changed and
-//! it is written by `encode`. What this crate does not know of a node survives that: unknown fields, comments, the
-//! order of lines, the spelling of values that were not changed, and the format itself. A node that was not changed
-//! is written byte for byte as it was read. A UTF-8 byte order mark is skipped, and removed by the first change.
+//! Read a node with `ClusterMeta::parse`, `TopicMeta::parse` or `GroupMeta::parse`, change its fields, and write it
+//! with `encode`. The round trip preserves the format, unknown fields, comments, line order and the spelling of
+//! unchanged values. An unchanged node is written back byte for byte. A UTF-8 byte order mark is skipped, and removed
+//! by the first change.
 
 mod cluster;
 mod cluster_spec;
@@ -12,7 +12,7 @@ mod convert;
 mod document;
 mod edit;
 mod error;
-mod gate;
+mod gray_release;
 mod group;
 pub mod input;
 mod java;
@@ -35,7 +35,7 @@ pub use cluster_spec::{ChangeId, ClusterSpec, SecretsMark};
 pub use consume_from::{ConsumeFrom, NotAStart};
 pub use document::{Format, MAX_SIZE};
 pub use error::MetaError;
-pub use gate::GrayRelease;
+pub use gray_release::GrayRelease;
 pub use group::GroupMeta;
 pub use java::JavaFault;
 #[doc(hidden)]

@@ -1,19 +1,19 @@
-//! Names of clusters, topics and consumer groups: parsed once, valid ever after, cheap to clone.
+//! Validated, cheaply cloned names of clusters, topics and consumer groups.
 
 use std::{borrow::Borrow, fmt, sync::Arc};
 
 /// Kafka's limit on the length of a topic name, in bytes.
 pub const MAX_TOPIC_LENGTH: usize = 249;
-/// Limit on the length of a cluster name, in bytes.
+/// The maximum length of a cluster name, in bytes.
 pub const MAX_NAME_LENGTH: usize = 255;
-/// Limit on the length of a group name, in bytes. The names of all groups must fit into one `ZooKeeper` response.
+/// The maximum length of a group name, in bytes. The names of all groups must fit into one `ZooKeeper` response.
 pub const MAX_GROUP_LENGTH: usize = 1_024;
 
-/// Why a text is not a name.
+/// An error from parsing a name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NameError {
-    /// The name has no characters.
+    /// The name is empty.
     #[error("{what} name is empty")]
     Empty {
         /// `cluster`, `topic` or `group`.
@@ -24,9 +24,9 @@ pub enum NameError {
     TooLong {
         /// `cluster`, `topic` or `group`.
         what: &'static str,
-        /// Length found, in bytes.
+        /// The actual length in bytes.
         length: usize,
-        /// Length allowed, in bytes.
+        /// The maximum length in bytes.
         limit: usize,
     },
     /// The name holds a character that Kafka or `ZooKeeper` does not accept, or is `.` or `..`.
@@ -34,9 +34,9 @@ pub enum NameError {
     Invalid {
         /// `cluster`, `topic` or `group`.
         what: &'static str,
-        /// The name refused.
+        /// The rejected name.
         name: String,
-        /// What is allowed, in words.
+        /// A description of the allowed characters.
         allowed: &'static str,
     },
 }
@@ -68,12 +68,12 @@ macro_rules! name {
                 Ok(Self(name.into()))
             }
 
-            /// The name as text.
+            /// Returns the name as a string slice.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
 
-            /// The name as a shared text, without copying it.
+            /// Returns the shared string that holds the name.
             pub fn as_arc(&self) -> &Arc<str> {
                 &self.0
             }
@@ -113,7 +113,7 @@ macro_rules! name {
 }
 
 name!(
-    /// The name under which the registry knows a Kafka cluster.
+    /// The name of a cluster in the registry.
     ClusterName, "cluster", MAX_NAME_LENGTH, |c| c != '/' && !c.is_control() && !c.is_whitespace(),
     "no '/', white space or control characters"
 );

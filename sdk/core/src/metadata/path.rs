@@ -1,4 +1,4 @@
-//! Where things stand in the registry. A chroot may stand in front of all of it.
+//! The layout of the registry. All paths are relative to the chroot, if there is one.
 
 use crate::metadata::name::{ClusterName, GroupName, TopicName};
 
@@ -8,17 +8,17 @@ pub const CLUSTERS: &str = "/zms/cluster";
 pub const TOPICS: &str = "/zms/topic";
 /// The parent of all consumer groups.
 pub const GROUPS: &str = "/zms/consumergroup";
-/// The parent of all records of moves.
+/// The parent of all migration records.
 pub const MIGRATIONS: &str = "/zms/migration";
 /// The root of the backups of settings. ZMS neither writes nor lists it.
 pub const SETTINGS: &str = "/zms/settings";
 
-/// The node of a cluster.
+/// Returns the path of a cluster.
 pub fn cluster(name: &ClusterName) -> String {
     format!("{CLUSTERS}/{name}")
 }
 
-/// The node of a topic; its producers register below it.
+/// Returns the path of a topic. Its producers register below it.
 ///
 /// ```
 /// use zms_core::{name::TopicName, path};
@@ -29,27 +29,27 @@ pub fn topic(name: &TopicName) -> String {
     format!("{TOPICS}/{name}")
 }
 
-/// The node of a consumer group; its members register below it.
+/// Returns the path of a consumer group. Its members register below it.
 pub fn group(name: &GroupName) -> String {
     format!("{GROUPS}/{name}")
 }
 
-/// The record of a topic's present or last move.
+/// Returns the path of the record of a topic's current or last migration.
 pub fn migration(topic: &TopicName) -> String {
     format!("{MIGRATIONS}/{topic}")
 }
 
-/// The offsets at which a topic's present move divides its two clusters.
+/// Returns the path of the cutover offsets of a topic's current migration.
 pub fn migration_offsets(topic: &TopicName) -> String {
     format!("{MIGRATIONS}/{topic}/offsets")
 }
 
-/// What the present move of a topic has fixed for one of its groups.
+/// Returns the path of a group's record in the topic's current migration.
 pub fn migration_group(topic: &TopicName, group: &GroupName) -> String {
     format!("{MIGRATIONS}/{topic}/g-{group}")
 }
 
-/// The marks of a topic's past moves.
+/// Returns the path of the cutover offsets of a topic's past migrations.
 pub fn migration_history(topic: &TopicName) -> String {
     format!("{MIGRATIONS}/{topic}/history")
 }

@@ -1,12 +1,12 @@
-//! Java's `.properties` text, read as `java.util.Properties.load` reads it, kept line by line.
+//! A lossless parser for Java's `.properties` format that matches `java.util.Properties.load`.
 //!
-//! The `java-properties` crate was tried and differs from Java where registry data may: it drops a last line that
-//! ends in a backslash, refuses surrogate pairs (`\ud83d\ude00`) and comments such as `# C:\users`, and trims Unicode
-//! white space that Java keeps. It also does not keep the lines, which a faithful rewrite needs.
+//! The `java-properties` crate is not used because it differs from Java: it drops a last line that ends in a backslash,
+//! rejects surrogate pairs (`\ud83d\ude00`) and comments such as `# C:\users`, and trims Unicode whitespace. It also
+//! discards the original lines, which a lossless rewrite needs.
 
 use std::fmt::Write;
 
-/// A text as its logical lines.
+/// A `.properties` file as a list of logical lines.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub(super) struct Properties {
     lines: Vec<Line>,
@@ -15,21 +15,21 @@ pub(super) struct Properties {
 /// One logical line (with its continuations), or a comment or blank line.
 #[derive(Clone, PartialEq, Eq)]
 struct Line {
-    /// The bytes as found, with the line end.
+    /// The original bytes, including the line terminator.
     raw: Vec<u8>,
     /// Key and value; `None` for comments and blank lines.
     pair: Option<(String, String)>,
 }
 
-/// A `\u` that is not followed by four hexadecimal digits. Java refuses the whole text then, and so do we.
+/// A `\u` that is not followed by four hexadecimal digits. As in Java, this makes the whole file invalid.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct MalformedEscape {
-    /// Number of the natural line on which the logical line begins, from 1.
+    /// The line number, from 1, on which the logical line starts.
     pub(super) line: usize,
 }
 
 impl Properties {
-    /// Reads a text. Bytes that are not UTF-8 read as U+FFFD and are kept as they are by a rewrite.
+    /// Parses a file. Invalid UTF-8 reads as U+FFFD, but a rewrite preserves the original bytes.
     pub(super) fn parse(text: &[u8]) -> Result<Self, MalformedEscape> {
         let mut lines = Vec::new();
         let mut rest = text;
@@ -45,12 +45,12 @@ impl Properties {
         Ok(Self { lines })
     }
 
-    /// The value of a key; of several, the last, as in Java.
+    /// Returns the value of a key. As in Java, the last occurrence wins.
     pub(super) fn value(&self, key: &str) -> Option<&str> {
         self.pairs().filter(|(found, _)| *found == key).last().map(|(_, value)| value)
     }
 
-    /// All keys with their values, in order of their lines.
+    /// Returns all keys and values in file order.
     pub(super) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.lines
             .iter()
@@ -64,7 +64,7 @@ impl Properties {
         lines.filter(|line| !line.is_empty()).map(|line| String::from_utf8_lossy(line).into_owned()).collect()
     }
 
-    /// Sets a key: in its line where there is one, else in a new last line.
+    /// Replaces the last line with this key, or appends a new line.
     pub(super) fn set(&mut self, key: &str, value: &str) {
         let holds_key = |line: &&mut Line| line.pair.as_ref().is_some_and(|(found, _)| found == key);
         let end_of_line = self.end_of_line();
@@ -79,17 +79,16 @@ impl Properties {
         self.lines.push(Line::new(key, value, b""));
     }
 
-    /// Removes a key with all its lines.
+    /// Removes every occurrence of a key.
     pub(super) fn remove(&mut self, key: &str) {
         self.lines.retain(|line| line.pair.as_ref().is_none_or(|(found, _)| found != key));
     }
 
-    /// The text.
     pub(super) fn encode(&self) -> Vec<u8> {
         self.lines.iter().flat_map(|line| line.raw.iter().copied()).collect()
     }
 
-    /// What ends the lines of this text.
+    /// Returns the line terminator that the file uses.
     fn end_of_line(&self) -> &'static [u8] {
         match self.lines.first() {
             Some(line) if line.end() == b"\r\n" => b"\r\n",
@@ -105,14 +104,14 @@ impl Line {
         Self { raw, pair: Some((key.to_owned(), value.to_owned())) }
     }
 
-    /// The bytes that end the line; none at the end of a text.
+    /// Returns the line terminator, which the last line may lack.
     fn end(&self) -> &[u8] {
         let content =
             self.raw.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n')).map_or(0, |last| last + 1);
         &self.raw[content..]
     }
 
-    /// Makes sure that a line added after this one is a line of its own.
+    /// Terminates the line, so that an appended line does not continue it.
     fn finish(&mut self, end_of_line: &[u8]) {
         let content = &self.raw[..self.raw.len() - self.end().len()];
         let backslashes = content.iter().rev().take_while(|&&byte| byte == b'\\').count();
@@ -124,7 +123,7 @@ impl Line {
     }
 }
 
-/// Reads one line off `text`: how many bytes it takes, and the logical line unless it is a comment or blank.
+/// Reads one line. Returns the bytes consumed, and the logical line unless it is a comment or blank.
 fn read_line(text: &[u8]) -> (usize, Option<Vec<u8>>) {
     let mut line: Vec<u8> = Vec::new();
     let mut at = 0;
@@ -167,7 +166,7 @@ fn read_line(text: &[u8]) -> (usize, Option<Vec<u8>>) {
     (text.len(), content.then_some(line))
 }
 
-/// Where the line end goes on to that has its first byte before `at`: `\r\n` is one.
+/// Returns the end of the line terminator that starts at `at - 1`, treating `\r\n` as one.
 fn end_after(text: &[u8], at: usize) -> usize {
     if text[at - 1] == b'\r' && text.get(at) == Some(&b'\n') { at + 1 } else { at }
 }
@@ -176,7 +175,7 @@ fn is_end(byte: u8) -> bool {
     matches!(byte, b'\r' | b'\n')
 }
 
-/// White space between tokens; Java knows no other here.
+/// Matches the only whitespace that Java recognizes between tokens.
 fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\x0c')
 }
@@ -207,7 +206,7 @@ fn unescape(bytes: &[u8]) -> Result<String, Malformed> {
     if !text.contains('\\') {
         return Ok(text.into_owned());
     }
-    // UTF-16, because Java's escapes are: a character beyond U+FFFF is two of them.
+    // Java's escapes are UTF-16 code units, so a character above U+FFFF takes two.
     let mut units = Vec::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(char) = chars.next() {
@@ -253,7 +252,7 @@ fn escape_key(key: &str) -> String {
     escaped
 }
 
-/// Only what Java would otherwise read differently: ZMS writes values as they are.
+/// Escapes only what Java would misread, because ZMS itself writes values unescaped.
 fn escape_value(value: &str) -> String {
     let mut escaped = String::with_capacity(value.len());
     for (at, char) in value.char_indices() {
@@ -309,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_and_blank_lines_say_nothing() {
+    fn comments_and_blank_lines_are_skipped() {
         assert_eq!(pairs("# C:\\users\n  ! x=y\n\n \t\nk=v"), pair("k", "v"));
         assert_eq!(pairs("# not continued \\\nk=v"), pair("k", "v"));
         assert_eq!(pairs("k=v#w"), pair("k", "v#w"));
@@ -325,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn escapes_are_javas() {
+    fn escapes_match_java() {
         assert_eq!(pairs(r"a\ b\=c\:d=x\ty\n\q\\"), pair("a b=c:d", "x\ty\nq\\"));
         assert_eq!(pairs(r"k=\u4e2d\uD83D\uDE00"), pair("k", "中😀"));
         assert_eq!(pairs(r"k=\ud83d"), pair("k", "\u{FFFD}"), "half a character");
@@ -334,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_of_equal_keys_counts_and_is_the_one_rewritten() {
+    fn the_last_duplicate_key_is_read_and_rewritten() {
         let mut parsed = Properties::parse(b"k=1\nk=2\n").unwrap();
         assert_eq!(parsed.value("k"), Some("2"));
         parsed.set("k", "3");
@@ -354,7 +353,7 @@ mod tests {
         assert_eq!(parsed.encode(), expected);
     }
 
-    /// Texts in which what matters for the syntax is frequent.
+    /// Generates text that is dense in syntax characters.
     fn nasty_text() -> impl Strategy<Value = Vec<u8>> {
         let pieces: [&[u8]; 19] = [
             b"k",
@@ -383,7 +382,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_reads_back(key in any::<String>(), value in any::<String>()) {
+        fn keys_and_values_round_trip(key in any::<String>(), value in any::<String>()) {
             let mut written = Properties::default();
             written.set(&key, &value);
             written.set("after", "x");

@@ -2,7 +2,14 @@
 
 use bytes::Bytes;
 
-use super::{ClusterMeta, Document, GroupMeta, Key, MetaError, TopicMeta, cluster, gate, group, topic};
+use super::{
+    cluster::{self, ClusterMeta},
+    document::{Document, Key},
+    error::MetaError,
+    gray_release,
+    group::{self, GroupMeta},
+    topic::{self, TopicMeta},
+};
 use crate::metadata::json_tree::Value;
 
 /// The placeholders for invalid names and other text.
@@ -70,8 +77,8 @@ impl Document {
             "consumeFrom" => self.set_text(key, Some(["earliest", "latest"][index])),
             // A gate is assigned or removed as a whole.
             "gatedIps" | "gatedCluster" => {
-                self.set_list(&gate::ADDRESSES, &[name.to_owned()]);
-                self.set_text(&gate::CLUSTER, Some(name));
+                self.set_list(&gray_release::ADDRESSES, &[name.to_owned()]);
+                self.set_text(&gray_release::CLUSTER, Some(name));
             }
             _ => self.set_text(key, Some(name)),
         }

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_or_does_not_say_where_is_refused() {
+    fn invalid_times_and_times_without_an_offset_are_rejected() {
         for text in [
             "",
             "20240501",

@@ -71,7 +71,7 @@ fn json_nodes_are_read() {
 }
 
 #[test]
-fn a_time_to_begin_at_is_read_in_both_formats_and_left_as_it_was_written() {
+fn a_start_timestamp_is_parsed_in_both_formats_and_keeps_its_spelling() {
     let properties = "clusterName=a\nbindingTopic=orders\nconsumeFrom=1970-01-01T00:00:01Z";
     let json = r#"{"schema":1,"topic":"orders","cluster":"a","consumeFrom":"1970-01-01T00:00:01Z"}"#;
     for data in [properties, json] {
@@ -85,7 +85,7 @@ fn a_time_to_begin_at_is_read_in_both_formats_and_left_as_it_was_written() {
 }
 
 #[test]
-fn empty_data_is_not_there_yet() {
+fn empty_data_parses_as_none() {
     for data in [&b""[..], b" \r\n"] {
         assert_eq!(ClusterMeta::parse(CLUSTER, data), Ok(None));
         assert_eq!(TopicMeta::parse(TOPIC, data), Ok(None));
@@ -151,14 +151,14 @@ fn a_gate_matches_whole_entries_only() {
 }
 
 #[test]
-fn half_a_gate_is_none_and_stays_in_the_node() {
+fn an_incomplete_gate_is_ignored_but_preserved() {
     let meta = topic("clusterName=a\ngatedIps=\ngatedCluster=b").unwrap();
     assert_eq!(meta.gate, None);
     assert_eq!(text(&meta.encode()), "clusterName=a\ngatedIps=\ngatedCluster=b");
 }
 
 #[test]
-fn a_list_of_topics_is_refused_not_half_read() {
+fn a_list_of_topics_is_rejected() {
     let error = group("clusterName=a\nbindingTopic=orders,refunds").unwrap_err().to_string();
     assert!(
         error.contains(GROUP) && error.contains("bindingTopic") && error.contains("orders,refunds"),
@@ -284,7 +284,7 @@ fn table() -> impl Strategy<Value = std::collections::BTreeMap<String, String>> 
     prop::collection::btree_map(word(), any::<String>(), 0..4)
 }
 
-/// Some node text, nearly valid.
+/// Generates nearly valid node data.
 fn node_like() -> impl Strategy<Value = Vec<u8>> {
     let piece = prop::sample::select(vec![
         "clusterName",

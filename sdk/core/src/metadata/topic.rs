@@ -1,12 +1,15 @@
-//! The node of a topic: `/zms/topic/<topic>`.
+//! The topic entry, `/zms/topic/<topic>`.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use super::{
-    Document, Format, GrayRelease, JavaFault, Key, MetaError, MetaWarning,
-    gate::{self, cluster_name},
+    document::{Document, Format, Key},
+    error::MetaError,
+    gray_release::{self, GrayRelease, cluster_name},
+    java::JavaFault,
+    warning::MetaWarning,
 };
 use crate::metadata::name::ClusterName;
 
@@ -15,10 +18,11 @@ const TYPE: Key = Key { properties: "type", json: &["type"] };
 pub(super) const STATISTICS: Key = Key { properties: "statisticsLogger", json: &["statisticsLogger"] };
 pub(super) const PRODUCER: Key = Key { properties: "producer.", json: &["producer"] };
 
-pub(super) const KEYS: &[Key] = &[CLUSTER, STATISTICS, PRODUCER, gate::ADDRESSES, gate::CLUSTER];
+pub(super) const KEYS: &[Key] =
+    &[CLUSTER, STATISTICS, PRODUCER, gray_release::ADDRESSES, gray_release::CLUSTER];
 /// The keys that ZMS's console writes, with their defaults.
 const ZMS_KEYS: &[(Key, &str)] =
-    &[(CLUSTER, ""), (TYPE, "topic"), (gate::ADDRESSES, ""), (gate::CLUSTER, "")];
+    &[(CLUSTER, ""), (TYPE, "topic"), (gray_release::ADDRESSES, ""), (gray_release::CLUSTER, "")];
 
 /// Where a topic's clients send their statistics.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Hash)]
@@ -28,7 +32,7 @@ pub enum StatisticsLogger {
     Message,
     /// To a log.
     Disk,
-    /// Anything else, as found; to be treated like [`StatisticsLogger::Message`].
+    /// Any other value, which is treated like [`StatisticsLogger::Message`].
     Other(String),
 }
 
@@ -42,7 +46,7 @@ impl StatisticsLogger {
         }
     }
 
-    /// The setting as the registry spells it.
+    /// Returns the name used in the registry.
     pub fn as_str(&self) -> &str {
         match self {
             Self::Message => "message",
@@ -52,23 +56,23 @@ impl StatisticsLogger {
     }
 }
 
-/// The node of a topic. Change its fields and [`encode`](Self::encode) it: all else in the node stays.
+/// A topic entry. [`encode`](Self::encode) writes changed fields and preserves the rest of the node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct TopicMeta {
-    /// The cluster that the topic lives on.
+    /// The cluster that hosts the topic.
     pub cluster: ClusterName,
-    /// Gray release.
+    /// The gray release, if any.
     pub gate: Option<GrayRelease>,
     /// Where clients send their statistics.
     pub statistics: StatisticsLogger,
-    /// Producer overrides (`profile`, `linger`, …), text as found, not yet checked. In `.properties` text their keys
-    /// begin with `producer.`; Java services pass over those.
+    /// Producer overrides such as `profile` and `linger`, not yet validated. In `.properties` format their keys start
+    /// with `producer.`, and Java clients ignore them.
     pub producer: BTreeMap<String, String>,
     document: Document,
 }
 
 impl TopicMeta {
-    /// A topic for a node to be created.
+    /// Creates an entry for a new topic.
     pub fn new(path: &str, format: Format, cluster: ClusterName) -> Self {
         let mut document = Document::new(path, format);
         document.complete_for_java(ZMS_KEYS);
@@ -77,7 +81,7 @@ impl TopicMeta {
         Self { cluster, gate: None, statistics, producer, document }
     }
 
-    /// Reads a node's data; `None` if it is empty: created and not yet filled.
+    /// Parses a node's data. Returns `None` if the node is empty.
     ///
     /// # Errors
     /// [`MetaError`] with the path and field.
@@ -97,7 +101,7 @@ impl TopicMeta {
         })
     }
 
-    /// The data to write: in the format of the node, with every field that is not known here.
+    /// Encodes the entry in its original format, including unknown fields.
     pub fn encode(&self) -> Bytes {
         self.written_to(self.document.clone()).encode()
     }
@@ -108,7 +112,7 @@ impl TopicMeta {
     /// [`MetaError::Invalid`] if an unknown field has a name that `format` interprets.
     pub fn converted(&self, format: Format) -> Result<Self, MetaError> {
         let mut document = self.document.converted(format, KEYS)?;
-        gate::copy(&self.document, &mut document)?;
+        gray_release::copy(&self.document, &mut document)?;
         let mut document = self.written_to(document);
         document.complete_for_java(ZMS_KEYS);
         Self::read(document)
@@ -116,7 +120,7 @@ impl TopicMeta {
 
     /// Returns the reason why ZMS's Java client cannot use this entry, if there is one.
     pub fn java_fault(&self) -> Option<JavaFault> {
-        self.written_to(self.document.clone()).java_fault(&[CLUSTER, gate::CLUSTER])
+        self.written_to(self.document.clone()).java_fault(&[CLUSTER, gray_release::CLUSTER])
     }
 
     fn written_to(&self, mut document: Document) -> Document {
@@ -135,7 +139,7 @@ impl TopicMeta {
         self.document.warnings(KEYS)
     }
 
-    /// The node's format.
+    /// Returns the node's format.
     pub fn format(&self) -> Format {
         self.document.format()
     }

@@ -1,11 +1,11 @@
-//! A histogram that many threads count into without a lock.
+//! A lock-free histogram.
 //!
-//! Buckets are log-linear: each power of two is cut into eight equal parts, so that what is read is at most an eighth more
-//! than what was counted, over the whole range, in 2.4 KiB. Counting is two additions and a comparison.
+//! Buckets are log-linear: each power of two is split into eight equal parts. A reported value is at most 12.5% above
+//! the recorded one, over the whole range, in 2.4 KiB. Recording costs two additions and a comparison.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counts of values, such as times in microseconds. Values above [`MOST`](Self::MOST) are counted as that.
+/// A histogram of values, such as latencies in microseconds. Values are clamped to [`MOST`](Self::MOST).
 #[derive(Debug)]
 pub struct Histogram {
     buckets: [AtomicU64; BUCKETS],
@@ -13,25 +13,25 @@ pub struct Histogram {
     largest: AtomicU64,
 }
 
-/// Parts of each power of two, as a power of two.
-const PARTS: u32 = 3;
-/// Powers of two: values have up to so many bits.
+/// The base-2 logarithm of the number of buckets per power of two.
+const SUB_BUCKET_BITS: u32 = 3;
+/// The maximum number of bits in a value.
 const BITS: u32 = 40;
-const BUCKETS: usize = ((BITS - PARTS + 1) << PARTS) as usize;
+const BUCKETS: usize = ((BITS - SUB_BUCKET_BITS + 1) << SUB_BUCKET_BITS) as usize;
 
-/// What was counted by one moment. While others count, it may miss what they have just begun.
+/// A snapshot of a [`Histogram`]. It may miss values that were being recorded concurrently.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Counted {
-    /// Those that are not empty, in order, with their counts.
+pub struct HistogramSnapshot {
+    /// The index and count of each non-empty bucket, in order.
     filled: Vec<(usize, u64)>,
     count: u64,
     sum: u64,
     largest: u64,
 }
 
-/// Counts many values, those that fall into one bucket one after the other at once. Dropping it counts the rest.
+/// Records many values, with one atomic update for consecutive values in the same bucket. Flushes on drop.
 #[derive(Debug)]
-pub struct Run<'a> {
+pub struct HistogramRecorder<'a> {
     of: &'a Histogram,
     also: Option<&'a Histogram>,
     bucket: usize,
@@ -41,10 +41,10 @@ pub struct Run<'a> {
 }
 
 impl Histogram {
-    /// The largest value told from larger ones: with microseconds, twelve days.
+    /// The largest value that can be recorded. In microseconds, it is about twelve days.
     pub const MOST: u64 = (1 << BITS) - 1;
 
-    /// Without any value.
+    /// Creates an empty histogram.
     pub fn new() -> Self {
         Self {
             buckets: [const { AtomicU64::new(0) }; BUCKETS],
@@ -53,26 +53,26 @@ impl Histogram {
         }
     }
 
-    /// Counts one value.
+    /// Records one value.
     pub fn count(&self, value: u64) {
         self.run().count(value);
     }
 
-    /// To count many values with.
-    pub fn run(&self) -> Run<'_> {
-        Run { of: self, also: None, bucket: 0, count: 0, sum: 0, largest: 0 }
+    /// Returns a recorder for many values.
+    pub fn run(&self) -> HistogramRecorder<'_> {
+        HistogramRecorder { of: self, also: None, bucket: 0, count: 0, sum: 0, largest: 0 }
     }
 
-    /// To count many values with in this one and in another.
-    pub fn run_with<'a>(&'a self, also: &'a Self) -> Run<'a> {
-        Run { also: Some(also), ..self.run() }
+    /// Returns a recorder that writes to both this histogram and `also`.
+    pub fn run_with<'a>(&'a self, also: &'a Self) -> HistogramRecorder<'a> {
+        HistogramRecorder { also: Some(also), ..self.run() }
     }
 
-    /// What was counted so far.
-    pub fn counted(&self) -> Counted {
+    /// Returns a snapshot.
+    pub fn counted(&self) -> HistogramSnapshot {
         let buckets = self.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed)).enumerate();
         let filled: Vec<_> = buckets.filter(|(_, count)| *count > 0).collect();
-        Counted {
+        HistogramSnapshot {
             count: filled.iter().map(|(_, count)| count).sum(),
             filled,
             sum: self.sum.load(Ordering::Relaxed),
@@ -87,18 +87,18 @@ impl Default for Histogram {
     }
 }
 
-impl Run<'_> {
-    /// Counts one value.
+impl HistogramRecorder<'_> {
+    /// Records one value.
     pub fn count(&mut self, value: u64) {
         self.count_equal(value, 1);
     }
 
-    /// Counts a value so many times.
+    /// Records a value `times` times.
     pub fn count_equal(&mut self, value: u64, times: u64) {
         let value = value.min(Histogram::MOST);
         let bucket = bucket_of(value);
         if bucket != self.bucket {
-            self.tell();
+            self.flush();
             self.bucket = bucket;
         }
         self.count += times;
@@ -106,7 +106,7 @@ impl Run<'_> {
         self.largest = self.largest.max(value);
     }
 
-    fn tell(&mut self) {
+    fn flush(&mut self) {
         if self.count == 0 {
             return;
         }
@@ -121,40 +121,40 @@ impl Run<'_> {
     }
 }
 
-impl Drop for Run<'_> {
+impl Drop for HistogramRecorder<'_> {
     fn drop(&mut self) {
-        self.tell();
+        self.flush();
     }
 }
 
-impl Counted {
-    /// How many values.
+impl HistogramSnapshot {
+    /// Returns the number of values.
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// Their mean; 0 of none.
+    /// Returns the mean, or 0 if empty.
     pub fn mean(&self) -> u64 {
         self.sum.checked_div(self.count).unwrap_or(0)
     }
 
-    /// The largest one, exactly; 0 of none.
+    /// Returns the exact maximum, or 0 if empty.
     pub fn largest(&self) -> u64 {
         self.largest
     }
 
-    /// The smallest one: at most an eighth below the true one; 0 of none.
+    /// Returns the minimum, rounded down by at most 12.5%, or 0 if empty.
     pub fn smallest(&self) -> u64 {
-        self.filled.first().map_or(0, |(bucket, _)| first_of(*bucket))
+        self.filled.first().map_or(0, |(bucket, _)| lower_bound(*bucket))
     }
 
-    /// How far they lie from their mean, as their standard deviation, each taken as the middle of its bucket; 0 of none.
+    /// Returns the standard deviation, computed from bucket midpoints, or 0 if empty.
     #[expect(clippy::cast_precision_loss, reason = "buckets are less precise than that")]
     pub fn deviation(&self) -> f64 {
         if self.count == 0 {
             return 0.0;
         }
-        let middle = |bucket| f64::midpoint(first_of(bucket) as f64, last_of(bucket) as f64);
+        let middle = |bucket| f64::midpoint(lower_bound(bucket) as f64, upper_bound(bucket) as f64);
         let all = self.count as f64;
         let filled = || self.filled.iter().map(|&(bucket, count)| (middle(bucket), count as f64));
         let mean = filled().map(|(value, count)| value * count).sum::<f64>() / all;
@@ -162,8 +162,7 @@ impl Counted {
         (squares.sum::<f64>() / all).sqrt()
     }
 
-    /// What was counted in the meantime. The largest value of it is known as well as the others, unless it is the largest of
-    /// all.
+    /// Returns the values recorded since `earlier`. Their maximum is approximate unless it is also the overall maximum.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         let before = |bucket| {
@@ -175,54 +174,58 @@ impl Counted {
         Self {
             count: filled.iter().map(|(_, count)| count).sum(),
             sum: self.sum.saturating_sub(earlier.sum),
-            largest: filled.last().map_or(0, |(bucket, _)| self.most_in(*bucket)),
+            largest: filled.last().map_or(0, |(bucket, _)| self.capped_upper_bound(*bucket)),
             filled,
         }
     }
 
-    /// The values, rounded up by an eighth at most, each with how often it was counted; from the smallest on.
+    /// Returns each value, rounded up by at most 12.5%, with its count, in ascending order.
     pub fn values(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
-        self.filled.iter().map(|&(bucket, count)| (self.most_in(bucket), count))
+        self.filled.iter().map(|&(bucket, count)| (self.capped_upper_bound(bucket), count))
     }
 
-    /// The largest value that a bucket can hold here. It may be seen before the value that made it the largest.
-    fn most_in(&self, bucket: usize) -> u64 {
-        last_of(bucket).min(self.largest.max(first_of(bucket)))
+    /// Returns a bucket's upper bound, capped by the maximum. A snapshot may see a count before the matching maximum.
+    fn capped_upper_bound(&self, bucket: usize) -> u64 {
+        upper_bound(bucket).min(self.largest.max(lower_bound(bucket)))
     }
 
-    /// The value that so many in a thousand are not above: at least the true one, and at most an eighth more; 0 of none.
+    /// Returns the quantile `share / 1000`, rounded up by at most 12.5%, or 0 if empty.
     pub fn per_mille(&self, share: u32) -> u64 {
         let rank = (u128::from(self.count) * u128::from(share.min(1000))).div_ceil(1000).max(1);
         let mut passed = 0;
         for (bucket, count) in &self.filled {
             passed += u128::from(*count);
             if passed >= rank {
-                return self.most_in(*bucket);
+                return self.capped_upper_bound(*bucket);
             }
         }
         0
     }
 }
 
-/// Values below 2^PARTS have a bucket each; of others the bucket tells their highest bit and the PARTS bits behind it.
+/// Small values have one bucket each. For others, the index encodes the highest set bit and the `SUB_BUCKET_BITS` bits after it.
 fn bucket_of(value: u64) -> usize {
-    let shift = (u64::BITS - value.leading_zeros()).saturating_sub(PARTS + 1);
-    let bucket = (u64::from(shift) << PARTS) + (value >> shift);
+    let shift = (u64::BITS - value.leading_zeros()).saturating_sub(SUB_BUCKET_BITS + 1);
+    let bucket = (u64::from(shift) << SUB_BUCKET_BITS) + (value >> shift);
     // Always below BUCKETS: values have no more than BITS bits.
     usize::try_from(bucket).unwrap_or(BUCKETS - 1)
 }
 
-/// The smallest value of a bucket.
-fn first_of(bucket: usize) -> u64 {
-    let shift = (bucket >> PARTS).saturating_sub(1);
-    ((bucket - (shift << PARTS)) as u64) << shift
+/// Returns the smallest value in a bucket.
+fn lower_bound(bucket: usize) -> u64 {
+    let shift = (bucket >> SUB_BUCKET_BITS).saturating_sub(1);
+    ((bucket - (shift << SUB_BUCKET_BITS)) as u64) << shift
 }
 
-/// The largest value of a bucket.
-fn last_of(bucket: usize) -> u64 {
-    let shift = (bucket >> PARTS).saturating_sub(1);
-    first_of(bucket) + ((1 << shift) - 1)
+/// Returns the largest value in a bucket.
+fn upper_bound(bucket: usize) -> u64 {
+    let shift = (bucket >> SUB_BUCKET_BITS).saturating_sub(1);
+    lower_bound(bucket) + ((1 << shift) - 1)
 }
+
+// Names of version 0.1.0.
+#[doc(hidden)]
+pub use self::{HistogramRecorder as Run, HistogramSnapshot as Counted};
 
 #[cfg(test)]
 mod tests {
@@ -231,19 +234,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buckets_follow_one_another_without_gap_up_to_the_last() {
-        assert_eq!(first_of(0), 0);
+    fn buckets_are_contiguous() {
+        assert_eq!(lower_bound(0), 0);
         for bucket in 1..BUCKETS {
-            assert_eq!(first_of(bucket), last_of(bucket - 1) + 1, "{bucket}");
+            assert_eq!(lower_bound(bucket), upper_bound(bucket - 1) + 1, "{bucket}");
         }
-        assert_eq!(last_of(BUCKETS - 1), Histogram::MOST);
+        assert_eq!(upper_bound(BUCKETS - 1), Histogram::MOST);
         for bucket in 0..BUCKETS {
-            assert_eq!((bucket_of(first_of(bucket)), bucket_of(last_of(bucket))), (bucket, bucket));
+            assert_eq!((bucket_of(lower_bound(bucket)), bucket_of(upper_bound(bucket))), (bucket, bucket));
         }
     }
 
     #[test]
-    fn nothing_counted_is_zero_everywhere() {
+    fn an_empty_histogram_reports_zeros() {
         let counted = Histogram::new().counted();
         assert_eq!((counted.count(), counted.mean(), counted.largest()), (0, 0, 0));
         assert_eq!((counted.per_mille(0), counted.per_mille(500), counted.per_mille(1000)), (0, 0, 0));
@@ -252,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_counted_since_a_moment_is_what_came_after_it() {
+    fn since_returns_only_later_values() {
         let histogram = Histogram::new();
         histogram.count(1_000_000);
         let before = histogram.counted();
@@ -266,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_count_at_the_same_time_and_none_is_lost() {
+    fn concurrent_recording_loses_no_value() {
         let histogram = Histogram::new();
         std::thread::scope(|scope| {
             for thread in 0..4_u64 {
@@ -290,9 +293,9 @@ mod tests {
     }
 
     proptest! {
-        /// Against a sorted list of the values themselves.
+        /// Compares the histogram with a sorted list of the values.
         #[test]
-        fn what_is_read_is_at_most_an_eighth_above_what_was_counted(
+        fn quantiles_are_at_most_an_eighth_too_high(
             values in prop::collection::vec(value(), 1..300),
             shares in prop::collection::vec(0..=1000_u32, 1..10),
             cut in 0..300_usize,

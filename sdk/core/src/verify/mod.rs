@@ -1,9 +1,8 @@
 //! Checks numbered messages for loss, duplicates and reordering.
 //!
-//! Every sender numbers the messages of each key from 0 up, and writes [`stamp`]ed payloads. A [`Checker`] is told
-//! what was acknowledged and what was handled, in the order in which that happened, and answers with a [`Report`].
-//! [`Order`] checks how calls of a handler follow one another. Both remember ranges of numbers: their memory grows
-//! with the number of gaps, not with the number of messages.
+//! Each producer numbers the messages of each key from 0 and sends [`stamp`]ed payloads. A [`Checker`] receives the
+//! acknowledged and the handled messages and produces a [`Report`]. [`Order`] checks the order of handler calls. Both
+//! store ranges, so their memory grows with the number of gaps rather than the number of messages.
 
 mod numbers;
 mod order;
@@ -15,16 +14,16 @@ pub use numbers::NumberSet;
 pub use order::{Order, Violation};
 pub use report::{Example, Findings, Report};
 
-/// One numbered series of messages: those of one key from one sender.
+/// The numbered messages of one key from one producer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stream {
-    /// Who sends; two senders number their messages independently.
+    /// The producer. Each numbers its messages independently.
     pub producer: String,
     /// The messages' key.
     pub key: String,
 }
 
-/// Where a handled message was read.
+/// The location of a handled message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// The cluster.
@@ -35,23 +34,23 @@ pub struct Position {
     pub offset: i64,
 }
 
-/// The payload of message `number` of `producer`: readable, and read back by [`read_stamp`].
+/// Returns the payload for message `number` of `producer`, which [`read_stamp`] parses.
 pub fn stamp(producer: &str, number: u64) -> String {
     format!("zms {number} {producer}")
 }
 
-/// Takes a [`stamp`] apart into sender and number; `None` for any other payload.
+/// Parses a [`stamp`] into producer and number. Returns `None` for any other payload.
 pub fn read_stamp(payload: &[u8]) -> Option<(&str, u64)> {
     let text = std::str::from_utf8(payload).ok()?.strip_prefix("zms ")?;
     let (number, producer) = text.split_once(' ')?;
     Some((producer, number.parse().ok()?))
 }
 
-/// Compares what was acknowledged with what was handled.
+/// Compares acknowledged messages with handled ones.
 ///
-/// Feed it with [`acknowledged`](Self::acknowledged) and [`handled`](Self::handled), in any interleaving: a message may
-/// be handled before its sender hears of it. Ask [`outstanding`](Self::outstanding) whether the end is reached, and
-/// then [`report`](Self::report).
+/// Call [`acknowledged`](Self::acknowledged) and [`handled`](Self::handled) in any order, since a message may be
+/// handled before its producer gets the acknowledgement. Once [`outstanding`](Self::outstanding) is zero, or on a
+/// timeout, call [`report`](Self::report).
 ///
 /// ```
 /// use zms_core::verify::{Checker, Position, Stream};
@@ -64,14 +63,14 @@ pub fn read_stamp(payload: &[u8]) -> Option<(&str, u64)> {
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Checker {
-    streams: BTreeMap<Stream, Progress>,
+    streams: BTreeMap<Stream, StreamState>,
     redelivered: Findings,
     copied: Findings,
     reordered: Findings,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Progress {
+struct StreamState {
     acknowledged: NumberSet,
     handled: NumberSet,
     /// The highest offset handled so far in each partition of each cluster that the stream was seen in.
@@ -79,17 +78,17 @@ struct Progress {
 }
 
 impl Checker {
-    /// The sender of message `number` was told that it is stored. From now on it counts as lost until it is handled.
+    /// Records an acknowledgement. The message counts as lost until it is handled.
     pub fn acknowledged(&mut self, stream: &Stream, number: u64) {
-        self.progress(stream).acknowledged.insert(number);
+        self.state(stream).acknowledged.insert(number);
     }
 
-    /// A handler did message `number`, which stood at `at`.
+    /// Records that message `number`, read at `at`, was handled.
     pub fn handled(&mut self, stream: &Stream, number: u64, at: &Position) {
-        let progress = self.progress(stream);
-        let highest = progress.handled.last();
-        let first_time = progress.handled.insert(number);
-        let read_before = progress.read_past(at);
+        let state = self.state(stream);
+        let highest = state.handled.last();
+        let first_time = state.handled.insert(number);
+        let read_before = state.read_past(at);
 
         let example = || Example { stream: stream.clone(), number, at: Some(at.clone()), highest };
         match (first_time, read_before) {
@@ -100,24 +99,24 @@ impl Checker {
         }
     }
 
-    /// How many messages are acknowledged and not handled yet.
+    /// Returns the number of acknowledged messages that have not been handled.
     pub fn outstanding(&self) -> u64 {
-        self.streams.values().map(|progress| progress.acknowledged.count_missing_in(&progress.handled)).sum()
+        self.streams.values().map(|state| state.acknowledged.count_missing_in(&state.handled)).sum()
     }
 
-    /// What is to be said so far.
+    /// Returns the findings so far.
     pub fn report(&self) -> Report {
         let mut lost = Findings::default();
-        for (stream, progress) in &self.streams {
-            let highest = progress.handled.last();
-            for (first, last) in progress.acknowledged.missing_in(&progress.handled) {
+        for (stream, state) in &self.streams {
+            let highest = state.handled.last();
+            for (first, last) in state.acknowledged.missing_in(&state.handled) {
                 let example = |number| Example { stream: stream.clone(), number, at: None, highest };
                 lost.add_range(first, last, example);
             }
         }
         Report {
-            acknowledged: self.streams.values().map(|progress| progress.acknowledged.len()).sum(),
-            handled: self.streams.values().map(|progress| progress.handled.len()).sum(),
+            acknowledged: self.streams.values().map(|state| state.acknowledged.len()).sum(),
+            handled: self.streams.values().map(|state| state.handled.len()).sum(),
             lost,
             redelivered: self.redelivered.clone(),
             copied: self.copied.clone(),
@@ -125,13 +124,13 @@ impl Checker {
         }
     }
 
-    fn progress(&mut self, stream: &Stream) -> &mut Progress {
+    fn state(&mut self, stream: &Stream) -> &mut StreamState {
         self.streams.entry(stream.clone()).or_default()
     }
 }
 
-impl Progress {
-    /// Notes a read position; answers whether the stream was read up to there, or further, before.
+impl StreamState {
+    /// Records a read, and returns whether that offset or a later one was read before.
     fn read_past(&mut self, at: &Position) -> bool {
         let read_to = self.read_to.entry((at.cluster.clone(), at.partition)).or_insert(i64::MIN);
         let before = at.offset <= *read_to;

@@ -1,14 +1,13 @@
-//! Checks that calls follow one another one at a time and in order.
+//! Checks that handler calls are sequential and in order.
 
 use std::collections::BTreeSet;
 
 use super::numbers::NumberSet;
 
-/// The calls of one lane: of one partition, numbered by offset, or of one stream, numbered by message.
+/// Checks the handler calls of one partition, numbered by offset, or of one stream, numbered by message.
 ///
-/// Report each call with [`start`](Self::start) and its end with [`end`](Self::end). A call that is repeated breaks no
-/// order (a repetition is a duplicate, which a [`Checker`](super::Checker) finds); one that comes first time after a
-/// higher one does, and so does one that starts while another runs, or while a lower one is still to be done.
+/// Report each call with [`start`](Self::start) and [`end`](Self::end). A repeated call is not a violation; a
+/// [`Checker`](super::Checker) finds duplicates.
 #[derive(Clone, Debug, Default)]
 pub struct Order {
     started: NumberSet,
@@ -16,10 +15,10 @@ pub struct Order {
     running: BTreeSet<u64>,
 }
 
-/// How a call broke the order.
+/// A violation of the processing order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// It started while another call of the lane was running.
+    /// A call started while another was running.
     #[error("{number} started while {running} was running")]
     Overlap {
         /// The call.
@@ -27,37 +26,37 @@ pub enum Violation {
         /// The other call.
         running: u64,
     },
-    /// It started for the first time after a higher one had started.
-    #[error("{number} came first time after {highest}")]
+    /// A call started for the first time after a later one.
+    #[error("{number} first started after {highest}")]
     Late {
         /// The call.
         number: u64,
-        /// The highest that had started.
+        /// The highest number that had started.
         highest: u64,
     },
-    /// It started although a lower one had started and was not done.
+    /// A call started while an earlier one still had to be retried.
     #[error("{number} started before {unfinished} was done")]
     Overtook {
         /// The call.
         number: u64,
-        /// The lowest that was not done.
+        /// The lowest unfinished number.
         unfinished: u64,
     },
 }
 
 impl Order {
-    /// A call starts.
+    /// Records the start of a call.
     ///
     /// # Errors
-    /// How it breaks the order; it is noted all the same.
+    /// Returns the violation, if any. The call is recorded in either case.
     pub fn start(&mut self, number: u64) -> Result<(), Violation> {
-        let verdict = self.judge(number);
+        let result = self.check(number);
         self.started.insert(number);
         self.running.insert(number);
-        verdict
+        result
     }
 
-    /// A call ends; `done` unless it is to be repeated.
+    /// Records the end of a call. `done` is `false` if it will be retried.
     pub fn end(&mut self, number: u64, done: bool) {
         self.running.remove(&number);
         if done {
@@ -65,7 +64,7 @@ impl Order {
         }
     }
 
-    fn judge(&self, number: u64) -> Result<(), Violation> {
+    fn check(&self, number: u64) -> Result<(), Violation> {
         if let Some(&running) = self.running.first() {
             return Err(Violation::Overlap { number, running });
         }

@@ -1,31 +1,31 @@
-//! What a checker found.
+//! The results of a check.
 
 use std::fmt;
 
 use super::{Position, Stream};
 
-/// How many examples of each kind are kept.
+/// The number of examples kept for each kind of finding.
 const EXAMPLES: usize = 5;
 
 /// The outcome of a check.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Messages whose senders were told that they are stored.
+    /// The number of acknowledged messages.
     pub acknowledged: u64,
-    /// Messages that were handled, each counted once.
+    /// The number of distinct messages handled.
     pub handled: u64,
-    /// Acknowledged, and never handled.
+    /// Messages that were acknowledged but never handled.
     pub lost: Findings,
-    /// Handled again, from the place they had been read from before.
+    /// Messages handled again from an offset that had already been read.
     pub redelivered: Findings,
-    /// Handled again, from another place: the topic holds the message twice.
+    /// Messages handled again from a new offset, which means that the topic contains them twice.
     pub copied: Findings,
-    /// Handled for the first time after a later one of the same key and sender.
+    /// Messages first handled after a later one of the same stream.
     pub reordered: Findings,
 }
 
 impl Report {
-    /// Whether nothing was lost, handled twice or reordered.
+    /// Returns whether no message was lost, duplicated or reordered.
     pub fn is_clean(&self) -> bool {
         self.kinds().iter().all(|(_, findings)| findings.count == 0)
     }
@@ -53,12 +53,12 @@ impl fmt::Display for Report {
     }
 }
 
-/// Events of one kind: their number, and the first few.
+/// The findings of one kind.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
-    /// How many there are.
+    /// The number of findings.
     pub count: u64,
-    /// The first few of them.
+    /// The first few findings.
     pub examples: Vec<Example>,
 }
 
@@ -77,16 +77,16 @@ impl Findings {
     }
 }
 
-/// One message that something happened to.
+/// A message affected by a finding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Example {
-    /// Its sender and key.
+    /// The message's producer and key.
     pub stream: Stream,
-    /// Its number.
+    /// The message's number.
     pub number: u64,
-    /// Where it was read; `None` if it never was.
+    /// Where the message was read, or `None` if it was lost.
     pub at: Option<Position>,
-    /// The highest number of its stream that had been handled before it (for a lost one: at all).
+    /// The highest number of its stream that was handled before it. For a lost message, the highest overall.
     pub highest: Option<u64>,
 }
 

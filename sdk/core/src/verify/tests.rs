@@ -21,7 +21,7 @@ fn numbers(list: &[u64]) -> NumberSet {
 }
 
 #[test]
-fn a_clean_run_is_clean_whatever_comes_first_acknowledgement_or_handling() {
+fn acknowledgement_and_handling_may_come_in_either_order() {
     let mut checker = Checker::default();
     for number in 0..100 {
         if number % 2 == 0 {
@@ -36,7 +36,7 @@ fn a_clean_run_is_clean_whatever_comes_first_acknowledgement_or_handling() {
 }
 
 #[test]
-fn a_message_that_nobody_acknowledged_may_be_missing() {
+fn an_unacknowledged_message_may_be_missing() {
     let mut checker = Checker::default();
     checker.acknowledged(&stream(0), 0);
     checker.acknowledged(&stream(0), 2);
@@ -46,7 +46,7 @@ fn a_message_that_nobody_acknowledged_may_be_missing() {
 }
 
 #[test]
-fn a_repetition_is_told_from_a_copy_by_where_it_was_read() {
+fn the_offset_distinguishes_a_redelivery_from_a_copy() {
     let mut checker = Checker::default();
     checker.handled(&stream(0), 0, &at(0, 10));
     checker.handled(&stream(0), 1, &at(0, 11));
@@ -76,7 +76,7 @@ fn a_report_names_examples() {
 }
 
 #[test]
-fn memory_follows_gaps_and_not_messages() {
+fn memory_grows_with_gaps_not_with_messages() {
     let mut set = NumberSet::default();
     for number in 0..100_000 {
         set.insert(number);
@@ -85,7 +85,7 @@ fn memory_follows_gaps_and_not_messages() {
 }
 
 #[test]
-fn the_ends_of_the_number_range_are_no_special_case() {
+fn the_extreme_values_are_handled() {
     let set = numbers(&[u64::MAX, 0, u64::MAX - 1]);
     assert_eq!((set.len(), set.runs(), set.last()), (3, 2, Some(u64::MAX)));
     assert!(set.contains(u64::MAX) && !set.contains(1));
@@ -94,7 +94,7 @@ fn the_ends_of_the_number_range_are_no_special_case() {
 }
 
 #[test]
-fn a_stamp_is_read_back_and_nothing_else_is() {
+fn only_stamps_are_parsed() {
     assert_eq!(read_stamp(stamp("sender one", 7).as_bytes()), Some(("sender one", 7)));
     for other in ["", "zms", "zms 7", "zms x p", "hello", "zms -1 p"] {
         assert_eq!(read_stamp(other.as_bytes()), None, "{other}");
@@ -103,7 +103,7 @@ fn a_stamp_is_read_back_and_nothing_else_is() {
 }
 
 #[test]
-fn calls_in_order_one_at_a_time_with_repetitions_break_nothing() {
+fn sequential_calls_with_repeats_are_in_order() {
     let mut order = Order::default();
     for (number, done) in
         [(3, true), (5, false), (5, true), (9, true), (3, true), (5, true), (9, true), (10, true)]
@@ -114,7 +114,7 @@ fn calls_in_order_one_at_a_time_with_repetitions_break_nothing() {
 }
 
 #[test]
-fn overlap_lateness_and_overtaking_are_told_apart() {
+fn each_violation_is_identified() {
     let mut order = Order::default();
     order.start(4).unwrap();
     assert_eq!(order.start(5), Err(Violation::Overlap { number: 5, running: 4 }));
@@ -141,7 +141,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// The counts of lost, redelivered, copied and reordered, from the whole history.
+/// Computes the lost, redelivered, copied and reordered counts naively from the history.
 fn by_definition(history: &[Event]) -> [u64; 4] {
     let mut counts = [0; 4];
     let mut acknowledged = BTreeSet::new();
@@ -216,9 +216,9 @@ proptest! {
         prop_assert_eq!(missing, expected);
     }
 
-    /// Against the plain wording: no other call runs, no call of a higher number was first, every lower one is done.
+    /// Compares `Order` with a naive implementation of its rules.
     #[test]
-    fn order_judges_as_defined(calls in prop::collection::vec((0..8_u64, 0..3_u8), 0..60)) {
+    fn order_matches_the_naive_rules(calls in prop::collection::vec((0..8_u64, 0..3_u8), 0..60)) {
         let mut order = Order::default();
         let (mut started, mut done, mut running) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for (number, act) in calls {

@@ -7,7 +7,7 @@ use zms_core::{
 
 use super::block_if;
 use crate::{
-    admin::{Admin, AdminError, EntryName},
+    admin::{Admin, entry_name::EntryName, error::AdminError},
     registry::port::{RegistryError, Right},
 };
 

@@ -10,7 +10,7 @@ use zms_core::{
     migration::{Check, CheckStatus},
 };
 
-use super::{Admin, AdminError, EntryName};
+use super::{Admin, entry_name::EntryName, error::AdminError};
 
 pub(crate) const FORMAT: &str = "java-format";
 
@@ -169,10 +169,10 @@ impl Admin {
         match before.filter(|before| !before.is_json()) {
             Some(before) if before == after => {}
             Some(before) => {
-                let moved = Some(&after.cluster).filter(|_| before.cluster != after.cluster);
+                let switched = Some(&after.cluster).filter(|_| before.cluster != after.cluster);
                 let gated =
                     after.gate.as_ref().filter(|_| before.gate != after.gate).map(|gate| &gate.cluster);
-                let targets: Vec<_> = [moved, gated].into_iter().flatten().collect();
+                let targets: Vec<_> = [switched, gated].into_iter().flatten().collect();
                 checks = self.check_java_restart(before, &targets, false).await?;
             }
             None => {

@@ -84,13 +84,13 @@ connect = 'zk1'
         "ZMS_PRODUCER_BUFFER: producer.buffer = \"lots\": expected a size such as 512KiB or 32MiB, from 64KiB to 1024GiB"
             .to_owned(),
         format!("7: consumer.drain_limit = \"3h\": expected {expected}"),
-        "3: producer.bufer: there is no such setting; did you mean buffer?".to_owned(),
-        "5: producer.max_blok: there is no such setting; did you mean max_block?".to_owned(),
-        "8: consumer.linger: there is no such setting; there are workers, ordering, work_stealing, stuck_after, max_buffered_messages, \
+        "3: producer.bufer: unknown setting; did you mean buffer?".to_owned(),
+        "5: producer.max_blok: unknown setting; did you mean max_block?".to_owned(),
+        "8: consumer.linger: unknown setting; valid settings are workers, ordering, work_stealing, stuck_after, max_buffered_messages, \
          max_buffered_bytes, max_ahead, commit_interval, drain_limit, switch_limit, unreachable_limit, attempts, \
-         exhausted, properties; the Kafka client's own, such as fetch.min.bytes, belong to [consumer.properties]"
+         exhausted, properties; Kafka client properties such as fetch.min.bytes belong in [consumer.properties]"
             .to_owned(),
-        "10: zookeper.connect: there is no such setting; did you mean zookeeper.connect?".to_owned(),
+        "10: zookeper.connect: unknown setting; did you mean zookeeper.connect?".to_owned(),
     ]);
 }
 

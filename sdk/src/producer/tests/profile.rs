@@ -111,7 +111,7 @@ fn transactions_cannot_be_had_from_the_registry_either() {
     assert_eq!(property(&settings, "transactional.id"), None);
     for scope in [Scope::Cluster, Scope::Producer] {
         let refused = check(scope, "transactional.id").unwrap_err();
-        assert!(refused.reason.contains("no part of the SDK"), "{refused}");
+        assert!(refused.reason.contains("does not support transactions"), "{refused}");
     }
 }
 

@@ -28,7 +28,7 @@ impl Credentials {
         let wanted = [(self.tls.is_some(), TLS), (self.sasl.is_some(), SASL)];
         let missing = wanted.into_iter().find(|(is_wanted, feature)| *is_wanted && !feature.is_built);
         match (missing, &self.tls) {
-            (Some((_, feature)), _) => Some(Feature::lack(feature.name)),
+            (Some((_, feature)), _) => Some(Feature::missing_message(feature.name)),
             (None, Some(tls)) => tls.fault().map(ToOwned::to_owned),
             (None, None) => None,
         }

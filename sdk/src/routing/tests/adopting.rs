@@ -1,4 +1,4 @@
-//! What takes effect, what does not, and that entries never wait for one another.
+//! Which changes are adopted, and that entries never block each other.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -20,10 +20,10 @@ async fn a_topic_that_is_slow_to_switch_does_not_delay_another() {
     operator.topic_on("slow", "b").await;
     eventually("the slow switch begun", || slow.waiting.load(Ordering::SeqCst) == 1).await;
     operator.topic_on("quick", "b").await;
-    quick.comes_to("b").await;
+    quick.wait_for_cluster("b").await;
     assert_eq!(slow.clusters(), ["a"]);
 
-    // What changed meanwhile follows, and of that only the newest.
+    // Only the latest of the intermediate changes is adopted.
     operator.topic_on("slow", "c").await;
     operator.topic_on("slow", "a").await;
     slow.permit_one();
@@ -33,7 +33,7 @@ async fn a_topic_that_is_slow_to_switch_does_not_delay_another() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_that_does_not_concern_this_client_is_not_noticed() {
+async fn an_irrelevant_change_pushes_no_route() {
     let operator = Operator::with_clusters().await;
     operator.put("/zms/topic/t", "clusterName=a\ngatedIps=10.0.0.10\ngatedCluster=a").await;
     let client = operator.client();
@@ -47,7 +47,7 @@ async fn a_change_that_does_not_concern_this_client_is_not_noticed() {
     assert_eq!(sink.clusters(), ["a"]);
 
     operator.put("/zms/topic/t", "clusterName=a\ngatedIps=10.0.0.10,10.0.0.1\ngatedCluster=b").await;
-    sink.comes_to("b").await;
+    sink.wait_for_cluster("b").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -66,7 +66,7 @@ async fn a_changed_cluster_reaches_all_topics_on_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_move_holds_and_opens_a_topic_through_its_record() {
+async fn a_migration_record_holds_and_reopens_a_topic() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let router = operator.client().router(config());
@@ -78,10 +78,10 @@ async fn a_move_holds_and_opens_a_topic_through_its_record() {
     eventually("held", || matches!(sink.last().traffic, Traffic::Held { .. })).await;
     assert_eq!(sink.last().cluster.name.as_str(), "a");
     operator.put("/zms/migration/t", &record("drain")).await;
-    sink.comes_to("b").await;
+    sink.wait_for_cluster("b").await;
     assert_eq!(sink.last().traffic, Traffic::Open);
 
-    // A record that is gone in mid-move must not lead back to the topic node, which still says `a` here.
+    // If the record vanishes during a migration, the route must not fall back to the topic node, which still says `a`.
     operator.delete("/zms/migration/t").await;
     eventually("the loss seen", || router.inspect().counters.stale_reads > 0).await;
     settle().await;
@@ -100,14 +100,14 @@ async fn an_older_state_is_never_adopted() {
     let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
 
     client.answer("/zms/topic/t", Ok(old));
-    // A newer cluster node must not make up for the older topic node.
+    // A newer cluster node must not hide the older topic node.
     operator.put("/zms/cluster/b", "bootAddr=b2:9092").await;
     eventually("the old state refused", || router.inspect().counters.stale_reads > 0).await;
     assert_eq!(sink.clusters(), ["b"]);
 
     client.answer_truly();
     operator.topic_on("t", "a").await;
-    sink.comes_to("a").await;
+    sink.wait_for_cluster("a").await;
     assert_eq!(sink.clusters(), ["b", "a"]);
 }
 
@@ -120,7 +120,7 @@ async fn unreadable_data_keeps_the_last_route_and_counts_once() {
     let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
     operator.put("/zms/topic/t", "{not json").await;
     eventually("the trouble seen", || router.inspect().counters.unreadable_nodes == 1).await;
-    // Read again by the periodic re-read: the same state, no news.
+    // The periodic re-read sees the same state and does not count it again.
     tokio::time::sleep(Duration::from_secs(200)).await;
     let inspection = router.inspect();
     assert_eq!(inspection.counters.unreadable_nodes, 1);
@@ -128,12 +128,12 @@ async fn unreadable_data_keeps_the_last_route_and_counts_once() {
     assert_eq!(sink.clusters(), ["a"]);
 
     operator.topic_on("t", "b").await;
-    sink.comes_to("b").await;
+    sink.wait_for_cluster("b").await;
     assert_eq!(router.inspect().entries[0].trouble, None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_topic_keeps_its_route_and_each_new_creation_is_followed() {
+async fn a_deleted_topic_keeps_its_route_until_it_is_recreated() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let client = operator.client();
@@ -148,14 +148,14 @@ async fn a_deleted_topic_keeps_its_route_and_each_new_creation_is_followed() {
         assert!(client.calls().len() < 10, "no tight loop: {:?}", client.calls());
         let before = sink.clusters();
         operator.topic_on("t", cluster).await;
-        sink.comes_to(cluster).await;
+        sink.wait_for_cluster(cluster).await;
         assert_eq!(sink.clusters().len(), before.len() + 1);
-        operator.sees_children("/zms/topic/t", 1).await;
+        operator.wait_for_children("/zms/topic/t", 1).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_created_anew_between_two_reads_is_registered_again() {
+async fn a_topic_recreated_between_two_reads_is_registered_again() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let client = operator.client();
@@ -166,8 +166,8 @@ async fn a_topic_created_anew_between_two_reads_is_registered_again() {
     operator.delete("/zms/topic/t").await;
     operator.topic_on("t", "b").await;
     client.release();
-    sink.comes_to("b").await;
-    operator.sees_children("/zms/topic/t", 1).await;
+    sink.wait_for_cluster("b").await;
+    operator.wait_for_children("/zms/topic/t", 1).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -184,7 +184,7 @@ async fn a_deleted_cluster_keeps_the_route() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sink_that_panics_gets_the_next_route_all_the_same() {
+async fn a_sink_that_panics_still_gets_the_next_route() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let router = operator.client().router(config());
@@ -193,6 +193,6 @@ async fn a_sink_that_panics_gets_the_next_route_all_the_same() {
     sink.panic_next();
     operator.topic_on("t", "b").await;
     eventually("the panic counted", || router.inspect().counters.failed_adoptions == 1).await;
-    // The periodic re-read finds that it is not in force.
-    sink.comes_to("b").await;
+    // The periodic re-read retries the push.
+    sink.wait_for_cluster("b").await;
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use zms_core::metadata::name::ClusterName;
 
-use super::support::{LIMIT, Operator, Sink, Spoilt, config, group, settle, topic};
+use super::support::{FaultyRegistry, LIMIT, Operator, Sink, config, group, settle, topic};
 use crate::{
     admin::{Admin, AdminError, BackupState, ClusterMeta, EntryName, Format, Safety, StatisticsLogger},
     registry::port::{Registry, RegistryError},
@@ -87,7 +87,7 @@ struct Service {
 }
 
 impl Service {
-    async fn start(client: &Arc<Spoilt>, config: RoutingConfig) -> Result<Self, ResolveError> {
+    async fn start(client: &Arc<FaultyRegistry>, config: RoutingConfig) -> Result<Self, ResolveError> {
         let (router, sink) = (client.router(config), Sink::new());
         Ok(Self { _lease: router.topic(&topic("t"), sink.clone()).await?, router, sink })
     }
@@ -189,7 +189,7 @@ async fn without_a_backup_a_running_client_refuses_the_downgrade_until_it_is_exp
 async fn a_snapshot_keeps_the_security_settings_across_restarts() {
     for (writer, expected) in [(Writer::Current, "SSL"), (Writer::Released, "SSL, refusing")] {
         let (operator, directory) = (Operator::secured_by(writer).await, tempfile::tempdir().unwrap());
-        let run = async |client: Arc<Spoilt>| {
+        let run = async |client: Arc<FaultyRegistry>| {
             let config = RoutingConfig { snapshot: Some(directory.path().join("snapshot")), ..config() };
             let service = Service::start(&client, config).await.unwrap();
             let security = service.security().await;
@@ -199,7 +199,7 @@ async fn a_snapshot_keeps_the_security_settings_across_restarts() {
         assert_eq!(run(operator.client()).await, "SSL");
         operator.put(CLUSTER, REWRITTEN).await;
         assert_eq!(run(operator.client()).await, expected);
-        assert_eq!(run(Spoilt::new(operator.0.connect_offline())).await, "SSL");
+        assert_eq!(run(FaultyRegistry::new(operator.0.connect_offline())).await, "SSL");
         operator.edit(Writer::Current, |cluster| cluster.kafka_id = Some("id".to_owned())).await;
         assert_eq!(run(operator.client()).await, expected);
     }

@@ -1,4 +1,4 @@
-//! The move beside the route: what is read of it, in which order, and what a client says about it.
+//! How migration nodes are read, and how clients acknowledge them.
 
 use std::sync::Arc;
 
@@ -26,14 +26,14 @@ fn record(phase: &str, round: u64) -> String {
     format!(r#"{{"schema":1,"id":"m1","phase":"{phase}","round":{round},"from":"a","to":"b"}}"#)
 }
 
-/// A producer that keeps what it is told last and answers when the test says so.
-struct Answering {
+/// A producer that stores its latest route and acknowledges it on request.
+struct AckingSink {
     heard: watch::Sender<Option<Heard>>,
 }
 
 type Heard = (Arc<TopicRoute>, Arc<dyn MigrationWriter>);
 
-impl Answering {
+impl AckingSink {
     fn new() -> Arc<Self> {
         Arc::new(Self { heard: watch::Sender::new(None) })
     }
@@ -43,15 +43,15 @@ impl Answering {
     }
 
     fn moving(&self) -> Arc<ActiveMigration> {
-        self.route().moving.clone().expect("a move was read")
+        self.route().moving.clone().expect("a migration was read")
     }
 
-    /// Addresses of the clusters that the move is about.
+    /// Returns the addresses of the migration's clusters.
     fn specs(&self) -> Vec<String> {
         self.moving().specs.iter().map(|spec| spec.bootstrap.clone()).collect()
     }
 
-    fn voice(&self) -> Arc<dyn MigrationWriter> {
+    fn writer(&self) -> Arc<dyn MigrationWriter> {
         Arc::clone(&self.heard.borrow().as_ref().expect("a route was adopted").1)
     }
 
@@ -64,16 +64,16 @@ impl Answering {
         eventually(&format!("phase {phase}"), heard).await;
     }
 
-    /// Answers what it was told last.
+    /// Acknowledges the latest route.
     fn acknowledge(&self, phase: AckPhase) -> RegistrationData {
         let ack = Some(Ack::of(&self.moving().record.value, phase));
         let data = RegistrationData { ack, ..RegistrationData::new(Role::Producer) };
-        self.voice().acknowledge(self.route().session.unwrap(), data.clone());
+        self.writer().acknowledge(self.route().session.unwrap(), data.clone());
         data
     }
 }
 
-impl TopicSink for Answering {
+impl TopicSink for AckingSink {
     fn adopt(self: Arc<Self>, _: Arc<TopicRoute>) -> BoxFuture<'static, ()> {
         unreachable!("it answers")
     }
@@ -81,10 +81,10 @@ impl TopicSink for Answering {
     fn adopt_with(
         self: Arc<Self>,
         route: Arc<TopicRoute>,
-        voice: Arc<dyn MigrationWriter>,
+        writer: Arc<dyn MigrationWriter>,
     ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            self.heard.send_replace(Some((route, voice)));
+            self.heard.send_replace(Some((route, writer)));
         })
     }
 }
@@ -98,7 +98,7 @@ async fn said(operator: &Operator) -> Vec<RegistrationData> {
     said
 }
 
-async fn says(operator: &Operator, data: &RegistrationData) {
+async fn wait_for_registration(operator: &Operator, data: &RegistrationData) {
     let wait = async {
         while said(operator).await != [data.clone()] {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
@@ -109,12 +109,12 @@ async fn says(operator: &Operator, data: &RegistrationData) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_reads_the_record_before_its_node_and_all_clusters_of_the_move_once() {
+async fn a_topic_reads_the_record_first_and_each_migration_cluster_once() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     operator.put(RECORD, &record("prepare", 0)).await;
     let client = operator.client();
-    let sink = Answering::new();
+    let sink = AckingSink::new();
     let _lease = client.router(config()).topic(&topic("t"), sink.clone()).await.unwrap();
     let order = [
         "register /zms/topic/t",
@@ -128,7 +128,7 @@ async fn a_topic_reads_the_record_before_its_node_and_all_clusters_of_the_move_o
     assert_eq!((moving.record.version, sink.route().session), (0, Some(1)));
     assert_eq!(sink.specs(), ["a:9092", "b:9092"]);
 
-    // Every node that it rests on is watched.
+    // Every node that was read is watched.
     for (path, data) in [("/zms/cluster/b", "bootAddr=b2:9092"), (RECORD, &record("fence", 1))] {
         client.forget_calls();
         operator.put(path, data).await;
@@ -139,7 +139,7 @@ async fn a_topic_reads_the_record_before_its_node_and_all_clusters_of_the_move_o
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_reads_what_the_move_has_fixed_for_it_before_its_node() {
+async fn a_group_reads_its_migration_nodes_before_its_own() {
     let operator = Operator::with_clusters().await;
     operator.put("/zms/consumergroup/g", "clusterName=a\nbindingTopic=t").await;
     operator.put(RECORD, &record("drain", 1)).await;
@@ -159,7 +159,7 @@ async fn a_group_reads_what_the_move_has_fixed_for_it_before_its_node() {
         "watch /zms/cluster/b",
     ];
     assert_eq!(client.calls()[2..], order);
-    let moving = lease.routes.borrow_and_update().moving.clone().expect("a move");
+    let moving = lease.routes.borrow_and_update().moving.clone().expect("a migration");
     assert_eq!(moving.marks.as_ref().unwrap().drain_to, [7]);
     assert_eq!(moving.part.as_ref().unwrap().value.start_at, [3]);
     assert_eq!(moving.node.as_ref().unwrap().version, 0);
@@ -170,18 +170,18 @@ async fn a_group_reads_what_the_move_has_fixed_for_it_before_its_node() {
         operator.put(path, data).await;
         lease.routes.changed().await.unwrap();
     }
-    let moving = lease.routes.borrow_and_update().moving.clone().expect("a move");
+    let moving = lease.routes.borrow_and_update().moving.clone().expect("a migration");
     assert!(moving.marks.is_none(), "what is not understood counts as missing, and stops nothing");
     assert_eq!(moving.part.as_ref().unwrap().version, 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_of_the_move_that_cannot_be_used_stops_nothing_else() {
+async fn an_unusable_migration_cluster_is_skipped() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     operator.put("/zms/cluster/b", "{").await;
     operator.put(RECORD, &record("prepare", 0)).await;
-    let sink = Answering::new();
+    let sink = AckingSink::new();
     let _lease = operator.client().router(config()).topic(&topic("t"), sink.clone()).await.unwrap();
     assert_eq!(sink.specs(), ["a:9092"]);
     operator.put("/zms/cluster/b", "bootAddr=b:9092").await;
@@ -191,96 +191,96 @@ async fn a_cluster_of_the_move_that_cannot_be_used_stops_nothing_else() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_says_what_it_speaks_and_then_what_it_acknowledges() {
+async fn a_registration_holds_the_protocol_version_and_then_the_acknowledgement() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
-    let sink = Answering::new();
+    let sink = AckingSink::new();
     let _lease = operator.client().router(config()).topic(&topic("t"), sink.clone()).await.unwrap();
     assert_eq!(said(&operator).await, [RegistrationData::new(Role::Producer)]);
     operator.put(RECORD, &record("prepare", 0)).await;
     sink.hears(&Phase::Prepare).await;
     let ready = sink.acknowledge(AckPhase::Prepare);
-    says(&operator, &ready).await;
+    wait_for_registration(&operator, &ready).await;
     operator.put(RECORD, &record("fence", 1)).await;
     sink.hears(&Phase::Fence).await;
     let quiet = sink.acknowledge(AckPhase::Fence);
-    says(&operator, &quiet).await;
+    wait_for_registration(&operator, &quiet).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_acknowledgement_that_was_not_written_is_written_after_the_reconnect() {
+async fn a_failed_acknowledgement_is_written_after_the_reconnect() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     operator.put(RECORD, &record("fence", 1)).await;
     let client = operator.client();
-    let sink = Answering::new();
+    let sink = AckingSink::new();
     let _lease = client.router(config()).topic(&topic("t"), sink.clone()).await.unwrap();
     client.inner.disconnect();
     let quiet = sink.acknowledge(AckPhase::Fence);
     settle().await;
     assert_eq!(said(&operator).await[0].ack, None);
     client.inner.reconnect();
-    says(&operator, &quiet).await;
+    wait_for_registration(&operator, &quiet).await;
 
     for fault in [Fault::RequestLost, Fault::AnswerLost] {
         client.inner.fail_next(fault);
         let ready = sink.acknowledge(AckPhase::Prepare);
-        says(&operator, &ready).await;
+        wait_for_registration(&operator, &ready).await;
         client.inner.fail_next(fault);
         let quiet = sink.acknowledge(AckPhase::Fence);
-        says(&operator, &quiet).await;
+        wait_for_registration(&operator, &quiet).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_session_says_nothing_before_its_view_was_read_and_answered() {
+async fn a_new_session_acknowledges_nothing_before_it_has_read_the_route() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     operator.put(RECORD, &record("fence", 1)).await;
     let client = operator.client();
-    let sink = Answering::new();
+    let sink = AckingSink::new();
     let _lease = client.router(config()).topic(&topic("t"), sink.clone()).await.unwrap();
-    let (before, voice) = (sink.route(), sink.voice());
+    let (before, writer) = (sink.route(), sink.writer());
     let quiet = sink.acknowledge(AckPhase::Fence);
-    says(&operator, &quiet).await;
+    wait_for_registration(&operator, &quiet).await;
 
     client.inner.expire_session();
-    says(&operator, &RegistrationData::new(Role::Producer)).await;
-    // The same record, and yet told again: in this session nobody has answered it.
+    wait_for_registration(&operator, &RegistrationData::new(Role::Producer)).await;
+    // The record is unchanged, but it is pushed again because this session has not acknowledged it.
     eventually("the view of the new session", || sink.route().session == Some(2)).await;
     assert_eq!(sink.route().moving, before.moving);
     settle().await;
     assert_eq!(said(&operator).await[0].ack, None);
-    // What still belongs to the old session comes too late.
-    voice.acknowledge(before.session.unwrap(), quiet.clone());
+    // An acknowledgement from the old session is ignored.
+    writer.acknowledge(before.session.unwrap(), quiet.clone());
     settle().await;
     assert_eq!(said(&operator).await[0].ack, None);
     let again = sink.acknowledge(AckPhase::Fence);
-    says(&operator, &again).await;
+    wait_for_registration(&operator, &again).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_registration_deleted_by_somebody_is_made_again_with_what_it_said() {
+async fn a_deleted_registration_is_recreated_with_its_acknowledgement() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     operator.put(RECORD, &record("fence", 1)).await;
-    let sink = Answering::new();
+    let sink = AckingSink::new();
     let _lease = operator.client().router(config()).topic(&topic("t"), sink.clone()).await.unwrap();
     let ready = sink.acknowledge(AckPhase::Prepare);
-    says(&operator, &ready).await;
+    wait_for_registration(&operator, &ready).await;
     let name = operator.children("/zms/topic/t").await.remove(0);
     operator.0.unregister(&format!("/zms/topic/t/{name}")).await.unwrap();
     let quiet = sink.acknowledge(AckPhase::Fence);
-    says(&operator, &quiet).await;
+    wait_for_registration(&operator, &quiet).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_takes_effect_as_a_whole_or_not_and_everything_is_read_again() {
+async fn a_write_is_atomic_and_triggers_a_reread() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     operator.put(RECORD, &record("fence", 1)).await;
     let client = operator.client();
-    let sink = Answering::new();
+    let sink = AckingSink::new();
     let _lease = client.router(config()).topic(&topic("t"), sink.clone()).await.unwrap();
     let back = |version| Write {
         purpose: "end the round".to_owned(),
@@ -289,34 +289,34 @@ async fn a_write_takes_effect_as_a_whole_or_not_and_everything_is_read_again() {
             WriteOp::Set { path: RECORD.to_owned(), data: record("prepare", 1).into(), version },
         ],
     };
-    assert_eq!(sink.voice().commit(back(7)).await, Written::Refused);
+    assert_eq!(sink.writer().commit(back(7)).await, Written::Refused);
     client.inner.disconnect();
-    assert_eq!(sink.voice().commit(back(0)).await, Written::Unknown);
+    assert_eq!(sink.writer().commit(back(0)).await, Written::Unknown);
     client.inner.reconnect();
     settle().await;
     client.inner.fail_next(Fault::AnswerLost);
-    assert_eq!(sink.voice().commit(back(0)).await, Written::Unknown);
+    assert_eq!(sink.writer().commit(back(0)).await, Written::Unknown);
     sink.hears(&Phase::Prepare).await;
-    assert_eq!(sink.voice().commit(back(1)).await, Written::Done);
+    assert_eq!(sink.writer().commit(back(1)).await, Written::Done);
     eventually("the record read again", || sink.moving().record.version == 2).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_who_looks_again_has_a_view_read_after_that() {
+async fn refresh_waits_for_a_read_that_started_after_it() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let client = operator.client();
     client.lose_events();
     let router = client.router(config());
-    let sink = Answering::new();
+    let sink = AckingSink::new();
     let lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
     operator.topic_on("t", "b").await;
-    assert!(sink.voice().refresh().await);
+    assert!(sink.writer().refresh().await);
     assert_eq!(sink.route().cluster.name.as_str(), "b");
 
     client.inner.disconnect();
-    let voice = sink.voice();
-    let look = tokio::spawn(async move { voice.refresh().await });
+    let writer = sink.writer();
+    let look = tokio::spawn(async move { writer.refresh().await });
     settle().await;
     assert!(!look.is_finished(), "nothing can be read");
     operator.topic_on("t", "a").await;
@@ -325,8 +325,8 @@ async fn one_who_looks_again_has_a_view_read_after_that() {
     assert_eq!(sink.route().cluster.name.as_str(), "a");
 
     client.inner.disconnect();
-    let voice = sink.voice();
-    let look = tokio::spawn(async move { voice.refresh().await });
+    let writer = sink.writer();
+    let look = tokio::spawn(async move { writer.refresh().await });
     settle().await;
     router.close(std::time::Duration::from_secs(1)).await;
     drop((lease, router));

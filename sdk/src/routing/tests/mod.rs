@@ -1,10 +1,10 @@
-//! The routing driver against a registry in memory, starting from what goes wrong.
+//! Router tests against the in-memory registry, with injected faults.
 
 mod adopting;
 mod console;
-mod leaving;
 mod migration;
 mod offline;
 mod outage;
 mod reading;
+mod release;
 mod support;

@@ -1,4 +1,4 @@
-//! Starts while the registry is down.
+//! Starting while the registry is down.
 
 use std::{
     path::{Path, PathBuf},
@@ -9,14 +9,14 @@ use std::{
 use tokio::time::Instant;
 use zms_core::routing::route::Source;
 
-use super::support::{Operator, Sink, Spoilt, config, eventually, group, topic};
+use super::support::{FaultyRegistry, Operator, Sink, config, eventually, group, topic};
 use crate::routing::{ResolveError, RoutingConfig};
 
 fn keeping(path: &Path) -> RoutingConfig {
     RoutingConfig { snapshot: Some(path.to_owned()), ..config() }
 }
 
-/// A process that knew topic `t` on `a` and group `g` on `a`, and ended.
+/// Runs a process that resolves topic `t` and group `g` on cluster `a`, and returns its snapshot.
 async fn earlier_process(operator: &Operator, directory: &Path) -> PathBuf {
     let path = directory.join("snapshot.json");
     operator.topic_on("t", "a").await;
@@ -29,8 +29,8 @@ async fn earlier_process(operator: &Operator, directory: &Path) -> PathBuf {
     path
 }
 
-fn offline(operator: &Operator) -> Arc<Spoilt> {
-    Spoilt::new(operator.0.connect_offline())
+fn offline(operator: &Operator) -> Arc<FaultyRegistry> {
+    FaultyRegistry::new(operator.0.connect_offline())
 }
 
 #[tokio::test(start_paused = true)]
@@ -50,23 +50,23 @@ async fn a_start_without_registry_uses_the_snapshot_and_catches_up_on_its_return
     assert!(matches!(sink.last().source, Source::Snapshot { written_at_ms } if written_at_ms > 0));
     assert_eq!(router.inspect().routes_by_source(), (0, 1));
 
-    // The grace has passed: what comes later does not wait again.
+    // The grace period has passed, so later resolutions do not wait.
     let started = Instant::now();
     let mut group_lease = router.group(&group("g")).await.unwrap();
     assert!(started.elapsed() < Duration::from_secs(1));
     assert!(matches!(group_lease.routes.borrow_and_update().source, Source::Snapshot { .. }));
 
     client.inner.reconnect();
-    sink.comes_to("b").await;
+    sink.wait_for_cluster("b").await;
     assert_eq!(sink.last().source, Source::Registry);
     group_lease.routes.changed().await.unwrap();
     assert_eq!(group_lease.routes.borrow().source, Source::Registry);
-    assert_eq!(operator.sees_children("/zms/topic/t", 1).await.len(), 1);
+    assert_eq!(operator.wait_for_children("/zms/topic/t", 1).await.len(), 1);
     assert_eq!(router.inspect().routes_by_source(), (2, 0));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_registry_that_hangs_is_as_good_as_down() {
+async fn an_unresponsive_registry_counts_as_down() {
     let dir = tempfile::tempdir().unwrap();
     let operator = Operator::with_clusters().await;
     let path = earlier_process(&operator, dir.path()).await;
@@ -78,11 +78,11 @@ async fn a_registry_that_hangs_is_as_good_as_down() {
     let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
     assert_eq!(sink.clusters(), ["a"]);
     client.release();
-    sink.comes_to("b").await;
+    sink.wait_for_cluster("b").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_registry_that_answers_is_believed_before_the_snapshot() {
+async fn a_reachable_registry_takes_precedence_over_the_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let operator = Operator::with_clusters().await;
     let path = earlier_process(&operator, dir.path()).await;
@@ -105,7 +105,7 @@ async fn without_registry_and_snapshot_the_error_names_the_registry() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_damaged_snapshot_is_no_snapshot_and_is_replaced_later() {
+async fn a_damaged_snapshot_is_ignored_and_later_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let operator = Operator::with_clusters().await;
     let path = earlier_process(&operator, dir.path()).await;
@@ -156,5 +156,5 @@ async fn a_state_older_than_the_snapshot_is_not_adopted_either() {
     assert_eq!(sink.clusters(), ["a"]);
     client.answer_truly();
     operator.topic_on("t", "b").await;
-    sink.comes_to("b").await;
+    sink.wait_for_cluster("b").await;
 }

@@ -8,7 +8,7 @@ use super::support::{Operator, Sink, config, eventually, settle, topic};
 use crate::registry::port::Registry;
 
 #[tokio::test(start_paused = true)]
-async fn what_changed_while_the_connection_was_away_is_adopted_on_return() {
+async fn changes_during_an_outage_are_adopted_after_the_reconnect() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let client = operator.client();
@@ -23,9 +23,9 @@ async fn what_changed_while_the_connection_was_away_is_adopted_on_return() {
     settle().await;
     assert_eq!(sink.clusters(), ["a"], "traffic stays where it was");
     client.inner.reconnect();
-    sink.comes_to("b").await;
+    sink.wait_for_cluster("b").await;
     assert_eq!(router.inspect().counters.reconnects, 1);
-    // Same session: neither deleted nor created.
+    // The session is the same, so the registration was not recreated.
     assert_eq!(operator.0.read(&format!("/zms/topic/t/{name}")).await.unwrap(), registration);
     let registrations = client.calls().iter().filter(|call| call.starts_with("register")).count();
     assert_eq!(registrations, 1);
@@ -54,7 +54,7 @@ async fn a_change_whose_event_was_lost_is_found_by_the_periodic_reread() {
     let sink = Sink::new();
     let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
     operator.topic_on("t", "b").await;
-    sink.comes_to("b").await;
+    sink.wait_for_cluster("b").await;
     assert!(router.inspect().counters.rereads > 0);
 }
 
@@ -69,14 +69,14 @@ async fn a_new_session_registers_again_under_the_same_name() {
     let before = operator.children("/zms/topic/t").await;
     client.inner.expire_session();
     operator.topic_on("t", "b").await;
-    sink.comes_to("b").await;
-    assert_eq!(operator.sees_children("/zms/topic/t", 1).await, before);
+    sink.wait_for_cluster("b").await;
+    assert_eq!(operator.wait_for_children("/zms/topic/t", 1).await, before);
     settle().await;
     assert_eq!(operator.children("/zms/topic/t").await, before);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_registration_does_not_stop_traffic_and_is_made_up_for() {
+async fn a_rejected_registration_does_not_stop_traffic_and_is_retried() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let client = operator.client();
@@ -85,16 +85,16 @@ async fn a_refused_registration_does_not_stop_traffic_and_is_made_up_for() {
     let sink = Sink::new();
     let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
     operator.topic_on("t", "b").await;
-    sink.comes_to("b").await;
+    sink.wait_for_cluster("b").await;
     assert_eq!(router.inspect().counters.failed_registrations, 1, "counted once, not at each attempt");
 
     client.refuse_registration(false);
     operator.topic_on("t", "a").await;
-    operator.sees_children("/zms/topic/t", 1).await;
+    operator.wait_for_children("/zms/topic/t", 1).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_registration_with_an_unknown_result_is_made_sure_of_before_anything_is_adopted() {
+async fn a_registration_with_an_unknown_result_is_retried_before_any_adoption() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let client = operator.client();
@@ -125,13 +125,13 @@ async fn a_connection_that_flaps_ends_in_the_newest_state() {
         tokio::task::yield_now().await;
     }
     operator.topic_on("t", "b").await;
-    sink.comes_to("b").await;
-    operator.sees_children("/zms/topic/t", 1).await;
+    sink.wait_for_cluster("b").await;
+    operator.wait_for_children("/zms/topic/t", 1).await;
     eventually("a settled state", || router.inspect().entries[0].trouble.is_none()).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn registrations_have_the_form_of_zms_and_say_what_the_client_does() {
+async fn registrations_use_the_zms_name_format_and_state_the_role() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     operator.topic_on("statistic_topic_producerinfo", "a").await;

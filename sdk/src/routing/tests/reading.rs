@@ -1,4 +1,4 @@
-//! What is read, in which order, and what becomes of names that lead nowhere.
+//! The read order, and names that do not resolve.
 
 use std::{sync::Arc, sync::atomic::Ordering, time::Duration};
 
@@ -28,7 +28,7 @@ async fn a_client_registers_then_reads_the_record_then_the_topic_then_its_cluste
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_ends_while_reading_starts_the_reading_over() {
+async fn session_expiry_during_a_read_restarts_it() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let client = operator.client();
@@ -97,7 +97,7 @@ async fn a_topic_that_appears_while_waited_for_is_found_at_once_and_registered()
     let waiting = router.topic(&wanted, Sink::new());
     let appearing = async {
         tokio::time::sleep(Duration::from_secs(2)).await;
-        // Created empty, filled later: what ZMS's own writers do.
+        // ZMS creates the node empty and writes its data afterwards.
         operator.put("/zms/topic/t", "").await;
         tokio::time::sleep(Duration::from_secs(2)).await;
         operator.topic_on("t", "b").await;
@@ -110,7 +110,7 @@ async fn a_topic_that_appears_while_waited_for_is_found_at_once_and_registered()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_on_an_unknown_cluster_says_so_and_goes_on_when_the_cluster_appears() {
+async fn an_unknown_cluster_is_reported_and_used_once_it_appears() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "c").await;
     let router = operator.client().router(config());
@@ -128,7 +128,7 @@ async fn a_topic_on_an_unknown_cluster_says_so_and_goes_on_when_the_cluster_appe
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_waiting_does_not_mend_is_an_error_at_once() {
+async fn permanent_errors_are_returned_without_waiting() {
     let operator = Operator::with_clusters().await;
     operator.put("/zms/topic/t", r#"{"schema":1,"cluster":7}"#).await;
     operator.put("/zms/cluster/r", "bootAddr=r:9876\nbrokerType=ROCKETMQ").await;
@@ -146,7 +146,7 @@ async fn what_waiting_does_not_mend_is_an_error_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reads_that_fail_are_tried_again_ever_more_rarely() {
+async fn failed_reads_are_retried_with_backoff() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let client = operator.client();
@@ -193,7 +193,7 @@ async fn a_group_reads_the_record_of_the_topic_that_it_is_bound_to() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_bound_anew_follows_the_record_of_its_new_topic_and_no_other() {
+async fn a_rebound_group_follows_only_the_record_of_its_new_topic() {
     let operator = Operator::with_clusters().await;
     operator.put("/zms/consumergroup/g", "clusterName=a\nbindingTopic=t").await;
     let client = operator.client();
@@ -210,7 +210,7 @@ async fn a_group_bound_anew_follows_the_record_of_its_new_topic_and_no_other() {
     let move_of_u = r#"{"schema":1,"id":"m","phase":"prepare","round":0,"from":"a","to":"b"}"#;
     operator.put("/zms/migration/u", move_of_u).await;
     lease.routes.changed().await.unwrap();
-    assert_eq!(lease.routes.borrow().cluster.name.as_str(), "a", "the source of the move");
+    assert_eq!(lease.routes.borrow().cluster.name.as_str(), "a", "the source of the migration");
     client.forget_calls();
     operator.put("/zms/migration/t", move_of_u).await;
     settle().await;
@@ -218,7 +218,7 @@ async fn a_group_bound_anew_follows_the_record_of_its_new_topic_and_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_bound_anew_again_and_again_while_it_is_read_never_mixes_two_topics() {
+async fn a_group_rebound_during_a_read_never_mixes_two_topics() {
     let operator = Operator::with_clusters().await;
     operator.put("/zms/consumergroup/g", "clusterName=b\nbindingTopic=t").await;
     let move_of_u = r#"{"schema":1,"id":"m","phase":"prepare","round":0,"from":"a","to":"b"}"#;

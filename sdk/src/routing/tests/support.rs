@@ -1,4 +1,4 @@
-//! A registry whose every call can be seen and spoilt, sinks that record, and waiting on conditions.
+//! Test fixtures: a registry that records calls and injects faults, and a sink that records routes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,7 +39,7 @@ pub(super) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) 
     assert!(tokio::time::timeout(LIMIT, wait).await.is_ok(), "never came: {what}");
 }
 
-/// Lets everything run that can run without anything happening outside, short of the periodic re-read.
+/// Lets all pending work run, without reaching the periodic re-read.
 pub(super) async fn settle() {
     tokio::time::sleep(Duration::from_secs(20)).await;
 }
@@ -56,11 +56,11 @@ pub(super) fn config() -> RoutingConfig {
     RoutingConfig { addresses: vec!["10.0.0.1".to_owned()], ..RoutingConfig::new("memory", "tests") }
 }
 
-/// An operator who writes nodes whatever stands there.
+/// Writes nodes unconditionally.
 pub(super) struct Operator(pub(super) MemoryRegistry);
 
 impl Operator {
-    /// An operator of a registry with clusters `a` and `b`.
+    /// Creates a registry with clusters `a` and `b`.
     pub(super) async fn with_clusters() -> Self {
         let operator = Self(MemoryRegistry::new());
         operator.put("/zms/cluster/a", "bootAddr=a:9092\nbrokerType=kafka").await;
@@ -96,7 +96,7 @@ impl Operator {
     }
 
     /// Waits until a node has this many children.
-    pub(super) async fn sees_children(&self, path: &str, number: usize) -> Vec<String> {
+    pub(super) async fn wait_for_children(&self, path: &str, number: usize) -> Vec<String> {
         let wait = async {
             loop {
                 let children = self.children(path).await;
@@ -111,15 +111,15 @@ impl Operator {
             .unwrap_or_else(|_| panic!("{path} never had {number} children"))
     }
 
-    /// A client with a session of its own, all calls of which can be spoilt.
-    pub(super) fn client(&self) -> Arc<Spoilt> {
-        Spoilt::new(self.0.connect())
+    /// Connects a client with its own session and fault injection.
+    pub(super) fn client(&self) -> Arc<FaultyRegistry> {
+        FaultyRegistry::new(self.0.connect())
     }
 }
 
-/// Passes all calls on, but for what a test ordered.
+/// A registry wrapper that records calls and injects faults.
 #[derive(Debug)]
-pub(super) struct Spoilt {
+pub(super) struct FaultyRegistry {
     pub(super) inner: MemoryRegistry,
     calls: Mutex<Vec<String>>,
     stalled: Mutex<BTreeSet<String>>,
@@ -132,7 +132,7 @@ pub(super) struct Spoilt {
     pub(super) most_under_way: AtomicUsize,
 }
 
-impl Spoilt {
+impl FaultyRegistry {
     pub(super) fn new(inner: MemoryRegistry) -> Arc<Self> {
         Arc::new(Self {
             inner,
@@ -152,7 +152,7 @@ impl Spoilt {
         Router::start(Arc::clone(self) as SharedRegistry, config)
     }
 
-    /// Calls so far, as `watch /zms/topic/t`; the name of a registration and unwatched reads of backups are left out.
+    /// Returns the calls so far, such as `watch /zms/topic/t`. Omits registration names and unwatched reads of backups.
     pub(super) fn calls(&self) -> Vec<String> {
         self.calls.lock().unwrap().clone()
     }
@@ -161,7 +161,7 @@ impl Spoilt {
         self.calls.lock().unwrap().clear();
     }
 
-    /// Reads of `path` wait until [`Spoilt::release`].
+    /// Reads of `path` wait until [`FaultyRegistry::release`].
     pub(super) fn stall(&self, path: &str) {
         self.stalled.lock().unwrap().insert(path.to_owned());
     }
@@ -171,7 +171,7 @@ impl Spoilt {
         self.released.notify_waiters();
     }
 
-    /// Reads of `path` answer this, as a server that lags or fails does.
+    /// Makes reads of `path` return `answer`, like a lagging or failing server.
     pub(super) fn answer(&self, path: &str, answer: Result<Option<Node>, RegistryError>) {
         self.answers.lock().unwrap().insert(path.to_owned(), answer);
     }
@@ -189,7 +189,7 @@ impl Spoilt {
         self.refuse_registration.store(refuse, Ordering::SeqCst);
     }
 
-    /// Listeners that come from now on never hear anything.
+    /// Drops all events for listeners that are added from now on.
     pub(super) fn lose_events(&self) {
         self.lose_events.store(true, Ordering::SeqCst);
     }
@@ -223,7 +223,7 @@ impl Spoilt {
     }
 }
 
-impl Registry for Spoilt {
+impl Registry for FaultyRegistry {
     fn read<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
         if !path.starts_with(zms_core::metadata::path::SETTINGS) {
             self.note("read", path);
@@ -305,7 +305,7 @@ impl Registry for Spoilt {
     }
 }
 
-/// Keeps what it adopted; may be told to wait or to panic.
+/// Records the adopted routes. It can be made to block or panic.
 #[derive(Debug)]
 pub(super) struct Sink {
     routes: Mutex<Vec<Arc<TopicRoute>>>,
@@ -321,7 +321,7 @@ impl Sink {
         Self::with_permits(Semaphore::MAX_PERMITS)
     }
 
-    /// Adopts this many routes at once; each one after that waits for a permit.
+    /// Adopts `permits` routes immediately. Each further one waits for a permit.
     pub(super) fn with_permits(permits: usize) -> Arc<Self> {
         Arc::new(Self {
             routes: Mutex::default(),
@@ -341,7 +341,7 @@ impl Sink {
         self.panics.store(true, Ordering::SeqCst);
     }
 
-    /// Has messages in flight, or no more.
+    /// Sets whether the sink has messages in flight.
     pub(super) fn keep_busy(&self, busy: bool) {
         self.busy.send_replace(busy);
     }
@@ -354,7 +354,7 @@ impl Sink {
         self.routes.lock().unwrap().clone()
     }
 
-    /// Clusters adopted, in order.
+    /// Returns the adopted clusters, in order.
     pub(super) fn clusters(&self) -> Vec<String> {
         self.routes().iter().map(|route| route.cluster.name.to_string()).collect()
     }
@@ -363,7 +363,7 @@ impl Sink {
         self.routes().pop().expect("a route was adopted")
     }
 
-    pub(super) async fn comes_to(&self, cluster: &str) {
+    pub(super) async fn wait_for_cluster(&self, cluster: &str) {
         let on = || self.clusters().last().is_some_and(|last| last == cluster);
         eventually(&format!("a route to {cluster}"), on).await;
     }

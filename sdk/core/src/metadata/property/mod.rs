@@ -1,14 +1,14 @@
-//! Which settings the registry may make: an allow-list of librdkafka properties, and the SDK's own tuning keys.
+//! The settings that the registry may contain: an allow-list of librdkafka properties, and the SDK's tuning keys.
 //!
-//! Registry data is untrusted. A property that is not listed here is dropped with a reason and never fatal: one bad
-//! line must not stop a service that worked without it. A service's own configuration is not bound by this list.
+//! Registry data is untrusted. An unlisted property is dropped with a reason instead of causing an error, so that one
+//! bad line cannot stop a working service. The list does not restrict a service's own configuration.
 
 pub mod combination;
 pub mod value;
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-/// Which node's settings are looked at.
+/// The kind of entry that a setting belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Scope {
     /// `properties` of a cluster node: librdkafka properties that every client of the cluster shares.
@@ -29,12 +29,12 @@ impl fmt::Display for Scope {
     }
 }
 
-/// A setting that was left out.
+/// A setting that was rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dropped {
-    /// Its name.
+    /// The setting's name.
     pub name: String,
-    /// Why, in words; never shows a secret.
+    /// The reason. Never contains a secret.
     pub reason: String,
 }
 
@@ -44,7 +44,7 @@ impl fmt::Display for Dropped {
     }
 }
 
-/// Splits settings into those that the registry may make and those that it may not.
+/// Splits settings into accepted and dropped ones.
 ///
 /// Cluster properties that librdkafka would refuse, alone or combined, are dropped too, except for
 /// [security properties](is_security).
@@ -94,17 +94,17 @@ pub fn drop_refused<E: fmt::Display>(
     }
 }
 
-/// Whether a property configures encryption or authentication. Clients never drop one because of its value.
+/// Returns whether a property configures encryption or authentication. Clients never drop one because of its value.
 pub fn is_security(name: &str) -> bool {
     ["security.", "sasl.", "ssl.", "https.", "enable.ssl.", "enable.sasl."]
         .iter()
         .any(|prefix| name.starts_with(prefix))
 }
 
-/// Whether the registry may make a setting.
+/// Checks that a setting is allowed in `scope`.
 ///
 /// # Errors
-/// [`Dropped`] with the reason when not.
+/// Returns the reason if it is not.
 pub fn check(scope: Scope, name: &str) -> Result<(), Dropped> {
     if allowed(scope, name) {
         return Ok(());
@@ -120,23 +120,23 @@ pub fn check(scope: Scope, name: &str) -> Result<(), Dropped> {
     Err(Dropped { name: name.to_owned(), reason })
 }
 
-/// Names what may have been meant, or else what there is.
+/// Describes an unknown setting, with the closest known name or the valid ones.
 fn unknown(scope: Scope, name: &str) -> String {
     let reason = format!("not one of {scope}");
     if let Some(known) = nearest(names(scope), name) {
         return format!("{reason}; did you mean {known}?");
     }
     let tuning = match scope {
-        Scope::Cluster => return format!("{reason}, which say how to reach it, by librdkafka's names"),
+        Scope::Cluster => return format!("{reason}, which are librdkafka's connection properties"),
         Scope::Producer => PRODUCER_TUNING,
         Scope::Consumer => CONSUMER_TUNING,
     };
     format!("{reason}, which are {} and some of librdkafka's", tuning.join(", "))
 }
 
-/// The known name that a misspelt one stands for.
+/// Returns the known name that `name` is probably a misspelling of.
 pub fn nearest<'a>(known: impl Iterator<Item = &'a str>, name: &str) -> Option<&'a str> {
-    /// What is longer is no misspelling, and not worth the comparison.
+    /// Bounds the cost of the comparison.
     const LONGEST: usize = 64;
     if name.len() > LONGEST {
         return None;
@@ -146,7 +146,7 @@ pub fn nearest<'a>(known: impl Iterator<Item = &'a str>, name: &str) -> Option<&
     (distance <= 2.min(known.len() / 3)).then_some(known)
 }
 
-/// How many letters must be put in, left out or exchanged to make one text of the other (Levenshtein).
+/// Returns the Levenshtein distance.
 fn distance(one: &str, other: &str) -> usize {
     let mut row: Vec<usize> = (0..=other.chars().count()).collect();
     for (i, a) in one.chars().enumerate() {
@@ -161,19 +161,19 @@ fn distance(one: &str, other: &str) -> usize {
     row[other.chars().count()]
 }
 
-/// Whether a property's value must not stand in the registry in plain text.
+/// Returns whether a property's value must not be stored in the registry in plain text.
 pub fn is_secret(name: &str) -> bool {
     SECRETS.contains(&name)
 }
 
-/// Whether a value is a reference that each client resolves for itself: `${env:NAME}` or `${file:/path}`.
+/// Returns whether a value is a reference that each client resolves locally: `${env:NAME}` or `${file:/path}`.
 pub fn is_reference(value: &str) -> bool {
     let inner = value.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
     let target = inner.and_then(|inner| inner.strip_prefix("env:").or_else(|| inner.strip_prefix("file:")));
     target.is_some_and(|target| !target.is_empty() && !target.contains(['{', '}']))
 }
 
-/// Reads a duration as nodes write it: `20ms`, `5s`, `2m`, `1h`; a bare number is in milliseconds.
+/// Parses a duration in the registry's grammar: `20ms`, `5s`, `2m` or `1h`. A bare number is in milliseconds.
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let text = text.trim();
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
@@ -189,7 +189,7 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     number.checked_mul(millis).map(Duration::from_millis)
 }
 
-/// Reads a size: `512B`, `16KiB`, `32MiB`, `1GiB`; a bare number is in bytes.
+/// Parses a size: `512B`, `16KiB`, `32MiB` or `1GiB`. A bare number is in bytes.
 pub fn parse_size(text: &str) -> Option<u64> {
     let text = text.trim();
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
@@ -223,7 +223,7 @@ pub const PRODUCER_TUNING: &[&str] = &["profile", "linger", "batchSize", "compre
 /// The SDK's own keys in `consumer` of a group node.
 pub const CONSUMER_TUNING: &[&str] = &["maxPollInterval", "sessionTimeout"];
 
-/// librdkafka properties that a cluster node may set: how to reach the brokers and who one is there.
+/// The librdkafka properties that a cluster entry may set: connection and authentication settings.
 const CLUSTER: &[&str] = &[
     "security.protocol",
     "sasl.mechanism",
@@ -283,8 +283,8 @@ const CLUSTER: &[&str] = &[
     "topic.metadata.propagation.max.ms",
 ];
 
-/// librdkafka properties that a topic node may set. `partitioner` is among them: which partition a key goes to is a
-/// property of the topic that all its producers must agree on, so the registry is the right place to state it.
+/// The librdkafka properties that a topic entry may set. `partitioner` is included because all producers of a topic
+/// must agree on it.
 const PRODUCER: &[&str] = &[
     "linger.ms",
     "queue.buffering.max.ms",
@@ -300,8 +300,8 @@ const PRODUCER: &[&str] = &[
     "partitioner",
 ];
 
-/// librdkafka properties that a group node may set. The assignment strategy is among them: members of one group,
-/// Java's too, must share it.
+/// The librdkafka properties that a group entry may set. The assignment strategy is included because all members,
+/// including Java ones, must agree on it.
 const CONSUMER: &[&str] = &[
     "fetch.min.bytes",
     "fetch.max.bytes",
@@ -327,21 +327,19 @@ const SECRETS: &[&str] = &[
     "ssl.keystore.password",
 ];
 
-const CODE: &str = "makes the client load and run code of the registry's choice";
-const IDENTITY: &str = "the SDK sets it from the registry's own names";
-const POSITIONS: &str = "the SDK commits positions itself, only of what was handled";
+const CODE: &str = "would let the registry make the client load and run code";
+const IDENTITY: &str = "the SDK derives it from the names in the registry";
+const OFFSETS: &str = "the SDK commits offsets itself, after messages are handled";
 const MEMORY: &str = "the SDK derives it from its own memory limits";
-const TRANSACTIONS: &str = "transactions are no part of the SDK, and closing a topic would block them";
-const DURABILITY: &str =
-    "weakens what an acknowledgement means; a service chooses that by its producer profile";
-const ORDER: &str = "can change the order of messages; a service chooses that by its producer profile";
+const TRANSACTIONS: &str = "the SDK does not support transactions, and fencing a topic would block them";
+const DURABILITY: &str = "weakens durability; a service chooses that with its producer profile";
+const ORDER: &str = "can reorder messages; a service chooses that with its producer profile";
 const SECURITY: &str = "weakens authentication of brokers for every service at once";
 const PER_CLIENT: &str = "differs from client to client; set it in the service's own configuration";
-const FILES: &str = "would send local files or signatures to an address of the registry's choice";
+const FILES: &str = "would let the registry send local files or signatures to any address";
 const OBSERVED: &str = "the SDK reads the client's statistics and logs itself";
 
-/// Properties that are left out for a reason worth saying. All others that are not listed above are left out because
-/// nobody needed them yet.
+/// Properties that are rejected for a specific reason. Any other unlisted property is reported as unknown.
 const EXCLUDED: &[(&str, &str)] = &[
     ("plugin.library.paths", CODE),
     ("ssl.engine.location", CODE),
@@ -352,19 +350,19 @@ const EXCLUDED: &[(&str, &str)] = &[
     ("opaque", CODE),
     ("client.id", IDENTITY),
     ("group.id", IDENTITY),
-    ("bootstrap.servers", "the cluster node's bootstrap servers are the one place for it"),
-    ("metadata.broker.list", "the cluster node's bootstrap servers are the one place for it"),
+    ("bootstrap.servers", "set the cluster's bootstrap servers instead"),
+    ("metadata.broker.list", "set the cluster's bootstrap servers instead"),
     ("group.instance.id", PER_CLIENT),
     ("client.rack", PER_CLIENT),
-    ("enable.auto.commit", POSITIONS),
-    ("auto.commit.enable", POSITIONS),
-    ("auto.commit.interval.ms", POSITIONS),
-    ("enable.auto.offset.store", POSITIONS),
-    ("offset.store.method", POSITIONS),
-    ("offset.store.path", POSITIONS),
-    ("offset.store.sync.interval.ms", POSITIONS),
-    ("enable.partition.eof", POSITIONS),
-    ("auto.offset.reset", "the group node's consumeFrom is the one place for it"),
+    ("enable.auto.commit", OFFSETS),
+    ("auto.commit.enable", OFFSETS),
+    ("auto.commit.interval.ms", OFFSETS),
+    ("enable.auto.offset.store", OFFSETS),
+    ("offset.store.method", OFFSETS),
+    ("offset.store.path", OFFSETS),
+    ("offset.store.sync.interval.ms", OFFSETS),
+    ("enable.partition.eof", OFFSETS),
+    ("auto.offset.reset", "set the group's consumeFrom instead"),
     ("allow.auto.create.topics", "a topic created by accident on the wrong cluster would split its messages"),
     ("transactional.id", TRANSACTIONS),
     ("transaction.timeout.ms", TRANSACTIONS),
@@ -396,7 +394,7 @@ const EXCLUDED: &[(&str, &str)] = &[
     ("log.queue", OBSERVED),
     ("statistics.interval.ms", OBSERVED),
     ("enable.metrics.push", OBSERVED),
-    ("test.mock.num.brokers", "would replace the cluster by one in the process"),
+    ("test.mock.num.brokers", "would replace the cluster with an in-process mock"),
 ];
 
 #[cfg(test)]
@@ -438,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reference_is_no_plain_text() {
+    fn references_are_distinguished_from_plain_text() {
         for reference in ["${env:KAFKA_PW}", "${file:/run/secrets/kafka}"] {
             assert!(is_reference(reference), "{reference}");
         }
@@ -449,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn a_property_in_the_wrong_node_is_sent_to_the_right_one() {
+    fn a_misplaced_property_names_the_right_entry() {
         assert_eq!(check(Scope::Cluster, "security.protocol"), Ok(()));
         assert_eq!(check(Scope::Producer, "partitioner"), Ok(()));
         let refused = check(Scope::Cluster, "linger.ms").unwrap_err();
@@ -459,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_name_is_answered_with_the_right_one_and_any_other_with_those_there_are() {
+    fn an_unknown_name_suggests_the_closest_or_lists_the_valid_ones() {
         let reason = |scope, name| check(scope, name).unwrap_err().to_string();
         for (scope, name, meant) in [
             (Scope::Producer, "lingr", "linger"),
@@ -468,23 +466,23 @@ mod tests {
             (Scope::Consumer, "fetch.min.byte", "fetch.min.bytes"),
             (Scope::Cluster, "sasl.mechanim", "sasl.mechanism"),
         ] {
-            let words = reason(scope, name);
-            assert!(words.ends_with(&format!("; did you mean {meant}?")), "{words}");
+            let message = reason(scope, name);
+            assert!(message.ends_with(&format!("; did you mean {meant}?")), "{message}");
         }
         assert_eq!(
             reason(Scope::Producer, "speed"),
             "speed: not one of the producer settings of a topic, which are profile, linger, batchSize, compression, \
              deliveryTimeout and some of librdkafka's"
         );
-        let words = reason(Scope::Consumer, "x");
-        assert!(words.contains("maxPollInterval, sessionTimeout"), "{words}");
+        let message = reason(Scope::Consumer, "x");
+        assert!(message.contains("maxPollInterval, sessionTimeout"), "{message}");
         for far in ["no.such.thing", &"linger".repeat(20)] {
             assert!(!reason(Scope::Cluster, far).contains("did you mean"));
         }
     }
 
     #[test]
-    fn the_distance_of_two_texts_counts_letters() {
+    fn distance_counts_single_character_edits() {
         for (one, other, expected) in
             [("", "", 0), ("a", "", 1), ("", "ab", 2), ("linger", "lingr", 1), ("kitten", "sitting", 3)]
         {

@@ -1,7 +1,7 @@
 //! Tells a cluster's `security.protocol` that the console erased from one that an operator removed, without a backup.
 
 use super::{EntrySettings, MARKER};
-use crate::metadata::{Format, cluster::PROPERTIES};
+use crate::metadata::{cluster::PROPERTIES, document::Format};
 
 /// The marker of an entry whose settings a client has retained. Only that client's memory and snapshot hold it.
 const RETAINED: &str = "retained";

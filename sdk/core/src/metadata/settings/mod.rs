@@ -11,7 +11,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Document, Format, Key, MetaError, cluster, group, topic};
+use super::{
+    cluster,
+    document::{Document, Format, Key},
+    error::MetaError,
+    group, topic,
+};
 use crate::metadata::path;
 
 /// Holds the version that the entry had when the marker was added. The console has not written the entry since.

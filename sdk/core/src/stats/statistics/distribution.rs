@@ -1,8 +1,8 @@
-//! Values counted by the eight steps that a report has.
+//! The eight fixed buckets of a statistics report.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Where the steps end: each bound belongs to the step above it.
+/// The bucket boundaries of a distribution. Each boundary belongs to the bucket above it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scale {
     /// Microseconds: 1, 5, 10, 50, 100, 500 and 1000 ms.
@@ -21,7 +21,7 @@ impl Scale {
         }
     }
 
-    /// The step of a value: 0 to 7.
+    /// Returns the bucket of a value, from 0 to 7.
     ///
     /// ```
     /// use zms_core::stats::statistics::Scale;
@@ -32,12 +32,12 @@ impl Scale {
     }
 }
 
-/// How many values there were of each step. Many threads may count at once.
+/// A thread-safe count for each bucket.
 #[derive(Debug, Default)]
 pub struct Distribution([AtomicU64; STEPS]);
 
 impl Distribution {
-    /// Adds so many values to each step.
+    /// Adds a count to each bucket.
     pub fn add(&self, counts: [u64; STEPS]) {
         for (step, count) in self.0.iter().zip(counts) {
             if count > 0 {
@@ -46,7 +46,7 @@ impl Distribution {
         }
     }
 
-    /// What was counted so far.
+    /// Returns the current counts.
     pub fn counted(&self) -> [u64; STEPS] {
         self.0.each_ref().map(|step| step.load(Ordering::Relaxed))
     }

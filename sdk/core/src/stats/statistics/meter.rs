@@ -1,32 +1,31 @@
-//! How often something happens.
+//! Event rates.
 
 use std::time::Duration;
 
-/// Events per second: over the whole time, and over about the last one, five and fifteen minutes.
+/// Measures events per second: the overall mean, and moving averages over one, five and fifteen minutes.
 ///
-/// The latter are the exponentially weighted averages of Dropwizard's `Meter` (metrics-core, `EWMA`), which Java clients
-/// report. That one moves its averages every five seconds by `1 - exp(-5 s / window)` of their distance to the rate of
-/// these seconds, and begins with the first such rate. Here they move by `1 - exp(-t / window)` for whatever time `t` lies
-/// between two looks, which comes to the same when events are spread evenly over it.
+/// The averages match the `EWMA` of Dropwizard's `Meter`, which Java clients report. Dropwizard starts with the first
+/// measured rate and updates every five seconds with the weight `1 - exp(-5 s / window)`. This meter uses `1 - exp(-t /
+/// window)` for the time `t` between updates, which is equivalent for evenly spread events.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Meter {
     began: Duration,
     at: Duration,
     count: u64,
-    /// `None` until there was a first rate.
+    /// `None` before the first update.
     averages: Option<[f64; 3]>,
 }
 
 const MINUTES: [f64; 3] = [1.0, 5.0, 15.0];
 
 impl Meter {
-    /// Counts from `began` on. Times are what has passed since any fixed moment.
+    /// Creates a meter that starts at `began`. All times are measured from an arbitrary fixed origin.
     pub fn new(began: Duration) -> Self {
         Self { began, at: began, count: 0, averages: None }
     }
 
-    /// By `now` there were so many events since the beginning.
-    #[expect(clippy::cast_precision_loss, reason = "counts between two looks are small")]
+    /// Records that `count` events have occurred in total by `now`.
+    #[expect(clippy::cast_precision_loss, reason = "counts between updates are small")]
     pub fn update(&mut self, now: Duration, count: u64) {
         let passed = now.saturating_sub(self.at).as_secs_f64();
         if passed <= 0.0 {
@@ -46,19 +45,19 @@ impl Meter {
         (self.at, self.count) = (now, count);
     }
 
-    /// Events since the beginning.
+    /// Returns the total number of events.
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// Events per second since the beginning.
+    /// Returns the overall mean in events per second.
     #[expect(clippy::cast_precision_loss, reason = "it is a mean")]
     pub fn mean(&self) -> f64 {
         let passed = self.at.saturating_sub(self.began).as_secs_f64();
         if passed > 0.0 { self.count as f64 / passed } else { 0.0 }
     }
 
-    /// Events per second over about the last one, five and fifteen minutes.
+    /// Returns the one, five and fifteen minute averages in events per second.
     pub fn rates(&self) -> [f64; 3] {
         self.averages.unwrap_or_default()
     }
@@ -70,7 +69,7 @@ mod tests {
 
     use super::*;
 
-    /// As Dropwizard computes it: a step every five seconds.
+    /// Dropwizard's computation, with one tick every five seconds.
     fn by_steps(of_each_step: &[u64], minutes: f64) -> f64 {
         let weight = 1.0 - (-5.0 / 60.0 / minutes).exp();
         let mut rates = of_each_step.iter().map(|count| f64::from(u32::try_from(*count).unwrap()) / 5.0);
@@ -80,7 +79,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn averages_are_those_of_steps_of_five_seconds(
+        fn averages_match_dropwizard(
             looks in prop::collection::vec((0..10_000_u64, 1..5_usize), 1..40),
         ) {
             let (mut meter, mut now, mut count, mut steps) = (Meter::new(Duration::ZERO), 0, 0, Vec::new());
@@ -99,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_at_the_same_moment_changes_nothing() {
+    fn an_update_without_elapsed_time_is_ignored() {
         let mut meter = Meter::new(Duration::from_secs(7));
         meter.update(Duration::from_secs(7), 5);
         assert_eq!((meter.count(), meter.mean(), meter.rates()), (0, 0.0, [0.0; 3]));

@@ -1,6 +1,6 @@
-//! What clients of ZMS report about themselves every ten seconds, in the form that its console reads.
+//! The statistics that ZMS clients publish every ten seconds, in the format that the ZMS console reads.
 //!
-//! Feed an [`Account`] with what its client has counted since it began, at each report; it answers with the message.
+//! A [`ReportBuilder`] turns a client's cumulative counts into each report.
 
 mod distribution;
 mod meter;
@@ -8,16 +8,20 @@ mod report;
 
 pub use distribution::{Distribution, Scale};
 pub use meter::Meter;
-pub use report::{Account, Heading, Reporter, Sends, Totals};
+pub use report::{ProducerTotals, ReportBuilder, ReportHeader, Reporter, Totals};
 
-/// The topic that statistics of producers go to.
+// Names of version 0.1.0.
+#[doc(hidden)]
+pub use self::{ProducerTotals as Sends, ReportBuilder as Account, ReportHeader as Heading};
+
+/// The topic for producer statistics.
 pub const PRODUCERS: &str = "statistic_topic_producerinfo";
-/// The topic that statistics of consumer groups go to.
+/// The topic for consumer statistics.
 pub const CONSUMERS: &str = "statistic_topic_consumerinfo";
-/// The header of a report that tells apart who shares address and name, such as processes of one program on a host.
+/// The record header that distinguishes reporters with the same address and name, such as processes on one host.
 pub const CLIENT_HEADER: &str = "zms-client";
 
-/// Whether a topic or group is ZMS's own, for statistics or pings. Those are neither registered nor reported about.
+/// Returns whether ZMS uses a topic or group for statistics or pings. Its clients neither register nor report.
 pub fn is_internal(name: &str) -> bool {
     const NAMES: [&str; 6] = [
         PRODUCERS,

@@ -1,48 +1,48 @@
-//! The messages.
+//! Builds the JSON statistics reports.
 
 use std::time::Duration;
 
-use super::Meter;
+use super::meter::Meter;
 use crate::{
     metadata::json_tree::{Value, object},
-    stats::histogram::Counted,
+    stats::histogram::HistogramSnapshot,
 };
 
-/// Who reports.
+/// The identity of the reporting process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reporter {
-    /// What the service instance calls itself.
+    /// The instance name.
     pub instance: String,
-    /// Its address.
+    /// The IP address.
     pub ip: String,
 }
 
-/// What stands above a report.
+/// The subject, source and time of a report.
 #[derive(Debug, Clone, Copy)]
-pub struct Heading<'a> {
+pub struct ReportHeader<'a> {
     /// The topic, or the consumer group.
     pub client: &'a str,
-    /// Who reports.
+    /// The reporting process.
     pub reporter: &'a Reporter,
-    /// When, in milliseconds since the Unix epoch.
+    /// The time of the report, in milliseconds since the Unix epoch.
     pub at_ms: u64,
 }
 
-/// What a client has counted since it began.
+/// The cumulative counts of a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Totals {
-    /// Messages sent, or handled, with success.
+    /// Messages sent or handled successfully.
     pub succeeded: u64,
-    /// Those that failed; of handled ones each failed attempt.
+    /// Failed sends, or failed handler attempts.
     pub failed: u64,
-    /// How long sends took, or calls of the handler, in microseconds.
-    pub times: Counted,
+    /// The durations of sends or handler calls, in microseconds.
+    pub times: HistogramSnapshot,
 }
 
-/// What a producer has counted since it began.
+/// The cumulative counts of a producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sends {
-    /// What every client counts.
+pub struct ProducerTotals {
+    /// The counts that producers and consumers have in common.
     pub totals: Totals,
     /// Sends by [`Scale::Time`](super::Scale::Time).
     pub latencies: [u64; 8],
@@ -50,32 +50,32 @@ pub struct Sends {
     pub sizes: [u64; 8],
 }
 
-/// One client, from report to report. Times tell what has passed since any fixed moment.
+/// Builds the successive reports of one client. All times are measured from an arbitrary fixed origin.
 #[derive(Debug, Clone)]
-pub struct Account {
+pub struct ReportBuilder {
     succeeded: Meter,
     failed: Meter,
-    /// As of the last report.
-    times: Option<Counted>,
+    /// The values at the last report.
+    times: Option<HistogramSnapshot>,
     latencies: [u64; 8],
     sizes: [u64; 8],
 }
 
-impl Account {
-    /// Of a client that began then.
+impl ReportBuilder {
+    /// Creates a builder for a client that started at `began`.
     pub fn new(began: Duration) -> Self {
         let meter = Meter::new(began);
         Self { succeeded: meter.clone(), failed: meter, times: None, latencies: [0; 8], sizes: [0; 8] }
     }
 
-    /// What the producer of a topic reports now.
-    pub fn producer(&mut self, now: Duration, sends: &Sends, heading: Heading<'_>) -> String {
+    /// Returns the next report of a producer.
+    pub fn producer(&mut self, now: Duration, sends: &ProducerTotals, header: ReportHeader<'_>) -> String {
         let times = self.update(now, &sends.totals);
         let latencies = distribution("distribution", &mut self.latencies, sends.latencies);
         let sizes = distribution("msgBody", &mut self.sizes, sends.sizes);
         object!({
-            "clientInfo": client_info(heading),
-            "timestamp": heading.at_ms,
+            "clientInfo": client_info(header),
+            "timestamp": header.at_ms,
             "meters": vec![meter("messageSuccessRate", &self.succeeded), meter("messageFailureRate", &self.failed)],
             "timers": vec![timer("sendCostRate", &times)],
             "distributions": vec![latencies, sizes],
@@ -83,20 +83,20 @@ impl Account {
         .to_string()
     }
 
-    /// What the member of a group reports now.
-    pub fn consumer(&mut self, now: Duration, totals: &Totals, heading: Heading<'_>) -> String {
+    /// Returns the next report of a consumer.
+    pub fn consumer(&mut self, now: Duration, totals: &Totals, header: ReportHeader<'_>) -> String {
         let times = self.update(now, totals);
         object!({
-            "clientInfo": client_info(heading),
-            "timestamp": heading.at_ms,
+            "clientInfo": client_info(header),
+            "timestamp": header.at_ms,
             "meters": vec![meter("consumeSuccessRate", &self.succeeded), meter("consumeFailureRate", &self.failed)],
             "timers": vec![timer("userCostTimeMs", &times)],
         })
         .to_string()
     }
 
-    /// The times since the last report.
-    fn update(&mut self, now: Duration, totals: &Totals) -> Counted {
+    /// Updates the meters and returns the durations recorded since the last report.
+    fn update(&mut self, now: Duration, totals: &Totals) -> HistogramSnapshot {
         self.succeeded.update(now, totals.succeeded);
         self.failed.update(now, totals.failed);
         match self.times.replace(totals.times.clone()) {
@@ -106,7 +106,7 @@ impl Account {
     }
 }
 
-fn client_info(Heading { client, reporter, .. }: Heading<'_>) -> Value {
+fn client_info(ReportHeader { client, reporter, .. }: ReportHeader<'_>) -> Value {
     object!({ "clientName": client, "zmsName": reporter.instance.as_str(), "ip": reporter.ip.as_str() })
 }
 
@@ -123,7 +123,7 @@ fn meter(of: &str, meter: &Meter) -> Value {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "times of more than 2^53 microseconds are 285 years")]
-fn timer(of: &str, times: &Counted) -> Value {
+fn timer(of: &str, times: &HistogramSnapshot) -> Value {
     let ms = |micros: u64| micros as f64 / 1000.0;
     let share = |per_mille| ms(times.per_mille(per_mille));
     object!({
@@ -142,7 +142,7 @@ fn timer(of: &str, times: &Counted) -> Value {
     })
 }
 
-/// What was counted since `before`, which becomes `now`.
+/// Returns the counts added since `before`, and sets `before` to `now`.
 fn distribution(of: &str, before: &mut [u64; 8], now: [u64; 8]) -> Value {
     let mut steps = now;
     for (count, before) in steps.iter_mut().zip(std::mem::replace(before, now)) {
@@ -172,8 +172,8 @@ mod tests {
         Reporter { instance: "billing-7".to_owned(), ip: "10.1.1.1".to_owned() }
     }
 
-    fn heading<'a>(client: &'a str, reporter: &'a Reporter) -> Heading<'a> {
-        Heading { client, reporter, at_ms: AT }
+    fn header<'a>(client: &'a str, reporter: &'a Reporter) -> ReportHeader<'a> {
+        ReportHeader { client, reporter, at_ms: AT }
     }
 
     fn totals(succeeded: u64, failed: u64, times: &Histogram) -> Totals {
@@ -187,13 +187,13 @@ mod tests {
         for micros in [500, 4_000, 4_000, 2_000_000] {
             times.count(micros);
         }
-        let sends = Sends {
+        let sends = ProducerTotals {
             totals: totals(30, 10, &times),
             latencies: [1, 2, 0, 0, 0, 0, 0, 1],
             sizes: [0, 4, 0, 0, 0, 0, 0, 0],
         };
-        let mut account = Account::new(Duration::ZERO);
-        let message = account.producer(Duration::from_secs(10), &sends, heading("orders", &reporter()));
+        let mut account = ReportBuilder::new(Duration::ZERO);
+        let message = account.producer(Duration::from_secs(10), &sends, header("orders", &reporter()));
         let expected = concat!(
             r#"{"clientInfo":{"clientName":"orders","zmsName":"billing-7","ip":"10.1.1.1"},"timestamp":1700000000000,"#,
             r#""meters":[{"type":"messageSuccessRate","count":30,"mean":3.0,"min1Rate":3.0,"min5Rate":3.0,"min15Rate":3.0},"#,
@@ -213,9 +213,9 @@ mod tests {
     fn a_consumer_reports_in_the_documented_shape() {
         let times = Histogram::new();
         times.count(7);
-        let mut account = Account::new(Duration::from_secs(90));
+        let mut account = ReportBuilder::new(Duration::from_secs(90));
         let now = Duration::from_secs(100);
-        let message = account.consumer(now, &totals(5, 0, &times), heading("billing", &reporter()));
+        let message = account.consumer(now, &totals(5, 0, &times), header("billing", &reporter()));
         let expected = concat!(
             r#"{"clientInfo":{"clientName":"billing","zmsName":"billing-7","ip":"10.1.1.1"},"timestamp":1700000000000,"#,
             r#""meters":[{"type":"consumeSuccessRate","count":5,"mean":0.5,"min1Rate":0.5,"min5Rate":0.5,"min15Rate":0.5},"#,
@@ -227,14 +227,14 @@ mod tests {
     }
 
     #[test]
-    fn times_and_distributions_begin_anew_with_each_report_and_counts_do_not() {
+    fn timers_and_distributions_reset_with_each_report_but_counts_do_not() {
         let times = Histogram::new();
         times.count(3_000_000);
-        let mut sends = Sends { totals: totals(1, 0, &times), latencies: [0; 8], sizes: [0; 8] };
+        let mut sends = ProducerTotals { totals: totals(1, 0, &times), latencies: [0; 8], sizes: [0; 8] };
         sends.latencies[usize::from(Scale::Time.step(3_000_000))] = 1;
-        let mut account = Account::new(Duration::ZERO);
-        account.producer(Duration::from_secs(10), &sends, heading("orders", &reporter()));
-        let second = account.producer(Duration::from_secs(20), &sends, heading("orders", &reporter()));
+        let mut account = ReportBuilder::new(Duration::ZERO);
+        account.producer(Duration::from_secs(10), &sends, header("orders", &reporter()));
+        let second = account.producer(Duration::from_secs(20), &sends, header("orders", &reporter()));
         let second: serde_json::Value = serde_json::from_str(&second).unwrap();
         assert_eq!(second["meters"][0]["count"], 1);
         assert_eq!(second["timers"][0]["max"], 0.0);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_end_at_the_bounds_that_their_names_say() {
+    fn bucket_boundaries_match_their_names() {
         let times = [0, 999, 1_000, 5_000, 10_000, 50_000, 100_000, 500_000, 999_999, 1_000_000];
         assert_eq!(times.map(|micros| Scale::Time.step(micros)), [0, 0, 1, 2, 3, 4, 5, 6, 6, 7]);
         let sizes = [0, 1, 5, 10, 50, 100, 500, 1023, 1024];

@@ -1,53 +1,52 @@
-//! Edits of topics: each by compare-and-set on all that it rests on, and many by one write.
+//! Updates topics in batches. Each batch is one transaction that also checks the nodes that the updates depend on.
 
-use std::{
-    collections::BTreeMap,
-    slice,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, slice};
 
 use futures_util::{StreamExt, future::join_all, stream};
+use parking_lot::Mutex;
 use zms_core::metadata::{
     ClusterMeta, GroupMeta, TopicMeta,
     name::{ClusterName, TopicName},
 };
 
 use super::{
-    Admin, AdminError, Entry, Safety,
+    Admin, Entry, Safety,
+    error::AdminError,
     java::JavaRoute,
-    store::{ATTEMPTS, Found, Kind, Properties, contended, moving, replacement},
-    topic::{check, refuse_unfit},
+    store::{ATTEMPTS, EntryKind, Properties, VersionedEntry, contended, migration_running, replacement},
+    topic::{check, check_producer_settings},
 };
 use crate::registry::port::{Op, RegistryError};
 
-/// Topics that are changed by one write, which `ZooKeeper` takes up to a mebibyte of.
-const TOGETHER: usize = 100;
+/// The number of topics per transaction. `ZooKeeper` accepts requests of up to 1 MiB.
+const BATCH_SIZE: usize = 100;
 
-/// So many writes are prepared at a time.
-const SIDE_BY_SIDE: usize = 4;
+/// The number of batches in progress at a time.
+const CONCURRENT_BATCHES: usize = 4;
 
-/// A change that was asked for.
+/// A requested change to one topic.
 struct Edit<'a> {
     name: &'a TopicName,
-    found: Found<TopicMeta>,
+    found: VersionedEntry<TopicMeta>,
     after: TopicMeta,
 }
 
-/// What edits rest on beside their topics, read once for all of them.
-struct Estate {
-    clusters: BTreeMap<ClusterName, Result<Found<ClusterMeta>, AdminError>>,
+/// The clusters and groups that a batch depends on, read once per batch.
+struct Dependencies {
+    clusters: BTreeMap<ClusterName, Result<VersionedEntry<ClusterMeta>, AdminError>>,
     groups: Vec<Entry<GroupMeta>>,
 }
 
 impl Admin {
-    /// Changes a topic. `change` is called again if somebody else wrote meanwhile. Another cluster takes effect at
-    /// once and moves no message: it is refused while the topic is in use.
+    /// Updates a topic. `change` is called again after a concurrent write.
+    ///
+    /// Changing the cluster is a manual switch: it takes effect immediately and copies no messages.
     ///
     /// # Errors
-    /// [`AdminError::Missing`] without the topic or its new cluster; [`AdminError::Moving`] if it would change the
-    /// cluster or the gate during a migration, or be the second write to the entry before the cutover;
-    /// [`AdminError::InUse`] if it would change the cluster of a topic with groups or producers, unless forced;
-    /// [`AdminError::Invalid`], also for producer settings with which no producer could be opened on the cluster.
+    /// [`AdminError::Missing`] if the topic or its new cluster does not exist; [`AdminError::Moving`] if it would
+    /// change the cluster or the gray release during a migration, or be the second write to the entry before the
+    /// cutover; [`AdminError::InUse`] if it would change the cluster of a topic with groups or producers, unless
+    /// forced; [`AdminError::Invalid`], including for producer settings that cannot work on the cluster.
     pub async fn set_topic(
         &self,
         name: &TopicName,
@@ -58,10 +57,10 @@ impl Admin {
         results.into_iter().next().unwrap_or_else(|| Err(contended::<TopicMeta>(name.as_str(), 0)))
     }
 
-    /// Changes many topics, a hundred by one write: ten thousand take seconds. Each is changed, or not, as by
-    /// [`set_topic`](Self::set_topic), whatever becomes of the others; the results are in the order of `names`.
+    /// Updates many topics, in transactions of 100. Each topic succeeds or fails independently, as with
+    /// [`set_topic`](Self::set_topic). The results are in the order of `names`.
     ///
-    /// Dropping the future leaves the rest as it is.
+    /// Dropping the future leaves the remaining topics unchanged.
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build()?.block_on(async {
@@ -86,13 +85,13 @@ impl Admin {
         safety: Safety,
         change: impl FnMut(&TopicName, &mut TopicMeta),
     ) -> Vec<Result<TopicMeta, AdminError>> {
-        // Held while one topic is changed in memory.
         let change = &Mutex::new(change);
-        let lots: Vec<_> = names.chunks(TOGETHER).map(|names| self.edit_all(names, safety, change)).collect();
-        stream::iter(lots).buffered(SIDE_BY_SIDE).concat().await
+        let batches: Vec<_> =
+            names.chunks(BATCH_SIZE).map(|names| self.update_batch(names, safety, change)).collect();
+        stream::iter(batches).buffered(CONCURRENT_BATCHES).concat().await
     }
 
-    async fn edit_all(
+    async fn update_batch(
         &self,
         names: &[TopicName],
         safety: Safety,
@@ -100,7 +99,7 @@ impl Admin {
     ) -> Vec<Result<TopicMeta, AdminError>> {
         let mut results = Vec::with_capacity(names.len());
         for (name, mut outcome) in names.iter().zip(self.edit(names, safety, change).await) {
-            // From here on each by itself, so that one that others write to does not hold up the rest.
+            // Retry topics individually, so that one contended topic does not hold up the rest.
             for _ in 1..ATTEMPTS {
                 if !matches!(outcome, Ok(None)) {
                     break;
@@ -114,7 +113,7 @@ impl Admin {
         results
     }
 
-    /// One attempt. `None` for a topic that was not changed because somebody else wrote meanwhile, or because of another one.
+    /// Makes one attempt. Returns `None` for a topic that must be retried because the transaction failed.
     async fn edit(
         &self,
         names: &[TopicName],
@@ -122,89 +121,94 @@ impl Admin {
         change: &Mutex<impl FnMut(&TopicName, &mut TopicMeta)>,
     ) -> Vec<Result<Option<TopicMeta>, AdminError>> {
         let found = join_all(names.iter().map(|name| {
-            self.find_for_edit::<TopicMeta>(name.as_str(), move |topic| {
-                change.lock().unwrap_or_else(PoisonError::into_inner)(name, topic);
+            self.store.find_for_edit::<TopicMeta>(name.as_str(), move |topic| {
+                change.lock()(name, topic);
             })
         }))
         .await;
-        let asked = names.iter().zip(found).map(|(name, found)| {
+        let edits = names.iter().zip(found).map(|(name, found)| {
             let found = found?;
             let mut after = found.meta.clone();
-            change.lock().unwrap_or_else(PoisonError::into_inner)(name, &mut after);
+            change.lock()(name, &mut after);
             check(&found.meta, &after)?;
             Ok(Edit { name, found, after })
         });
-        let asked: Vec<Result<Edit<'_>, AdminError>> = asked.collect();
-        let estate = match self.estate(&asked, safety).await {
-            Ok(estate) => estate,
-            Err(error) if names.len() > 1 && is_refusal(&error) => {
+        let edits: Vec<Result<Edit<'_>, AdminError>> = edits.collect();
+        let dependencies = match self.dependencies(&edits, safety).await {
+            Ok(dependencies) => dependencies,
+            Err(error) if names.len() > 1 && may_be_single_topic(&error) => {
                 return names.iter().map(|_| Ok(None)).collect();
             }
             Err(error) => return names.iter().map(|_| Err(error.clone())).collect(),
         };
-        let writes = join_all(asked.into_iter().map(async |edit| {
+        let writes = join_all(edits.into_iter().map(async |edit| {
             let edit = edit?;
-            let ops = self.writes(&edit, &estate, safety).await?;
+            let ops = self.writes(&edit, &dependencies, safety).await?;
             Ok((edit.after, ops))
         }));
         let (mut all, writes) = (Vec::new(), writes.await);
         for op in writes.iter().flatten().flat_map(|(_, ops)| ops) {
-            // Topics of one cluster rest on the same node.
+            // Topics on the same cluster share a check.
             if !matches!(op, Op::Check { .. }) || !all.contains(op) {
                 all.push(op.clone());
             }
         }
         let written = if all.is_empty() { Ok(true) } else { self.store.commit(all).await };
         let written = match written {
-            Err(error) if names.len() > 1 && is_refusal(&error) => Ok(false),
+            Err(error) if names.len() > 1 && may_be_single_topic(&error) => Ok(false),
             written => written,
         };
         let outcome = |write: Result<(TopicMeta, Vec<Op>), AdminError>| {
             let (topic, ops) = write?;
-            let is_so = ops.is_empty() || written.clone()?;
-            Ok(is_so.then_some(topic))
+            let is_applied = ops.is_empty() || written.clone()?;
+            Ok(is_applied.then_some(topic))
         };
         writes.into_iter().map(outcome).collect()
     }
 
-    /// What has to be written for an edit, and what has to stand as it is meanwhile. Nothing if it changes nothing.
-    async fn writes(&self, edit: &Edit<'_>, estate: &Estate, safety: Safety) -> Result<Vec<Op>, AdminError> {
+    /// Returns the write for an edit and the checks that guard it, or nothing if the topic is unchanged.
+    async fn writes(
+        &self,
+        edit: &Edit<'_>,
+        dependencies: &Dependencies,
+        safety: Safety,
+    ) -> Result<Vec<Op>, AdminError> {
         let Edit { name, found, after } = edit;
         let before = &found.meta;
         if safety == Safety::Checked && before.cluster != after.cluster {
-            self.refuse_if_topic_used(name, &estate.groups).await?;
+            self.refuse_if_topic_used(name, &dependencies.groups).await?;
         }
         let keeps_route = (&before.cluster, &before.gate) == (&after.cluster, &after.gate);
         let (clusters, mut ops) = if keeps_route {
-            // Whether they must be there is judged elsewhere.
-            (estate.known(before), Vec::new())
+            // The route is unchanged, so its clusters need not exist.
+            (dependencies.properties(before), Vec::new())
         } else {
-            let (clusters, mut guards) = estate.standing(after)?;
-            guards.push(self.store.not_moving(name).await?);
+            let (clusters, mut guards) = dependencies.guarded_properties(after)?;
+            guards.push(self.store.no_migration_guard(name).await?);
             self.protect_java(Some(&JavaRoute::topic(name, before)), &JavaRoute::topic(name, after)).await?;
             (clusters, guards)
         };
-        refuse_unfit(Some((before, &estate.known(before))), after, &clusters)?;
+        check_producer_settings(Some((before, &dependencies.properties(before))), after, &clusters)?;
         let Some(write) = replacement(name.as_str(), found, after)? else { return Ok(Vec::new()) };
         if keeps_route
             && let Some(record) = self.store.abortable_migration(name).await?
             && found.version > record.topic_version
         {
-            return Err(moving(name, &record));
+            return Err(migration_running(name, &record));
         }
         ops.push(write);
         Ok(ops)
     }
 
-    async fn estate(
+    async fn dependencies(
         &self,
         edits: &[Result<Edit<'_>, AdminError>],
         safety: Safety,
-    ) -> Result<Estate, AdminError> {
-        let (mut clusters, mut is_moved) = (BTreeMap::new(), false);
+    ) -> Result<Dependencies, AdminError> {
+        let (mut clusters, mut changes_cluster) = (BTreeMap::new(), false);
         for Edit { found, after, .. } in edits.iter().flatten() {
-            is_moved |= found.meta.cluster != after.cluster;
-            for name in on(&found.meta).chain(on(after)) {
+            changes_cluster |= found.meta.cluster != after.cluster;
+            for name in clusters_of(&found.meta).chain(clusters_of(after)) {
                 if clusters.contains_key(name) {
                     continue;
                 }
@@ -215,39 +219,39 @@ impl Admin {
                 clusters.insert(name.clone(), found);
             }
         }
-        let asks = is_moved && safety == Safety::Checked;
-        let groups = if asks { self.store.list().await? } else { Vec::new() };
-        Ok(Estate { clusters, groups })
+        let needs_groups = changes_cluster && safety == Safety::Checked;
+        let groups = if needs_groups { self.store.list().await? } else { Vec::new() };
+        Ok(Dependencies { clusters, groups })
     }
 }
 
-impl Estate {
-    /// The properties of a topic's clusters; none of one that cannot be read.
-    fn known(&self, topic: &TopicMeta) -> Vec<Properties> {
-        let found = on(topic).map(|name| self.clusters.get(name)?.as_ref().ok());
+impl Dependencies {
+    /// Returns the properties of a topic's clusters. They are empty for an unreadable cluster.
+    fn properties(&self, topic: &TopicMeta) -> Vec<Properties> {
+        let found = clusters_of(topic).map(|name| self.clusters.get(name)?.as_ref().ok());
         found.map(|found| found.map_or_else(Properties::new, |found| found.meta.properties.clone())).collect()
     }
 
-    /// The same, and checks that they still stand so when a write takes effect.
-    fn standing(&self, topic: &TopicMeta) -> Result<(Vec<Properties>, Vec<Op>), AdminError> {
+    /// Returns the properties of a topic's clusters, and the version checks that guard them.
+    fn guarded_properties(&self, topic: &TopicMeta) -> Result<(Vec<Properties>, Vec<Op>), AdminError> {
         let mut checks = Vec::new();
-        for name in on(topic) {
+        for name in clusters_of(topic) {
             if let Some(found) = self.clusters.get(name) {
                 let version = found.as_ref().map_err(Clone::clone)?.version;
                 checks.push(Op::Check { path: ClusterMeta::path(name.as_str()), version });
             }
         }
-        Ok((self.known(topic), checks))
+        Ok((self.properties(topic), checks))
     }
 }
 
-/// One of several is refused: each by itself tells which.
-fn is_refusal(error: &AdminError) -> bool {
+/// Returns whether the error may be caused by a single topic, which individual retries will identify.
+fn may_be_single_topic(error: &AdminError) -> bool {
     matches!(error, AdminError::Registry(RegistryError::Denied { .. } | RegistryError::Invalid { .. }))
 }
 
-/// The clusters that a topic names.
-fn on(topic: &TopicMeta) -> impl Iterator<Item = &ClusterName> {
+/// Returns the topic's cluster and that of its gray release.
+fn clusters_of(topic: &TopicMeta) -> impl Iterator<Item = &ClusterName> {
     let gated = topic.gate.as_ref().map(|gate| &gate.cluster).filter(|gated| **gated != topic.cluster);
     [Some(&topic.cluster), gated].into_iter().flatten()
 }

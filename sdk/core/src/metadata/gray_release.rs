@@ -1,29 +1,32 @@
-//! Gray release: named clients use another cluster.
+//! Gray release, which routes selected clients to another cluster.
 
 use std::net::IpAddr;
 
-use super::{Document, Key, MetaError};
+use super::{
+    document::{Document, Key},
+    error::MetaError,
+};
 use crate::metadata::name::ClusterName;
 
 pub(super) const ADDRESSES: Key = Key { properties: "gatedIps", json: &["gate", "addresses"] };
 pub(super) const CLUSTER: Key = Key { properties: "gatedCluster", json: &["gate", "cluster"] };
 
-/// Clients at these addresses use this cluster in place of the node's own.
+/// Routes the clients at the listed addresses to another cluster than the entry's own.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct GrayRelease {
-    /// Addresses of clients.
+    /// The client addresses.
     pub addresses: Vec<String>,
-    /// The cluster that they use.
+    /// The cluster that these clients use.
     pub cluster: ClusterName,
 }
 
 impl GrayRelease {
-    /// Whether a client with these addresses is meant: one of them is exactly one of the gate's entries.
+    /// Returns whether any of a client's addresses is listed. There is no prefix or range matching.
     pub fn admits(&self, own: &[String]) -> bool {
         self.addresses.iter().any(|entry| own.iter().any(|address| same_address(entry, address)))
     }
 
-    /// Reads a gate. One without addresses or without a cluster is none.
+    /// Returns `None` unless the entry has both addresses and a cluster.
     pub(super) fn read(document: &Document) -> Result<Option<Self>, MetaError> {
         let addresses = document.list(&ADDRESSES)?;
         let cluster = cluster_name(document, &CLUSTER)?;
@@ -48,10 +51,10 @@ pub(super) fn copy(from: &Document, to: &mut Document) -> Result<(), MetaError> 
 
 /// Reads a cluster's name.
 pub(super) fn cluster_name(document: &Document, key: &Key) -> Result<Option<ClusterName>, MetaError> {
-    document.parsed(key, "a cluster's name: no '/', no white space", |text| ClusterName::new(text).ok())
+    document.parsed(key, "a cluster name without '/' or whitespace", |text| ClusterName::new(text).ok())
 }
 
-/// Texts that are the same address: equal, or two spellings of one IP address (`::1` and `0:0:0:0:0:0:0:1`).
+/// Compares host names ignoring case, and IP addresses by value (`::1` equals `0:0:0:0:0:0:0:1`).
 fn same_address(one: &str, other: &str) -> bool {
     let (one, other) = (one.trim(), other.trim());
     if one.eq_ignore_ascii_case(other) {

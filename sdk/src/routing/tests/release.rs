@@ -1,4 +1,4 @@
-//! Giving leases back, and closing.
+//! Releasing leases and closing the router.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::support::{Operator, Sink, config, group, settle, topic};
 use crate::routing::ResolveError;
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_given_back_leaves_no_registration_and_follows_nothing() {
+async fn a_dropped_lease_unregisters_and_gets_no_more_routes() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let client = operator.client();
@@ -16,7 +16,7 @@ async fn a_lease_given_back_leaves_no_registration_and_follows_nothing() {
     let sink = Sink::new();
     let lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
     drop(lease);
-    operator.sees_children("/zms/topic/t", 0).await;
+    operator.wait_for_children("/zms/topic/t", 0).await;
     operator.topic_on("t", "b").await;
     settle().await;
     assert_eq!(sink.clusters(), ["a"]);
@@ -24,7 +24,7 @@ async fn a_lease_given_back_leaves_no_registration_and_follows_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dropped_lease_leaves_in_the_background_and_others_of_the_name_stay() {
+async fn dropping_a_lease_keeps_other_leases_of_the_same_name() {
     let operator = Operator::with_clusters().await;
     operator.put("/zms/consumergroup/g", "clusterName=a\nbindingTopic=t").await;
     let router = operator.client().router(config());
@@ -32,14 +32,14 @@ async fn a_dropped_lease_leaves_in_the_background_and_others_of_the_name_stay() 
     let mut second = router.group(&group("g")).await.unwrap();
     assert_eq!(operator.children("/zms/consumergroup/g").await.len(), 2);
     drop(first);
-    operator.sees_children("/zms/consumergroup/g", 1).await;
+    operator.wait_for_children("/zms/consumergroup/g", 1).await;
     second.routes.borrow_and_update();
     operator.put("/zms/consumergroup/g", "clusterName=b\nbindingTopic=t").await;
     second.routes.changed().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_given_back_while_the_registry_is_away_leaves_when_it_is_back() {
+async fn a_lease_dropped_during_an_outage_unregisters_after_the_reconnect() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let client = operator.client();
@@ -50,11 +50,11 @@ async fn a_lease_given_back_while_the_registry_is_away_leaves_when_it_is_back() 
     settle().await;
     assert_eq!(operator.children("/zms/topic/t").await.len(), 1);
     client.inner.reconnect();
-    operator.sees_children("/zms/topic/t", 0).await;
+    operator.wait_for_children("/zms/topic/t", 0).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn giving_up_the_wait_leaves_nothing_behind() {
+async fn a_cancelled_resolution_leaves_no_registration() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let client = operator.client();
@@ -64,7 +64,7 @@ async fn giving_up_the_wait_leaves_nothing_behind() {
     let sink = Sink::new();
     let outcome = tokio::time::timeout(Duration::from_secs(1), router.topic(&wanted, sink.clone())).await;
     assert!(outcome.is_err());
-    operator.sees_children("/zms/topic/t", 0).await;
+    operator.wait_for_children("/zms/topic/t", 0).await;
     client.release();
     settle().await;
     assert!(sink.routes().is_empty());
@@ -72,7 +72,7 @@ async fn giving_up_the_wait_leaves_nothing_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn closing_leaves_the_registry_and_ends_all_waits() {
+async fn closing_unregisters_and_ends_all_waits() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let router = operator.client().router(config());
@@ -90,7 +90,7 @@ async fn closing_leaves_the_registry_and_ends_all_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn closing_ends_in_time_whatever_the_registry_and_the_sinks_do() {
+async fn closing_respects_its_timeout() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let client = operator.client();
@@ -105,7 +105,7 @@ async fn closing_ends_in_time_whatever_the_registry_and_the_sinks_do() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_router_that_nobody_uses_ends_its_tasks() {
+async fn an_unused_router_stops_its_tasks() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let before = tokio::runtime::Handle::current().metrics().num_alive_tasks();
@@ -118,7 +118,7 @@ async fn a_router_that_nobody_uses_ends_its_tasks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_given_back_stays_registered_until_its_client_is_at_rest() {
+async fn a_dropped_lease_stays_registered_until_its_client_is_idle() {
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "a").await;
     let router = operator.client().router(config());
@@ -131,5 +131,5 @@ async fn a_lease_given_back_stays_registered_until_its_client_is_at_rest() {
     settle().await;
     assert_eq!(operator.children("/zms/topic/t").await.len(), 1, "its messages are still on their way");
     sink.keep_busy(false);
-    operator.sees_children("/zms/topic/t", 0).await;
+    operator.wait_for_children("/zms/topic/t", 0).await;
 }

@@ -1,0 +1,65 @@
+//! Checks that apply to more than one kind of entry.
+
+use zms_core::metadata::{
+    GrayRelease, GroupMeta,
+    name::ClusterName,
+    property::{self, Dropped},
+};
+
+use super::{
+    Entry,
+    error::AdminError,
+    store::{EntryKind, Properties},
+};
+use crate::{config::address, consumer::check_overrides_on};
+
+/// Fails with [`AdminError::InUse`] if there are any `users`, and names the first ten.
+pub(super) fn ensure_unused<K: EntryKind>(
+    name: &str,
+    users: impl Iterator<Item = String>,
+) -> Result<(), AdminError> {
+    const SHOWN: usize = 10;
+    let mut users: Vec<String> = users.collect();
+    if users.is_empty() {
+        return Ok(());
+    }
+    let more = users.len().saturating_sub(SHOWN);
+    users.truncate(SHOWN);
+    if more > 0 {
+        users.push(format!("{more} more"));
+    }
+    Err(AdminError::InUse { what: K::LABEL, name: name.to_owned(), users })
+}
+
+/// Rejects a gray release that would not read back as written.
+pub(super) fn check_gate(gate: Option<&GrayRelease>) -> Result<(), AdminError> {
+    let is_address = |entry: &String| address::is_host(entry);
+    let Some(gate) = gate.filter(|gate| gate.addresses.is_empty() || !gate.addresses.iter().all(is_address))
+    else {
+        return Ok(());
+    };
+    let reason =
+        format!("{:?} are not addresses; expected single addresses, separated by commas", gate.addresses);
+    Err(AdminError::Invalid { field: "gate".to_owned(), reason })
+}
+
+/// Returns whether an entry uses a cluster. An unreadable entry is assumed to.
+pub(super) fn may_use<M>(
+    entry: &Entry<M>,
+    name: &ClusterName,
+    on: impl Fn(&M) -> (&ClusterName, Option<&GrayRelease>),
+) -> bool {
+    match &entry.meta {
+        Ok(None) => false,
+        Err(_) => true,
+        Ok(Some(meta)) => {
+            let (cluster, gate) = on(meta);
+            cluster == name || gate.is_some_and(|gate| &gate.cluster == name)
+        }
+    }
+}
+
+/// Returns the group's settings that librdkafka would refuse on a cluster with these properties.
+pub(super) fn refused_settings(group: &GroupMeta, cluster: &Properties) -> Vec<Dropped> {
+    property::drop_refused(&mut group.consumer.clone(), |settings| check_overrides_on(settings, cluster))
+}
