@@ -1,4 +1,4 @@
-//! Arguments that several nouns share.
+//! Arguments that several commands share.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ use zms_sdk::{
 
 use crate::output::print::note;
 
-/// How a new node is written.
+/// The format of a registry entry.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub(crate) enum FormatArg {
-    /// For estates without Java services of ZMS.
+    /// For deployments without ZMS's Java clients.
     Json,
-    /// What Java services of ZMS read too.
+    /// Readable by ZMS's Java clients too.
     Properties,
 }
 
@@ -29,14 +29,14 @@ impl From<FormatArg> for Format {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct NewArgs {
+pub(crate) struct NewEntryArgs {
     /// The format of the entry. A topic or group defaults to the format of its cluster. A cluster defaults to properties
     /// if another cluster has that format, and to json otherwise.
     #[arg(long, value_enum, env = "ZMS_FORMAT")]
     format: Option<FormatArg>,
 }
 
-impl NewArgs {
+impl NewEntryArgs {
     /// Returns the format for an entry on `cluster`, or for a new cluster.
     pub(crate) async fn format(
         &self,
@@ -52,7 +52,7 @@ impl NewArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ForceArgs {
-    /// Does it although something depends on it. A running migration is respected even so.
+    /// Proceed even if the entry is in use. Does not override a running migration.
     #[arg(long)]
     force: bool,
 }
@@ -63,18 +63,17 @@ impl ForceArgs {
     }
 }
 
-/// Gray release.
 #[derive(Debug, Args)]
-pub(crate) struct GateArgs {
-    /// Addresses of the clients that use another cluster.
+pub(crate) struct GrayReleaseArgs {
+    /// Gray release: the addresses of the clients to route to --gate-cluster.
     #[arg(long, value_delimiter = ',', requires = "gate_cluster", value_name = "ADDRESS,…")]
     gate_addresses: Vec<String>,
-    /// The cluster that those clients use.
+    /// Gray release: the cluster for the clients in --gate-addresses.
     #[arg(long, requires = "gate_addresses", value_name = "CLUSTER")]
     gate_cluster: Option<ClusterName>,
 }
 
-impl GateArgs {
+impl GrayReleaseArgs {
     pub(crate) fn apply(&self, gate: &mut Option<GrayRelease>) {
         if let Some(cluster) = &self.gate_cluster {
             *gate = Some(GrayRelease { addresses: self.gate_addresses.clone(), cluster: cluster.clone() });
@@ -83,15 +82,15 @@ impl GateArgs {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct GateChangeArgs {
+pub(crate) struct GrayReleaseChangeArgs {
     #[command(flatten)]
-    gate: GateArgs,
-    /// Ends the gray release.
+    gate: GrayReleaseArgs,
+    /// End the gray release.
     #[arg(long, conflicts_with_all = ["gate_addresses", "gate_cluster"])]
     no_gate: bool,
 }
 
-impl GateChangeArgs {
+impl GrayReleaseChangeArgs {
     pub(crate) fn apply(&self, gate: &mut Option<GrayRelease>) {
         if self.no_gate {
             *gate = None;
@@ -100,8 +99,12 @@ impl GateChangeArgs {
     }
 }
 
-/// Sets and removes settings.
-pub(crate) fn apply(settings: &mut BTreeMap<String, String>, set: &[(String, String)], unset: &[String]) {
+/// Removes the `unset` keys from `settings`, then inserts the `set` pairs.
+pub(crate) fn update_settings(
+    settings: &mut BTreeMap<String, String>,
+    set: &[(String, String)],
+    unset: &[String],
+) {
     for name in unset.iter().filter(|name| !settings.contains_key(*name)) {
         note(&format!("warning: {name} is not set, so there is nothing to remove"));
     }
@@ -110,7 +113,7 @@ pub(crate) fn apply(settings: &mut BTreeMap<String, String>, set: &[(String, Str
 }
 
 /// Parses `name=value`.
-pub(crate) fn assignment(text: &str) -> Result<(String, String), String> {
+pub(crate) fn parse_key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => Ok((name.trim().to_owned(), value.to_owned())),
         _ => Err("expected name=value".to_owned()),
@@ -118,14 +121,13 @@ pub(crate) fn assignment(text: &str) -> Result<(String, String), String> {
 }
 
 /// Parses `name=value` for a registry entry, and rewrites the value in the form that all client versions read.
-pub(crate) fn setting(text: &str) -> Result<(String, String), String> {
-    let (name, value) = assignment(text)?;
+pub(crate) fn parse_setting(text: &str) -> Result<(String, String), String> {
+    let (name, value) = parse_key_value(text)?;
     let value = zms_core::metadata::input::registry_value(&name, &value);
     Ok((name, value))
 }
 
-/// A gate for programs and people.
-pub(crate) fn gate_json(gate: Option<&GrayRelease>) -> serde_json::Value {
+pub(crate) fn gray_release_json(gate: Option<&GrayRelease>) -> serde_json::Value {
     gate.map_or(
         serde_json::Value::Null,
         |gate| serde_json::json!({ "addresses": gate.addresses, "cluster": gate.cluster.as_str() }),

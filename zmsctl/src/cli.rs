@@ -1,32 +1,26 @@
-//! The command line as a whole.
+//! The top-level command line: global options and subcommands.
 
-use std::time::Duration;
-
-use clap::{Args, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 use clap_complete::Shell;
-use zms_sdk::registry::NodeAcl;
 
 use crate::{
     commands::{
         clients, cluster, config, consume, doctor, group, migration, produce, settings, top, topic, verify,
         watch,
     },
-    context::{Context, Credential},
+    context::{Context, RegistryArgs},
     error::{CommandError, EXIT_CODES},
-    output::{
-        text::duration,
-        view::{Output, View},
-    },
+    output::view::{Output, View},
 };
 
 const ENVIRONMENT: &str = "\
 Environment:
-  ZMS_ZK       the same as --zk
-  ZMS_ZK_AUTH  the same as --zk-auth; likewise ZMS_ZK_SASL, ZMS_ZK_CA, ZMS_ZK_CERTIFICATE and ZMS_ZK_KEY
-  ZMS_ACL      the same as --acl
-  ZMS_FORMAT   the same as --format of the add commands
-  ZMS_IP       own addresses, which gray release looks at; found by itself unless set
-  RUST_LOG     what to log to stderr; error unless set
+  ZMS_ZK       same as --zk
+  ZMS_ZK_AUTH  same as --zk-auth; likewise ZMS_ZK_SASL, ZMS_ZK_CA, ZMS_ZK_CERTIFICATE and ZMS_ZK_KEY
+  ZMS_ACL      same as --acl
+  ZMS_FORMAT   same as --format of the add commands
+  ZMS_IP       this host's addresses, for gray release (default: detected)
+  RUST_LOG     log filter for stderr (default: error)
 
 Examples:
   export ZMS_ZK=zk1:2181,zk2:2181/prod
@@ -45,14 +39,14 @@ fn after_help() -> String {
     format!("{EXIT_CODES}\n\n{ENVIRONMENT}")
 }
 
-/// Steers and checks what a ZMS registry describes: which Kafka cluster a topic lives on, and which groups read it.
+/// Manage the Kafka clusters, topics and consumer groups of a ZMS registry, and migrate topics between clusters.
 #[derive(Debug, Parser)]
 #[command(name = "zmsctl", version, after_help = after_help())]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) registry: RegistryArgs,
 
-    /// Tables for people, JSON for programs.
+    /// The output format.
     #[arg(long, short, global = true, value_enum, default_value_t, help_heading = "Global options")]
     pub(crate) output: Output,
 
@@ -60,82 +54,43 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-#[derive(Debug, Args)]
-#[command(next_help_heading = "Global options")]
-pub(crate) struct RegistryArgs {
-    /// ZooKeeper servers, with a chroot behind them if there is one.
-    #[arg(long, global = true, env = "ZMS_ZK", value_name = "HOST:PORT,…[/CHROOT]")]
-    pub(crate) zk: Option<String>,
-
-    /// User and password for ZooKeeper's digest scheme. Prefer the environment: arguments are seen by others.
-    #[arg(long, global = true, env = "ZMS_ZK_AUTH", hide_env_values = true, value_name = "USER:PASSWORD")]
-    pub(crate) zk_auth: Option<Credential>,
-
-    /// The same for SASL (DIGEST-MD5), which servers may demand.
-    #[arg(long, global = true, env = "ZMS_ZK_SASL", hide_env_values = true, value_name = "USER:PASSWORD")]
-    pub(crate) zk_sasl: Option<Credential>,
-
-    /// Encrypts the connection to ZooKeeper: the PEM file of the authority that signed the servers' certificates.
-    #[arg(long, global = true, env = "ZMS_ZK_CA", value_name = "FILE")]
-    pub(crate) zk_ca: Option<String>,
-
-    /// The PEM file of this client's certificate, for servers that ask for one.
-    #[arg(long, global = true, env = "ZMS_ZK_CERTIFICATE", value_name = "FILE")]
-    pub(crate) zk_certificate: Option<String>,
-
-    /// The PEM file of its private key.
-    #[arg(long, global = true, env = "ZMS_ZK_KEY", value_name = "FILE")]
-    pub(crate) zk_key: Option<String>,
-
-    /// Who may do what with the nodes that are written: open, guarded (this identity may do everything, others read and
-    /// register, and delete registrations under entries in properties format),
-    /// or scheme:id:permissions,…. Nodes that exist keep theirs. Without it: guarded with --zk-auth or
-    /// --zk-sasl, else open.
-    #[arg(long, global = true, env = "ZMS_ACL", value_name = "ACL")]
-    pub(crate) acl: Option<NodeAcl>,
-
-    /// How long to wait for one answer of the registry or of a cluster.
-    #[arg(long, global = true, default_value = "10s", value_parser = duration, value_name = "DURATION")]
-    pub(crate) wait: Duration,
-}
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Kafka clusters.
+    /// Manage Kafka clusters.
     #[command(subcommand)]
     Cluster(cluster::Command),
-    /// Topics: which cluster each lives on.
+    /// Manage topics and the cluster that each is routed to.
     #[command(subcommand)]
     Topic(topic::Command),
-    /// Consumer groups: which topic each reads.
+    /// Manage consumer groups and their offsets.
     #[command(subcommand)]
     Group(group::Command),
-    /// Moves of topics from one cluster to another; `topic migrate` begins one.
+    /// Inspect and control migrations. Start one with `topic migrate`.
     #[command(subcommand)]
     Migrate(migration::Command),
-    /// Backups of the settings that the ZMS console erases from entries.
+    /// Back up and restore the settings that the ZMS console erases from entries.
     #[command(subcommand)]
     Settings(settings::Command),
-    /// Configuration files of services.
+    /// Check a service's configuration file.
     #[command(subcommand)]
     Config(config::Command),
-    /// Who is connected.
+    /// List the connected producers and consumers.
     Clients(clients::ClientsArgs),
-    /// Shows live what topics and groups do: rates, failures, latency, lag.
+    /// Show live rates, failures, latency and lag of topics and groups.
     #[command(after_help = top::EXAMPLES)]
     Top(top::TopArgs),
-    /// Runs a command when a group or topic does not do as it should.
+    /// Evaluate alert rules on topics and groups, and run a command when one fires.
     #[command(after_help = watch::HELP)]
     Watch(watch::WatchArgs),
-    /// Sends messages to a topic, as a service does.
+    /// Send messages to a topic through the SDK.
     Produce(produce::ProduceArgs),
-    /// Joins a group and prints its messages; they are then handled for the whole group.
+    /// Join a consumer group, print its messages and commit their offsets.
     Consume(consume::ConsumeArgs),
-    /// Sends numbered messages, handles them by a group, and reports loss, duplicates and reordering.
+    /// Send and consume numbered messages, and report loss, duplicates and reordering.
     Verify(verify::VerifyArgs),
-    /// Checks registry, clusters, topics and groups, and says what to do.
+    /// Check the registry, clusters, topics and groups, and suggest fixes.
     Doctor(doctor::DoctorArgs),
-    /// Prints completions for a shell; try: source <(zmsctl completions bash)
+    /// Print shell completions, for example: source <(zmsctl completions bash)
     Completions {
         /// The shell.
         shell: Shell,

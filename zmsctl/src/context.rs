@@ -1,33 +1,70 @@
-//! What commands reach: the registry, and through it the clusters. The one place where handles are opened.
+//! Opens the connections that commands use: the registry, SDK clients and Kafka admin clients.
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use clap::Args;
 use tokio::sync::OnceCell;
-
+use zms_core::{metadata::path, migration::History};
 use zms_sdk::{
-    ClusterName, Zms, ZmsBuilder,
+    ClusterName, TopicName, Zms, ZmsBuilder,
     admin::{Admin, AdminError, ClusterMeta},
     migration::{CoordinatorConfig, Migrator},
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
-    spi::Engines,
-    spi::{ClusterAdmin, Engine, SharedRegistry},
+    spi::{ClusterAdmin, Engine, Engines, SharedRegistry},
 };
 
-use crate::{cli::RegistryArgs, error::CommandError, output::view::Output};
+use crate::{error::CommandError, output::view::Output, time::parse_duration};
 
-/// What `zmsctl clients` and the brokers' logs show of a command.
+/// The instance name in registrations and broker logs.
 const INSTANCE: &str = "zmsctl";
 
-/// The global options, and the connection that they lead to: opened when first needed.
-pub(crate) struct Context {
-    source: Source,
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Global options")]
+pub(crate) struct RegistryArgs {
+    /// ZooKeeper connection string, with an optional chroot.
+    #[arg(long, global = true, env = "ZMS_ZK", value_name = "HOST:PORT,…[/CHROOT]")]
+    zk: Option<String>,
+
+    /// Credentials for ZooKeeper's digest scheme. Prefer the environment variable: other users can see arguments.
+    #[arg(long, global = true, env = "ZMS_ZK_AUTH", hide_env_values = true, value_name = "USER:PASSWORD")]
+    zk_auth: Option<Credential>,
+
+    /// Credentials for SASL (DIGEST-MD5) authentication to ZooKeeper.
+    #[arg(long, global = true, env = "ZMS_ZK_SASL", hide_env_values = true, value_name = "USER:PASSWORD")]
+    zk_sasl: Option<Credential>,
+
+    /// Connect to ZooKeeper over TLS, trusting the CA certificate in this PEM file.
+    #[arg(long, global = true, env = "ZMS_ZK_CA", value_name = "FILE")]
+    zk_ca: Option<String>,
+
+    /// The client certificate (PEM), for ZooKeeper servers that require one.
+    #[arg(long, global = true, env = "ZMS_ZK_CERTIFICATE", value_name = "FILE")]
+    zk_certificate: Option<String>,
+
+    /// The private key (PEM) of the client certificate.
+    #[arg(long, global = true, env = "ZMS_ZK_KEY", value_name = "FILE")]
+    zk_key: Option<String>,
+
+    /// The ACL for new znodes: open, guarded or scheme:id:permissions,…. With guarded, this identity has all
+    /// permissions, and others can read, register, and delete registrations under entries in properties format.
+    /// Existing znodes keep their ACL. Default: guarded with --zk-auth or --zk-sasl, otherwise open.
+    #[arg(long, global = true, env = "ZMS_ACL", value_name = "ACL")]
+    acl: Option<NodeAcl>,
+
+    /// The timeout for each request to ZooKeeper or Kafka.
+    #[arg(long, global = true, default_value = "10s", value_parser = parse_duration, value_name = "DURATION")]
     wait: Duration,
+}
+
+/// The global options, and the registry connection, which is opened on first use.
+pub(crate) struct Context {
+    source: RegistrySource,
+    timeout: Duration,
     output: Output,
     registry: OnceCell<SharedRegistry>,
 }
 
-/// Where the registry is.
-enum Source {
+enum RegistrySource {
     ZooKeeper(RegistryArgs),
     #[cfg(test)]
     Memory(zms_sdk::testing::MemoryRegistry),
@@ -35,32 +72,31 @@ enum Source {
 
 impl Context {
     pub(crate) fn new(registry: RegistryArgs, output: Output) -> Self {
-        let wait = registry.wait;
-        Self { source: Source::ZooKeeper(registry), wait, output, registry: OnceCell::new() }
+        let timeout = registry.wait;
+        Self { source: RegistrySource::ZooKeeper(registry), timeout, output, registry: OnceCell::new() }
     }
 
     #[cfg(test)]
     pub(crate) fn memory(registry: &zms_sdk::testing::MemoryRegistry, output: Output) -> Self {
-        let source = Source::Memory(registry.clone());
-        Self { source, wait: Duration::from_secs(5), output, registry: OnceCell::new() }
+        let source = RegistrySource::Memory(registry.clone());
+        Self { source, timeout: Duration::from_secs(5), output, registry: OnceCell::new() }
     }
 
-    /// How long one answer is waited for.
-    pub(crate) fn wait(&self) -> Duration {
-        self.wait
+    /// The timeout for one request, from `--wait`.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
     }
 
-    /// For commands that print as they go.
     pub(crate) fn output(&self) -> Output {
         self.output
     }
 
-    /// The registry's address, for people.
+    /// The registry's address, for display.
     pub(crate) fn registry_name(&self) -> String {
         match &self.source {
-            Source::ZooKeeper(args) => args.zk.clone().unwrap_or_default(),
+            RegistrySource::ZooKeeper(args) => args.zk.clone().unwrap_or_default(),
             #[cfg(test)]
-            Source::Memory(_) => "memory".to_owned(),
+            RegistrySource::Memory(_) => "memory".to_owned(),
         }
     }
 
@@ -69,20 +105,26 @@ impl Context {
         self.registry.get_or_try_init(|| self.connect()).await.cloned()
     }
 
-    /// The registry's editor.
     pub(crate) async fn admin(&self) -> Result<Admin, CommandError> {
         Ok(Admin::new(self.registry().await?))
     }
 
-    /// What runs moves, with these times to wait.
-    pub(crate) async fn moves(&self, settings: CoordinatorConfig) -> Result<Migrator, CommandError> {
-        Ok(Migrator::with(self.registry().await?, settings))
+    pub(crate) async fn migrator(&self) -> Result<Migrator, CommandError> {
+        Ok(Migrator::with(self.registry().await?, CoordinatorConfig::default()))
     }
 
-    /// A handle as a service has it, with a session of its own. No snapshot: an operator wants to see the registry as
-    /// it is. Whoever opens it closes it.
+    /// Reads the end offsets that the topic's past migrations recorded.
+    pub(crate) async fn migration_history(&self, topic: &TopicName) -> Result<History, CommandError> {
+        let path = path::migration_history(topic);
+        let node = self.registry().await?.read(&path).await.map_err(AdminError::from)?;
+        let history = node.map_or(Ok(None), |node| History::parse(&path, &node.data));
+        Ok(history.map_err(AdminError::Unreadable)?.unwrap_or_default())
+    }
+
+    /// Connects an SDK client with its own registry session, which the caller must close. It uses no snapshot, so that
+    /// the operator never sees stale routes.
     pub(crate) async fn zms(&self) -> Result<Zms, CommandError> {
-        let builder = self.builder()?.instance(INSTANCE).without_snapshot().resolve_timeout(self.wait);
+        let builder = self.builder()?.instance(INSTANCE).without_snapshot().resolve_timeout(self.timeout);
         Ok(builder.connect().await?)
     }
 
@@ -93,36 +135,38 @@ impl Context {
         meta: &ClusterMeta,
     ) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
         match &self.source {
-            Source::ZooKeeper(_) => open_cluster(name, meta),
+            RegistrySource::ZooKeeper(_) => open_cluster(name, meta),
             #[cfg(test)]
-            Source::Memory(_) => Err(CommandError::Other("an in-memory registry has no brokers".to_owned())),
+            RegistrySource::Memory(_) => {
+                Err(CommandError::Other("an in-memory registry has no brokers".to_owned()))
+            }
         }
     }
 
-    /// Ends the registry's session.
+    /// Closes the registry session.
     pub(crate) async fn close(&self) {
         if let Some(registry) = self.registry.get() {
-            // A registry that does not answer must not hold the end; its session ends by itself.
-            let _late = tokio::time::timeout(self.wait, registry.close()).await;
+            // An unresponsive registry must not delay the exit. The session then expires.
+            let _ = tokio::time::timeout(self.timeout, registry.close()).await;
         }
     }
 
     async fn connect(&self) -> Result<SharedRegistry, CommandError> {
         match &self.source {
-            Source::ZooKeeper(args) => {
+            RegistrySource::ZooKeeper(args) => {
                 let registry = ZooKeeper::connect(options(args)?).await.map_err(AdminError::from)?;
                 Ok(Arc::new(registry))
             }
             #[cfg(test)]
-            Source::Memory(registry) => Ok(registry.shared()),
+            RegistrySource::Memory(registry) => Ok(registry.shared()),
         }
     }
 
     fn builder(&self) -> Result<ZmsBuilder, CommandError> {
         match &self.source {
-            Source::ZooKeeper(args) => Ok(Zms::builder().zookeeper_with(options(args)?)),
+            RegistrySource::ZooKeeper(args) => Ok(Zms::builder().zookeeper_with(options(args)?)),
             #[cfg(test)]
-            Source::Memory(registry) => Ok(Zms::builder().registry(registry.connect().shared())),
+            RegistrySource::Memory(registry) => Ok(Zms::builder().registry(registry.connect().shared())),
         }
     }
 }
@@ -142,13 +186,13 @@ fn options(args: &RegistryArgs) -> Result<ZooKeeperOptions, CommandError> {
         let (user, password) = credential.parts("--zk-sasl (or ZMS_ZK_SASL)")?;
         (options, acl) = (options.sasl(user, password), NodeAcl::guarded());
     }
-    if let Some(tls) = certificates(args)? {
+    if let Some(tls) = tls_options(args)? {
         options = options.tls(tls);
     }
     Ok(options.acl(args.acl.clone().unwrap_or(acl)))
 }
 
-fn certificates(args: &RegistryArgs) -> Result<Option<ZooKeeperTls>, CommandError> {
+fn tls_options(args: &RegistryArgs) -> Result<Option<ZooKeeperTls>, CommandError> {
     let file = |path: &String| format!("${{file:{path}}}");
     match (&args.zk_ca, &args.zk_certificate, &args.zk_key) {
         (None, None, None) => Ok(None),
@@ -156,13 +200,13 @@ fn certificates(args: &RegistryArgs) -> Result<Option<ZooKeeperTls>, CommandErro
         (Some(ca), Some(certificate), Some(key)) => {
             Ok(Some(ZooKeeperTls::new(file(ca)).identity(file(certificate), file(key))))
         }
-        _ => {
-            Err(CommandError::Usage("--zk-certificate and --zk-key go together, and with --zk-ca".to_owned()))
-        }
+        _ => Err(CommandError::Usage(
+            "--zk-certificate and --zk-key require each other and --zk-ca".to_owned(),
+        )),
     }
 }
 
-/// User and password; never shown.
+/// A `user:password` pair, which `Debug` redacts.
 #[derive(Clone)]
 pub(crate) struct Credential(String);
 
@@ -185,7 +229,7 @@ impl fmt::Debug for Credential {
     }
 }
 
-/// A cluster to ask, as its entry describes it. Read `meta` with [`Admin::connectable_cluster`].
+/// Opens an admin client for a cluster entry. Read `meta` with [`Admin::connectable_cluster`].
 pub(crate) fn open_cluster(
     name: &ClusterName,
     meta: &ClusterMeta,
@@ -195,12 +239,18 @@ pub(crate) fn open_cluster(
     engines.open_admin(&spec).map_err(|error| CommandError::Refused(error.to_string()))
 }
 
-/// Asks a cluster, which blocks, away from the tasks.
-pub(crate) async fn ask<T: Send + 'static>(
-    question: impl FnOnce() -> Result<T, CommandError> + Send + 'static,
+/// Reads a cluster's entry and opens an admin client for it.
+pub(crate) async fn connect_cluster(
+    admin: &Admin,
+    name: &ClusterName,
+) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
+    open_cluster(name, &admin.connectable_cluster(name).await?)
+}
+
+/// Runs blocking Kafka requests on tokio's blocking pool.
+pub(crate) async fn run_blocking<T: Send + 'static>(
+    request: impl FnOnce() -> Result<T, CommandError> + Send + 'static,
 ) -> Result<T, CommandError> {
-    let answer = tokio::task::spawn_blocking(question).await;
-    answer.unwrap_or_else(|error| {
-        Err(CommandError::Other(format!("a question to a cluster broke off: {error}")))
-    })
+    let result = tokio::task::spawn_blocking(request).await;
+    result.unwrap_or_else(|error| Err(CommandError::Other(format!("a Kafka request task failed: {error}"))))
 }

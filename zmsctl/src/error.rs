@@ -1,62 +1,55 @@
-//! How a command fails, and with which exit code.
+//! Command errors and their exit codes.
 
-use std::process::ExitCode;
-
-use serde_json::json;
 use zms_sdk::{
-    ClusterName, ConnectError, NotReady, ResolveError, SubscribeError,
+    ClusterName, ConnectError, NameError, NotReady, ResolveError, SubscribeError,
     admin::AdminError,
     migration::MigrationError,
     producer::FailureKind,
     spi::{EngineError, RegistryError},
 };
 
-use crate::output::view::Output;
-
 /// The table of exit codes, as `zmsctl --help` shows it.
 pub(crate) const EXIT_CODES: &str = "\
 Exit codes:
-  0   done
-  1   anything not named below
-  2   the command line is wrong
-  3   something named does not exist
-  4   it exists already, or was changed by others meanwhile
-  5   refused: in use or on the wrong cluster (see --force), being moved, or not accepted by the cluster
-  6   the registry could not be reached; a write may have taken effect
-  7   a node in the registry cannot be understood
-  8   a cluster did not answer in time
-  9   produce, verify: messages were not acknowledged; produce: it was interrupted before all were sent
+  0   success
+  1   any other error
+  2   invalid command line
+  3   not found
+  4   already exists, or was changed concurrently
+  5   refused: in use or on the wrong cluster (see --force), being migrated, or rejected by the cluster
+  6   the registry is unreachable; a write may have taken effect
+  7   a registry entry cannot be parsed
+  8   a request to a cluster timed out
+  9   produce, verify: messages were not acknowledged; produce: interrupted before all were sent
   10  verify: messages were lost
-  11  verify: messages were handled twice
-  12  verify: messages were handled out of order
+  11  verify: messages were duplicated
+  12  verify: messages were reordered
   13  verify: several of 10, 11 and 12
-  14  verify: the time ran out, or it was interrupted, before everything was handled
+  14  verify: timed out or interrupted before all messages were consumed
   20  doctor: found at least one error
-  21  config check: no service would start with the file
-  22  watch --once: a rule holds
-  30  topic migrate, migrate: interrupted; the move stays where it is, and can be resumed
-  31  topic migrate, migrate: the topic did not end up where it was wanted
-  32  cluster drain: not all topics are on the other cluster
+  21  config check: the file is invalid
+  22  watch --once: a rule is firing
+  30  topic migrate, migrate: interrupted; the migration can be resumed
+  31  topic migrate, migrate: the topic did not end up on the requested cluster
+  32  cluster drain: not all topics are on the target cluster
   33  topic migrate, migrate, cluster drain: migrated, but the target rejects writes or a consumer has not followed";
 
-/// Why a command did not do what it was asked.
+/// The error of a command. [`Self::code`] maps it to the exit code.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CommandError {
     #[error(transparent)]
     Admin(#[from] AdminError),
-    /// The arguments do not go together.
+    /// The arguments are invalid or conflict.
     #[error("{0}")]
     Usage(String),
-    /// A list has entries that cannot be read; the others were printed.
-    #[error("{0} of the entries cannot be read; see the column PROBLEM")]
+    /// This many entries of a list are unreadable. The others were printed.
+    #[error("{0} of the entries cannot be read; see the PROBLEM column")]
     Unreadable(usize),
-    /// As things stand it must not, or cannot, be done.
+    /// The operation is unsafe or impossible in the current state.
     #[error("{0}")]
     Refused(String),
-    /// It is there already.
     #[error("{0}")]
     Exists(String),
-    /// It is not there.
     #[error("{0}")]
     Missing(String),
     #[error(transparent)]
@@ -67,18 +60,18 @@ pub(crate) enum CommandError {
     Subscribe(#[from] SubscribeError),
     #[error(transparent)]
     NotReady(#[from] NotReady),
-    /// A cluster did not do it.
+    /// A request to a cluster failed.
     #[error("cluster {cluster}: {what}: {error}")]
     Cluster { cluster: ClusterName, what: String, error: EngineError },
-    /// A cluster was asked and did not answer.
+    /// A cluster did not respond, or a measurement is not available.
     #[error("{0}")]
-    NoAnswer(String),
-    /// Sends without an acknowledgement.
+    Unavailable(String),
+    /// Some sends were not acknowledged.
     #[error("{0}")]
     NotAcknowledged(String),
-    /// What a check found; it was printed in full.
-    #[error("{what}")]
-    Found { what: String, code: u8 },
+    /// A result with its own exit code, such as the verdict of a check.
+    #[error("{message}")]
+    WithCode { message: String, code: u8 },
     #[error("{0}")]
     Other(String),
 }
@@ -92,26 +85,21 @@ impl CommandError {
             Self::Exists(_) => 4,
             Self::Refused(_) | Self::NotReady(_) | Self::Subscribe(SubscribeError::Option { .. }) => 5,
             Self::Unreadable(_) => 7,
-            Self::NoAnswer(_) => 8,
+            Self::Unavailable(_) => 8,
             Self::NotAcknowledged(_) => 9,
             Self::Admin(error) => admin_code(error),
             Self::Resolve(error) | Self::Subscribe(SubscribeError::Unresolved(error)) => resolve_code(error),
             Self::Connect(ConnectError::Registry(error)) => registry_code(error),
             Self::Cluster { error, .. } => cluster_code(error.kind),
-            Self::Found { code, .. } => *code,
+            Self::WithCode { code, .. } => *code,
             Self::Connect(_) | Self::Subscribe(_) | Self::Other(_) => 1,
         }
     }
+}
 
-    pub(crate) fn exit_code(&self) -> ExitCode {
-        ExitCode::from(self.code())
-    }
-
-    pub(crate) fn render(&self, output: Output) -> String {
-        match output {
-            Output::Table => format!("error: {self}"),
-            Output::Json => json!({ "error": self.to_string(), "code": self.code() }).to_string(),
-        }
+impl From<NameError> for CommandError {
+    fn from(error: NameError) -> Self {
+        Self::Usage(error.to_string())
     }
 }
 

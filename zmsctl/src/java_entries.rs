@@ -24,7 +24,7 @@ pub(crate) const CONCURRENCY: usize = 32;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Rewrites entries in another format, keeping every field.
+    /// Rewrite entries in another format, keeping every field.
     ///
     /// An entry that is already in properties format gets the keys that ZMS writes and it lacks. That can restart its
     /// Java clients once.
@@ -37,13 +37,13 @@ pub(crate) enum Command {
         #[command(flatten)]
         force: ForceArgs,
     },
-    /// Extends the ZooKeeper ACL of entries for ZMS's Java clients, which have no credentials.
+    /// Extend the ZooKeeper ACL of entries for ZMS's Java clients, which have no credentials.
     ///
     /// Every ZooKeeper client may then read the entry, and create and delete registrations under a topic or group.
     AllowJava {
         #[command(flatten)]
         entries: Names,
-        /// Also lets every ZooKeeper client rewrite the entry, as ZMS's console requires.
+        /// Also let every ZooKeeper client rewrite the entry, as ZMS's console requires.
         #[arg(long)]
         console: bool,
     },
@@ -71,7 +71,7 @@ impl Command {
         };
         let entries: Result<Vec<_>, NameError> =
             entries.names.iter().map(|name| name.parse().map(kind)).collect();
-        let entries = entries.map_err(|error| CommandError::Usage(error.to_string()))?;
+        let entries = entries?;
         let (mut rows, mut changed, mut failure) = (Vec::new(), Vec::new(), None);
         for entry in &entries {
             match self.apply(admin, entry).await {

@@ -1,8 +1,8 @@
-//! `zmsctl`: the operator's command line for ZMS registries and the clusters that they lead to.
+//! `zmsctl`, the command line for ZMS registries and their Kafka clusters.
 //!
-//! One module per noun or verb. A module has its arguments as a clap type and a `run` that answers with a
-//! [`view::View`]; what prints it, and which exit code a failure has, is decided here and in [`failure`]. Commands that
-//! print as they go (`produce`, `consume`) do so through [`mod@print`]. Connections are opened in [`context`] alone.
+//! [`cli`] parses the command line and dispatches to a module of [`commands`]. A command returns a [`View`], which
+//! `main` prints as a table or as JSON, or a [`CommandError`], which selects the exit code. Streaming commands such as
+//! `consume` write through [`output::print`] instead. Only [`context`] opens connections.
 
 #![allow(
     clippy::doc_markdown,
@@ -18,6 +18,7 @@ mod context;
 mod error;
 mod java_entries;
 mod metrics;
+mod offsets;
 mod output;
 mod signal;
 #[cfg(test)]
@@ -28,11 +29,15 @@ mod unread;
 use std::{process::ExitCode, time::Duration};
 
 use clap::{CommandFactory, Parser};
+use serde_json::json;
 
 use cli::{Cli, Command};
 use context::Context;
 use error::CommandError;
-use output::{print, view::View};
+use output::{
+    print,
+    view::{Output, View},
+};
 
 fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
@@ -40,7 +45,7 @@ fn main() -> ExitCode {
         // Usage errors quote the arguments.
         Err(error) if error.use_stderr() => {
             print::note(error.to_string().trim_end());
-            return CommandError::Usage(error.to_string()).exit_code();
+            return CommandError::Usage(error.to_string()).code().into();
         }
         Err(help) => help.exit(),
     };
@@ -56,27 +61,31 @@ fn main() -> ExitCode {
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            print::note(&failure.render(output));
-            failure.exit_code()
+        Err(error) => {
+            print::note(&match output {
+                Output::Table => format!("error: {error}"),
+                Output::Json => json!({ "error": error.to_string(), "code": error.code() }).to_string(),
+            });
+            error.code().into()
         }
     }
 }
 
-fn show(answer: &str) -> Result<(), CommandError> {
-    print::whole(answer).or_else(|gone| gone.outcome())
+fn show(text: &str) -> Result<(), CommandError> {
+    print::write(text).or_else(|error| error.outcome())
 }
 
 fn execute(cli: Cli) -> Result<View, CommandError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    let runtime = runtime.map_err(|error| CommandError::Other(format!("no runtime: {error}")))?;
+    let runtime =
+        runtime.map_err(|error| CommandError::Other(format!("cannot start the runtime: {error}")))?;
     let result = runtime.block_on(async {
         let context = Context::new(cli.registry, cli.output);
         let result = cli.command.run(&context).await;
         context.close().await;
         result
     });
-    // Questions to dead clusters may still be waiting for their limit.
+    // Requests to unreachable clusters may still be waiting for their timeout.
     runtime.shutdown_timeout(Duration::ZERO);
     result
 }

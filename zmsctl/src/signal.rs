@@ -1,10 +1,10 @@
-//! The operator's wish to end: Ctrl-C, or SIGTERM from a supervisor.
+//! Handles Ctrl-C and SIGTERM.
 
 use std::future::Future;
 
 use crate::error::CommandError;
 
-/// Watches for the wish to end. From its making on, these signals no longer kill the process.
+/// Listens for SIGINT and SIGTERM. Once it is installed, these signals no longer kill the process.
 pub(crate) struct Interrupt {
     #[cfg(unix)]
     interrupt: tokio::signal::unix::Signal,
@@ -14,15 +14,16 @@ pub(crate) struct Interrupt {
 
 impl Interrupt {
     #[cfg(unix)]
-    pub(crate) fn watch() -> Result<Self, CommandError> {
+    pub(crate) fn install() -> Result<Self, CommandError> {
         use tokio::signal::unix::{SignalKind, signal};
         let watch = |kind| {
-            signal(kind).map_err(|error| CommandError::Other(format!("cannot watch for signals: {error}")))
+            signal(kind)
+                .map_err(|error| CommandError::Other(format!("cannot install a signal handler: {error}")))
         };
         Ok(Self { interrupt: watch(SignalKind::interrupt())?, terminate: watch(SignalKind::terminate())? })
     }
 
-    /// Ends at the next signal. Dropping the future loses none.
+    /// Completes at the next signal. Cancel safe.
     #[cfg(unix)]
     pub(crate) async fn received(&mut self) {
         tokio::select! {
@@ -31,8 +32,8 @@ impl Interrupt {
         }
     }
 
-    /// Does this, unless the wish to end comes before it is done.
-    pub(crate) async fn before<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+    /// Runs `work`, or returns `None` if a signal arrives first.
+    pub(crate) async fn cancellable<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
             done = work => Some(done),
@@ -42,13 +43,13 @@ impl Interrupt {
 
     #[cfg(not(unix))]
     #[expect(clippy::unnecessary_wraps, reason = "as on Unix")]
-    pub(crate) fn watch() -> Result<Self, CommandError> {
+    pub(crate) fn install() -> Result<Self, CommandError> {
         Ok(Self {})
     }
 
     #[cfg(not(unix))]
     pub(crate) async fn received(&mut self) {
-        // Without a handler the system ends the process by itself.
+        // Without a handler, the operating system terminates the process.
         if tokio::signal::ctrl_c().await.is_err() {
             std::future::pending::<()>().await;
         }

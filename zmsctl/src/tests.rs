@@ -12,7 +12,7 @@ use crate::{
     output::view::{Output, View},
 };
 
-/// Runs command lines on a registry in memory.
+/// Runs command lines against an in-memory registry.
 struct Operator {
     registry: MemoryRegistry,
 }
@@ -47,8 +47,8 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
-/// Cluster a and b, topic orders on a, group billing.
-fn estate() -> Operator {
+/// Registers the clusters a and b, the topic orders on a, and its group billing.
+fn populated() -> Operator {
     let operator = Operator::new();
     for line in [
         "zmsctl cluster add a --bootstrap a1:9092,a2:9092 --no-kafka-id",
@@ -67,7 +67,7 @@ fn the_command_line_is_consistent() {
 }
 
 #[test]
-fn what_the_documents_say_to_type_is_understood() {
+fn documented_command_lines_parse() {
     let lines = command_lines("zmsctl");
     assert!(lines.len() > 100, "{}", lines.len());
     for Line { place, words, is_mention } in lines {
@@ -87,7 +87,7 @@ fn what_the_documents_say_to_type_is_understood() {
 }
 
 #[test]
-fn options_that_the_documents_name_are_there() {
+fn documented_options_exist() {
     fn all(command: &clap::Command, into: &mut Vec<String>) {
         into.extend(command.get_opts().filter_map(|option| Some(format!("--{}", option.get_long()?))));
         into.extend(command.get_arguments().filter_map(|flag| Some(format!("--{}", flag.get_long()?))));
@@ -103,8 +103,8 @@ fn options_that_the_documents_name_are_there() {
 }
 
 #[test]
-fn what_is_added_is_shown_and_listed() {
-    let operator = estate();
+fn added_entries_are_shown_and_listed() {
+    let operator = populated();
     let shown = operator.json("zmsctl group show billing");
     assert_eq!(
         (&shown["topic"], &shown["cluster"], &shown["format"]),
@@ -119,7 +119,7 @@ fn what_is_added_is_shown_and_listed() {
 
 #[test]
 fn every_setting_reaches_the_node() {
-    let operator = estate();
+    let operator = populated();
     operator.json("zmsctl cluster set a --kafka-id X --property security.protocol=SSL --property sasl.password=${env:P}");
     operator.json("zmsctl cluster set a --unset-property security.protocol");
     let expected = r#"{"schema":1,"broker":"kafka","bootstrap":"a1:9092,a2:9092","clusterId":"X","properties":{"sasl.password":"${env:P}"}}"#;
@@ -139,8 +139,8 @@ fn every_setting_reaches_the_node() {
 }
 
 #[test]
-fn a_group_that_is_bound_to_another_topic_goes_to_its_cluster() {
-    let operator = estate();
+fn rebinding_a_group_switches_it_to_the_new_topics_cluster() {
+    let operator = populated();
     operator.json("zmsctl topic add refunds --cluster b");
     let bound = operator.json("zmsctl group set billing --topic refunds");
     assert_eq!((&bound["topic"], &bound["cluster"]), (&"refunds".into(), &"b".into()));
@@ -148,7 +148,7 @@ fn a_group_that_is_bound_to_another_topic_goes_to_its_cluster() {
 
 #[test]
 fn failures_have_the_documented_exit_codes() {
-    let operator = estate();
+    let operator = populated();
     assert_eq!(operator.code("zmsctl cluster set a --property client.id=x"), 2);
     assert_eq!(operator.code("zmsctl cluster set a --property sasl.password=plain"), 2);
     assert_eq!(operator.code("zmsctl topic show nowhere"), 3);
@@ -163,8 +163,8 @@ fn failures_have_the_documented_exit_codes() {
 }
 
 #[test]
-fn a_list_shows_what_can_be_read_beside_what_cannot() {
-    let operator = estate();
+fn a_list_includes_unreadable_entries() {
+    let operator = populated();
     block_on(operator.registry.create("/zms/topic/odd", "{".into())).unwrap();
     let table = operator.run("zmsctl topic list").unwrap().render(Output::Table);
     assert!(
@@ -175,7 +175,7 @@ fn a_list_shows_what_can_be_read_beside_what_cannot() {
 
 #[test]
 fn clients_are_shown_by_role() {
-    let operator = estate();
+    let operator = populated();
     let path = "/zms/topic/orders/10.0.0.1||pod||2.1||2024-05-01T10:00:00||7";
     block_on(operator.registry.register(path, r#"{"proto":1}"#.into())).unwrap();
     let all = operator.json("zmsctl clients");
@@ -210,8 +210,8 @@ fn a_configuration_file_is_checked() {
 }
 
 #[test]
-fn settings_that_no_client_could_be_opened_with_are_refused() {
-    let operator = estate();
+fn invalid_client_settings_are_refused() {
+    let operator = populated();
     for (line, words) in [
         (
             "zmsctl topic set orders --producer linger=40s",
@@ -241,13 +241,13 @@ fn settings_that_no_client_could_be_opened_with_are_refused() {
 }
 
 #[test]
-fn a_topic_in_use_says_how_it_is_moved_live() {
-    let operator = estate();
+fn switching_a_topic_in_use_recommends_a_migration() {
+    let operator = populated();
     operator.json("zmsctl group add audit --topic orders");
     let failure = operator.run("zmsctl topic set orders --cluster b").unwrap_err();
     assert_eq!(failure.code(), 5);
     let words = failure.to_string();
-    let expected = "to move it live: `zmsctl topic migrate orders --to b`; by hand: add --force, then \
+    let expected = "to migrate it: `zmsctl topic migrate orders --to b`; to switch it manually: add --force, then \
                     `zmsctl group set audit --cluster b`, `zmsctl group set billing --cluster b`";
     assert!(words.contains("in use by group audit, group billing") && words.ends_with(expected), "{words}");
     for line in [
@@ -260,7 +260,7 @@ fn a_topic_in_use_says_how_it_is_moved_live() {
 }
 
 #[test]
-fn changing_nothing_is_a_wrong_command_line() {
+fn set_without_a_change_is_a_usage_error() {
     for line in [
         "zmsctl topic set orders",
         "zmsctl topic set orders --force",
@@ -277,7 +277,7 @@ fn changing_nothing_is_a_wrong_command_line() {
 
 #[test]
 fn every_spelling_of_a_time_is_stored_as_milliseconds() {
-    let operator = estate();
+    let operator = populated();
     for (group, time) in
         [("date", "2024-05-01"), ("minutes", "2024-05-01T00:00Z"), ("offset", "2024-05-01T08:00:00+0800")]
     {

@@ -1,7 +1,8 @@
-//! Times in arguments and in output.
+//! Parses and formats times and durations.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use tokio::time::{Interval, MissedTickBehavior, interval};
 use zms_sdk::consumer::ConsumeFrom;
 
 /// The last millisecond of the year 9999.
@@ -23,7 +24,25 @@ pub(crate) fn since(unix_ms: u64) -> String {
     humantime::format_duration(Duration::from_secs(now_ms().saturating_sub(unix_ms) / 1000)).to_string()
 }
 
-/// Parses a start position, and refuses a `timestamp:` that is evidently not in milliseconds.
+/// Parses a duration argument, which must be positive and at most a week.
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+    const MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+    match zms_core::metadata::input::duration(text) {
+        None => Err("expected a number with a unit, such as 500ms, 30s, 5m or 1h".to_owned()),
+        Some(duration) if duration.is_zero() => Err("expected a duration above 0".to_owned()),
+        Some(duration) if duration > MAX => Err("expected at most a week (168h)".to_owned()),
+        Some(duration) => Ok(duration),
+    }
+}
+
+/// Returns an interval that does not catch up on missed ticks.
+pub(crate) fn ticker(period: Duration) -> Interval {
+    let mut interval = interval(period);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    interval
+}
+
+/// Parses a `consumeFrom` value, and rejects a `timestamp:` that is evidently not in milliseconds.
 pub(crate) fn consume_from(text: &str) -> Result<ConsumeFrom, String> {
     let from = text.parse().map_err(|_| format!("expected {}", ConsumeFrom::ACCEPTED))?;
     let is_number = text.to_ascii_lowercase().contains("timestamp:");
@@ -43,6 +62,16 @@ pub(crate) fn consume_from(text: &str) -> Result<ConsumeFrom, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn durations_need_a_unit_and_are_bounded() {
+        assert_eq!(parse_duration("90s"), Ok(Duration::from_secs(90)));
+        assert_eq!(parse_duration("1min 1.5s"), Ok(Duration::from_millis(61_500)));
+        assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
+        for invalid in ["", "5", "s", "-1s", "0s", "1 week", "9999h"] {
+            assert!(parse_duration(invalid).is_err(), "{invalid}");
+        }
+    }
 
     #[test]
     fn timestamps_in_other_units_are_refused() {

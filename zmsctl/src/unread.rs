@@ -8,24 +8,21 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::join_all, stream};
-use zms_core::{
-    metadata::{name::shell_quoted, path},
-    migration::History,
-};
+use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{AdminError, ClusterMeta, GrayRelease, GroupMeta, TopicMeta},
+    admin::{ClusterMeta, GrayRelease, GroupMeta, TopicMeta},
     producer::FailureKind,
     spi::{ClusterAdmin, EngineError},
 };
 
 use crate::{
-    commands::group::lag::Standing,
-    context::{Context, ask},
+    context::{Context, run_blocking},
     error::CommandError,
+    offsets::GroupOffsets,
     output::{
         print::note,
-        text::{counted, first_few},
+        text::{first_few, plural},
     },
 };
 
@@ -103,7 +100,7 @@ pub(crate) async fn warn_after_group_change(
 }
 
 async fn warn(context: &Context, queries: Vec<Query>) {
-    let report = search(context, queries, context.wait().min(SHORT_TIMEOUT)).await;
+    let report = search(context, queries, context.timeout().min(SHORT_TIMEOUT)).await;
     for unread in &report.unread {
         let level = if unread.is_stranded() { "warning" } else { "note" };
         note(&format!("{level}: group {} {}", unread.query.group, unread.summary()));
@@ -144,9 +141,9 @@ pub(crate) async fn search(context: &Context, queries: Vec<Query>, timeout: Dura
     let searches = by_cluster
         .iter()
         .map(|(cluster, queries)| search_cluster(context, cluster, queries.clone(), timeout));
-    for (queries, answers) in by_cluster.values().zip(join_all(searches).await) {
+    for (queries, results) in by_cluster.values().zip(join_all(searches).await) {
         for (index, (query, _)) in queries.iter().enumerate() {
-            match answers.as_ref().map(|answers| &answers[index]) {
+            match results.as_ref().map(|results| &results[index]) {
                 Ok(Ok(unread)) => report.unread.extend(unread.clone()),
                 Ok(Err(error)) => report.add_unknown(query, error),
                 Err(failure) => report.add_unknown(query, failure),
@@ -190,7 +187,7 @@ pub(crate) struct Unknown {
 impl Unknown {
     pub(crate) fn summary(&self) -> String {
         let names: Vec<_> = self.groups.iter().map(GroupName::as_str).collect();
-        let groups = counted(names.len() as u64, "group");
+        let groups = plural(names.len() as u64, "group");
         format!("unread records are unknown for {groups} ({}): {}", first_few(&names), self.first_error)
     }
 }
@@ -217,7 +214,7 @@ impl Unread {
         let verb = if meta.broadcast { "may have up to" } else { "has" };
         format!(
             "{verb} {} of topic {} on cluster {cluster}",
-            counted(self.records, "unread record"),
+            plural(self.records, "unread record"),
             meta.topic
         )
     }
@@ -283,16 +280,13 @@ async fn migrated_ends(
     if record.is_running() {
         return Ok(None);
     }
-    let path = path::migration_history(topic);
-    let node = context.registry().await?.read(&path).await.map_err(AdminError::from)?;
-    let history =
-        node.map_or(Ok(None), |node| History::parse(&path, &node.data)).map_err(AdminError::Unreadable)?;
+    let history = context.migration_history(topic).await?;
     // The records of an aborted history copy are duplicates.
     let aborted_copy =
         record.history_copy().and(record.to.clone()).filter(|_| record.was_aborted(&record.id));
     let closed = record.closed.previous.into_keys().map(|cluster| (cluster, MigratedEnds::WholeLog));
     let mut ends: BTreeMap<_, _> = closed.collect();
-    for past in history.into_iter().flat_map(|history| history.moves) {
+    for past in history.moves {
         let offsets = [past.final_to, past.drain_to].into_iter().find(|offsets| !offsets.is_empty());
         ends.extend(offsets.map(|offsets| (past.from, MigratedEnds::Offsets(offsets))));
     }
@@ -300,7 +294,7 @@ async fn migrated_ends(
     Ok(Some(ends))
 }
 
-/// Returns one answer for each query.
+/// Returns one result for each query.
 async fn search_cluster(
     context: &Context,
     cluster: &ClusterName,
@@ -311,7 +305,7 @@ async fn search_cluster(
     let (meta, clusters) = (admin.connectable_cluster(cluster).await?, admin.clusters().await?);
     let client = context.cluster_admin(cluster, &meta)?;
     let probe = Probe { client, timeout, deadline: Instant::now() + timeout * TIMEOUTS_PER_CLUSTER };
-    ask(move || {
+    run_blocking(move || {
         let id = probe.client.cluster_id(timeout).map_err(|error| CommandError::Other(error.to_string()))?;
         if meta.kafka_id.as_ref().is_some_and(|expected| *expected != id) {
             return Err(CommandError::Other(format!("its address leads to another Kafka cluster, {id}")));
@@ -322,10 +316,10 @@ async fn search_cluster(
         let aliases =
             clusters.iter().filter(|entry| matches!(&entry.meta, Ok(Some(other)) if is_same(other)));
         let aliases: BTreeSet<_> = aliases.map(|entry| entry.name.as_str()).collect();
-        let answer = |(query, ends): (Query, _)| {
+        let search = |(query, ends): (Query, _)| {
             if aliases.contains(query.meta.cluster.as_str()) { Ok(None) } else { probe.unread(query, &ends) }
         };
-        Ok(queries.into_iter().map(answer).collect())
+        Ok(queries.into_iter().map(search).collect())
     })
     .await
 }
@@ -343,11 +337,11 @@ impl Probe {
         if self.client.topic(topic, self.timeout()?)?.is_none() {
             return Ok(None);
         }
-        let standing = Standing::ask(&self.client, group, topic, self.timeout()?)?;
+        let offsets = GroupOffsets::fetch(&self.client, group, topic, self.timeout()?)?;
         let mut start_offsets: BTreeMap<i64, Vec<i32>> = BTreeMap::new();
         let (mut records, mut has_records) = (0, false);
-        for (index, (partition, log)) in (0..).zip(&standing.logs).enumerate() {
-            let committed = standing.committed.get(&partition).copied();
+        for (index, (partition, log)) in (0..).zip(&offsets.logs).enumerate() {
+            let committed = offsets.committed.get(&partition).copied();
             let start = committed.or(match migrated {
                 MigratedEnds::Offsets(ends) => ends.get(index).copied(),
                 MigratedEnds::WholeLog => Some(log.high),
@@ -372,7 +366,7 @@ impl Probe {
             query,
             records,
             has_members,
-            has_offsets: !standing.committed.is_empty(),
+            has_offsets: !offsets.committed.is_empty(),
             start_offsets,
         }))
     }

@@ -1,4 +1,4 @@
-//! `zmsctl clients`: who is connected, and who would take part in a move.
+//! `zmsctl clients`: lists the registered clients, and whether each takes part in migrations.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -10,18 +10,18 @@ use zms_sdk::{
 
 use crate::{
     error::CommandError,
-    output::{print::note, text::counted, view::View},
+    output::{print::note, text::plural, view::View},
 };
 
 const COLUMNS: &[&str] = &["role", "of", "ip", "instance", "version", "started", "moves"];
 
-/// Without arguments: the clients of all topics and groups.
+/// Lists the clients of all topics and groups by default.
 #[derive(Debug, Args)]
 pub(crate) struct ClientsArgs {
-    /// The producers of a topic.
+    /// List the producers of this topic.
     #[arg(long)]
     topic: Vec<TopicName>,
-    /// The members of a group.
+    /// List the consumers of this group.
     #[arg(long)]
     group: Vec<GroupName>,
 }
@@ -37,28 +37,27 @@ impl ClientsArgs {
         }
         let mut rows = Vec::new();
         for topic in &self.topic {
-            collect(&mut rows, ("producer", topic.as_str()), admin.producers(topic).await, all)?;
+            collect(&mut rows, "producer", topic.as_str(), admin.producers(topic).await, all)?;
         }
         for group in &self.group {
-            collect(&mut rows, ("member", group.as_str()), admin.members(group).await, all)?;
+            collect(&mut rows, "member", group.as_str(), admin.members(group).await, all)?;
         }
-        let silent = rows.iter().filter(|row| row["moves"] != TAKES_PART).count() as u64;
-        if silent > 0 {
+        let legacy = rows.iter().filter(|row| row["moves"] != TAKES_PART).count() as u64;
+        if legacy > 0 {
             note(&format!(
-                "{} without a part in moves: an ordered move refuses to begin while they run; update them, or see \
+                "{} cannot take part in migrations, which blocks ordered mode; upgrade them, or see \
                  --mode strict and --legacy of `zmsctl topic migrate`",
-                counted(silent, "client")
+                plural(legacy, "client")
             ));
         }
         Ok(View::Many { columns: COLUMNS, rows })
     }
 }
 
-/// What is said of a client that does what a move asks of it.
+/// The `migration_support` value of a client that supports the migration protocol.
 const TAKES_PART: &str = "takes part";
 
-/// What becomes of a client when its topic moves.
-fn moves(client: &LiveClient) -> &'static str {
+fn migration_support(client: &LiveClient) -> &'static str {
     match client.proto {
         Some(proto) if proto >= PROTO => TAKES_PART,
         Some(_) => "only follows: old SDK",
@@ -66,10 +65,11 @@ fn moves(client: &LiveClient) -> &'static str {
     }
 }
 
-/// Adds the clients of one entry. Among all of them, one that was removed meanwhile has none.
+/// Appends the clients of one entry. When listing `all` entries, skips one that was removed concurrently.
 fn collect(
     rows: &mut Vec<Value>,
-    of: (&str, &str),
+    role: &str,
+    name: &str,
     clients: Result<Vec<LiveClient>, AdminError>,
     all: bool,
 ) -> Result<(), CommandError> {
@@ -77,19 +77,19 @@ fn collect(
         Err(AdminError::Missing { .. }) if all => Vec::new(),
         clients => clients?,
     };
-    rows.extend(clients.iter().map(|client| row(of, client)));
+    rows.extend(clients.iter().map(|client| row(role, name, client)));
     Ok(())
 }
 
-fn row((role, of): (&str, &str), client: &LiveClient) -> Value {
+fn row(role: &str, name: &str, client: &LiveClient) -> Value {
     json!({
         "role": role,
-        "of": of,
+        "of": name,
         "ip": client.ip,
         "instance": client.instance,
         "version": client.version,
         "started": client.started,
-        "moves": moves(client),
+        "moves": migration_support(client),
         "proto": client.proto,
         "data": client.data,
         "node": client.node,

@@ -10,9 +10,9 @@ use zms_sdk::{
 };
 
 use crate::{
-    args::{ForceArgs, NewArgs, apply, setting},
+    args::{ForceArgs, NewEntryArgs, parse_setting, update_settings},
     commands::migration::drain::{self, DrainArgs},
-    context::{Context, ask, open_cluster},
+    context::{Context, open_cluster, run_blocking},
     error::CommandError,
     java_entries,
     output::{print::note, view::View},
@@ -20,8 +20,8 @@ use crate::{
 
 const COLUMNS: &[&str] = &["name", "broker", "bootstrap", "clusterId", "format"];
 
-/// How long a new cluster is asked for its id.
-const ID_LIMIT: Duration = Duration::from_secs(3);
+/// The timeout for reading a new cluster's id.
+const ID_TIMEOUT: Duration = Duration::from_secs(3);
 
 const ADD_EXAMPLES: &str = "\
 Examples:
@@ -33,26 +33,26 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Adds a cluster, with the id that it states of itself.
+    /// Register a cluster, with the cluster id that its brokers report.
     #[command(after_help = ADD_EXAMPLES)]
     Add(AddArgs),
-    /// Changes a cluster; running clients follow.
+    /// Change a cluster. Running clients apply the change.
     Set(SetArgs),
     #[command(flatten)]
     Java(java_entries::Command),
-    /// Shows a cluster. Secrets in plain text are hidden.
+    /// Show a cluster, with plaintext secrets redacted.
     Show {
-        /// Its name.
+        /// The cluster name.
         name: ClusterName,
     },
-    /// Lists all clusters.
+    /// List all clusters.
     List,
-    /// Moves all topics of a cluster to another one, several at a time, while services send and read.
+    /// Migrate all topics of a cluster to another one, several at a time, while services keep running.
     #[command(after_help = drain::EXAMPLES)]
     Drain(DrainArgs),
-    /// Removes a cluster that no topic and no group is on.
+    /// Remove a cluster that no topic or group uses.
     Remove {
-        /// Its name.
+        /// The cluster name.
         name: ClusterName,
         #[command(flatten)]
         force: ForceArgs,
@@ -61,18 +61,18 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 pub(crate) struct AddArgs {
-    /// Its name.
+    /// The cluster name.
     name: ClusterName,
     /// Bootstrap servers.
     #[arg(long, value_name = "HOST:PORT,…")]
     bootstrap: String,
     #[command(flatten)]
     settings: SettingArgs,
-    /// Does not ask the cluster for its id: another one at the same address will not be noticed.
+    /// Do not record the cluster id. Clients then cannot detect a different cluster at the same address.
     #[arg(long, conflicts_with = "kafka_id")]
     no_kafka_id: bool,
     #[command(flatten)]
-    new: NewArgs,
+    entry: NewEntryArgs,
 }
 
 #[derive(Debug, Args)]
@@ -80,37 +80,37 @@ pub(crate) struct AddArgs {
     "bootstrap", "kafka_id", "server_ips", "property", "unset_property",
 ])))]
 pub(crate) struct SetArgs {
-    /// Its name.
+    /// The cluster name.
     name: ClusterName,
     /// Bootstrap servers.
     #[arg(long, value_name = "HOST:PORT,…")]
     bootstrap: Option<String>,
     #[command(flatten)]
     settings: SettingArgs,
-    /// Removes a property.
+    /// Remove a property.
     #[arg(long, value_name = "NAME")]
     unset_property: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 struct SettingArgs {
-    /// Kafka's own cluster id; clients that find another one refuse the cluster. Empty: no longer stated.
+    /// The Kafka cluster id. Clients refuse brokers that report a different one. An empty value removes it.
     #[arg(long, value_name = "ID")]
     kafka_id: Option<String>,
     /// The Kafka cluster's own ZooKeeper, where ZMS's console reads topic settings. Empty removes it.
     #[arg(long, value_name = "HOST:PORT,…")]
     server_ips: Option<String>,
-    /// A librdkafka property for all clients of the cluster. Secrets as ${env:NAME} or ${file:/path}.
-    #[arg(long, value_parser = setting, value_name = "NAME=VALUE")]
+    /// A librdkafka property for all clients of the cluster. Write secrets as ${env:NAME} or ${file:/path}.
+    #[arg(long, value_parser = parse_setting, value_name = "NAME=VALUE")]
     property: Vec<(String, String)>,
 }
 
 impl Command {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
-        // Reached by those that need it at once. Others watch for Ctrl-C first.
+        // Connects only when awaited, so that `drain` can install its signal handler first.
         let admin = context.admin();
         match self {
-            Self::Add(args) => args.run(&admin.await?, context.wait()).await,
+            Self::Add(args) => args.run(&admin.await?, context.timeout()).await,
             Self::Set(args) => args.run(&admin.await?).await,
             Self::Drain(args) => args.run(context).await,
             Self::Java(command) => command.run(&admin.await?, EntryName::Cluster).await,
@@ -128,22 +128,21 @@ impl Command {
 }
 
 impl AddArgs {
-    async fn run(self, admin: &Admin, wait: Duration) -> Result<View, CommandError> {
+    async fn run(self, admin: &Admin, timeout: Duration) -> Result<View, CommandError> {
         let fill = |cluster: &mut ClusterMeta| {
             cluster.bootstrap.clone_from(&self.bootstrap);
             self.settings.apply(cluster, &[]);
         };
-        let mut cluster = admin.add_cluster(&self.name, self.new.format(admin, None).await?, fill).await?;
+        let mut cluster = admin.add_cluster(&self.name, self.entry.format(admin, None).await?, fill).await?;
         java_entries::warn(admin, [EntryName::Cluster(self.name.clone())]).await;
         if self.settings.kafka_id.is_none() && !self.no_kafka_id {
-            match self.kafka_id(&cluster, wait.min(ID_LIMIT)).await {
+            match self.kafka_id(&cluster, timeout.min(ID_TIMEOUT)).await {
                 Ok(id) => {
                     cluster =
                         admin.set_cluster(&self.name, |cluster| cluster.kafka_id = Some(id.clone())).await?;
                 }
                 Err(failure) => note(&format!(
-                    "added without a Kafka id ({failure}); another cluster at this address would not be noticed. When it \
-                     answers: zmsctl doctor --cluster {}",
+                    "added without a Kafka id ({failure}); clients cannot detect a different cluster at this address. Once it is reachable, run: zmsctl doctor --cluster {}",
                     self.name
                 )),
             }
@@ -151,9 +150,12 @@ impl AddArgs {
         Ok(View::One(json(self.name.as_str(), &cluster)))
     }
 
-    async fn kafka_id(&self, cluster: &ClusterMeta, limit: Duration) -> Result<String, CommandError> {
+    async fn kafka_id(&self, cluster: &ClusterMeta, timeout: Duration) -> Result<String, CommandError> {
         let client = open_cluster(&self.name, cluster)?;
-        ask(move || client.cluster_id(limit).map_err(|error| CommandError::Other(error.to_string()))).await
+        run_blocking(move || {
+            client.cluster_id(timeout).map_err(|error| CommandError::Other(error.to_string()))
+        })
+        .await
     }
 }
 
@@ -178,7 +180,7 @@ impl SettingArgs {
         if let Some(address) = &self.server_ips {
             cluster.set_server_ips(address);
         }
-        apply(&mut cluster.properties, &self.property, unset);
+        update_settings(&mut cluster.properties, &self.property, unset);
     }
 }
 

@@ -11,23 +11,23 @@ use zms_sdk::{
 
 use crate::{
     error::CommandError,
-    output::{print::note, text::counted, view::View},
+    output::{print::note, text::plural, view::View},
 };
 
-/// The exit code for a file that no service would start with.
-const WRONG: u8 = 21;
+/// The exit code for an invalid file.
+const INVALID: u8 = 21;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Checks a service's configuration file, and what the environment says over it, without connecting.
+    /// Validate a configuration file and its environment overrides, without connecting.
     Check {
-        /// The file.
+        /// The TOML file.
         file: PathBuf,
     },
 }
 
 impl Command {
-    /// Reads a file, which blocks: nothing else runs beside it.
+    /// Blocks on the file, which is harmless because no other task is running.
     pub(crate) fn run(self) -> View {
         let Self::Check { file } = self;
         let file_name = file.display().to_string();
@@ -41,14 +41,14 @@ impl Command {
                 fault => faults.push(fault.to_string()),
             }
         }
-        let wrong = || CommandError::Found {
-            what: format!("{} in {file_name}", counted(faults.len() as u64, "fault")),
-            code: WRONG,
+        let invalid = || CommandError::WithCode {
+            message: format!("{} in {file_name}", plural(faults.len() as u64, "error")),
+            code: INVALID,
         };
         View::Report {
             value: json!({ "file": file_name, "ok": faults.is_empty(), "faults": faults }),
             text: if faults.is_empty() { format!("{file_name}: ok\n") } else { faults.join("\n") + "\n" },
-            failure: (!faults.is_empty()).then(wrong),
+            failure: (!faults.is_empty()).then(invalid),
         }
     }
 }

@@ -1,11 +1,9 @@
-//! `zmsctl consume`: a member of a group that prints.
+//! `zmsctl consume`: joins a group and prints its messages.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use clap::Args;
+use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use tokio::{
     sync::Notify,
@@ -21,21 +19,22 @@ use crate::{
     context::Context,
     error::CommandError,
     output::{
-        print::{self, ReaderGone, note},
-        text::{counted, duration, put, readable, visible},
+        print::{self, StdoutError, note},
+        text::{display_bytes, insert_bytes, plural, sanitize},
         view::{Output, View},
     },
     signal::Interrupt,
+    time::parse_duration,
 };
 
 pub(crate) const ABOUT: &str = "\
-It takes messages away from the group's other members: what is printed here counts as handled, and no service of the
-group will see it. To look at a topic beside its services, add a group for that purpose.
+This command is a member of the group and commits what it prints, so the group's services will not receive those
+messages. To inspect a topic without affecting them, add a separate group.
 
-It begins where the group stands; a group without a position begins as its consumeFrom says. What was printed is
-committed at the end, which comes by --max, by --timeout or by Ctrl-C. A line is cluster/partition@offset, key and
-payload, separated by tabs, and the headers if there are any; with --output json it is an object. A pipe holds lines
-that its reader may never take: to get a certain number and no more, use --max, not head.
+It starts at the committed offsets, or at the group's consumeFrom if there are none, and stops at --max, --timeout or
+Ctrl-C. Each line has cluster/partition@offset, the key, the payload and any headers, separated by tabs; with
+--output json it is a JSON object. To consume an exact number of messages use --max, not head: lines that are still
+in the pipe are committed too.
 
 Examples:
   zmsctl consume billing --max 10
@@ -43,40 +42,40 @@ Examples:
   zmsctl group add peek --topic orders --consume-from latest && zmsctl consume peek
 ";
 
-/// How long the end may take: running handlers, the commit, leaving the group.
-const END: Duration = Duration::from_secs(10);
-/// How often the operator is told what is wrong, as far as it is new.
-const LOOK: Duration = Duration::from_secs(2);
+/// The time allowed for finishing the handler, committing and leaving the group.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the subscription is checked for new problems.
+const STATUS_INTERVAL: Duration = Duration::from_secs(2);
 /// Leaves a message uncommitted, for the partition's next consumer. Needs a retry policy that never gives up.
 pub(crate) const LEAVE_UNREAD: Outcome = Outcome::RetryAfter(Duration::from_secs(3600));
 
 #[derive(Debug, Args)]
 #[command(after_help = ABOUT)]
 pub(crate) struct ConsumeArgs {
-    /// The group.
+    /// The consumer group.
     group: GroupName,
-    /// Ends after this many messages.
+    /// Exit after this many messages.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     max: Option<u64>,
-    /// Ends when no message came for this long after joining the group. Joining may take this long, or --wait if longer.
-    #[arg(long, value_parser = duration, value_name = "DURATION")]
+    /// Exit if no message arrives for this long after joining the group. Also limits the join, unless --wait is longer.
+    #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     timeout: Option<Duration>,
 }
 
 impl ConsumeArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
-        let mut interrupt = Interrupt::watch()?;
+        let mut interrupt = Interrupt::install()?;
         if context.admin().await?.group(&self.group).await?.suspend {
             let group = &self.group;
             return Err(CommandError::Refused(format!(
-                "group {group} is suspended, so that nothing is handled; `zmsctl group set {} --suspend false` \
+                "group {group} is suspended; `zmsctl group set {} --suspend false` \
                  resumes it",
                 shell_quoted(group)
             )));
         }
         let zms = context.zms().await?;
         let printed = self.print(&zms, context, &mut interrupt).await;
-        let _ = zms.close(END).await;
+        let _ = zms.close(SHUTDOWN_TIMEOUT).await;
         printed.map(|()| View::Printed)
     }
 
@@ -92,45 +91,45 @@ impl ConsumeArgs {
         let subscriber = zms.subscribe(self.group.as_str()).workers(1).retry(RetryPolicy::new());
         let subscription = subscriber.handle_blocking(move |delivery| handler.print(&delivery)).await?;
 
-        let ended = self.until_the_end(&subscription, &printer, context.wait(), interrupt).await;
-        let left = subscription.shutdown(END).await;
-        let count = counted(printer.state().printed, "message");
+        let ended = self.wait_until_done(&subscription, &printer, context.timeout(), interrupt).await;
+        let shutdown = subscription.shutdown(SHUTDOWN_TIMEOUT).await;
+        let count = plural(printer.state.lock().printed, "message");
         if output == Output::Table {
             note(&format!("{count} printed"));
         }
         ended?;
         printer.outcome()?;
-        left.map_err(|error| {
-            CommandError::Other(format!("{error}; some of what was printed will be handled again"))
+        shutdown.map_err(|error| {
+            CommandError::Other(format!("{error}; some printed messages will be redelivered"))
         })
     }
 
-    async fn until_the_end(
+    async fn wait_until_done(
         &self,
         subscription: &Subscription,
         printer: &Printer,
         join_timeout: Duration,
         interrupt: &mut Interrupt,
     ) -> Result<(), CommandError> {
-        let mut look = interval(LOOK);
+        let mut status_tick = interval(STATUS_INTERVAL);
         let mut failures = subscription.failures();
-        let mut told = Told::default();
+        let mut notices = Notices::default();
         let mut is_joining = true;
         loop {
             // Brokers delay the first assignment of an empty group, by 3 s unless configured otherwise.
             let timeout =
                 self.timeout.map(|timeout| if is_joining { timeout.max(join_timeout) } else { timeout });
-            let idle = timeout.map(|timeout| printer.state().last + timeout);
+            let idle = timeout.map(|timeout| printer.state.lock().last_activity + timeout);
             tokio::select! {
                 Ok(()) = subscription.ready(), if is_joining => {
                     is_joining = false;
-                    printer.state().last = Instant::now();
+                    printer.state.lock().last_activity = Instant::now();
                 }
                 () = printer.ended.notified() => return Ok(()),
                 () = interrupt.received() => return Ok(()),
                 () = sleep_until(idle.unwrap_or_else(Instant::now)), if idle.is_some() => {
-                    if printer.state().last + timeout.unwrap_or_default() <= Instant::now() {
-                        return joined(&subscription.inspect(), &self.group);
+                    if printer.state.lock().last_activity + timeout.unwrap_or_default() <= Instant::now() {
+                        return check_joined(&subscription.inspect(), &self.group);
                     }
                 }
                 Some(failure) = failures.next() => {
@@ -140,83 +139,84 @@ impl ConsumeArgs {
                         return Err(CommandError::Refused(format!("group {group} on cluster {cluster}: {reason}")));
                     }
                 }
-                _ = look.tick() => told.tell(&subscription.inspect()),
+                _ = status_tick.tick() => notices.update(&subscription.inspect()),
             }
         }
     }
 }
 
-/// Silence is an answer only from a member.
-fn joined(inspection: &Inspection, group: &GroupName) -> Result<(), CommandError> {
+/// Fails if the consumer never joined, so that an unreachable cluster does not look like an idle topic.
+fn check_joined(inspection: &Inspection, group: &GroupName) -> Result<(), CommandError> {
     if inspection.counts.assignments > 0 {
         return Ok(());
     }
     let cluster = &inspection.cluster;
-    let reason = inspection.failure.as_deref().unwrap_or("the cluster gave it no partitions in time");
-    Err(CommandError::NoAnswer(format!("group {group} could not be joined on cluster {cluster}: {reason}")))
+    let reason = inspection.failure.as_deref().unwrap_or("timed out waiting for an assignment");
+    Err(CommandError::Unavailable(format!("cannot join group {group} on cluster {cluster}: {reason}")))
 }
 
-/// What the operator was told already.
+/// Prints each problem of the subscription once.
 #[derive(Default)]
-struct Told {
+struct Notices {
     failure: Option<String>,
     idle: bool,
 }
 
-impl Told {
-    fn tell(&mut self, inspection: &Inspection) {
+impl Notices {
+    fn update(&mut self, inspection: &Inspection) {
         if inspection.failure.is_some() && inspection.failure != self.failure {
             self.failure.clone_from(&inspection.failure);
             let failure = inspection.failure.as_deref().unwrap_or_default();
             note(&format!("waiting for cluster {}: {failure}", inspection.cluster));
         }
-        let holds_nothing = inspection.state == State::Running && inspection.partitions.is_empty();
-        if holds_nothing && !self.idle {
-            note("the group's other members hold all partitions; nothing will come as long as they do");
+        let is_unassigned = inspection.state == State::Running && inspection.partitions.is_empty();
+        if is_unassigned && !self.idle {
+            note("all partitions are assigned to other members; waiting for a rebalance");
         }
-        self.idle = holds_nothing;
+        self.idle = is_unassigned;
     }
 }
 
-/// Prints deliveries, up to an end.
+/// Prints deliveries until `max` is reached or stdout fails.
 struct Printer {
     output: Output,
     max: Option<u64>,
-    state: Mutex<Printing>,
+    state: Mutex<PrinterState>,
     ended: Notify,
 }
 
-struct Printing {
+struct PrinterState {
     printed: u64,
     ended: bool,
-    gone: Option<ReaderGone>,
-    last: Instant,
+    write_error: Option<StdoutError>,
+    last_activity: Instant,
 }
 
 impl Printer {
     fn new(output: Output, max: Option<u64>) -> Self {
-        let state = Printing { printed: 0, ended: false, gone: None, last: Instant::now() };
+        let state =
+            PrinterState { printed: 0, ended: false, write_error: None, last_activity: Instant::now() };
         Self { output, max, state: Mutex::new(state), ended: Notify::new() }
     }
 
-    /// On the subscription's one worker. What is done here is committed, so the line must have left before.
+    /// Runs on the subscription's only worker. The line is flushed before the message can be committed.
     fn print(&self, delivery: &Delivery) -> Outcome {
-        if self.state().ended {
+        if self.state.lock().ended {
             return LEAVE_UNREAD;
         }
-        // Not under the lock: a reader that is slow must not stop those who only look.
+        // Written outside the lock, so that a slow pipe does not block the command's main loop.
         let line = print::line(self.output, || text(delivery), || value(delivery));
-        let mut state = self.state();
-        state.last = Instant::now();
+        let mut state = self.state.lock();
+        state.last_activity = Instant::now();
         let outcome = match line {
             Ok(()) => {
                 state.printed += 1;
                 state.ended = Some(state.printed) == self.max;
                 Outcome::Done
             }
-            Err(gone) => {
+            Err(write_error) => {
                 state.ended = true;
-                state.gone = Some(gone);
+                state.write_error = Some(write_error);
                 LEAVE_UNREAD
             }
         };
@@ -227,22 +227,18 @@ impl Printer {
     }
 
     fn outcome(&self) -> Result<(), CommandError> {
-        self.state().gone.as_ref().map_or(Ok(()), ReaderGone::outcome)
-    }
-
-    fn state(&self) -> MutexGuard<'_, Printing> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().write_error.as_ref().map_or(Ok(()), StdoutError::outcome)
     }
 }
 
 fn text(delivery: &Delivery) -> String {
     let (cluster, partition, offset) = (delivery.cluster(), delivery.partition(), delivery.offset());
-    let key = readable(delivery.key());
-    let payload = readable(delivery.payload());
+    let key = display_bytes(delivery.key());
+    let payload = display_bytes(delivery.payload());
     let mut line = format!("{cluster}/{partition}@{offset}\t{key}\t{payload}");
     for header in delivery.headers() {
-        let value = readable(header.value);
-        line = format!("{line}\t{}={value}", visible(header.name));
+        let value = display_bytes(header.value);
+        line = format!("{line}\t{}={value}", sanitize(header.name));
     }
     line
 }
@@ -254,11 +250,11 @@ fn value(delivery: &Delivery) -> Value {
     object.insert("partition".to_owned(), delivery.partition().into());
     object.insert("offset".to_owned(), delivery.offset().into());
     object.insert("timestamp".to_owned(), json!(delivery.timestamp_ms()));
-    put(&mut object, "key", delivery.key());
-    put(&mut object, "payload", delivery.payload());
+    insert_bytes(&mut object, "key", delivery.key());
+    insert_bytes(&mut object, "payload", delivery.payload());
     let headers = delivery.headers().iter().map(|header| {
         let mut shown = Map::from_iter([("name".to_owned(), header.name.into())]);
-        put(&mut shown, "value", header.value);
+        insert_bytes(&mut shown, "value", header.value);
         Value::Object(shown)
     });
     object.insert("headers".to_owned(), headers.collect());

@@ -16,7 +16,7 @@ const PIPELINED: usize = 16;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Backs up the settings of all entries, and restores those that the ZMS console has erased.
+    /// Back up the settings of all entries, and restore those that the ZMS console has erased.
     Sync,
 }
 

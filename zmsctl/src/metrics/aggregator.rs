@@ -1,4 +1,4 @@
-//! The newest report of every client, summed up by topic and group.
+//! Keeps the latest statistics report of each client, and aggregates the reports by topic and group.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -7,46 +7,45 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::report::{Client, Report};
+use super::report::{ClientKey, Report};
 
-/// What is reported about.
+/// The subject of a report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Kind {
-    /// Its senders report.
+    /// Reported by producers.
     Topic,
-    /// Its members report.
+    /// Reported by consumers.
     Group,
 }
 
-/// What clients of one topic or group tell, together.
+/// The statistics of one client, or the aggregate of all clients of a topic or group.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub(crate) struct Figures {
-    /// The clients that measure their rates.
+pub(crate) struct ClientStats {
+    /// The number of clients that measure their rates.
     pub(crate) instances: usize,
-    /// Messages sent or handled a second, over the last minute.
+    /// Messages sent or handled per second, over the last minute.
     pub(crate) rate: f64,
     pub(crate) failures: f64,
-    /// Of the slowest instance, as all times here: percentiles cannot be added up. 0 if nothing was timed.
+    /// Latencies are those of the slowest instance, because percentiles cannot be summed. 0 if nothing was timed.
     pub(crate) median_ms: f64,
     pub(crate) p99_ms: f64,
     pub(crate) max_ms: f64,
 }
 
-/// The newest reports.
+/// The latest report of each client.
 #[derive(Debug, Default)]
-pub(crate) struct Board {
-    clients: HashMap<(Kind, String, Client), Heard>,
+pub(crate) struct StatsAggregator {
+    clients: HashMap<(Kind, String, ClientKey), ClientState>,
 }
 
-/// The newest report of one client.
 #[derive(Debug)]
-struct Heard {
+struct ClientState {
     at: Instant,
-    /// The last two times between its reports. Two, for one may be cut short: by a report that came twice, or by a
-    /// second process of the same name.
-    gaps: [Duration; 2],
+    /// The last two intervals between reports. A single one can be too short, because of a duplicate report or a second
+    /// process with the same name.
+    intervals: [Duration; 2],
     /// By timestamp. Java processes on one host report under one name, so there is one for each process.
-    figures: BTreeMap<u64, Figures>,
+    stats: BTreeMap<u64, ClientStats>,
 }
 
 /// A Java process reports every 10 s, so reports that are less than this far apart come from different processes.
@@ -55,73 +54,76 @@ const JAVA_ROUND_MS: u64 = 9_000;
 /// A report that is this much older than the newest one means that the host's clock was set back.
 const CLOCK_STEP_MS: u64 = 60_000;
 
-/// The most Java processes that are kept under one name.
-const MOST_PROCESSES: usize = 64;
+/// The maximum number of Java processes that are kept under one name.
+const MAX_PROCESSES: usize = 64;
 
-/// Clients report every ten seconds unless they are set otherwise; who left out four is gone. Not sooner: a cluster that
-/// hangs may be noticed half a minute after the last report from there.
-pub(super) const GONE: Duration = Duration::from_secs(45);
+/// A client is considered gone after it misses four reports at the default interval of 10 s. A shorter timeout would
+/// expire clients during a broker hang, which can take 30 s to detect.
+pub(super) const CLIENT_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// Reports that a client may leave out, as it is known to report.
-const LEFT_OUT: u32 = 3;
+/// The number of reports that a client with a longer interval may miss.
+const MISSED_REPORTS: u32 = 3;
 
-/// Who is silent for this long is forgotten, with its pace: no service may be set to report less often than every hour.
-const FORGOTTEN: Duration = Duration::from_secs(65 * 60);
+/// A silent client and its report interval are forgotten after this time. The longest allowed interval is one hour.
+const RETENTION: Duration = Duration::from_secs(65 * 60);
 
-/// Anybody may write to the statistics topics; more clients than this are passed over.
-const MOST: usize = 200_000;
+/// Bounds memory, because anyone can write to the statistics topics. Further clients are ignored.
+const MAX_CLIENTS: usize = 200_000;
 
-impl Heard {
+impl ClientState {
     /// Keeps the newest round of reports. They may arrive out of order, from several partitions.
-    fn insert(&mut self, time: u64, figures: Figures) {
-        self.figures.retain(|other, _| other.saturating_sub(time) < CLOCK_STEP_MS);
-        self.figures.insert(time, figures);
-        let newest = self.figures.last_key_value().map_or(time, |(newest, _)| *newest);
-        self.figures.retain(|other, _| newest - other < JAVA_ROUND_MS);
-        if self.figures.len() > MOST_PROCESSES {
-            self.figures.pop_first();
+    fn insert(&mut self, time: u64, stats: ClientStats) {
+        self.stats.retain(|other, _| other.saturating_sub(time) < CLOCK_STEP_MS);
+        self.stats.insert(time, stats);
+        let newest = self.stats.last_key_value().map_or(time, |(newest, _)| *newest);
+        self.stats.retain(|other, _| newest - other < JAVA_ROUND_MS);
+        if self.stats.len() > MAX_PROCESSES {
+            self.stats.pop_first();
         }
     }
 
-    fn is_there(&self, now: Instant) -> bool {
-        let [one, other] = self.gaps;
-        now.saturating_duration_since(self.at) < GONE.max(one.max(other) * LEFT_OUT)
+    fn is_live(&self, now: Instant) -> bool {
+        let [one, other] = self.intervals;
+        now.saturating_duration_since(self.at) < CLIENT_TIMEOUT.max(one.max(other) * MISSED_REPORTS)
     }
 }
 
-impl Board {
-    /// Takes a message of a statistics topic, with its header `mark`; what is none of its kind is passed over.
-    pub(super) fn take(&mut self, now: Instant, kind: Kind, (payload, mark): (&[u8], &[u8])) {
-        let Some(Report { of, client, java_time, figures }) = Report::read(payload, mark) else { return };
-        let key = (kind, of, client);
-        if let Some(heard) = self.clients.get_mut(&key) {
-            heard.gaps = [now.saturating_duration_since(heard.at), heard.gaps[0]];
-            heard.at = now;
-            heard.insert(java_time, figures);
-        } else if self.clients.len() < MOST {
+impl StatsAggregator {
+    /// Records a message of a statistics topic with its client header. Ignores anything that is not a report.
+    pub(super) fn record(&mut self, now: Instant, kind: Kind, payload: &[u8], client_header: &[u8]) {
+        let Some(Report { name, client, java_time, stats }) = Report::parse(payload, client_header) else {
+            return;
+        };
+        let key = (kind, name, client);
+        if let Some(client) = self.clients.get_mut(&key) {
+            client.intervals = [now.saturating_duration_since(client.at), client.intervals[0]];
+            client.at = now;
+            client.insert(java_time, stats);
+        } else if self.clients.len() < MAX_CLIENTS {
             self.clients.insert(
                 key,
-                Heard { at: now, gaps: [Duration::ZERO; 2], figures: [(java_time, figures)].into() },
+                ClientState { at: now, intervals: [Duration::ZERO; 2], stats: [(java_time, stats)].into() },
             );
         }
     }
 
-    /// Nobody can be heard now: those who are there do not count as silent.
-    pub(super) fn excuse(&mut self, now: Instant, silent: Kind) {
-        let there =
-            self.clients.iter_mut().filter(|((kind, ..), heard)| *kind == silent && heard.is_there(now));
-        there.for_each(|(_, heard)| heard.at = now);
+    /// Keeps the live clients of one kind from expiring while their statistics topic cannot be read.
+    pub(super) fn keep_alive(&mut self, now: Instant, unreadable: Kind) {
+        let live =
+            self.clients.iter_mut().filter(|((kind, ..), client)| *kind == unreadable && client.is_live(now));
+        live.for_each(|(_, client)| client.at = now);
     }
 
-    /// Everything that is reported about now.
-    pub(crate) fn figures(&mut self, now: Instant) -> BTreeMap<(Kind, String), Figures> {
-        let has_room = self.clients.len() < MOST / 2;
-        let is_known = |heard: &Heard| has_room && now.saturating_duration_since(heard.at) < FORGOTTEN;
-        self.clients.retain(|_, heard| heard.is_there(now) || is_known(heard));
-        let mut sums = BTreeMap::<_, Figures>::new();
-        for ((kind, of, _), heard) in self.clients.iter().filter(|(_, heard)| heard.is_there(now)) {
-            let sum = sums.entry((*kind, of.clone())).or_default();
-            for one in heard.figures.values() {
+    /// Returns the aggregate for each topic and group that has a live client.
+    pub(crate) fn stats(&mut self, now: Instant) -> BTreeMap<(Kind, String), ClientStats> {
+        let has_capacity = self.clients.len() < MAX_CLIENTS / 2;
+        let is_known =
+            |client: &ClientState| has_capacity && now.saturating_duration_since(client.at) < RETENTION;
+        self.clients.retain(|_, client| client.is_live(now) || is_known(client));
+        let mut sums = BTreeMap::<_, ClientStats>::new();
+        for ((kind, name, _), client) in self.clients.iter().filter(|(_, client)| client.is_live(now)) {
+            let sum = sums.entry((*kind, name.clone())).or_default();
+            for one in client.stats.values() {
                 sum.instances += one.instances;
                 sum.rate += one.rate;
                 sum.failures += one.failures;
@@ -148,64 +150,69 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_added_times_are_the_worst_and_the_silent_are_forgotten() {
-        let (mut board, start) = (Board::default(), Instant::now());
-        board.take(start, Kind::Topic, (&report("a", 1.0, 70.0), b""));
-        board.take(start, Kind::Topic, (&report("a", 5.0, 7.0), b""));
-        board.take(start + GONE / 2, Kind::Topic, (&report("b", 2.0, 9.0), b""));
-        board.take(start, Kind::Group, (&report("a", 1.0, 1.0), b""));
-        board.take(start, Kind::Group, (b"no report", b""));
-        let of = |figures: &BTreeMap<_, Figures>, kind| figures.get(&(kind, "orders".to_owned())).copied();
-        let figures = board.figures(start + GONE / 2);
-        let both = of(&figures, Kind::Topic).unwrap();
+    fn sums_rates_keeps_the_worst_latency_and_expires_silent_clients() {
+        let (mut aggregator, start) = (StatsAggregator::default(), Instant::now());
+        aggregator.record(start, Kind::Topic, &report("a", 1.0, 70.0), b"");
+        aggregator.record(start, Kind::Topic, &report("a", 5.0, 7.0), b"");
+        aggregator.record(start + CLIENT_TIMEOUT / 2, Kind::Topic, &report("b", 2.0, 9.0), b"");
+        aggregator.record(start, Kind::Group, &report("a", 1.0, 1.0), b"");
+        aggregator.record(start, Kind::Group, b"no report", b"");
+        let name = |stats: &BTreeMap<_, ClientStats>, kind| stats.get(&(kind, "orders".to_owned())).copied();
+        let stats = aggregator.stats(start + CLIENT_TIMEOUT / 2);
+        let both = name(&stats, Kind::Topic).unwrap();
         assert_eq!((both.instances, both.rate, both.p99_ms), (2, 7.0, 9.0));
-        assert_eq!(of(&figures, Kind::Group).unwrap().instances, 1);
-        let figures = board.figures(start + GONE);
-        let left = of(&figures, Kind::Topic).unwrap();
+        assert_eq!(name(&stats, Kind::Group).unwrap().instances, 1);
+        let stats = aggregator.stats(start + CLIENT_TIMEOUT);
+        let left = name(&stats, Kind::Topic).unwrap();
         assert_eq!((left.instances, left.rate), (1, 2.0));
-        assert_eq!(of(&figures, Kind::Group), None);
+        assert_eq!(name(&stats, Kind::Group), None);
     }
 
     #[test]
-    fn who_reports_less_often_is_waited_for_longer() {
-        let (mut board, start) = (Board::default(), Instant::now());
+    fn timeout_grows_with_the_report_interval() {
+        let (mut aggregator, start) = (StatsAggregator::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        let is_there = |board: &mut Board, seconds| !board.figures(at(seconds)).is_empty();
-        board.take(at(0), Kind::Topic, (&report("a", 1.0, 1.0), b""));
-        assert!(!is_there(&mut board, 60), "its pace is not known yet");
-        board.take(at(120), Kind::Topic, (&report("a", 1.0, 1.0), b""));
-        assert!(is_there(&mut board, 239));
-        board.take(at(240), Kind::Topic, (&report("a", 1.0, 1.0), b""));
-        board.take(at(241), Kind::Topic, (&report("a", 1.0, 1.0), b""));
-        assert!(is_there(&mut board, 360), "one that came twice changes nothing");
-        assert!(!is_there(&mut board, 601));
+        let is_live = |aggregator: &mut StatsAggregator, seconds| !aggregator.stats(at(seconds)).is_empty();
+        aggregator.record(at(0), Kind::Topic, &report("a", 1.0, 1.0), b"");
+        assert!(!is_live(&mut aggregator, 60), "its interval is not known yet");
+        aggregator.record(at(120), Kind::Topic, &report("a", 1.0, 1.0), b"");
+        assert!(is_live(&mut aggregator, 239));
+        aggregator.record(at(240), Kind::Topic, &report("a", 1.0, 1.0), b"");
+        aggregator.record(at(241), Kind::Topic, &report("a", 1.0, 1.0), b"");
+        assert!(is_live(&mut aggregator, 360), "a duplicate changes nothing");
+        assert!(!is_live(&mut aggregator, 601));
         for second in [1000, 1010, 1020] {
-            board.take(at(second), Kind::Topic, (&report("a", 1.0, 1.0), b""));
+            aggregator.record(at(second), Kind::Topic, &report("a", 1.0, 1.0), b"");
         }
-        assert!(!is_there(&mut board, 1065), "it reports faster now");
+        assert!(!is_live(&mut aggregator, 1065), "it reports faster now");
     }
 
     #[test]
-    fn nobody_is_gone_because_reports_cannot_be_read() {
-        let (mut board, start) = (Board::default(), Instant::now());
-        let seen =
-            |board: &mut Board, now| board.figures(now).into_keys().map(|(kind, _)| kind).collect::<Vec<_>>();
-        board.take(start, Kind::Topic, (&report("a", 1.0, 1.0), b""));
-        board.take(start, Kind::Group, (&report("a", 1.0, 1.0), b""));
-        board.excuse(start + GONE / 2, Kind::Topic);
-        assert_eq!(seen(&mut board, start + GONE), [Kind::Topic]);
-        board.excuse(start + GONE, Kind::Group);
-        assert_eq!(seen(&mut board, start + GONE), [Kind::Topic], "who was gone before stays so");
+    fn clients_do_not_expire_while_reports_are_unreadable() {
+        let (mut aggregator, start) = (StatsAggregator::default(), Instant::now());
+        let seen = |aggregator: &mut StatsAggregator, now| {
+            aggregator.stats(now).into_keys().map(|(kind, _)| kind).collect::<Vec<_>>()
+        };
+        aggregator.record(start, Kind::Topic, &report("a", 1.0, 1.0), b"");
+        aggregator.record(start, Kind::Group, &report("a", 1.0, 1.0), b"");
+        aggregator.keep_alive(start + CLIENT_TIMEOUT / 2, Kind::Topic);
+        assert_eq!(seen(&mut aggregator, start + CLIENT_TIMEOUT), [Kind::Topic]);
+        aggregator.keep_alive(start + CLIENT_TIMEOUT, Kind::Group);
+        assert_eq!(
+            seen(&mut aggregator, start + CLIENT_TIMEOUT),
+            [Kind::Topic],
+            "an expired client stays expired"
+        );
     }
 
     #[test]
-    fn java_processes_on_one_host_are_told_apart_by_their_timestamps() {
-        let (mut board, now) = (Board::default(), Instant::now());
+    fn timestamps_distinguish_java_processes_on_one_host() {
+        let (mut aggregator, now) = (StatsAggregator::default(), Instant::now());
         let mut take = |second: u64, rate| {
             let mut report: serde_json::Value = serde_json::from_slice(&report("a", rate, 1.0)).unwrap();
             report["timestamp"] = (second * 1000).into();
-            board.take(now, Kind::Topic, (report.to_string().as_bytes(), b""));
-            board.figures(now).into_values().map(|figures| (figures.instances, figures.rate)).next().unwrap()
+            aggregator.record(now, Kind::Topic, report.to_string().as_bytes(), b"");
+            aggregator.stats(now).into_values().map(|stats| (stats.instances, stats.rate)).next().unwrap()
         };
         assert_eq!([take(500, 1.0), take(503, 20.0), take(510, 2.0)], [(1, 1.0), (2, 21.0), (2, 22.0)]);
         assert_eq!([take(493, 70.0), take(510, 2.0)], [(2, 22.0); 2], "a late report and a duplicate");
@@ -214,12 +221,12 @@ mod tests {
     }
 
     #[test]
-    fn processes_of_one_name_on_one_host_are_told_apart_by_their_mark() {
-        let (mut board, now) = (Board::default(), Instant::now());
-        for mark in [b"1", b"2", b"1"] {
-            board.take(now, Kind::Topic, (&report("a", 1.0, 1.0), mark));
+    fn client_header_distinguishes_processes_with_one_name() {
+        let (mut aggregator, now) = (StatsAggregator::default(), Instant::now());
+        for client_header in [b"1", b"2", b"1"] {
+            aggregator.record(now, Kind::Topic, &report("a", 1.0, 1.0), client_header);
         }
-        let figures = board.figures(now).into_values().next().unwrap();
-        assert_eq!((figures.instances, figures.rate), (2, 2.0));
+        let stats = aggregator.stats(now).into_values().next().unwrap();
+        assert_eq!((stats.instances, stats.rate), (2, 2.0));
     }
 }

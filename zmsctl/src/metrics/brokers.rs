@@ -23,9 +23,9 @@ use super::{
     rate::{Offsets, Sample},
 };
 use crate::{
-    commands::group::lag::{Standing, no_position},
-    context::{ask, open_cluster},
+    context::{open_cluster, run_blocking},
     error::CommandError,
+    offsets::{GroupOffsets, broadcast_notice},
 };
 
 /// Groups queried at a time on each cluster.
@@ -34,44 +34,43 @@ const CONCURRENT_GROUPS: usize = 8;
 /// Offsets, with the time at which they were read.
 type Reading = Result<(Instant, Offsets), Unknown>;
 
-/// How far a group is on its cluster.
+/// A group's progress on its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Progress {
-    /// Messages that it has not handled.
+pub(crate) struct GroupProgress {
     pub(crate) lag: i64,
-    /// All its positions together: it moves when the group does.
-    pub(crate) position: i64,
+    /// The sum of its committed offsets, which changes whenever the group commits.
+    pub(crate) committed_sum: i64,
 }
 
 /// Queries topics and groups, with one client for each cluster.
 pub(crate) struct Brokers {
     admin: Admin,
-    limit: Duration,
-    clients: Mutex<HashMap<ClusterName, Opened>>,
+    timeout: Duration,
+    clients: Mutex<HashMap<ClusterName, CachedClient>>,
 }
 
 /// A client, with the entry that it was opened for.
-type Opened = (ClusterMeta, Arc<dyn ClusterAdmin>);
+type CachedClient = (ClusterMeta, Arc<dyn ClusterAdmin>);
 
 impl Brokers {
-    /// `limit` is for each answer of a cluster.
-    pub(crate) fn new(admin: Admin, limit: Duration) -> Self {
-        Self { admin, limit, clients: Mutex::default() }
+    /// `timeout` applies to each request.
+    pub(crate) fn new(admin: Admin, timeout: Duration) -> Self {
+        Self { admin, timeout, clients: Mutex::default() }
     }
 
-    /// Asks about a group, where its entry says it is now.
-    pub(crate) async fn progress(&self, name: &GroupName) -> Result<Progress, CommandError> {
+    /// Reads a group's progress on the cluster that its entry names.
+    pub(crate) async fn progress(&self, name: &GroupName) -> Result<GroupProgress, CommandError> {
         let group = self.admin.group(name).await?;
         if group.broadcast {
-            return Err(CommandError::Refused(no_position(name)));
+            return Err(CommandError::Refused(broadcast_notice(name)));
         }
         let client = self.client(&group.cluster).await?;
         let (name, topic, cluster) = (name.clone(), group.topic.clone(), group.cluster.clone());
-        let limit = self.limit;
-        ask(move || match Standing::ask(&client, &name, &topic, limit) {
-            Ok(standing) => Ok(Progress { lag: standing.lag(), position: standing.position() }),
+        let timeout = self.timeout;
+        run_blocking(move || match GroupOffsets::fetch(&client, &name, &topic, timeout) {
+            Ok(offsets) => Ok(GroupProgress { lag: offsets.lag(), committed_sum: offsets.committed_sum() }),
             Err(error) => {
-                let what = format!("the lag of group {name} on topic {topic} is not known");
+                let what = format!("cannot read the lag of group {name} on topic {topic}");
                 Err(CommandError::Cluster { cluster, what, error })
             }
         })
@@ -122,7 +121,7 @@ impl Brokers {
         let reader = &Arc::new(ClusterReader {
             cluster: cluster.clone(),
             client,
-            timeout: self.limit,
+            timeout: self.timeout,
             outage: OnceLock::new(),
         });
         let (mut topics, mut groups) = (BTreeMap::new(), Vec::new());
@@ -131,7 +130,7 @@ impl Brokers {
             if let Some(group) = targets[index].group.clone() {
                 let reader = Arc::clone(reader);
                 groups.push(async move {
-                    (index, ask(move || reader.group(&group, &topic)).await.map_err(Unknown::from))
+                    (index, run_blocking(move || reader.group(&group, &topic)).await.map_err(Unknown::from))
                 });
             } else {
                 topics.insert(index, topic);
@@ -143,7 +142,7 @@ impl Brokers {
         readings
     }
 
-    /// Reopened when the cluster's entry has changed.
+    /// Returns the cluster's client, which is reopened when its entry changes.
     async fn client(&self, cluster: &ClusterName) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
         let meta = self.admin.connectable_cluster(cluster).await?;
         let mut clients = self.clients.lock().await;
@@ -171,7 +170,9 @@ impl ClusterReader {
             return Vec::new();
         }
         let (client, names, timeout) = (Arc::clone(&self.client), topics.clone(), self.timeout);
-        let results = match ask(move || Ok(client.end_offsets(&names, timeout))).await.map_err(Unknown::from)
+        let results = match run_blocking(move || Ok(client.end_offsets(&names, timeout)))
+            .await
+            .map_err(Unknown::from)
         {
             Ok(results) => results,
             Err(unknown) => return topics.iter().map(|_| Err(unknown.clone())).collect(),
@@ -184,14 +185,14 @@ impl ClusterReader {
         readings.collect()
     }
 
-    /// Blocks.
+    /// Reads a group's offsets and member count. Blocks.
     fn group(&self, group: &GroupName, topic: &TopicName) -> Result<(Instant, Offsets), CommandError> {
         let started = Instant::now();
-        let standing = match self.outage.get() {
+        let offsets = match self.outage.get() {
             Some(error) => Err(error.clone()),
-            None => Standing::ask(&self.client, group, topic, self.timeout),
+            None => GroupOffsets::fetch(&self.client, group, topic, self.timeout),
         };
-        let standing = standing.map_err(|error| {
+        let offsets = offsets.map_err(|error| {
             // A topic without leaders fails at once, and says nothing about other topics.
             if error.kind == FailureKind::Unreachable && started.elapsed() >= self.timeout / 2 {
                 self.outage.get_or_init(|| error.clone());
@@ -200,7 +201,7 @@ impl ClusterReader {
         })?;
         let at = Instant::now();
         let members = self.client.members(group, topic, self.timeout).ok().map(|members| members.len());
-        Ok((at, Offsets::Group { standing, members }))
+        Ok((at, Offsets::Group { offsets, members }))
     }
 
     fn failure(&self, subject: &str, error: EngineError) -> CommandError {

@@ -10,10 +10,10 @@ mod sampler;
 mod summary;
 mod target;
 
-pub(crate) use self::aggregator::{Board, Figures, Kind};
+pub(crate) use self::aggregator::{ClientStats, Kind, StatsAggregator};
 pub(crate) use self::rate::{OffsetRate, WindowArgs};
-pub(crate) use self::reader::Feed;
-pub(crate) use brokers::{Brokers, Progress};
+pub(crate) use self::reader::StatsReader;
+pub(crate) use brokers::{Brokers, GroupProgress};
 pub(crate) use sampler::{Observation, Sampler};
 pub(crate) use summary::{Rate, Summary, Unknown};
 pub(crate) use target::Target;

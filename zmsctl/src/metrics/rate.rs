@@ -11,7 +11,7 @@ use clap::Args;
 use tokio::time::Instant;
 use zms_sdk::{ClusterName, TopicName, spi::LogRange};
 
-use crate::{commands::group::lag::Standing, output::text::duration};
+use crate::{offsets::GroupOffsets, time::parse_duration};
 
 const WINDOW: Duration = Duration::from_secs(60);
 /// Twice Kafka's default `auto.commit.interval.ms`, so that a working group commits within it.
@@ -21,14 +21,14 @@ const FIRST_WINDOW: Duration = Duration::from_secs(10);
 pub(crate) struct WindowArgs {
     /// The period over which rates from broker offsets are averaged, and which --once waits for. Choose at least twice
     /// the consumers' commit interval. [default: 10s at first, growing to 1m]
-    #[arg(long, value_parser = duration, value_name = "DURATION")]
+    #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     window: Option<Duration>,
 }
 
 /// The offsets of a topic or group on one cluster.
 pub(super) enum Offsets {
     LogEnds(Vec<i64>),
-    Group { standing: Standing, members: Option<usize> },
+    Group { offsets: GroupOffsets, members: Option<usize> },
 }
 
 /// The offsets of a topic or group on all of its clusters.
@@ -52,14 +52,14 @@ struct Interval {
 }
 
 #[derive(Default)]
-pub(super) struct Meter {
+pub(super) struct RateMeter {
     last: Option<Sample>,
     intervals: VecDeque<Interval>,
     /// When the group's offsets last advanced although it had no members.
     advanced_while_empty: Option<Instant>,
 }
 
-impl Meter {
+impl RateMeter {
     #[expect(clippy::cast_precision_loss, reason = "a window holds far fewer than 2^53 offsets")]
     pub(super) fn record(&mut self, sample: Sample, WindowArgs { window }: WindowArgs) -> OffsetRate {
         let (shortest, longest) = (window.unwrap_or(FIRST_WINDOW), window.unwrap_or(WINDOW));
@@ -97,8 +97,8 @@ impl Meter {
         }
         let pairs = before.clusters.values().zip(after.clusters.values());
         let counts = pairs.map(|pair| match pair {
-            (Offsets::LogEnds(before), Offsets::LogEnds(after)) => written(before, after),
-            (Offsets::Group { standing: before, .. }, Offsets::Group { standing: after, .. }) => {
+            (Offsets::LogEnds(before), Offsets::LogEnds(after)) => produced(before, after),
+            (Offsets::Group { offsets: before, .. }, Offsets::Group { offsets: after, .. }) => {
                 consumed(before, after)
             }
             _ => None,
@@ -125,13 +125,13 @@ impl Sample {
 }
 
 /// Returns `None` for a recreated or truncated topic. An added partition starts at offset 0.
-fn written(before: &[i64], after: &[i64]) -> Option<i64> {
+fn produced(before: &[i64], after: &[i64]) -> Option<i64> {
     let has_shrunk = after.len() < before.len() || before.iter().zip(after).any(|(old, new)| new < old);
     (!has_shrunk).then(|| after.iter().sum::<i64>() - before.iter().sum::<i64>())
 }
 
 /// Returns `None` after a rewind, and for a first commit within the backlog, whose start offset is unknown.
-fn consumed(before: &Standing, after: &Standing) -> Option<i64> {
+fn consumed(before: &GroupOffsets, after: &GroupOffsets) -> Option<i64> {
     let partitions = (0..).zip(after.logs.iter().enumerate());
     let counts = partitions.map(|(partition, (index, log))| {
         let Some(&committed) = after.committed.get(&partition) else { return Some(0) };
@@ -154,7 +154,7 @@ mod tests {
 
     /// Records a sample every `step` seconds. Pending rates are `None`.
     fn rates(step: u64, samples: impl IntoIterator<Item = Vec<(&'static str, Offsets)>>) -> Vec<Option<f64>> {
-        let (mut meter, start) = (Meter::default(), Instant::now());
+        let (mut meter, start) = (RateMeter::default(), Instant::now());
         let rates = (0..).zip(samples).map(|(index, clusters)| {
             let sample = Sample {
                 at: start + Duration::from_secs(index * step),
@@ -172,8 +172,8 @@ mod tests {
         rates.collect()
     }
 
-    fn standing(committed: Option<i64>, low: i64, high: i64) -> Standing {
-        Standing {
+    fn offsets(committed: Option<i64>, low: i64, high: i64) -> GroupOffsets {
+        GroupOffsets {
             committed: committed.map(|it| (0, it)).into_iter().collect(),
             logs: vec![LogRange { low, high }],
         }
@@ -182,7 +182,7 @@ mod tests {
     fn group(committed: i64, members: usize) -> Vec<(&'static str, Offsets)> {
         vec![(
             "a",
-            Offsets::Group { standing: standing(Some(committed), 0, 1_000_000), members: Some(members) },
+            Offsets::Group { offsets: offsets(Some(committed), 0, 1_000_000), members: Some(members) },
         )]
     }
 
@@ -216,21 +216,21 @@ mod tests {
 
     #[test]
     fn a_first_commit_does_not_count_the_backlog() {
-        let first = |committed| consumed(&standing(None, 0, 1000), &standing(Some(committed), 0, 1050));
+        let first = |committed| consumed(&offsets(None, 0, 1000), &offsets(Some(committed), 0, 1050));
         assert_eq!([0, 400, 1000, 1030].map(first), [Some(0), None, None, Some(30)]);
     }
 
     #[test]
     fn deleted_records_and_offsets_beyond_the_log_are_not_consumed() {
-        let after = |committed| consumed(&standing(Some(10), 500, 600), &standing(committed, 500, 600));
+        let after = |committed| consumed(&offsets(Some(10), 500, 600), &offsets(committed, 500, 600));
         assert_eq!([Some(10), Some(520), Some(i64::MAX), None].map(after), [0, 20, 100, 0].map(Some));
     }
 
     #[test]
     fn added_partitions_count_and_a_recreated_topic_starts_again() {
-        assert_eq!(written(&[10, 20], &[15, 20, 7]), Some(12));
-        assert_eq!(written(&[10, 20], &[90, 3]), None);
-        assert_eq!(written(&[10, 20], &[90]), None);
+        assert_eq!(produced(&[10, 20], &[15, 20, 7]), Some(12));
+        assert_eq!(produced(&[10, 20], &[90, 3]), None);
+        assert_eq!(produced(&[10, 20], &[90]), None);
     }
 
     #[test]

@@ -1,104 +1,94 @@
-//! What was read of the statistics topics, and whether that is all there is.
+//! Tracks whether the statistics topics have been read far enough to cover every client.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeMap;
 
+use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use zms_core::stats::statistics::CLIENT_HEADER;
 use zms_sdk::Delivery;
 
-use super::{Board, Kind, aggregator::GONE};
+use super::{Kind, StatsAggregator, aggregator::CLIENT_TIMEOUT};
 
-/// Takes reports in.
+/// The state that the statistics subscriptions share with the command.
 #[derive(Default)]
-pub(super) struct Intake {
-    board: Mutex<Board>,
-    starts: Mutex<BTreeMap<Kind, Start>>,
+pub(super) struct ReadState {
+    pub(super) aggregator: Mutex<StatsAggregator>,
+    catch_ups: Mutex<BTreeMap<Kind, CatchUp>>,
     caught_up: Notify,
 }
 
-/// How far one topic is read.
+/// The initial catch-up on one statistics topic.
 #[derive(Debug, Default)]
-pub(super) struct Start {
-    /// Last offsets of what was there at the start and is not read yet; `None`: the cluster did not tell.
-    owed: Option<BTreeMap<i32, i64>>,
-    /// Since when it is read without trouble.
-    well_since: Option<Instant>,
+pub(super) struct CatchUp {
+    /// For each partition that is still catching up, its last offset at startup. `None` if the lookup failed.
+    remaining: Option<BTreeMap<i32, i64>>,
+    /// The start of the current period without read errors.
+    healthy_since: Option<Instant>,
 }
 
-impl Start {
-    pub(super) fn new(owed: Option<BTreeMap<i32, i64>>) -> Self {
-        Self { owed, well_since: None }
+impl CatchUp {
+    pub(super) fn new(remaining: Option<BTreeMap<i32, i64>>) -> Self {
+        Self { remaining, healthy_since: None }
     }
 
-    /// Whether all clients were heard: those from before the start, or each of them anew.
-    fn is_over(&mut self, now: Instant) -> bool {
-        let since = *self.well_since.get_or_insert(now);
-        if now.saturating_duration_since(since) >= GONE {
-            self.owed = Some(BTreeMap::new());
+    /// Whether the backlog has been read, or every live client has had time to report again.
+    fn is_complete(&mut self, now: Instant) -> bool {
+        let since = *self.healthy_since.get_or_insert(now);
+        if now.saturating_duration_since(since) >= CLIENT_TIMEOUT {
+            self.remaining = Some(BTreeMap::new());
         }
-        self.owed.as_ref().is_some_and(BTreeMap::is_empty)
+        self.remaining.as_ref().is_some_and(BTreeMap::is_empty)
     }
 
-    fn is_waited_for(&self) -> bool {
-        self.owed.as_ref().is_some_and(|owed| !owed.is_empty())
+    fn is_pending(&self) -> bool {
+        self.remaining.as_ref().is_some_and(|remaining| !remaining.is_empty())
     }
 
     fn read(&mut self, partition: i32, offset: i64) {
-        if let Some(owed) = &mut self.owed
-            && owed.get(&partition).is_some_and(|last| offset >= *last)
+        if let Some(remaining) = &mut self.remaining
+            && remaining.get(&partition).is_some_and(|last| offset >= *last)
         {
-            owed.remove(&partition);
+            remaining.remove(&partition);
         }
     }
 }
 
-impl Intake {
-    pub(super) fn begin(&self, kind: Kind, start: Start) {
-        self.starts().insert(kind, start);
+impl ReadState {
+    pub(super) fn begin(&self, kind: Kind, catch_up: CatchUp) {
+        self.catch_ups.lock().insert(kind, catch_up);
     }
 
-    pub(super) fn take(&self, kind: Kind, delivery: &Delivery) {
-        let mark = delivery.headers().last(CLIENT_HEADER).and_then(|header| header.value);
-        let report = (delivery.payload().unwrap_or_default(), mark.unwrap_or_default());
-        self.board().take(Instant::now(), kind, report);
-        let mut starts = self.starts();
-        if let Some(start) = starts.get_mut(&kind).filter(|start| start.is_waited_for()) {
-            start.read(delivery.partition(), delivery.offset());
-            if !start.is_waited_for() {
+    pub(super) fn record(&self, kind: Kind, delivery: &Delivery) {
+        let client_header = delivery.headers().last(CLIENT_HEADER).and_then(|header| header.value);
+        let payload = delivery.payload().unwrap_or_default();
+        self.aggregator.lock().record(Instant::now(), kind, payload, client_header.unwrap_or_default());
+        let mut catch_ups = self.catch_ups.lock();
+        if let Some(catch_up) = catch_ups.get_mut(&kind).filter(|catch_up| catch_up.is_pending()) {
+            catch_up.read(delivery.partition(), delivery.offset());
+            if !catch_up.is_pending() {
                 self.caught_up.notify_one();
             }
         }
     }
 
-    /// Waits until everything is read that was there at the start, as far as that is known.
+    /// Waits until every backlog whose end is known has been read.
     pub(super) async fn caught_up(&self) {
-        while self.starts().values().any(Start::is_waited_for) {
+        while self.catch_ups.lock().values().any(CatchUp::is_pending) {
             self.caught_up.notified().await;
         }
     }
 
-    /// The topic is read now. Whether the board shows all who report there.
+    /// Records that the topic is readable, and returns whether the aggregate covers all reporting clients.
     pub(super) fn is_complete(&self, now: Instant, kind: Kind) -> bool {
-        self.starts().get_mut(&kind).is_some_and(|start| start.is_over(now))
+        self.catch_ups.lock().get_mut(&kind).is_some_and(|catch_up| catch_up.is_complete(now))
     }
 
-    /// The topic cannot be read now.
+    /// Records that the topic is unreadable.
     pub(super) fn interrupt(&self, now: Instant, kind: Kind) {
-        self.board().excuse(now, kind);
-        if let Some(start) = self.starts().get_mut(&kind) {
-            start.well_since = None;
+        self.aggregator.lock().keep_alive(now, kind);
+        if let Some(catch_up) = self.catch_ups.lock().get_mut(&kind) {
+            catch_up.healthy_since = None;
         }
-    }
-
-    pub(super) fn board(&self) -> MutexGuard<'_, Board> {
-        self.board.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn starts(&self) -> MutexGuard<'_, BTreeMap<Kind, Start>> {
-        self.starts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -107,25 +97,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_start_is_over_when_all_is_read_that_was_there() {
+    fn catch_up_completes_at_the_initial_end_offsets() {
         let now = Instant::now();
-        let mut start = Start::new(Some([(0, 7), (1, 3)].into()));
-        start.read(0, 7);
-        start.read(1, 2);
-        assert!(!start.is_over(now) && start.is_waited_for());
-        start.read(1, 3);
-        assert!(start.is_over(now));
+        let mut catch_up = CatchUp::new(Some([(0, 7), (1, 3)].into()));
+        catch_up.read(0, 7);
+        catch_up.read(1, 2);
+        assert!(!catch_up.is_complete(now) && catch_up.is_pending());
+        catch_up.read(1, 3);
+        assert!(catch_up.is_complete(now));
     }
 
     #[test]
-    fn without_an_answer_everybody_has_to_be_heard_anew() {
-        let (intake, start) = (Intake::default(), Instant::now());
-        intake.begin(Kind::Group, Start::new(None));
-        assert!(!intake.is_complete(start, Kind::Group));
-        intake.interrupt(start + GONE / 2, Kind::Group);
-        assert!(!intake.is_complete(start + GONE, Kind::Group), "it was interrupted");
-        assert!(intake.is_complete(start + GONE * 2, Kind::Group));
-        intake.interrupt(start + GONE * 3, Kind::Group);
-        assert!(intake.is_complete(start + GONE * 3, Kind::Group), "who was there is excused");
+    fn without_end_offsets_catch_up_waits_for_the_client_timeout() {
+        let (state, start) = (ReadState::default(), Instant::now());
+        state.begin(Kind::Group, CatchUp::new(None));
+        assert!(!state.is_complete(start, Kind::Group));
+        state.interrupt(start + CLIENT_TIMEOUT / 2, Kind::Group);
+        assert!(!state.is_complete(start + CLIENT_TIMEOUT, Kind::Group), "it was interrupted");
+        assert!(state.is_complete(start + CLIENT_TIMEOUT * 2, Kind::Group));
+        state.interrupt(start + CLIENT_TIMEOUT * 3, Kind::Group);
+        assert!(
+            state.is_complete(start + CLIENT_TIMEOUT * 3, Kind::Group),
+            "a later outage does not restart the catch-up"
+        );
     }
 }

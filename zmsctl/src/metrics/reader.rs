@@ -1,65 +1,63 @@
 //! Reads the statistics topics.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, MutexGuard},
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use zms_core::stats::statistics;
 use zms_sdk::{
-    Delivery, Outcome, Subscription, TopicName, Zms,
+    ClusterName, Delivery, Outcome, Subscription, TopicName, Zms,
     admin::{Admin, AdminError},
     consumer::ConsumeFrom,
     status::{Cause, Health},
 };
 
 use super::{
-    Board, Figures, Kind, Unknown,
-    read_state::{Intake, Start},
+    ClientStats, Kind, Unknown,
+    read_state::{CatchUp, ReadState},
 };
 use crate::{
-    context::{Context, ask, open_cluster},
+    context::{Context, connect_cluster, run_blocking},
     error::CommandError,
     output::print::note,
+    time::now_ms,
 };
 
-/// Where clients report, and about what.
+/// The statistics topics, and the subject of their reports.
 const TOPICS: [(&str, Kind); 2] =
     [(statistics::PRODUCERS, Kind::Topic), (statistics::CONSUMERS, Kind::Group)];
 
-/// Reports of this age and younger are read at the start: at least one of each client.
-const BACK: Duration = Duration::from_secs(25);
+/// Reading starts this far in the past, to include at least one report of each client.
+const LOOKBACK_MS: u64 = 25_000;
 
-/// Reads statistics from its making until it is closed.
-pub(crate) struct Feed {
+/// Consumes the statistics topics until it is closed.
+pub(crate) struct StatsReader {
     zms: Zms,
-    intake: Arc<Intake>,
-    /// They end with the handle.
+    state: Arc<ReadState>,
+    /// Closing `zms` ends them.
     subscriptions: Vec<(Kind, Subscription)>,
 }
 
-impl Feed {
-    /// Begins to read. A registry without the statistics topics is said, and gives an empty board.
+impl StatsReader {
+    /// Starts reading. A statistics topic that is not registered causes a note, not an error.
     pub(crate) async fn open(context: &Context, admin: &Admin) -> Result<Self, CommandError> {
         let zms = context.zms().await?;
-        let intake = Arc::new(Intake::default());
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(BACK);
-        let since = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
+        let state = Arc::new(ReadState::default());
+        let since = i64::try_from(now_ms().saturating_sub(LOOKBACK_MS)).unwrap_or(i64::MAX);
         let mut subscriptions = Vec::new();
         for (topic, kind) in TOPICS {
-            let name = TopicName::new(topic).map_err(|error| CommandError::Usage(error.to_string()))?;
+            let name = TopicName::new(topic)?;
             match admin.topic(&name).await {
                 Ok(meta) => {
-                    let owed = owed(admin, (name, meta.cluster), since, context.wait()).await;
-                    // An outage is when people look: what there is comes as soon as it can be read.
-                    let owed = owed.inspect_err(|error| note(&format!("no statistics yet: {error}")));
-                    intake.begin(kind, Start::new(owed.ok()));
+                    let backlog_ends =
+                        backlog_ends(admin, name, meta.cluster, since, context.timeout()).await;
+                    // Operators need this most during an outage, so the reader starts anyway.
+                    let backlog_ends =
+                        backlog_ends.inspect_err(|error| note(&format!("no statistics yet: {error}")));
+                    state.begin(kind, CatchUp::new(backlog_ends.ok()));
                 }
                 Err(AdminError::Missing { .. }) => {
                     note(&format!(
-                        "failures and latency are not known: the registry has no topic {topic}; \
+                        "failures and latency are unavailable: the registry has no topic {topic}; \
                          do: zmsctl topic create {topic} --cluster CLUSTER --partitions 3 --register"
                     ));
                     continue;
@@ -67,41 +65,42 @@ impl Feed {
                 Err(error) => return Err(error.into()),
             }
             let handler = {
-                let intake = Arc::clone(&intake);
+                let state = Arc::clone(&state);
                 move |delivery: Delivery| {
-                    intake.take(kind, &delivery);
+                    state.record(kind, &delivery);
                     std::future::ready(Outcome::Done)
                 }
             };
             let reader = zms.standalone(topic).workers(1).consume_from(ConsumeFrom::Timestamp(since));
             subscriptions.push((kind, reader.handle(handler).await?));
         }
-        Ok(Self { zms, intake, subscriptions })
+        Ok(Self { zms, state, subscriptions })
     }
 
-    /// Whether these clients have a topic to report to.
+    /// Whether the statistics topic for this kind is registered.
     pub(crate) fn has(&self, kind: Kind) -> bool {
         self.subscriptions.iter().any(|(reported, _)| *reported == kind)
     }
 
-    /// Waits until everything is read that was there at the start, for `limit` at most.
-    pub(crate) async fn caught_up(&self, limit: Duration) {
-        if timeout(limit, self.intake.caught_up()).await.is_err() {
-            note("not all statistics were read in time; what is shown may lack some clients");
+    /// Waits at most `timeout` for the initial backlog to be read.
+    pub(crate) async fn caught_up(&self, timeout: Duration) {
+        if tokio::time::timeout(timeout, self.state.caught_up()).await.is_err() {
+            note("timed out reading statistics; some clients may be missing");
         }
     }
 
-    pub(crate) fn board(&self) -> MutexGuard<'_, Board> {
-        self.intake.board()
+    /// Returns the aggregate of each topic and group that has a live client.
+    pub(crate) fn snapshot(&self) -> BTreeMap<(Kind, String), ClientStats> {
+        self.state.aggregator.lock().stats(Instant::now())
     }
 
-    /// What the clients of a topic or group report; nothing from nobody. An error while that cannot be told.
-    pub(crate) fn figures(&self, kind: Kind, of: &str) -> Result<Figures, CommandError> {
+    /// Returns the aggregate of a topic or group, or an error if reports may be missing.
+    pub(crate) fn stats(&self, kind: Kind, name: &str) -> Result<ClientStats, CommandError> {
         self.check(kind)?;
-        Ok(self.board().figures(Instant::now()).get(&(kind, of.to_owned())).copied().unwrap_or_default())
+        Ok(self.snapshot().get(&(kind, name.to_owned())).copied().unwrap_or_default())
     }
 
-    /// Explains, for each kind of client whose reports may be missing from the board, why they are.
+    /// Returns the reason for each kind whose reports may be missing.
     pub(crate) fn problems(&self) -> BTreeMap<Kind, Unknown> {
         TOPICS.into_iter().filter_map(|(_, kind)| Some((kind, self.check(kind).err()?.into()))).collect()
     }
@@ -115,52 +114,53 @@ impl Feed {
         }
         let now = Instant::now();
         let reader = self.subscriptions.iter().find(|(reported, _)| *reported == kind);
-        if let Some(failure) = reader.and_then(|(_, reader)| trouble(&reader.health())) {
-            self.intake.interrupt(now, kind);
+        if let Some(failure) = reader.and_then(|(_, reader)| read_error(&reader.health())) {
+            self.state.interrupt(now, kind);
             return Err(failure);
         }
-        if !self.intake.is_complete(now, kind) {
-            return Err(CommandError::NoAnswer("the clients' statistics are not all read yet".to_owned()));
+        if !self.state.is_complete(now, kind) {
+            return Err(CommandError::Unavailable("the clients' statistics are still being read".to_owned()));
         }
         Ok(())
     }
 
-    pub(crate) async fn close(self, limit: Duration) {
-        // Nothing is owed to anybody.
-        let _late = self.zms.close(limit).await;
+    pub(crate) async fn close(self, timeout: Duration) {
+        // The readers commit nothing, so a timeout loses nothing.
+        let _ = self.zms.close(timeout).await;
     }
 }
 
-/// Why reports do not arrive, if they do not.
-fn trouble(health: &Health) -> Option<CommandError> {
+/// Returns the error that keeps reports from arriving, if any.
+fn read_error(health: &Health) -> Option<CommandError> {
     let unread = |reason: &str| format!("the clients' statistics cannot be read: {reason}");
     let causes = match health {
         Health::Starting { causes } | Health::Degraded { causes } => causes,
         Health::Failed { failure } => return Some(CommandError::Refused(unread(&failure.reason))),
-        Health::Stopped { .. } => return Some(CommandError::Other(unread("reading has ended"))),
+        Health::Stopped { .. } => return Some(CommandError::Other(unread("the reader has stopped"))),
         _ => return None,
     };
     let reason = causes.iter().find_map(|cause| match cause {
         Cause::Broker { reason, .. } => Some(reason.as_str()),
-        Cause::Joining { .. } => Some("the client is being opened anew"),
-        Cause::Stalled { .. } => Some("the client does not answer"),
-        // Reports arrive all the same.
+        Cause::Joining { .. } => Some("the consumer is reconnecting"),
+        Cause::Stalled { .. } => Some("the consumer has stalled"),
+        // Other causes do not interrupt reading.
         _ => None,
     });
-    reason.map(|reason| CommandError::NoAnswer(unread(reason)))
+    reason.map(|reason| CommandError::Unavailable(unread(reason)))
 }
 
-/// The last offset of each partition that has messages since then.
-async fn owed(
+/// Returns the last offset of each partition that has messages newer than `since`.
+async fn backlog_ends(
     admin: &Admin,
-    (topic, cluster): (TopicName, zms_sdk::ClusterName),
+    topic: TopicName,
+    cluster: ClusterName,
     since: i64,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<BTreeMap<i32, i64>, CommandError> {
-    let client = open_cluster(&cluster, &admin.connectable_cluster(&cluster).await?)?;
-    ask(move || {
-        let first = client.offsets_for_times(&topic, since, limit);
-        let found = first.and_then(|first| Ok((first, client.log_ranges(&topic, limit)?)));
+    let client = connect_cluster(admin, &cluster).await?;
+    run_blocking(move || {
+        let first = client.offsets_for_times(&topic, since, timeout);
+        let found = first.and_then(|first| Ok((first, client.log_ranges(&topic, timeout)?)));
         let (first, logs) = found.map_err(|error| {
             let what = format!("statistics topic {topic}");
             CommandError::Cluster { cluster, what, error }
@@ -169,12 +169,12 @@ async fn owed(
             let log = usize::try_from(partition).ok().and_then(|partition| logs.get(partition))?;
             Some(log.high - 1)
         };
-        let owed = first.into_iter().filter_map(|(partition, first)| {
+        let backlog_ends = first.into_iter().filter_map(|(partition, first)| {
             last(partition)
                 .filter(|last| first.is_some_and(|first| first <= *last))
                 .map(|last| (partition, last))
         });
-        Ok(owed.collect())
+        Ok(backlog_ends.collect())
     })
     .await
 }

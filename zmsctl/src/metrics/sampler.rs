@@ -12,7 +12,7 @@ use zms_sdk::{
 
 use super::{
     Brokers, Kind, OffsetRate, Target, Unknown, WindowArgs,
-    rate::{Meter, Offsets, Sample},
+    rate::{Offsets, RateMeter, Sample},
 };
 use crate::error::CommandError;
 
@@ -40,7 +40,7 @@ pub(crate) struct Sampler {
     registry: SharedRegistry,
     brokers: Arc<Brokers>,
     window: WindowArgs,
-    meters: BTreeMap<(Kind, String), Meter>,
+    meters: BTreeMap<(Kind, String), RateMeter>,
 }
 
 impl Sampler {
@@ -63,7 +63,7 @@ impl Sampler {
             let counts = join_all(counts).await;
             for ((target, (sample, failure)), count) in targets.iter().zip(samples).zip(counts) {
                 let lag = match sample.clusters.get(&target.cluster) {
-                    Some(Offsets::Group { standing, .. }) if !target.is_broadcast => Some(standing.lag()),
+                    Some(Offsets::Group { offsets, .. }) if !target.is_broadcast => Some(offsets.lag()),
                     _ => None,
                 };
                 let mut meter = meters.remove(&target.key()).unwrap_or_default();
@@ -121,19 +121,19 @@ fn members(target: &Target, sample: &Sample) -> Option<usize> {
 
 /// Members that have never committed may store their offsets elsewhere, so their rate is unknown rather than zero.
 fn rate(
-    meter: &mut Meter,
+    meter: &mut RateMeter,
     target: &Target,
     sample: Sample,
     window: WindowArgs,
 ) -> Result<OffsetRate, Unknown> {
     let lacks_commits = sample.clusters.values().all(|offsets| {
-        matches!(offsets, Offsets::Group { standing, members: Some(1..) } if standing.committed.is_empty() && standing.lag() > 0)
+        matches!(offsets, Offsets::Group { offsets, members: Some(1..) } if offsets.committed.is_empty() && offsets.lag() > 0)
     });
     match (meter.record(sample, window), &target.group) {
-        (OffsetRate::PerSecond(_), Some(group)) if lacks_commits => {
-            Err(CommandError::NoAnswer(format!("the members of group {group} have not committed any offset"))
-                .into())
-        }
+        (OffsetRate::PerSecond(_), Some(group)) if lacks_commits => Err(CommandError::Unavailable(format!(
+            "the members of group {group} have not committed any offset"
+        ))
+        .into()),
         (rate, _) => Ok(rate),
     }
 }

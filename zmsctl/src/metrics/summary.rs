@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use super::{Figures, Kind, Observation, OffsetRate};
+use super::{ClientStats, Kind, Observation, OffsetRate};
 use crate::error::CommandError;
 
 /// Offsets that exceed a topic's reported rate by this factor reveal producers that neither register nor report.
@@ -23,7 +23,7 @@ impl From<CommandError> for Unknown {
 
 impl From<Unknown> for CommandError {
     fn from(Unknown { reason, code }: Unknown) -> Self {
-        Self::Found { what: reason, code }
+        Self::WithCode { message: reason, code }
     }
 }
 
@@ -51,55 +51,55 @@ impl Summary {
     pub(crate) fn new(
         kind: Kind,
         observed: Option<&Observation>,
-        reports: &Result<Figures, Unknown>,
+        reports: &Result<ClientStats, Unknown>,
     ) -> Self {
-        let figures = reports.as_ref().copied().unwrap_or_default();
+        let stats = reports.as_ref().copied().unwrap_or_default();
         let reported = |per_second, is_partial| {
             reports.clone().map(|_| Rate { per_second, source: "clients", is_partial })
         };
         let Some(observed) = observed else {
-            let (rate, failures) = (reported(figures.rate, false), reported(figures.failures, false));
-            return Self { instances: Some(figures.instances), rate, failures, pending: None };
+            let (rate, failures) = (reported(stats.rate, false), reported(stats.failures, false));
+            return Self { instances: Some(stats.instances), rate, failures, pending: None };
         };
         // A client that has lost its registry session still reports.
-        let reporting = figures.instances;
+        let reporting = stats.instances;
         let instances = match observed.instances {
             None | Some(0) if reporting > 0 => Some(reporting),
-            counted => counted,
+            plural => plural,
         };
         let is_covered = reporting > 0 && Some(reporting) >= instances;
         // The last report of a process outlives it, so a restart leaves too many.
         let is_exact = is_covered && Some(reporting) == instances;
         let unreported = |what: &str| {
-            let reason = || CommandError::NoAnswer(format!("not all of its clients report {what}")).into();
+            let reason = || CommandError::Unavailable(format!("not all of its clients report {what}")).into();
             Err(reports.clone().err().unwrap_or_else(reason))
         };
 
         let mut pending = None;
         let rate = match observed.rate.clone() {
             _ if (is_exact && kind == Kind::Group) || (is_covered && observed.broadcasters > 0) => {
-                reported(figures.rate, false)
+                reported(stats.rate, false)
             }
             _ if observed.broadcasters > 0 && reporting != observed.broadcasters => unreported("a rate"),
             Ok(OffsetRate::PerSecond(offsets)) if observed.broadcasters > 0 => {
-                Ok(Rate { per_second: offsets + figures.rate, source: "both", is_partial: false })
+                Ok(Rate { per_second: offsets + stats.rate, source: "both", is_partial: false })
             }
-            Ok(OffsetRate::PerSecond(offsets)) if is_exact && offsets <= figures.rate * UNREPORTED => {
-                reported(figures.rate, false)
+            Ok(OffsetRate::PerSecond(offsets)) if is_exact && offsets <= stats.rate * UNREPORTED => {
+                reported(stats.rate, false)
             }
             Ok(OffsetRate::PerSecond(per_second)) => {
                 Ok(Rate { per_second, source: "offsets", is_partial: false })
             }
             Ok(OffsetRate::Pending(until)) => {
                 pending = Some(until);
-                if is_exact { reported(figures.rate, true) } else { unreported("a rate") }
+                if is_exact { reported(stats.rate, true) } else { unreported("a rate") }
             }
-            Err(_) if is_covered => reported(figures.rate, false),
+            Err(_) if is_covered => reported(stats.rate, false),
             Err(unknown) => Err(unknown),
         };
         let is_idle = instances == Some(0) && observed.rate == Ok(OffsetRate::PerSecond(0.0));
         let failures = if reporting > 0 || is_idle {
-            reported(figures.failures, !is_covered && !is_idle)
+            reported(stats.failures, !is_covered && !is_idle)
         } else {
             unreported("failures")
         };
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     fn outage() -> Unknown {
-        CommandError::NoAnswer("timed out".to_owned()).into()
+        CommandError::Unavailable("timed out".to_owned()).into()
     }
 
     fn observed(instances: usize, offsets: Option<f64>) -> Observation {
@@ -122,9 +122,12 @@ mod tests {
 
     /// Each of the `reporting` clients reports 100 messages per second.
     fn summary(kind: Kind, observed: &Observation, reporting: u8) -> Summary {
-        let figures =
-            Figures { instances: reporting.into(), rate: f64::from(reporting) * 100.0, ..Figures::default() };
-        Summary::new(kind, Some(observed), &Ok(figures))
+        let stats = ClientStats {
+            instances: reporting.into(),
+            rate: f64::from(reporting) * 100.0,
+            ..ClientStats::default()
+        };
+        Summary::new(kind, Some(observed), &Ok(stats))
     }
 
     fn rate(summary: Summary) -> Option<(f64, &'static str)> {

@@ -28,12 +28,12 @@ impl Target {
     pub(crate) async fn read(admin: &Admin, kind: Kind, name: &str) -> Result<Self, CommandError> {
         Ok(match kind {
             Kind::Topic => {
-                let name = TopicName::new(name).map_err(|error| CommandError::Usage(error.to_string()))?;
+                let name = TopicName::new(name)?;
                 let meta = admin.topic(&name).await?;
                 Self::topic(name, meta)
             }
             Kind::Group => {
-                let name = GroupName::new(name).map_err(|error| CommandError::Usage(error.to_string()))?;
+                let name = GroupName::new(name)?;
                 let meta = admin.group(&name).await?;
                 Self::group(admin, name, meta).await
             }

@@ -1,4 +1,4 @@
-//! Writes to stdout and stderr. Answers, notes, errors and logs are all escaped here, so that text from the registry, a
+//! Writes to stdout and stderr. Results, notes, errors and logs are all escaped here, so that text from the registry, a
 //! broker or a file cannot control the terminal.
 
 use std::{
@@ -11,12 +11,12 @@ use tracing_subscriber::{EnvFilter, field::MakeExt, fmt::format::debug_fn};
 
 use crate::{error::CommandError, output::view::Output};
 
-/// Nobody reads any more: the pipe is closed, or the disk is full.
+/// A write to stdout failed, for example because the pipe is closed or the disk is full.
 #[derive(Debug)]
-pub(crate) struct ReaderGone(pub(crate) io::Error);
+pub(crate) struct StdoutError(pub(crate) io::Error);
 
-impl ReaderGone {
-    /// A reader that has what it wanted, as `head`, is no failure; anything else is.
+impl StdoutError {
+    /// Treats a closed pipe as success, so that `zmsctl … | head` exits with 0.
     pub(crate) fn outcome(&self) -> Result<(), CommandError> {
         if self.0.kind() == io::ErrorKind::BrokenPipe {
             return Ok(());
@@ -25,27 +25,27 @@ impl ReaderGone {
     }
 }
 
-/// Prints one line, which has left the process when this returns.
+/// Writes one line in the given format, and flushes it.
 pub(crate) fn line(
     output: Output,
     text: impl FnOnce() -> String,
     value: impl FnOnce() -> Value,
-) -> Result<(), ReaderGone> {
+) -> Result<(), StdoutError> {
     let mut line = match output {
         Output::Table => text(),
         Output::Json => value().to_string(),
     };
     line.push('\n');
-    whole(&line)
+    write(&line)
 }
 
-/// Prints a whole answer, which has left the process when this returns.
-pub(crate) fn whole(answer: &str) -> Result<(), ReaderGone> {
+/// Writes `text` to stdout, and flushes it.
+pub(crate) fn write(text: &str) -> Result<(), StdoutError> {
     let mut out = io::stdout().lock();
-    out.write_all(escape(answer).as_bytes()).and_then(|()| out.flush()).map_err(ReaderGone)
+    out.write_all(escape(text).as_bytes()).and_then(|()| out.flush()).map_err(StdoutError)
 }
 
-/// Says something to the operator beside the output.
+/// Writes a line to stderr.
 pub(crate) fn note(text: &str) {
     let _ = writeln!(io::stderr(), "{}", escape(text));
 }

@@ -1,12 +1,12 @@
-//! What a command answers: a table for people, JSON for programs.
+//! The result of a command, rendered as a table or as JSON.
 
 use comfy_table::{ContentArrangement, Table, presets};
 use serde_json::{Map, Value};
 use zms_sdk::admin::Entry;
 
-use crate::{error::CommandError, output::text::visible};
+use crate::{error::CommandError, output::text::sanitize};
 
-/// How answers are printed.
+/// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub(crate) enum Output {
     #[default]
@@ -14,24 +14,24 @@ pub(crate) enum Output {
     Json,
 }
 
-/// An answer.
+/// The result of a command.
 #[derive(Debug)]
 pub(crate) enum View {
     /// One object.
     One(Value),
     /// A list of objects with the columns to show.
     Many { columns: &'static [&'static str], rows: Vec<Value> },
-    /// A report: an object for programs, its own text for people, and the failure that it comes to.
+    /// A result with separate JSON and text forms. A `failure` sets the exit code after the report is printed.
     Report { value: Value, text: String, failure: Option<CommandError> },
-    /// Everything was printed on the way.
+    /// The command has already streamed its output.
     Printed,
 }
 
-/// The field of a row that says why its node cannot be read.
+/// The key under which a row holds its error.
 pub(crate) const PROBLEM: &str = "problem";
 
 impl View {
-    /// Entries of the registry, shown by `json`; what cannot be read has a `problem`.
+    /// Lists registry entries, formatted by `json`. An unreadable entry gets a [`PROBLEM`] instead.
     pub(crate) fn entries<M>(
         columns: &'static [&'static str],
         entries: &[Entry<M>],
@@ -45,9 +45,8 @@ impl View {
         Self::Many { columns, rows: entries.iter().map(row).collect() }
     }
 
-    /// What was removed.
-    pub(crate) fn removed(what: &str, name: &str) -> Self {
-        Self::One(serde_json::json!({ "removed": what, "name": name }))
+    pub(crate) fn removed(kind: &str, name: &str) -> Self {
+        Self::One(serde_json::json!({ "removed": kind, "name": name }))
     }
 
     pub(crate) fn render(&self, output: Output) -> String {
@@ -61,7 +60,7 @@ impl View {
         }
     }
 
-    /// A list with unreadable entries is a failure after it was printed, and a report may be one.
+    /// Returns the command's result once the view is printed. A list with unreadable entries is an error.
     pub(crate) fn outcome(self) -> Result<(), CommandError> {
         let rows = match self {
             Self::One(_) | Self::Printed => return Ok(()),
@@ -75,14 +74,14 @@ impl View {
     }
 }
 
-/// Objects for people: a line for each, under its columns.
+/// Like [`table`], with a [`PROBLEM`] column if any row has one.
 pub(crate) fn list(columns: &[&str], rows: &[Value]) -> String {
     let has_problems = rows.iter().any(|row| row.get(PROBLEM).is_some());
     let columns: Vec<&str> = columns.iter().copied().chain(has_problems.then_some(PROBLEM)).collect();
     table(&columns, rows)
 }
 
-/// A list of objects for people: a line for each, with these of its fields.
+/// Renders the given columns of each object as a table row.
 pub(crate) fn table(columns: &[&str], rows: &[Value]) -> String {
     let mut table = plain_table();
     table.set_header(columns.iter().map(|column| column.to_uppercase()));
@@ -93,7 +92,7 @@ pub(crate) fn table(columns: &[&str], rows: &[Value]) -> String {
     format!("{}\n", table.trim_fmt())
 }
 
-/// An object for people: a line for each of its fields.
+/// Renders an object with one line per field.
 pub(crate) fn fields(value: &Value) -> String {
     let mut table = plain_table();
     for (name, value) in value.as_object().unwrap_or(&Map::new()) {
@@ -115,16 +114,16 @@ fn flush_left(table: &mut Table) {
     }
 }
 
-/// One value for people.
+/// Renders a value as a table cell.
 pub(crate) fn cell(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
-        Value::String(text) => visible(text),
+        Value::String(text) => sanitize(text),
         Value::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join(","),
         Value::Object(fields) if fields.is_empty() => "-".to_owned(),
         Value::Object(fields) => fields
             .iter()
-            .map(|(name, value)| format!("{}={}", visible(name), cell(value)))
+            .map(|(name, value)| format!("{}={}", sanitize(name), cell(value)))
             .collect::<Vec<_>>()
             .join(" "),
         other => other.to_string(),

@@ -24,9 +24,9 @@ fn a_topic_that_may_not_be_described_does_not_keep_the_doctor_from_the_others() 
     }
 
     let report = operator.run(&["doctor", "-o", "json"]).expect(20).json(&["doctor"]);
-    assert_found(&report, "note", "cluster shy", "its brokers' own limits could not be read");
-    assert_found(&report, "warning", "topic 1-denied", "cluster shy does not describe it");
-    assert_found(&report, "warning", "topic 2-untold", "cluster shy does not tell its settings");
+    assert_found(&report, "note", "cluster shy", "cannot read its broker configs");
+    assert_found(&report, "warning", "topic 1-denied", "cannot be described on cluster shy");
+    assert_found(&report, "warning", "topic 2-untold", "cannot read its config on cluster shy");
     assert_found(&report, "error", "topic 3-closed", "is closed on cluster shy");
 }
 

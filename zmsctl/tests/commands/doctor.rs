@@ -136,7 +136,7 @@ fn what_brokers_take_is_compared_with_what_producers_send() {
     operator.done(&["topic", "set", &topic, "--producer", "compression=lz4", "--force"]);
     operator.done(&["cluster", "set", "a", "--property", "message.max.bytes=5000000"]);
     let report = operator.json(&["doctor", "--topic", &topic, "-o", "json"]);
-    assert_found(&report, "warning", "cluster a", "below the clients' of 5000000");
+    assert_found(&report, "warning", "cluster a", "below the clients' limit of 5000000");
     assert!(!report.to_string().contains("compression.type is"), "{report:#}");
 }
 
@@ -151,12 +151,12 @@ fn another_cluster_at_the_address_comes_before_all_that_would_be_said_of_its_top
     operator.done(&["topic", "add", "missing", "--cluster", "other"]);
     let report = operator.run(&["doctor", "-o", "json"]).expect(20).json(&["doctor"]);
     assert_eq!(report["findings"][0]["subject"], "cluster other", "{report:#}");
-    assert_found(&report, "error", "cluster other", "the registry states clusterId other");
+    assert_found(&report, "error", "cluster other", "the registry has clusterId other");
     assert_eq!(report["errors"], 1, "nobody is sent to create topics there: {report:#}");
 
     operator.done(&["cluster", "set", "other", "--kafka-id", ""]);
     let report = operator.run(&["doctor", "-o", "json"]).expect(20).json(&["doctor"]);
-    assert_found(&report, "note", "cluster other", "does not state its Kafka cluster id");
+    assert_found(&report, "note", "cluster other", "has no Kafka cluster id");
     let note =
         report["findings"].as_array().unwrap().iter().find(|finding| finding["severity"] == "note").unwrap();
     let command = format!("`zmsctl cluster set other --kafka-id {}`", Shared::get().a().id());
@@ -214,19 +214,19 @@ fn everything_that_is_wrong_is_found_at_once() {
     let ended = operator.run(&["doctor", "--wait", "15s", "-o", "json"]).expect(20);
     let report = ended.json(&["doctor"]);
     for (severity, subject, words) in [
-        ("error", "cluster dead1", "does not answer within 15s"),
-        ("error", "cluster dead2", "does not answer within 15s"),
-        ("error", "cluster twin", "the registry states clusterId other"),
+        ("error", "cluster dead1", "did not respond within 15s"),
+        ("error", "cluster dead2", "did not respond within 15s"),
+        ("error", "cluster twin", "the registry has clusterId other"),
         ("warning", "clusters b and twin", "are the same Kafka cluster"),
-        ("warning", "cluster plain", "sasl.password stands in the registry in plain text"),
+        ("warning", "cluster plain", "sasl.password is stored in the registry in plain text"),
         ("warning", "cluster plain", "client.id is not used"),
         ("warning", "cluster empty", "the node is empty"),
         ("error", "cluster servers", "has no bootstrap servers"),
         ("error", "topic odd", "/zms/topic/odd: field cluster"),
         ("error", "topic lost", "cluster gone, which is not in the registry"),
-        ("error", "topic ghost", "gate leads to cluster nowhere"),
+        ("error", "topic ghost", "gray release uses cluster nowhere"),
         ("error", "topic ghost", "does not exist on cluster a"),
-        ("error", "group stray", "reads topic ghost on cluster b, but the topic lives on a"),
+        ("error", "group stray", "reads topic ghost on cluster b, but the topic is on a"),
         ("error", "group unbound", "reads topic none, which is not in the registry"),
         ("warning", "group unbound", "workers is not used"),
         ("warning", &format!("topic {small}"), "max.message.bytes is 5000"),
@@ -242,7 +242,7 @@ fn everything_that_is_wrong_is_found_at_once() {
     assert_eq!(one["checked"], serde_json::json!({ "clusters": 1, "topics": 1, "groups": 0 }));
     assert_eq!(one["errors"], 0, "what is wrong elsewhere is no matter of this topic");
     let cluster = operator.run(&["doctor", "--cluster", "b", "-o", "json"]).expect(20).json(&["doctor"]);
-    assert_found(&cluster, "error", "group stray", "but the topic lives on a");
+    assert_found(&cluster, "error", "group stray", "but the topic is on a");
 }
 
 #[test]

@@ -124,7 +124,7 @@ fn a_message_that_cannot_be_sent_ends_it_with_what_was_sent_before() {
     let name = operator.topic_and_group("1");
     let nowhere = operator.run(&["produce", &name, "--partition", "7", "x", "-o", "json"]).expect(9);
     assert_eq!(nowhere.json_lines()[0]["arrived"], "no");
-    assert!(nowhere.stderr.contains("message 1 was not acknowledged; nothing behind it"), "{nowhere:?}");
+    assert!(nowhere.stderr.contains("message 1 was not acknowledged; nothing after it"), "{nowhere:?}");
     let broken =
         operator.feed(&["produce", &name, "--key-separator"], "k\tv\nno separator\nk\tv\n").expect(2);
     assert_eq!(broken.stdout, "a/0@0\n");
@@ -145,7 +145,7 @@ fn the_message_that_failed_is_named_with_what_is_stored_before_and_behind_it() {
     assert_eq!(messages_of(&name), i64::try_from(stored).unwrap());
     let (behind, last) = (stored - 4, stored + 1);
     let told = format!(
-        "message 5 was not acknowledged, 4 before it and {behind} behind it were; nothing behind message {last} was sent: "
+        "message 5 was not acknowledged, 4 before it and {behind} after it were; nothing after message {last} was sent: "
     );
     assert!(ended.stderr.contains(&told), "{told}: {}", ended.stderr);
 }

@@ -221,7 +221,7 @@ fn a_cluster_whose_topics_are_still_being_listed_is_not_taken_for_an_empty_one()
     assert!(said.any(|line| line.contains("it is passed over")));
     proxy.hang().unwrap();
     interrupt(&drain);
-    assert!(said.any(|line| line.contains("no more topics are begun")));
+    assert!(said.any(|line| line.contains("starting no more migrations")));
     interrupt(&drain);
     end(drain).expect(32);
 }
@@ -244,10 +244,10 @@ fn a_client_that_keeps_a_move_waiting_is_named_and_the_move_can_be_aborted() {
     operator.await_phase(&name, "prepare");
     let status = operator.done(&["migrate", "status", &name]);
     assert!(status.contains("clients  0 of 1 are ready") && status.contains("||silent||"), "{status}");
-    assert!(status.contains(&format!("go back:  zmsctl migrate abort {name}")), "{status}");
+    assert!(status.contains(&format!("rollback: zmsctl migrate abort {name}")), "{status}");
 
     let aborted = operator.run(&[&["migrate", "abort", &name], &QUICK[..]].concat()).expect(0);
-    assert!(aborted.stdout.contains("stays where it was"), "{aborted:?}");
+    assert!(aborted.stdout.contains("was not migrated"), "{aborted:?}");
     end(watching).expect(31);
     let history = operator.json(&["migrate", "history", &name, "-o", "json"]);
     assert_eq!(outline(&history), ["a to b: aborted"]);

@@ -120,7 +120,7 @@ fn what_cannot_be_read_is_not_known() {
     for rule in ["failures(billing) > 0", "rate(billing) < 1"] {
         let watch = ["watch", "--once", "--every", "100ms", "--wait", "2s", "--rule", rule];
         let ended = operator.run(&watch).expect(8);
-        assert!(ended.stderr.contains("not known now: the clients' statistics"), "{ended:?}");
+        assert!(ended.stderr.contains("value unavailable: the clients' statistics"), "{ended:?}");
         assert!(ended.stderr.contains("billing is not in the registry"), "{ended:?}");
     }
 }
@@ -149,7 +149,10 @@ fn top_does_not_know_lag_while_the_registry_is_away() {
     wait_for(&1.into());
     interrupt(&top);
     let ended = end(top).expect(0);
-    assert!(ended.stderr.contains("lag is not known: ") && ended.stderr.contains("known again"), "{ended:?}");
+    assert!(
+        ended.stderr.contains("lag is unavailable: ") && ended.stderr.contains("available again"),
+        "{ended:?}"
+    );
 }
 
 #[test]

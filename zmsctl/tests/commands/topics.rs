@@ -24,7 +24,7 @@ fn a_topic_is_created_on_the_cluster_and_registered_once() {
     assert_eq!(cluster_a().topic_settings(&topic, limit).unwrap()["retention.ms"], "60000");
 
     let again = operator.run(&create).expect(4);
-    assert!(again.stderr.contains("exists on cluster a already, with 3 partitions"), "{again:?}");
+    assert!(again.stderr.contains("already exists on cluster a, with 3 partitions"), "{again:?}");
     // Where it is to move: created there, registered as before.
     let elsewhere = ["topic", "create", &name, "--cluster", "b", "--partitions", "3"];
     operator.run(&[&elsewhere[..], &["--register"]].concat()).expect(5);

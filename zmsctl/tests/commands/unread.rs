@@ -30,7 +30,7 @@ fn topic_on_both(operator: &Operator) -> String {
 
 fn wait_for_no_lag(operator: &Operator, command: &str) {
     let deadline = Instant::now() + Duration::from_secs(90);
-    while !run(operator, command).stderr.contains(": 0 messages behind") {
+    while !run(operator, command).stderr.contains(": total lag 0") {
         assert!(Instant::now() < deadline, "{command} does not reach 0");
         std::thread::sleep(Duration::from_millis(200));
     }

@@ -25,14 +25,14 @@ pub(super) fn check(
         return Some(
             Finding::error(subject, lacks(if has_java { "ZMS's Java client" } else { "the SDK" }))
                 .means("its registered consumers cannot join")
-                .todo(format!("add range to the members' {ASSIGNOR_PROPERTY}{restart}")),
+                .action(format!("add range to the members' {ASSIGNOR_PROPERTY}{restart}")),
         );
     }
     if has_java && supported != Some(Assignor::Range) {
         return Some(
             Finding::error(subject, lacks("ZMS's Java client"))
                 .means("its registered Java consumers cannot join")
-                .todo(format!(
+                .action(format!(
                     "run `{}`, change members that set their own assignor, then restart the Java consumers",
                     set("range")
                 )),
@@ -42,7 +42,7 @@ pub(super) fn check(
         return setting.split(',').all(|offered| offered.trim() != assignor).then(|| {
             Finding::warning(subject, format!("sets the assignor {setting}, but its members use {assignor}"))
                 .means(format!("SDK consumers cannot join unless every member also offers {setting}"))
-                .todo(format!("zmsctl group set {name} --unset-consumer {ASSIGNOR_PROPERTY}"))
+                .action(format!("zmsctl group set {name} --unset-consumer {ASSIGNOR_PROPERTY}"))
         });
     }
     // The SDK's default `client.id` is its instance name.
@@ -53,7 +53,7 @@ pub(super) fn check(
     (supported?.is_eager() && registered.iter().any(is_excluded)).then(|| {
         Finding::warning(subject, lacks("SDK 0.1.0"))
             .means("its registered 0.1.0 consumers cannot join with their default settings")
-            .todo(set(assignor))
+            .action(set(assignor))
     })
 }
 

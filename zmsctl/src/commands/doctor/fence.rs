@@ -3,14 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
-use zms_core::{
-    metadata::path,
-    migration::{ConfigFence, History, Record},
-};
+use zms_core::migration::{ConfigFence, History, Record};
 use zms_sdk::{
     ClusterName, TopicName,
-    admin::AdminError,
-    migration::CoordinatorConfig,
     producer::FailureKind,
     spi::{ClusterAdmin, EngineError},
 };
@@ -18,12 +13,12 @@ use zms_sdk::{
 use super::{
     DoctorArgs,
     finding::Finding,
-    snapshot::{Estate, uses},
+    snapshot::{RegistrySnapshot, uses},
 };
 use crate::{
-    context::{Context, ask},
+    context::{Context, run_blocking},
     error::CommandError,
-    output::text::counted,
+    output::text::plural,
 };
 
 /// A topic on a cluster that it has left.
@@ -35,17 +30,17 @@ struct FormerTopic {
     may_have_zero_limit: bool,
 }
 
-/// Filters by `args` because the estate's scope holds only the clusters that routes name.
-pub(super) async fn check(context: &Context, estate: &Estate, args: &DoctorArgs) -> Vec<Finding> {
-    let clusters = estate.clusters.keys().filter_map(|name| ClusterName::new(name).ok());
+/// Filters by `args` because the snapshot's scope holds only the clusters that routes name.
+pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: &DoctorArgs) -> Vec<Finding> {
+    let clusters = snapshot.clusters.keys().filter_map(|name| ClusterName::new(name).ok());
     let clusters: Vec<_> =
         clusters.filter(|name| args.cluster.as_ref().is_none_or(|only| only == name)).collect();
-    let topics = estate.topics.keys().filter_map(|name| TopicName::new(name).ok());
+    let topics = snapshot.topics.keys().filter_map(|name| TopicName::new(name).ok());
     let (mut findings, mut former) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
     for topic in topics.filter(|name| args.topic.as_ref().is_none_or(|only| only == name)) {
         // Other checks report unreadable nodes.
         let (Some(entry), Ok(Some((record, history)))) =
-            (estate.topic(topic.as_str()), past_migrations(context, &topic).await)
+            (snapshot.topic(topic.as_str()), past_migrations(context, &topic).await)
         else {
             continue;
         };
@@ -79,7 +74,7 @@ pub(super) async fn check(context: &Context, estate: &Estate, args: &DoctorArgs)
 pub(super) fn fenced(topic: &str, cluster: &str, cause: &str) -> Finding {
     Finding::error(format!("topic {topic}"), format!("is closed on cluster {cluster}: {cause}"))
         .means("every send is refused; a migration fences a topic on the cluster that it leaves")
-        .todo(format!("if the topic belongs there, run `zmsctl topic reopen {topic} --cluster {cluster}`"))
+        .action(format!("if the topic belongs there, run `zmsctl topic reopen {topic} --cluster {cluster}`"))
 }
 
 /// Returns `None` if the topic was never migrated, or is being migrated.
@@ -91,18 +86,12 @@ async fn past_migrations(
     let Some(record) = record.filter(|record| !record.is_running() && !record.id.is_empty()) else {
         return Ok(None);
     };
-    let path = path::migration_history(topic);
-    let node = context.registry().await?.read(&path).await.map_err(AdminError::from)?;
-    let history = node.map_or(Ok(None), |node| History::parse(&path, &node.data));
-    Ok(Some((record, history.map_err(AdminError::Unreadable)?.unwrap_or_default())))
+    Ok(Some((record, context.migration_history(topic).await?)))
 }
 
 async fn acl_fence(context: &Context, topic: &TopicName, cluster: &ClusterName) -> Option<Finding> {
-    let is_fenced = async {
-        Ok::<_, CommandError>(
-            context.moves(CoordinatorConfig::default()).await?.is_fenced(topic, cluster).await?,
-        )
-    };
+    let is_fenced =
+        async { Ok::<_, CommandError>(context.migrator().await?.is_fenced(topic, cluster).await?) };
     match is_fenced.await {
         Ok(is_fenced) => {
             is_fenced.then(|| fenced(topic.as_str(), cluster.as_str(), "the acl fence is in place"))
@@ -113,7 +102,7 @@ async fn acl_fence(context: &Context, topic: &TopicName, cluster: &ClusterName) 
                 format!("may have an acl fence on cluster {cluster}: {error}"),
             )
             .means("a migration has set one there, under which every send is refused")
-            .todo("fix the cause and run this again"),
+            .action("fix the cause and run this again"),
         ),
     }
 }
@@ -125,8 +114,8 @@ async fn former_cluster(
 ) -> Result<Vec<Finding>, CommandError> {
     let client =
         context.cluster_admin(&cluster, &context.admin().await?.connectable_cluster(&cluster).await?)?;
-    let timeout = context.wait();
-    ask(move || {
+    let timeout = context.timeout();
+    run_blocking(move || {
         let mut findings = Vec::new();
         for topic in topics {
             match topic.check(&*client, &cluster, timeout) {
@@ -168,12 +157,12 @@ impl FormerTopic {
         if records > 0 {
             let what = format!(
                 "received {} on cluster {cluster} after it was migrated away",
-                counted(records, "record")
+                plural(records, "record")
             );
             return Ok(Some(
                 Finding::warning(subject, what)
                     .means("a producer did not follow the migration, and groups do not consume that cluster")
-                    .todo("restart or reconfigure that producer; each group with unread records has a finding of its own"),
+                    .action("restart or reconfigure that producer; each group with unread records has a finding of its own"),
             ));
         }
         let has_zero_limit = self.may_have_zero_limit
@@ -187,7 +176,7 @@ impl FormerTopic {
                 format!("is fenced with max.message.bytes=0 on its former cluster {cluster}"),
             )
             .means("a transaction that touches it there cannot end, and can block other transactional ids")
-            .todo(format!(
+            .action(format!(
                 "once no producer uses it there, run `zmsctl topic reopen {topic} --cluster {cluster}`"
             ))
         }))
@@ -197,5 +186,5 @@ impl FormerTopic {
 fn unchecked(subject: String, cluster: &ClusterName, error: &dyn std::fmt::Display) -> Finding {
     Finding::warning(subject, format!("writes to {cluster} after a migration are unknown: {error}"))
         .means("a producer that did not follow may have left records there")
-        .todo("fix the cause and run this again, or remove a cluster that is no longer used")
+        .action("fix the cause and run this again, or remove a cluster that is no longer used")
 }

@@ -1,19 +1,18 @@
-//! What the doctor found.
+//! The findings of `zmsctl doctor`, and their formatting.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::output::text::{first_few, visible};
+use crate::output::text::{first_few, sanitize};
 
-/// How bad it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Severity {
-    /// Something does not work, or will not when it is needed.
+    /// Something is broken, or will fail when it is needed.
     Error,
-    /// Something works now and may stop, or does something else than it says.
+    /// Something is at risk, or does not behave as configured.
     Warning,
-    /// Worth knowing.
+    /// Informational.
     Note,
 }
 
@@ -27,7 +26,7 @@ impl Severity {
     }
 }
 
-/// One finding: about what, what was found, what that means, and what to do.
+/// A problem with its impact and its remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) severity: Severity,
@@ -61,7 +60,7 @@ impl Finding {
         self
     }
 
-    pub(super) fn todo(mut self, action: impl Into<String>) -> Self {
+    pub(super) fn action(mut self, action: impl Into<String>) -> Self {
         self.action = action.into();
         self
     }
@@ -78,7 +77,7 @@ impl Finding {
 
     /// Formats this finding once for all of `subjects`, of which its own is the first.
     fn text(&self, subjects: &[&str]) -> String {
-        let shown = [&self.subject, &self.found, &self.meaning, &self.action].map(|text| visible(text));
+        let shown = [&self.subject, &self.found, &self.meaning, &self.action].map(|text| sanitize(text));
         let [subject, found, meaning, action] = shown;
         let severity = self.severity.as_str();
         if subjects.len() == 1 {
@@ -87,7 +86,7 @@ impl Finding {
         let (kind, _) = kind_and_name(&subject);
         let names: Vec<&str> = subjects.iter().map(|subject| kind_and_name(subject).1).collect();
         let names =
-            visible(&if self.severity == Severity::Note { first_few(&names) } else { names.join(", ") });
+            sanitize(&if self.severity == Severity::Note { first_few(&names) } else { names.join(", ") });
         format!(
             "{severity:<8} each of {} {kind}s: {found}\n         {kind}s: {names}\n         {meaning}\n         \
              do, for {subject} and likewise for the others: {action}\n",
@@ -114,7 +113,8 @@ pub(super) fn list(findings: &[Finding]) -> String {
     merged.iter().map(|(finding, subjects)| finding.text(subjects) + "\n").collect()
 }
 
-fn kind_and_name(subject: &str) -> (&str, &str) {
+/// Splits a subject such as `topic orders`.
+pub(super) fn kind_and_name(subject: &str) -> (&str, &str) {
     subject.split_once(' ').unwrap_or((subject, ""))
 }
 

@@ -4,22 +4,23 @@ use futures_util::{StreamExt, stream};
 use zms_core::migration::{Check, CheckStatus};
 use zms_sdk::admin::{Admin, AdminError, EntryName, Format};
 
-use super::{finding::Finding, snapshot::Estate};
+use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::java_entries::CONCURRENCY;
 
-pub(super) async fn check(admin: &Admin, estate: &Estate) -> Vec<Finding> {
+pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Vec<Finding> {
     // A JSON topic or group is reported only if its cluster is not: that is the first entry to convert.
     let is_checked = |format, cluster: &str| {
         format == Format::Properties
-            || estate.cluster(cluster).is_some_and(|it| it.format() == Format::Properties)
+            || snapshot.cluster(cluster).is_some_and(|it| it.format() == Format::Properties)
     };
-    let clusters = estate.scope.clusters.iter().filter_map(|name| name.parse().ok()).map(EntryName::Cluster);
-    let topics = estate.scope.topics.iter().filter_map(|name| {
-        estate.topic(name).filter(|it| is_checked(it.format(), it.cluster.as_str()))?;
+    let clusters =
+        snapshot.scope.clusters.iter().filter_map(|name| name.parse().ok()).map(EntryName::Cluster);
+    let topics = snapshot.scope.topics.iter().filter_map(|name| {
+        snapshot.topic(name).filter(|it| is_checked(it.format(), it.cluster.as_str()))?;
         name.parse().ok().map(EntryName::Topic)
     });
-    let groups = estate.scope.groups.iter().filter_map(|name| {
-        estate.group(name).filter(|it| is_checked(it.format(), it.cluster.as_str()))?;
+    let groups = snapshot.scope.groups.iter().filter_map(|name| {
+        snapshot.group(name).filter(|it| is_checked(it.format(), it.cluster.as_str()))?;
         name.parse().ok().map(EntryName::Group)
     });
     let entries = stream::iter(clusters.chain(topics).chain(groups));
@@ -34,7 +35,7 @@ async fn check_entry(admin: &Admin, entry: EntryName) -> Vec<Finding> {
         Err(error) => vec![
             Finding::warning(entry.to_string(), format!("was not checked for ZMS's Java clients: {error}"))
                 .means("its format or ACL may stop them")
-                .todo("run `zmsctl doctor` again"),
+                .action("run `zmsctl doctor` again"),
         ],
     }
 }
@@ -52,5 +53,5 @@ fn finding(subject: String, check: Check) -> Finding {
         _ => Finding::warning(subject, check.detail)
             .means("this is harmless if no Java service of ZMS needs the entry"),
     };
-    finding.todo(format!("`{}`", check.remedy.unwrap_or_default()))
+    finding.action(format!("`{}`", check.remedy.unwrap_or_default()))
 }

@@ -5,36 +5,41 @@ use zms_sdk::{
     admin::{Admin, AdminError},
 };
 
-use super::{finding::Finding, snapshot::Estate};
+use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::commands::group::java::{self, Difference};
 
-pub(super) async fn check(admin: &Admin, estate: &Estate) -> Vec<Finding> {
+pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Vec<Finding> {
     let mut findings = Vec::new();
-    if let Err(error) = collect(admin, estate, &mut findings).await {
+    if let Err(error) = collect(admin, snapshot, &mut findings).await {
         findings.push(
             Finding::warning("registry", format!("registrations cannot be read: {error}"))
                 .means("not all settings were checked against Java clients")
-                .todo("check that the registry responds and that this identity may read it"),
+                .action("check that the registry responds and that this identity may read it"),
         );
     }
     findings
 }
 
-async fn collect(admin: &Admin, estate: &Estate, findings: &mut Vec<Finding>) -> Result<(), AdminError> {
+async fn collect(
+    admin: &Admin,
+    snapshot: &RegistrySnapshot,
+    findings: &mut Vec<Finding>,
+) -> Result<(), AdminError> {
     let mut add = |subject: String, differences: Vec<Difference>| {
-        let finding = |it: Difference| Finding::warning(&subject, it.found).means(it.effect).todo(it.remedy);
+        let finding =
+            |it: Difference| Finding::warning(&subject, it.found).means(it.effect).action(it.remedy);
         findings.extend(differences.into_iter().map(finding));
     };
-    for name in &estate.scope.groups {
-        if let (Ok(group), Some(meta)) = (GroupName::new(name), estate.group(name))
+    for name in &snapshot.scope.groups {
+        if let (Ok(group), Some(meta)) = (GroupName::new(name), snapshot.group(name))
             && java::affects_group(meta)
             && java::is_on_kafka(admin, &meta.cluster).await
         {
             add(format!("group {name}"), java::of_group(meta, &admin.members(&group).await?));
         }
     }
-    for name in &estate.scope.topics {
-        if let (Ok(topic), Some(meta)) = (TopicName::new(name), estate.topic(name))
+    for name in &snapshot.scope.topics {
+        if let (Ok(topic), Some(meta)) = (TopicName::new(name), snapshot.topic(name))
             && java::affects_topic(meta)
         {
             add(format!("topic {name}"), java::of_topic(meta, &admin.producers(&topic).await?));

@@ -1,4 +1,4 @@
-//! What the clusters say. Each is asked by a thread of its own, with a limit on every question.
+//! Checks each cluster and its topics against the brokers. Each cluster gets a blocking thread.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,79 +15,83 @@ use zms_sdk::{
 };
 
 use super::{
-    finding::Finding,
+    finding::{Finding, kind_and_name},
     limits,
-    snapshot::{Estate, uses},
+    snapshot::{RegistrySnapshot, uses},
     topic,
 };
-use crate::context::open_cluster;
+use crate::{context::open_cluster, output::text::plural};
 
-/// How long the topics of one cluster may take together.
-const ALL_TOPICS: Duration = Duration::from_secs(60);
+/// The time allowed for checking all topics of one cluster.
+const TOPICS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a cluster was found to be.
+/// The result of checking one cluster.
 #[derive(Debug)]
-pub(super) struct Checked {
+pub(super) struct ClusterResult {
     pub(super) cluster: String,
-    /// Kafka's own id, if it told.
+    /// The cluster id, if the brokers responded.
     pub(super) id: Option<String>,
     pub(super) findings: Vec<Finding>,
 }
 
-/// A topic as its cluster knows it.
+/// A topic's metadata and config, as the brokers report them.
 #[derive(Debug)]
-pub(super) struct Facts {
+pub(super) struct TopicDescription {
     pub(super) info: TopicInfo,
     pub(super) settings: BTreeMap<String, String>,
 }
 
-/// Asks the clusters in scope, all at the same time. Also returns those that responded with the expected id.
-pub(super) async fn check(estate: &Estate, limit: Duration) -> (Vec<Finding>, Vec<ClusterName>) {
-    let asked = estate
+/// Checks the clusters in scope in parallel. Also returns those that responded with the expected id.
+pub(super) async fn check(
+    snapshot: &RegistrySnapshot,
+    timeout: Duration,
+) -> (Vec<Finding>, Vec<ClusterName>) {
+    let tasks = snapshot
         .scope
         .clusters
         .iter()
-        .filter_map(|name| Some(question(name, estate.connectable_cluster(name)?, estate)));
-    let asked: Vec<_> =
-        asked.map(|question| tokio::task::spawn_blocking(move || question.ask(limit))).collect();
+        .filter_map(|name| Some(cluster_check(name, snapshot.connectable_cluster(name)?, snapshot)));
+    let tasks: Vec<_> = tasks.map(|check| tokio::task::spawn_blocking(move || check.run(timeout))).collect();
     let mut checked = Vec::new();
-    for answer in asked {
-        checked.extend(answer.await.ok());
+    for task in tasks {
+        checked.extend(task.await.ok());
     }
     let mut findings = same_cluster(&checked);
     let responding = checked.iter().filter_map(|checked| {
-        let (id, stated) = (checked.id.as_ref()?, &estate.cluster(&checked.cluster)?.kafka_id);
-        ClusterName::new(&checked.cluster).ok().filter(|_| stated.as_ref().is_none_or(|stated| stated == id))
+        let (id, expected) = (checked.id.as_ref()?, &snapshot.cluster(&checked.cluster)?.kafka_id);
+        ClusterName::new(&checked.cluster)
+            .ok()
+            .filter(|_| expected.as_ref().is_none_or(|expected| expected == id))
     });
     let responding = responding.collect();
     findings.extend(checked.into_iter().flat_map(|checked| checked.findings));
     (findings, responding)
 }
 
-/// What one cluster is to be asked.
-struct Question {
+/// The check of one cluster.
+struct ClusterCheck {
     name: String,
     meta: ClusterMeta,
-    /// With the settings of their producers.
+    /// The topics on the cluster, with their producer settings.
     topics: Vec<(TopicName, BTreeMap<String, String>)>,
 }
 
-fn question(name: &str, meta: &ClusterMeta, estate: &Estate) -> Question {
-    let lives_here = |topic: &&String| estate.topic(topic).is_some_and(|meta| uses(meta, name));
-    let topics = estate.scope.topics.iter().filter(lives_here);
+fn cluster_check(name: &str, meta: &ClusterMeta, snapshot: &RegistrySnapshot) -> ClusterCheck {
+    let is_hosted = |topic: &&String| snapshot.topic(topic).is_some_and(|meta| uses(meta, name));
+    let topics = snapshot.scope.topics.iter().filter(is_hosted);
     let topics = topics
-        .filter_map(|topic| Some((TopicName::new(topic).ok()?, estate.topic(topic)?.producer.clone())))
+        .filter_map(|topic| Some((TopicName::new(topic).ok()?, snapshot.topic(topic)?.producer.clone())))
         .collect();
-    Question { name: name.to_owned(), meta: meta.clone(), topics }
+    ClusterCheck { name: name.to_owned(), meta: meta.clone(), topics }
 }
 
-impl Question {
-    /// Blocking.
-    fn ask(self, limit: Duration) -> Checked {
+impl ClusterCheck {
+    /// Runs the check. Blocks.
+    fn run(self, timeout: Duration) -> ClusterResult {
         let subject = format!("cluster {}", self.name);
-        let mut checked = Checked { cluster: self.name.clone(), id: None, findings: Vec::new() };
+        let mut checked = ClusterResult { cluster: self.name.clone(), id: None, findings: Vec::new() };
         let Ok(name) = ClusterName::new(&self.name) else { return checked };
-        // What no client can be made of was said when the entry was looked at.
+        // The registry check reports an unusable entry.
         if Engines::default().resolve(&name, &self.meta).is_err() {
             return checked;
         }
@@ -97,69 +101,73 @@ impl Question {
                 let action = if failure.to_string().contains("cargo feature") {
                     "install zmsctl with that feature (`--features`); services that use this cluster need it too"
                 } else {
-                    "set what it refers to in this shell too, or correct the property"
+                    "provide the referenced variable or file in this shell, or correct the property"
                 };
                 checked.findings.push(
                     Finding::warning(&subject, failure.to_string())
                         .means("the cluster could not be checked from here; services elsewhere may be able to use it")
-                        .todo(action),
+                        .action(action),
                 );
                 return checked;
             }
         };
-        match client.cluster_id(limit) {
+        match client.cluster_id(timeout) {
             Ok(id) => {
-                let other = other_id(&subject, self.meta.kafka_id.as_deref(), &id);
-                // What another cluster has, or lacks, says nothing about the one that is meant.
-                let topics = if other.is_none() { self.contents(&client, limit) } else { Vec::new() };
+                let other = id_mismatch(&subject, self.meta.kafka_id.as_deref(), &id);
+                // The topics of the wrong cluster would only produce misleading findings.
+                let topics = if other.is_none() { self.contents(&client, timeout) } else { Vec::new() };
                 checked.findings.extend(other);
-                checked.findings.extend(self.meta.kafka_id.is_none().then(|| no_id(&subject, &id)));
+                checked.findings.extend(self.meta.kafka_id.is_none().then(|| missing_id(&subject, &id)));
                 checked.findings.extend(topics);
                 checked.id = Some(id);
             }
-            Err(error) => checked.findings.push(unreachable(&subject, &self, &error, limit)),
+            Err(error) => checked.findings.push(unreachable(&subject, &self, &error, timeout)),
         }
         checked
     }
 
-    fn contents(&self, client: &Arc<dyn ClusterAdmin>, limit: Duration) -> Vec<Finding> {
+    fn contents(&self, client: &Arc<dyn ClusterAdmin>, timeout: Duration) -> Vec<Finding> {
         let none = BTreeMap::new();
-        // What no producer can be opened with was said when the entry was looked at.
+        // The registry check reports invalid producer settings.
         let message = producer::limits(&none, &self.meta.properties).map(|limits| limits.message);
-        match (client.broker_settings(limit), message) {
+        match (client.broker_settings(timeout), message) {
             (Ok(brokers), Ok(message)) => {
                 let mut findings = limits::cluster(&self.name, &brokers, message);
-                findings.extend(self.topics(client, &brokers, limit));
+                findings.extend(self.topics(client, &brokers, timeout));
                 findings
             }
-            (Ok(brokers), Err(_)) => self.topics(client, &brokers, limit),
+            (Ok(brokers), Err(_)) => self.topics(client, &brokers, timeout),
             (Err(error), _) => {
-                let mut findings = vec![untold(&self.name, &error)];
-                findings.extend(self.topics(client, &[], limit));
+                let mut findings = vec![unreadable_broker_configs(&self.name, &error)];
+                findings.extend(self.topics(client, &[], timeout));
                 findings
             }
         }
     }
 
-    /// Stops when the cluster does not answer: one that died meanwhile must not cost a limit for each.
+    /// Stops at the first timeout, so that a cluster that has just failed does not cost one for each topic.
     fn topics(
         &self,
         client: &Arc<dyn ClusterAdmin>,
         brokers: &[BrokerSettings],
-        limit: Duration,
+        timeout: Duration,
     ) -> Vec<Finding> {
         let mut findings = Vec::new();
-        let until = Instant::now() + ALL_TOPICS;
+        let deadline = Instant::now() + TOPICS_TIMEOUT;
         for (done, (name, overrides)) in self.topics.iter().enumerate() {
-            let unasked = self.topics.len() - done;
-            if Instant::now() > until {
-                findings.push(unfinished(&self.name, unasked, &format!("not within {ALL_TOPICS:?}")));
+            let unchecked = self.topics.len() - done;
+            if Instant::now() > deadline {
+                findings.push(unfinished(
+                    &self.name,
+                    unchecked,
+                    &format!("timed out after {TOPICS_TIMEOUT:?}"),
+                ));
                 return findings;
             }
-            let facts = match facts(client, name, limit) {
-                Ok(facts) => facts,
+            let description = match describe_topic(client, name, timeout) {
+                Ok(description) => description,
                 Err(error) if error.kind == FailureKind::Unreachable => {
-                    findings.push(unfinished(&self.name, unasked, &error.to_string()));
+                    findings.push(unfinished(&self.name, unchecked, &error.to_string()));
                     return findings;
                 }
                 Err(error) => {
@@ -167,84 +175,88 @@ impl Question {
                     continue;
                 }
             };
-            findings.extend(topic::judge(name, &self.name, &self.meta, facts.as_ref()));
+            findings.extend(topic::check(name, &self.name, &self.meta, description.as_ref()));
             let limits = producer::limits(overrides, &self.meta.properties);
-            if let (Some(facts), Ok(limits)) = (facts, limits) {
-                findings.extend(limits::topic(&format!("topic {name}"), &facts.settings, brokers, &limits));
+            if let (Some(description), Ok(limits)) = (description, limits) {
+                findings.extend(limits::topic(
+                    &format!("topic {name}"),
+                    &description.settings,
+                    brokers,
+                    &limits,
+                ));
             }
         }
         findings
     }
 }
 
-fn facts(
+fn describe_topic(
     client: &Arc<dyn ClusterAdmin>,
     name: &TopicName,
-    limit: Duration,
-) -> Result<Option<Facts>, EngineError> {
-    let Some(info) = client.topic(name, limit)? else { return Ok(None) };
-    let settings = match client.topic_settings(name, limit) {
+    timeout: Duration,
+) -> Result<Option<TopicDescription>, EngineError> {
+    let Some(info) = client.topic(name, timeout)? else { return Ok(None) };
+    let settings = match client.topic_settings(name, timeout) {
         // The leaders can still be checked, and the missing settings are a finding of their own.
         Err(error) if error.kind == FailureKind::Denied => BTreeMap::new(),
         settings => settings?,
     };
-    Ok(Some(Facts { info, settings }))
+    Ok(Some(TopicDescription { info, settings }))
 }
 
-fn unreachable(subject: &str, question: &Question, error: &EngineError, limit: Duration) -> Finding {
-    let bootstrap = &question.meta.bootstrap;
-    let topics = question.topics.len();
-    let live = if topics == 1 { "1 topic lives".to_owned() } else { format!("{topics} topics live") };
+fn unreachable(subject: &str, check: &ClusterCheck, error: &EngineError, timeout: Duration) -> Finding {
+    let bootstrap = &check.meta.bootstrap;
+    let topics = plural(check.topics.len() as u64, "topic");
     if error.kind == FailureKind::Denied {
         return Finding::error(subject, error.to_string())
-            .means(format!("its brokers answer, but clients with these settings cannot connect; {live} on it"))
-            .todo("correct the cluster's sasl.* and ssl.* properties, or the files and variables that they refer to");
+            .means(format!("its brokers respond, but clients with these settings cannot connect; it hosts {topics}"))
+            .action("correct the cluster's sasl.* and ssl.* properties, or the files and variables that they refer to");
     }
-    Finding::error(subject, format!("does not answer within {limit:?} at {bootstrap}: {error}"))
-        .means(format!("from here nothing can be sent to it or read from it; {live} on it"))
-        .todo("look whether it runs, whether its servers can be reached from here, and whether security.protocol and credentials fit")
+    Finding::error(subject, format!("did not respond within {timeout:?} at {bootstrap}: {error}"))
+        .means(format!("clients on this host cannot produce to it or consume from it; it hosts {topics}"))
+        .action("check that its brokers are up and reachable from here, and that security.protocol and the credentials are correct")
 }
 
-fn other_id(subject: &str, stated: Option<&str>, found: &str) -> Option<Finding> {
-    let stated = stated.filter(|stated| *stated != found)?;
-    let name = subject.split_once(' ').map_or(subject, |(_, name)| name);
+fn id_mismatch(subject: &str, expected: Option<&str>, found: &str) -> Option<Finding> {
+    let expected = expected.filter(|expected| *expected != found)?;
+    let (_, name) = kind_and_name(subject);
     Some(
-        Finding::error(subject, format!("is Kafka cluster {found}, but the registry states clusterId {stated}"))
-            .means("the bootstrap servers lead to another cluster than is meant; clients refuse it")
-            .todo(format!("correct the bootstrap servers, or `zmsctl cluster set {name} --kafka-id {found}` if this is the right one")),
+        Finding::error(subject, format!("is Kafka cluster {found}, but the registry has clusterId {expected}"))
+            .means("the bootstrap servers belong to a different cluster; clients refuse it")
+            .action(format!("correct the bootstrap servers, or `zmsctl cluster set {name} --kafka-id {found}` if this is the intended cluster")),
     )
 }
 
-fn no_id(subject: &str, found: &str) -> Finding {
-    let name = subject.split_once(' ').map_or(subject, |(_, name)| name);
-    Finding::note(subject, "the registry does not state its Kafka cluster id")
-        .means("another cluster at its address, after a host was reused, would not be noticed")
-        .todo(format!("`zmsctl cluster set {name} --kafka-id {found}`, if this is the right one"))
+fn missing_id(subject: &str, found: &str) -> Finding {
+    let (_, name) = kind_and_name(subject);
+    Finding::note(subject, "has no Kafka cluster id in the registry")
+        .means("clients cannot detect a different cluster at its address, for example after a host is reused")
+        .action(format!("`zmsctl cluster set {name} --kafka-id {found}`, if this is the intended cluster"))
 }
 
-fn untold(cluster: &str, error: &EngineError) -> Finding {
-    Finding::note(format!("cluster {cluster}"), format!("its brokers' own limits could not be read: {error}"))
-        .means("nothing is known of whether they fit what clients send and replicas copy")
-        .todo("let this identity describe the configuration of the cluster, and run this again")
+fn unreadable_broker_configs(cluster: &str, error: &EngineError) -> Finding {
+    Finding::note(format!("cluster {cluster}"), format!("cannot read its broker configs: {error}"))
+        .means("the brokers' size limits were not checked")
+        .action("grant this principal DescribeConfigs on the cluster, and run this again")
 }
 
 fn undescribed(topic: &TopicName, cluster: &str, error: &EngineError) -> Finding {
-    Finding::warning(format!("topic {topic}"), format!("cluster {cluster} does not describe it: {error}"))
-        .means("whether it exists there, has leaders, and has limits that fit could not be checked")
-        .todo("let this identity describe the topic, and run this again")
+    Finding::warning(format!("topic {topic}"), format!("cannot be described on cluster {cluster}: {error}"))
+        .means("its existence, leaders and size limits were not checked")
+        .action("grant this principal Describe on the topic, and run this again")
 }
 
-fn unfinished(cluster: &str, unasked: usize, reason: &str) -> Finding {
+fn unfinished(cluster: &str, unchecked: usize, reason: &str) -> Finding {
     Finding::warning(
         format!("cluster {cluster}"),
-        format!("{unasked} of its topics could not be checked: {reason}"),
+        format!("{unchecked} of its topics could not be checked: {reason}"),
     )
-    .means("nothing is known of them")
-    .todo("look whether the cluster is overloaded or was lost meanwhile, and run this again")
+    .means("they may have unreported problems")
+    .action("check whether the cluster is overloaded or down, and run this again")
 }
 
-/// Names that lead to the same Kafka cluster.
-fn same_cluster(checked: &[Checked]) -> Vec<Finding> {
+/// Reports entries that point to the same Kafka cluster.
+fn same_cluster(checked: &[ClusterResult]) -> Vec<Finding> {
     let mut names: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for one in checked {
         if let Some(id) = &one.id {
@@ -256,8 +268,8 @@ fn same_cluster(checked: &[Checked]) -> Vec<Finding> {
         .map(|(id, names)| {
             let names = names.into_iter().collect::<Vec<_>>().join(" and ");
             Finding::warning(format!("clusters {names}"), format!("are the same Kafka cluster, {id}"))
-                .means("a topic cannot be moved between them, and clients open their connections twice")
-                .todo("keep one of the names, and point topics and groups to it")
+                .means("a topic cannot be migrated between them, and clients open their connections twice")
+                .action("keep one of the names, and point topics and groups to it")
         })
         .collect()
 }
@@ -267,8 +279,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_one_cluster_are_found_among_others() {
-        let checked = |cluster: &str, id: Option<&str>| Checked {
+    fn finds_entries_with_the_same_cluster_id() {
+        let checked = |cluster: &str, id: Option<&str>| ClusterResult {
             cluster: cluster.to_owned(),
             id: id.map(str::to_owned),
             findings: Vec::new(),

@@ -15,19 +15,19 @@ use zms_sdk::{
     spi::{ClusterAdmin, EngineError},
 };
 
-use super::{assignor, finding::Finding, snapshot::Estate};
+use super::{assignor, finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
-    context::{ask, open_cluster},
+    context::{open_cluster, run_blocking},
     error::CommandError,
     unread::clusters_of,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(super) async fn check(admin: &Admin, estate: &Estate, timeout: Duration) -> Vec<Finding> {
-    let clusters = estate.clusters.keys().map(|name| (name.as_str(), Mutex::default())).collect();
-    let comparison = Comparison { admin, estate, timeout, clusters };
-    let groups = estate
+pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot, timeout: Duration) -> Vec<Finding> {
+    let clusters = snapshot.clusters.keys().map(|name| (name.as_str(), Mutex::default())).collect();
+    let comparison = Comparison { admin, snapshot, timeout, clusters };
+    let groups = snapshot
         .scope
         .groups
         .iter()
@@ -37,7 +37,7 @@ pub(super) async fn check(admin: &Admin, estate: &Estate, timeout: Duration) -> 
 
 struct Comparison<'a> {
     admin: &'a Admin,
-    estate: &'a Estate,
+    snapshot: &'a RegistrySnapshot,
     timeout: Duration,
     /// The lock limits each cluster to one request at a time.
     clusters: BTreeMap<&'a str, Mutex<Connection>>,
@@ -55,7 +55,7 @@ enum Connection {
 impl Comparison<'_> {
     /// Repeats the comparison until the timeout, because a consumer registers before it joins.
     async fn group(&self, name: &str) -> Option<Finding> {
-        let (group, meta) = (GroupName::new(name).ok()?, self.estate.group(name)?);
+        let (group, meta) = (GroupName::new(name).ok()?, self.snapshot.group(name)?);
         let subject = format!("group {name}");
         let started = Instant::now();
         loop {
@@ -69,14 +69,14 @@ impl Comparison<'_> {
                     return Some(
                         Finding::error(subject, found)
                             .means("they receive no messages: they have died, cannot join, or have missed a change of cluster")
-                            .todo(format!("read the log of {absent}, and restart it")),
+                            .action(format!("read the log of {absent}, and restart it")),
                     );
                 }
                 Err(failure) => {
                     return Some(
                         Finding::warning(subject, format!("its members cannot be read: {failure}"))
                             .means("its registered consumers may not be receiving messages")
-                            .todo("check that the cluster responds and that this identity has Describe on the group"),
+                            .action("check that the cluster responds and that this identity has Describe on the group"),
                     );
                 }
             }
@@ -86,7 +86,7 @@ impl Comparison<'_> {
     /// Runs even if no consumer seems absent, because an unregistered member can take its place in the count.
     /// [`Self::group`] reports a group that cannot be read.
     async fn assignor(&self, name: &str) -> Option<Finding> {
-        let (group, meta) = (GroupName::new(name).ok()?, self.estate.group(name)?);
+        let (group, meta) = (GroupName::new(name).ok()?, self.snapshot.group(name)?);
         let mut registered = self.registered(&group, meta).await.ok()?;
         registered.retain(|client| meta.gate.as_ref().is_none_or(|gate| !gate.admits(client.ip.as_slice())));
         if registered.is_empty() && !meta.consumer.contains_key(ASSIGNOR_PROPERTY) {
@@ -126,7 +126,7 @@ impl Comparison<'_> {
         send: impl FnOnce(&dyn ClusterAdmin) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, CommandError> {
         let known =
-            self.clusters.get(cluster.as_str()).zip(self.estate.connectable_cluster(cluster.as_str()));
+            self.clusters.get(cluster.as_str()).zip(self.snapshot.connectable_cluster(cluster.as_str()));
         let (connection, entry) =
             known.ok_or_else(|| CommandError::Missing(format!("cluster {cluster} has no usable entry")))?;
         let mut connection = connection.lock().await;
@@ -135,7 +135,7 @@ impl Comparison<'_> {
         }
         if let Connection::Open(client) = &*connection {
             let client = Arc::clone(client);
-            match ask(move || Ok(send(&*client))).await? {
+            match run_blocking(move || Ok(send(&*client))).await? {
                 Err(error) if error.kind == FailureKind::Unreachable => *connection = Connection::Unreachable,
                 response => {
                     return response
@@ -143,6 +143,6 @@ impl Comparison<'_> {
                 }
             }
         }
-        Err(CommandError::NoAnswer(format!("cluster {cluster} did not respond")))
+        Err(CommandError::Unavailable(format!("cluster {cluster} did not respond")))
     }
 }

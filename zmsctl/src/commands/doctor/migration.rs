@@ -3,10 +3,10 @@
 use futures_util::future::join_all;
 use zms_sdk::{
     ClusterName,
-    migration::{Check, CheckStatus, CoordinatorConfig, Inventory, MigrationOptions, Migrator},
+    migration::{Check, CheckStatus, Inventory, MigrationOptions, Migrator},
 };
 
-use super::{DoctorArgs, finding::Finding, snapshot::Estate};
+use super::{DoctorArgs, finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     commands::migration::preflight::{Checklist, remedy},
     context::Context,
@@ -16,22 +16,23 @@ use crate::{
 /// `clusters` have responded, so that a dead one does not cost a second timeout.
 pub(super) async fn check(
     context: &Context,
-    estate: &Estate,
+    snapshot: &RegistrySnapshot,
     args: &DoctorArgs,
     clusters: &[ClusterName],
 ) -> Result<Vec<Finding>, CommandError> {
-    let moves = context.moves(CoordinatorConfig::default()).await?;
+    let migrator = context.migrator().await?;
     let mut compared = clusters.to_vec();
     if let (Some(topic), None) = (&args.topic, &args.cluster) {
         // An unreadable migration record is already a finding.
-        let sources = moves.history(topic).await.unwrap_or_default().into_iter().filter_map(|past| past.from);
-        compared = sources.filter(|source| estate.cluster(source.as_str()).is_some()).collect();
+        let sources =
+            migrator.history(topic).await.unwrap_or_default().into_iter().filter_map(|past| past.from);
+        compared = sources.filter(|source| snapshot.cluster(source.as_str()).is_some()).collect();
         compared.sort();
         compared.dedup();
     }
     let mut findings = Vec::new();
     for (cluster, inventory) in
-        compared.iter().zip(join_all(compared.iter().map(|it| moves.inventory(it))).await)
+        compared.iter().zip(join_all(compared.iter().map(|it| migrator.inventory(it))).await)
     {
         match inventory {
             Ok(inventory) => findings.extend(differences(cluster, &inventory, args)),
@@ -41,13 +42,13 @@ pub(super) async fn check(
                     format!("was not compared with the registry: {error}"),
                 )
                 .means(INCOMPLETE)
-                .todo("fix the access to the registry, and run this again"),
+                .action("fix the access to the registry, and run this again"),
             ),
         }
     }
     if let Some(target) = &args.to {
         context.admin().await?.cluster(target).await?;
-        findings.extend(preflight(&moves, args, clusters, target).await?);
+        findings.extend(preflight(&migrator, args, clusters, target).await?);
     }
     Ok(findings)
 }
@@ -63,13 +64,13 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &DoctorArgs) 
         findings.extend(groups.iter().map(|group| {
             Finding::warning(format!("group {group}"), format!("still consumes {topic} on cluster {cluster}, which the topic has left"))
                 .means("its consumers there receive no new records and report no error")
-                .todo(format!("point them to the topic's cluster (`zmsctl topic show {topic}`), or delete the group on {cluster} if they have stopped"))
+                .action(format!("point them to the topic's cluster (`zmsctl topic show {topic}`), or delete the group on {cluster} if they have stopped"))
         }));
     }
     findings.extend(inventory.unknown.iter().map(|check| {
         Finding::note(format!("cluster {cluster}"), &check.detail)
             .means(INCOMPLETE)
-            .todo(remedy(check).unwrap_or_default())
+            .action(remedy(check).unwrap_or_default())
     }));
     if args.topic.is_some() {
         return findings;
@@ -78,18 +79,18 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &DoctorArgs) 
     findings.extend(inventory.unregistered_topics.iter().map(|topic| {
         Finding::note(format!("topic {topic}"), &found)
             .means("`zmsctl cluster drain` does not migrate it")
-            .todo(format!("`zmsctl topic add {topic} --cluster {cluster}`, if it should be managed"))
+            .action(format!("`zmsctl topic add {topic} --cluster {cluster}`, if it should be managed"))
     }));
     findings.extend(inventory.unregistered_groups.iter().map(|group| {
         Finding::note(format!("group {group}"), &found)
             .means("unless it belongs to a standalone reader, its consumers do not follow a migration")
-            .todo("register it and port its consumers to this SDK before its topics migrate")
+            .action("register it and port its consumers to this SDK before its topics migrate")
     }));
     findings
 }
 
 async fn preflight(
-    moves: &Migrator,
+    migrator: &Migrator,
     args: &DoctorArgs,
     clusters: &[ClusterName],
     target: &ClusterName,
@@ -97,10 +98,10 @@ async fn preflight(
     let options = MigrationOptions::to(target.clone());
     let mut results = Vec::new();
     if let Some(topic) = &args.topic {
-        results.push((topic.clone(), moves.preflight(topic, &options).await?));
+        results.push((topic.clone(), migrator.preflight(topic, &options).await?));
     } else {
         for source in clusters.iter().filter(|source| *source != target) {
-            let plans = moves.preflight_drain(source, &options).await?;
+            let plans = migrator.preflight_drain(source, &options).await?;
             results.extend(plans.into_iter().map(|(plan, preflight)| (plan.topic, preflight)));
         }
     }
@@ -119,5 +120,7 @@ fn finding(subject: String, check: &Check, target: &ClusterName) -> Option<Findi
         CheckStatus::Unknown => (Finding::warning(subject, found), "has a risk that could not be ruled out"),
         CheckStatus::Block => (Finding::error(subject, found), "cannot start"),
     };
-    Some(finding.means(format!("a migration to {target} {verdict}")).todo(remedy(check).unwrap_or_default()))
+    Some(
+        finding.means(format!("a migration to {target} {verdict}")).action(remedy(check).unwrap_or_default()),
+    )
 }

@@ -1,4 +1,4 @@
-//! `zmsctl doctor`: what is wrong, what it means, what to do.
+//! `zmsctl doctor`: checks the registry and the clusters, and reports each problem with its impact and remedy.
 
 mod assignor;
 mod fence;
@@ -22,29 +22,31 @@ use zms_sdk::{ClusterName, TopicName};
 
 use self::{
     finding::{Finding, Severity},
-    snapshot::{Estate, Scope},
+    snapshot::{RegistrySnapshot, Scope},
 };
 use crate::{
     context::Context,
     error::CommandError,
-    output::{text::counted, view::View},
+    output::{text::plural, view::View},
 };
 
 pub(crate) const ABOUT: &str = "\
-Checks that entries can be read, refer to things that exist and agree with one another; that every cluster answers and
-is the one that is meant; that clients can be opened with the settings of every topic and group; and that every topic
-exists on its cluster, has leaders, and has limits that fit: those of brokers, topics, and producers by the registry.
-Also reports unread records on clusters that neither a topic nor its group points to, and writes to a cluster that
-a topic has left.
-Names topics and groups that a cluster has and the registry lacks, and consumers that a migration has left behind.
-Compares the registered consumers of each group with its members at the brokers.
-Reports settings that the ZMS console has erased, and settings without a current backup.
-Nothing is changed. A finding that applies to several entries is printed once; --output json lists each.
+Checks that:
+  - entries are readable, consistent, and refer to entries that exist
+  - each cluster responds and has the expected cluster id
+  - the settings of each topic and group are valid for a client
+  - each topic exists and has leaders, and the size limits of its brokers, config and producers are consistent
+  - the registered consumers of each group are members at the brokers
 
-Clusters are asked in parallel, each with --wait for an answer, so that dead ones cost that time once.
+Also reports:
+  - unread records on clusters that neither a topic nor its group points to, and writes to a cluster that a topic has left
+  - unregistered topics and groups, and consumers that a migration has left behind
+  - settings that the ZMS console has erased, or that have no current backup
 
-Exit codes: 0 when there is no error (there may be warnings and notes), 20 with at least one error, 6 when the registry
-itself does not answer.
+Nothing is changed. A finding that applies to several entries is printed once; --output json lists each. Clusters are
+checked in parallel, so unreachable ones cost one --wait in total.
+
+Exit codes: 0 no errors (there may be warnings and notes), 20 at least one error, 6 the registry is unreachable.
 
 Examples:
   zmsctl doctor
@@ -57,13 +59,13 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = ABOUT)]
 pub(crate) struct DoctorArgs {
-    /// Only this cluster, with the topics and groups on it.
+    /// Check only this cluster, with its topics and groups.
     #[arg(long)]
     cluster: Option<ClusterName>,
-    /// Only this topic, with its clusters and groups.
+    /// Check only this topic, with its clusters and groups.
     #[arg(long)]
     topic: Option<TopicName>,
-    /// Also runs the preflight checks of a migration to this cluster. A block is an error.
+    /// Also run the preflight checks for a migration to this cluster. A blocking check is an error.
     #[arg(long, value_name = "CLUSTER")]
     to: Option<ClusterName>,
 }
@@ -79,23 +81,23 @@ impl DoctorArgs {
 
     async fn examine(&self, context: &Context) -> Result<(Scope, Vec<Finding>), CommandError> {
         let admin = context.admin().await?;
-        let (estate, mut findings) = Estate::read(&admin, self).await?;
-        findings.extend(java_entries::check(&admin, &estate).await);
-        findings.extend(registry::check(&estate));
-        findings.extend(spelling::check(&estate));
-        findings.extend(settings::check(&admin, &estate).await?);
+        let (snapshot, mut findings) = RegistrySnapshot::read(&admin, self).await?;
+        findings.extend(java_entries::check(&admin, &snapshot).await);
+        findings.extend(registry::check(&snapshot));
+        findings.extend(spelling::check(&snapshot));
+        findings.extend(settings::check(&admin, &snapshot).await?);
         let ((clusters, responding), unread, members, fences) = futures_util::future::join4(
-            kafka::check(&estate, context.wait()),
-            unread::check(context, &estate, self),
-            members::check(&admin, &estate, context.wait()),
-            fence::check(context, &estate, self),
+            kafka::check(&snapshot, context.timeout()),
+            unread::check(context, &snapshot, self),
+            members::check(&admin, &snapshot, context.timeout()),
+            fence::check(context, &snapshot, self),
         )
         .await;
         findings.extend(clusters.into_iter().chain(unread).chain(members).chain(fences));
-        findings.extend(java_settings::check(&admin, &estate).await);
-        findings.extend(migration::check(context, &estate, self, &responding).await?);
+        findings.extend(java_settings::check(&admin, &snapshot).await);
+        findings.extend(migration::check(context, &snapshot, self, &responding).await?);
         findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));
-        Ok((estate.scope, findings))
+        Ok((snapshot.scope, findings))
     }
 }
 
@@ -112,26 +114,26 @@ fn report(scope: &Scope, findings: &[Finding]) -> View {
         "checked": { "clusters": clusters, "topics": topics, "groups": groups },
     });
     let found =
-        format!("{}, {}, {}", counted(errors, "error"), counted(warnings, "warning"), counted(notes, "note"));
+        format!("{}, {}, {}", plural(errors, "error"), plural(warnings, "warning"), plural(notes, "note"));
     let checked = format!(
         "{}, {}, {}",
-        counted(clusters as u64, "cluster"),
-        counted(topics as u64, "topic"),
-        counted(groups as u64, "group")
+        plural(clusters as u64, "cluster"),
+        plural(topics as u64, "topic"),
+        plural(groups as u64, "group")
     );
     let text = format!("{}{found}; checked {checked}\n", finding::list(findings));
-    let failure = (errors > 0).then(|| CommandError::Found {
-        what: format!("the doctor found {}", counted(errors, "error")),
+    let failure = (errors > 0).then(|| CommandError::WithCode {
+        message: format!("doctor found {}", plural(errors, "error")),
         code: 20,
     });
     View::Report { value, text, failure }
 }
 
-/// Without the registry nothing can be checked; programs get the shape that they know.
+/// Reports an unreachable registry as a finding, so that the JSON output keeps its shape.
 fn no_registry(failure: CommandError) -> View {
     let finding = Finding::error("registry", failure.to_string())
-        .means("running clients go on with what they know; changes do not reach them, and new clients may not start")
-        .todo("look whether ZooKeeper runs and whether --zk names its servers; --wait gives it more time");
+        .means("running clients keep their current routes; changes do not reach them, and new clients may not start")
+        .action("check that ZooKeeper is up and that --zk is correct, or increase --wait");
     let View::Report { value, text, .. } = report(&Scope::default(), &[finding]) else {
         return View::Printed;
     };

@@ -4,32 +4,32 @@ use zms_sdk::admin::{Admin, BackupState, Format, UnsyncedEntry};
 
 use super::{
     finding::Finding,
-    snapshot::{Estate, answered},
+    snapshot::{RegistrySnapshot, or_finding},
 };
 use crate::error::CommandError;
 
-pub(super) async fn check(admin: &Admin, estate: &Estate) -> Result<Vec<Finding>, CommandError> {
+pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Result<Vec<Finding>, CommandError> {
     let mut findings = Vec::new();
     let entries =
-        answered(zms_core::metadata::path::SETTINGS, admin.unsynced_settings().await, &mut findings)?;
-    let scope = &estate.scope;
+        or_finding(zms_core::metadata::path::SETTINGS, admin.unsynced_settings().await, &mut findings)?;
+    let scope = &snapshot.scope;
     // Unreadable entries already have a finding.
     let is_checked = |UnsyncedEntry { kind, name, .. }: &&UnsyncedEntry| match *kind {
-        "cluster" => scope.clusters.contains(name) && estate.cluster(name).is_some(),
-        "topic" => scope.topics.contains(name) && estate.topic(name).is_some(),
-        _ => scope.groups.contains(name) && estate.group(name).is_some(),
+        "cluster" => scope.clusters.contains(name) && snapshot.cluster(name).is_some(),
+        "topic" => scope.topics.contains(name) && snapshot.topic(name).is_some(),
+        _ => scope.groups.contains(name) && snapshot.group(name).is_some(),
     };
-    let mut clusters = estate.clusters.values().flatten().flatten();
+    let mut clusters = snapshot.clusters.values().flatten().flatten();
     let may_have_console = clusters.any(|cluster| cluster.format() == Format::Properties);
     findings.extend(
-        entries.iter().flatten().filter(is_checked).map(|entry| finding(entry, estate, may_have_console)),
+        entries.iter().flatten().filter(is_checked).map(|entry| finding(entry, snapshot, may_have_console)),
     );
     Ok(findings)
 }
 
-fn finding(entry: &UnsyncedEntry, estate: &Estate, may_have_console: bool) -> Finding {
+fn finding(entry: &UnsyncedEntry, snapshot: &RegistrySnapshot, may_have_console: bool) -> Finding {
     let UnsyncedEntry { kind, name, state, keys, .. } = entry;
-    let protocol = estate.cluster(name).and_then(|cluster| cluster.properties.get("security.protocol"));
+    let protocol = snapshot.cluster(name).and_then(|cluster| cluster.properties.get("security.protocol"));
     let is_plaintext = protocol.is_some_and(|protocol| protocol.eq_ignore_ascii_case("plaintext"));
     let affects_security = !is_plaintext && keys.iter().any(|key| key == "properties.security.protocol");
     let (subject, keys) = (format!("{kind} {name}"), keys.join(", "));
@@ -38,7 +38,7 @@ fn finding(entry: &UnsyncedEntry, estate: &Estate, may_have_console: bool) -> Fi
         BackupState::Downgraded => {
             return Finding::error(subject, "replaces a secured cluster and has no security.protocol")
                 .means("running clients keep their previous settings, and new ones refuse the cluster")
-                .todo(format!(
+                .action(format!(
                     "set its properties again, or allow plaintext with \
                      `zmsctl cluster set {name} --property security.protocol=PLAINTEXT`"
                 ));
@@ -56,5 +56,5 @@ fn finding(entry: &UnsyncedEntry, estate: &Estate, may_have_console: bool) -> Fi
         _ => at_risk(subject, format!("has no backup of {keys}"))
             .means("a rewrite by the ZMS console would erase these settings for good"),
     };
-    finding.todo("run `zmsctl settings sync`, which covers all entries")
+    finding.action("run `zmsctl settings sync`, which covers all entries")
 }

@@ -1,4 +1,4 @@
-//! Everything that the registry says, read once.
+//! A snapshot of the registry, which all checks share.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,23 +12,22 @@ use zms_sdk::{
 use super::{DoctorArgs, finding::Finding};
 use crate::error::CommandError;
 
-/// A kind of entries, by name. Without data while a node is empty.
+/// Entries by name. An empty node is `Ok(None)`.
 pub(super) type Entries<M> = BTreeMap<String, Result<Option<M>, MetaError>>;
 
-/// What the registry says.
 #[derive(Debug, Default)]
-pub(super) struct Estate {
+pub(super) struct RegistrySnapshot {
     pub(super) clusters: Entries<ClusterMeta>,
     /// Clusters that replace a secured one and have no `security.protocol`.
     pub(super) downgraded: BTreeSet<String>,
     pub(super) topics: Entries<TopicMeta>,
     pub(super) groups: Entries<GroupMeta>,
-    /// Moves that are under way.
-    pub(super) moves: BTreeMap<String, MigrationRecord>,
+    /// The running migrations, by topic.
+    pub(super) migrations: BTreeMap<String, MigrationRecord>,
     pub(super) scope: Scope,
 }
 
-/// What is looked at; everything unless something was asked for.
+/// The entries that `--cluster` and `--topic` select, or all of them.
 #[derive(Debug, Default)]
 pub(super) struct Scope {
     pub(super) clusters: BTreeSet<String>,
@@ -36,29 +35,29 @@ pub(super) struct Scope {
     pub(super) groups: BTreeSet<String>,
 }
 
-impl Estate {
-    /// Reads what can be read; what cannot is a finding. Only a registry that does not answer is a failure.
+impl RegistrySnapshot {
+    /// Reads the registry. Unreadable nodes become findings, and only an unreachable registry is an error.
     pub(super) async fn read(admin: &Admin, args: &DoctorArgs) -> Result<(Self, Vec<Finding>), CommandError> {
         let mut findings = Vec::new();
-        let mut estate = Self {
+        let mut snapshot = Self {
             clusters: listed(path::CLUSTERS, admin.clusters().await, &mut findings)?,
             topics: listed(path::TOPICS, admin.topics().await, &mut findings)?,
             groups: listed(path::GROUPS, admin.groups().await, &mut findings)?,
             ..Self::default()
         };
-        estate.scope = estate.narrow(args)?;
-        for name in estate.clusters.keys().filter_map(|name| ClusterName::new(name).ok()) {
+        snapshot.scope = snapshot.select_scope(args)?;
+        for name in snapshot.clusters.keys().filter_map(|name| ClusterName::new(name).ok()) {
             match admin.connectable_cluster(&name).await {
-                Err(AdminError::Downgraded { cluster, .. }) => drop(estate.downgraded.insert(cluster)),
+                Err(AdminError::Downgraded { cluster, .. }) => drop(snapshot.downgraded.insert(cluster)),
                 Err(error @ AdminError::Registry(_)) => return Err(error.into()),
                 _ => {}
             }
         }
-        estate.read_moves(admin, &mut findings).await?;
-        Ok((estate, findings))
+        snapshot.read_migrations(admin, &mut findings).await?;
+        Ok((snapshot, findings))
     }
 
-    /// A cluster's entry, where it can be read.
+    /// Returns a cluster's entry if it is readable.
     pub(super) fn cluster(&self, name: &str) -> Option<&ClusterMeta> {
         self.clusters.get(name)?.as_ref().ok()?.as_ref()
     }
@@ -68,27 +67,26 @@ impl Estate {
         self.cluster(name).filter(|_| !self.downgraded.contains(name))
     }
 
-    /// A topic's entry, where it can be read.
+    /// Returns a topic's entry if it is readable.
     pub(super) fn topic(&self, name: &str) -> Option<&TopicMeta> {
         self.topics.get(name)?.as_ref().ok()?.as_ref()
     }
 
-    /// A group's entry, where it can be read.
+    /// Returns a group's entry if it is readable.
     pub(super) fn group(&self, name: &str) -> Option<&GroupMeta> {
         self.groups.get(name)?.as_ref().ok()?.as_ref()
     }
 
-    fn narrow(&self, args: &DoctorArgs) -> Result<Scope, CommandError> {
+    fn select_scope(&self, args: &DoctorArgs) -> Result<Scope, CommandError> {
         let (cluster, topic) =
             (args.cluster.as_ref().map(ClusterName::as_str), args.topic.as_ref().map(TopicName::as_str));
-        for (what, name, is_known) in [
+        for (kind, name, is_known) in [
             ("cluster", cluster, cluster.is_none_or(|name| self.clusters.contains_key(name))),
             ("topic", topic, topic.is_none_or(|name| self.topics.contains_key(name))),
         ] {
             if !is_known {
                 let name = name.unwrap_or_default();
-                let reason =
-                    format!("{what} {name} is not in the registry; `zmsctl {what} list` shows what is");
+                let reason = format!("{kind} {name} is not in the registry; see `zmsctl {kind} list`");
                 return Err(CommandError::Missing(reason));
             }
         }
@@ -121,21 +119,25 @@ impl Estate {
         Ok(Scope { clusters, topics, groups })
     }
 
-    async fn read_moves(&mut self, admin: &Admin, findings: &mut Vec<Finding>) -> Result<(), CommandError> {
+    async fn read_migrations(
+        &mut self,
+        admin: &Admin,
+        findings: &mut Vec<Finding>,
+    ) -> Result<(), CommandError> {
         for name in self.scope.topics.clone() {
             let Ok(topic) = TopicName::new(&name) else { continue };
             let record = admin.migration(&topic).await;
-            if let Some(record) = answered(&path::migration(&topic), record, findings)?.flatten()
+            if let Some(record) = or_finding(&path::migration(&topic), record, findings)?.flatten()
                 && record.is_running()
             {
-                self.moves.insert(name, record);
+                self.migrations.insert(name, record);
             }
         }
         Ok(())
     }
 }
 
-/// Whether clients of a topic use a cluster: all of them, or those that its gate names.
+/// Whether a topic is routed to a cluster, for all clients or for those in its gray release.
 pub(super) fn uses(topic: &TopicMeta, cluster: &str) -> bool {
     let gate = topic.gate.as_ref().map(|gate| gate.cluster.as_str());
     topic.cluster.as_str() == cluster || gate == Some(cluster)
@@ -146,19 +148,19 @@ fn listed<M>(
     entries: Result<Vec<Entry<M>>, AdminError>,
     findings: &mut Vec<Finding>,
 ) -> Result<Entries<M>, CommandError> {
-    let entries = answered(path, entries, findings)?.unwrap_or_default();
+    let entries = or_finding(path, entries, findings)?.unwrap_or_default();
     Ok(entries.into_iter().map(|entry| (entry.name, entry.meta)).collect())
 }
 
-/// An answer; a refusal becomes a finding.
-pub(super) fn answered<T>(
+/// Turns a failed read into a finding, unless the registry is unreachable.
+pub(super) fn or_finding<T>(
     path: &str,
-    answer: Result<T, AdminError>,
+    result: Result<T, AdminError>,
     findings: &mut Vec<Finding>,
 ) -> Result<Option<T>, CommandError> {
-    match answer {
-        Ok(answer) => Ok(Some(answer)),
-        // Removed meanwhile.
+    match result {
+        Ok(result) => Ok(Some(result)),
+        // The node was deleted concurrently.
         Err(AdminError::Missing { .. }) => Ok(None),
         Err(error @ AdminError::Registry(RegistryError::Unavailable { .. } | RegistryError::Closed)) => {
             Err(error.into())
@@ -167,15 +169,17 @@ pub(super) fn answered<T>(
             findings.push(
                 Finding::error("registry", error.to_string())
                     .means("clients hold the topic's sends until the record can be read")
-                    .todo("mend the node by hand; ask whoever wrote it"),
+                    .action("find out which tool wrote the node, and fix it manually"),
             );
             Ok(None)
         }
         Err(error) => {
             findings.push(
                 Finding::error("registry", format!("{path} cannot be read: {error}"))
-                    .means("what stands there could not be checked, and clients with this identity cannot read it either")
-                    .todo("give the right identity with --zk-auth, or let the node's ACL allow reading"),
+                    .means(
+                        "its contents were not checked, and clients with this identity cannot read it either",
+                    )
+                    .action("authenticate with --zk-auth, or grant read permission in the node's ACL"),
             );
             Ok(None)
         }

@@ -2,21 +2,21 @@
 
 use zms_core::metadata::{ClusterMeta, GroupMeta, MetaWarning, TopicMeta};
 
-use super::{finding::Finding, snapshot::Estate};
+use super::{finding::Finding, snapshot::RegistrySnapshot};
 
-pub(super) fn check(estate: &Estate) -> Vec<Finding> {
+pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut report = |kind: &str, name: &str, warnings: Option<Vec<MetaWarning>>| {
         findings.extend(warnings.into_iter().flatten().map(|warning| finding(kind, name, &warning)));
     };
-    for name in &estate.scope.clusters {
-        report("cluster", name, estate.cluster(name).map(ClusterMeta::warnings));
+    for name in &snapshot.scope.clusters {
+        report("cluster", name, snapshot.cluster(name).map(ClusterMeta::warnings));
     }
-    for name in &estate.scope.topics {
-        report("topic", name, estate.topic(name).map(TopicMeta::warnings));
+    for name in &snapshot.scope.topics {
+        report("topic", name, snapshot.topic(name).map(TopicMeta::warnings));
     }
-    for name in &estate.scope.groups {
-        report("group", name, estate.group(name).map(GroupMeta::warnings));
+    for name in &snapshot.scope.groups {
+        report("group", name, snapshot.group(name).map(GroupMeta::warnings));
     }
     findings
 }
@@ -28,14 +28,14 @@ fn finding(kind: &str, name: &str, warning: &MetaWarning) -> Finding {
             .means(
                 "Java clients and version 0.1.0 of this SDK ignore the first key, or cannot read the entry",
             )
-            .todo(format!(
+            .action(format!(
                 "save the node without the mark; any change with `zmsctl {kind} set` removes it too"
             )),
         MetaWarning::InvalidUtf8 => finding
             .means("clients of this SDK read the invalid bytes as U+FFFD")
-            .todo("write characters outside ASCII as \\uXXXX escapes, which Java clients read too"),
+            .action("write characters outside ASCII as \\uXXXX escapes, which Java clients read too"),
         _ => finding
             .means("clients ignore the key, so its value has no effect")
-            .todo("correct or remove the key in the node"),
+            .action("correct or remove the key in the node"),
     }
 }

@@ -4,36 +4,37 @@ use std::collections::BTreeSet;
 
 use zms_sdk::{ClusterName, GroupName};
 
-use super::{DoctorArgs, finding::Finding, snapshot::Estate};
+use super::{DoctorArgs, finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
     unread::{Query, clusters_of, search},
 };
 
-/// Filters by `args` because the estate's scope holds only the clusters that routes name.
-pub(super) async fn check(context: &Context, estate: &Estate, args: &DoctorArgs) -> Vec<Finding> {
+/// Filters by `args` because the snapshot's scope holds only the clusters that routes name.
+pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: &DoctorArgs) -> Vec<Finding> {
     let clusters: BTreeSet<_> = match &args.cluster {
         Some(cluster) => [cluster.clone()].into(),
-        None => estate.clusters.keys().filter_map(|name| ClusterName::new(name).ok()).collect(),
+        None => snapshot.clusters.keys().filter_map(|name| ClusterName::new(name).ok()).collect(),
     };
-    let queries = estate.groups.keys().filter_map(|name| {
-        let group =
-            estate.group(name).filter(|group| args.topic.as_ref().is_none_or(|only| *only == group.topic))?;
-        let topic = estate.topic(group.topic.as_str())?;
+    let queries = snapshot.groups.keys().filter_map(|name| {
+        let group = snapshot
+            .group(name)
+            .filter(|group| args.topic.as_ref().is_none_or(|only| *only == group.topic))?;
+        let topic = snapshot.topic(group.topic.as_str())?;
         let others = &clusters - &clusters_of(&topic.cluster, topic.gate.as_ref());
         Some(Query::for_clusters(&GroupName::new(name).ok()?, group, topic, &others))
     });
-    let report = search(context, queries.flatten().collect(), context.wait()).await;
+    let report = search(context, queries.flatten().collect(), context.timeout()).await;
     let unread = report.unread.iter().map(|unread| {
         let finding = if unread.is_stranded() { Finding::warning } else { Finding::note };
         finding(format!("group {}", unread.query.group), unread.summary())
             .means(unread.meaning())
-            .todo(unread.action())
+            .action(unread.action())
     });
     let unknown = report.unknown.iter().map(|(cluster, unknown)| {
         Finding::warning(format!("cluster {cluster}"), unknown.summary())
             .means("a manual switch may have left records there")
-            .todo("fix the cause and run this again; after a timeout, use a longer --wait or one --topic")
+            .action("fix the cause and run this again; after a timeout, use a longer --wait or one --topic")
     });
     unread.chain(unknown).collect()
 }

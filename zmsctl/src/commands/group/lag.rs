@@ -1,155 +1,64 @@
 //! `zmsctl group lag`.
 
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use zms_sdk::{
-    ClusterName, GroupName, TopicName,
+    ClusterName, GroupName,
     admin::Admin,
-    producer::FailureKind,
-    spi::{ClusterAdmin, CommittedOffset, EngineError, GroupMember, LogRange},
+    spi::{GroupMember, LogRange},
 };
 
 use crate::{
-    context::{ask, open_cluster},
+    context::{connect_cluster, run_blocking},
     error::CommandError,
+    offsets::{GroupOffsets, broadcast_notice},
     output::{print::note, view::View},
 };
 
 const COLUMNS: &[&str] = &["partition", "committed", "end", "lag", "member", "clientId", "host"];
 
-/// Between two attempts.
-const AGAIN: Duration = Duration::from_millis(200);
-
 pub(super) async fn run(
     admin: &Admin,
     name: GroupName,
     cluster: Option<ClusterName>,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<View, CommandError> {
     let group = admin.group(&name).await?;
-    let cluster = cluster.unwrap_or_else(|| group.cluster.clone());
-    let client = open_cluster(&cluster, &admin.connectable_cluster(&cluster).await?)?;
+    let (cluster, topic) = (cluster.unwrap_or(group.cluster), group.topic);
+    let client = connect_cluster(admin, &cluster).await?;
     if group.broadcast {
-        note(&no_position(&name));
+        note(&broadcast_notice(&name));
     }
-    let topic = group.topic.clone();
-    let (on, what) = (cluster.clone(), format!("the lag of group {name} on topic {topic} is not known"));
-    let found = ask(move || {
-        Found::ask(&client, &name, &topic, limit).map_err(|error| CommandError::Cluster {
-            cluster: on,
-            what,
-            error,
-        })
-    })
-    .await?;
-    let rows = found.rows();
-    let total = found.standing.lag();
-    note(&format!("topic {} on cluster {cluster}: {total} messages behind in all", group.topic));
-    Ok(View::Many { columns: COLUMNS, rows })
-}
-
-/// Why a broadcast group has no lag.
-pub(crate) fn no_position(group: &GroupName) -> String {
-    format!("{group} is a broadcast group: its instances keep positions of their own, not the group's")
-}
-
-/// Where a group stands on a topic.
-pub(crate) struct Standing {
-    pub(crate) committed: BTreeMap<i32, i64>,
-    pub(crate) logs: Vec<LogRange>,
-}
-
-impl Standing {
-    /// Blocking. Positions before ends, so that a group that keeps up is never ahead of its log.
-    pub(crate) fn ask(
-        client: &Arc<dyn ClusterAdmin>,
-        group: &GroupName,
-        topic: &TopicName,
-        limit: Duration,
-    ) -> Result<Self, EngineError> {
-        let committed = patiently(limit, || client.committed(group, topic, limit))?;
-        let logs = client.log_ranges(topic, limit)?;
-        let committed =
-            committed.into_iter().map(|CommittedOffset { partition, offset, .. }| (partition, offset));
-        Ok(Self { committed: committed.collect(), logs })
-    }
-
-    /// Messages that are there and not handled, in all partitions.
-    pub(crate) fn lag(&self) -> i64 {
-        (0..).zip(&self.logs).map(|(partition, log)| self.behind(partition, *log)).sum()
-    }
-
-    /// All positions together.
-    pub(crate) fn position(&self) -> i64 {
-        self.committed.values().sum()
-    }
-
-    /// Messages deleted meanwhile are not to be handled any more. Without a position all that is there counts.
-    fn behind(&self, partition: i32, log: LogRange) -> i64 {
-        let from = self.committed.get(&partition).copied().unwrap_or(log.low).max(log.low);
-        (log.high - from).max(0)
-    }
-}
-
-/// What the cluster told.
-struct Found {
-    standing: Standing,
-    members: Vec<GroupMember>,
-}
-
-impl Found {
-    /// Blocking.
-    fn ask(
-        client: &Arc<dyn ClusterAdmin>,
-        group: &GroupName,
-        topic: &TopicName,
-        limit: Duration,
-    ) -> Result<Self, EngineError> {
-        let standing = Standing::ask(client, group, topic, limit)?;
-        let members = client.members(group, topic, limit).unwrap_or_else(|error| {
-            note(&format!("members are left out: {error}"));
+    run_blocking(move || {
+        let offsets = GroupOffsets::fetch(&client, &name, &topic, timeout).map_err(|error| {
+            let what = format!("cannot read the lag of group {name} on topic {topic}");
+            CommandError::Cluster { cluster: cluster.clone(), what, error }
+        })?;
+        let members = client.members(&name, &topic, timeout).unwrap_or_else(|error| {
+            note(&format!("cannot list the group's members: {error}"));
             Vec::new()
         });
-        Ok(Self { standing, members })
-    }
+        note(&format!("topic {topic} on cluster {cluster}: total lag {}", offsets.lag()));
+        Ok(View::Many { columns: COLUMNS, rows: rows(&offsets, &members) })
+    })
+    .await
+}
 
-    fn rows(&self) -> Vec<Value> {
-        (0..).zip(&self.standing.logs).map(|(partition, log)| self.row(partition, *log)).collect()
-    }
-
-    fn row(&self, partition: i32, log: LogRange) -> Value {
-        let member = self.members.iter().find(|member| member.partitions.contains(&partition));
+fn rows(offsets: &GroupOffsets, members: &[GroupMember]) -> Vec<Value> {
+    let row = |(partition, log): (i32, &LogRange)| {
+        let member = members.iter().find(|member| member.partitions.contains(&partition));
         json!({
             "partition": partition,
-            "committed": self.standing.committed.get(&partition),
+            "committed": offsets.committed.get(&partition),
             "end": log.high,
-            "lag": self.standing.behind(partition, log),
+            "lag": offsets.partition_lag(partition, *log),
             "member": member.map(|member| &member.id),
             "clientId": member.map(|member| &member.client_id),
             "host": member.map(|member| &member.host),
         })
-    }
-}
-
-/// A cluster that looks for a group's coordinator for the first time says for some moments that there is none.
-pub(super) fn patiently<T>(
-    limit: Duration,
-    ask: impl Fn() -> Result<T, EngineError>,
-) -> Result<T, EngineError> {
-    let until = Instant::now() + limit;
-    loop {
-        match ask() {
-            Err(error) if error.kind == FailureKind::Other && Instant::now() < until => {
-                std::thread::sleep(AGAIN);
-            }
-            answer => return answer,
-        }
-    }
+    };
+    (0..).zip(&offsets.logs).map(row).collect()
 }
 
 #[cfg(test)]
@@ -157,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lag_counts_what_is_there_and_not_handled() {
+    fn lag_counts_retained_records_after_the_committed_offset() {
         let log = |low, high| LogRange { low, high };
         let member = GroupMember {
             id: "m-1".to_owned(),
@@ -165,15 +74,14 @@ mod tests {
             host: "/10.0.0.1".to_owned(),
             partitions: vec![0, 1],
         };
-        let standing = Standing {
+        let offsets = GroupOffsets {
             committed: [(0, 5), (1, 2), (2, 9)].into(),
             logs: vec![log(0, 12), log(4, 10), log(0, 8), log(3, 7)],
         };
-        assert_eq!((standing.lag(), standing.position()), (17, 16));
-        let found = Found { standing, members: vec![member] };
-        let rows = found.rows();
+        assert_eq!((offsets.lag(), offsets.committed_sum()), (17, 16));
+        let rows = rows(&offsets, &[member]);
         let lags: Vec<i64> = rows.iter().map(|row| row["lag"].as_i64().unwrap()).collect();
-        assert_eq!(lags, [7, 6, 0, 4], "behind, partly deleted, the log started over, no position");
+        assert_eq!(lags, [7, 6, 0, 4], "lagging, partly deleted, recreated log, no commit");
         assert_eq!((&rows[1]["member"], &rows[1]["clientId"]), (&json!("m-1"), &json!("billing")));
         assert!(rows[2]["member"].is_null() && rows[3]["committed"].is_null());
     }

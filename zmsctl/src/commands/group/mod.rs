@@ -1,7 +1,7 @@
 //! `zmsctl group`.
 
 pub(crate) mod java;
-pub(crate) mod lag;
+mod lag;
 mod reset;
 
 use clap::{ArgGroup, Args, Subcommand};
@@ -13,7 +13,10 @@ use zms_sdk::{
 };
 
 use crate::{
-    args::{ForceArgs, GateArgs, GateChangeArgs, NewArgs, apply, gate_json, setting},
+    args::{
+        ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, gray_release_json, parse_setting,
+        update_settings,
+    },
     context::Context,
     error::CommandError,
     java_entries,
@@ -45,37 +48,37 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Adds a group that reads a topic, on the topic's cluster.
+    /// Register a consumer group for a topic, on the topic's cluster.
     #[command(after_help = ADD_EXAMPLES)]
     Add(AddArgs),
-    /// Changes a group; running members follow.
+    /// Change a group. Running consumers apply the change.
     #[command(after_help = SET_EXAMPLES)]
     Set(SetArgs),
     #[command(flatten)]
     Java(java_entries::Command),
-    /// Shows a group.
+    /// Show a group.
     Show {
-        /// Its name.
+        /// The group name.
         name: GroupName,
     },
-    /// Lists all groups.
+    /// List all groups.
     List,
-    /// Shows how far a group is behind, and who has which partition. Without a committed position all that is there
-    /// counts.
+    /// Show a group's committed offset, lag and consumer for each partition. Without a committed offset, the whole log
+    /// counts as lag.
     #[command(after_help = LAG_EXAMPLES)]
     Lag {
-        /// Its name.
+        /// The group name.
         name: GroupName,
-        /// Another cluster than the group's, such as the one that it comes from.
+        /// Query this cluster instead of the group's, for example the source of a migration.
         #[arg(long)]
         cluster: Option<ClusterName>,
     },
-    /// Sets where a group goes on, while it has no members.
+    /// Reset the committed offsets of a group that has no members.
     #[command(after_help = reset::EXAMPLES)]
     ResetOffsets(reset::ResetArgs),
-    /// Removes a group without members from the registry; its positions on the Kafka cluster stay.
+    /// Remove a group without members from the registry. Its committed offsets stay in Kafka.
     Remove {
-        /// Its name.
+        /// The group name.
         name: GroupName,
         #[command(flatten)]
         force: ForceArgs,
@@ -84,17 +87,17 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 pub(crate) struct AddArgs {
-    /// Its name.
+    /// The group name.
     name: GroupName,
-    /// The topic that it reads.
+    /// The topic that the group consumes.
     #[arg(long)]
     topic: TopicName,
     #[command(flatten)]
-    gate: GateArgs,
+    gate: GrayReleaseArgs,
     #[command(flatten)]
     settings: SettingArgs,
     #[command(flatten)]
-    new: NewArgs,
+    entry: NewEntryArgs,
 }
 
 #[derive(Debug, Args)]
@@ -103,19 +106,20 @@ pub(crate) struct AddArgs {
     "consumer", "unset_consumer",
 ])))]
 pub(crate) struct SetArgs {
-    /// Its name.
+    /// The group name.
     name: GroupName,
-    /// Another topic; without --cluster the group goes to that topic's cluster. Refused while members are connected.
+    /// Bind the group to another topic, and to that topic's cluster unless --cluster is given. Refused while consumers
+    /// are connected.
     #[arg(long)]
     topic: Option<TopicName>,
-    /// The cluster to which its topic was moved by hand. Refused unless the topic lives there.
+    /// Switch the group to this cluster after a manual switch of its topic. Refused unless the topic is on it.
     #[arg(long)]
     cluster: Option<ClusterName>,
     #[command(flatten)]
-    gate: GateChangeArgs,
+    gate: GrayReleaseChangeArgs,
     #[command(flatten)]
     settings: SettingArgs,
-    /// Removes a consumer setting.
+    /// Remove a consumer setting.
     #[arg(long, value_name = "NAME")]
     unset_consumer: Vec<String>,
     #[command(flatten)]
@@ -124,26 +128,26 @@ pub(crate) struct SetArgs {
 
 #[derive(Debug, Args)]
 struct SettingArgs {
-    /// Where the group begins without a committed position: earliest, latest, a date (UTC), a time such as
-    /// 2024-05-01T12:00Z, or timestamp:MILLISECONDS. With anything but earliest, ZMS's Java consumers start at
-    /// offset 0, or at the log end if offset 0 has been deleted.
+    /// Where to start without a committed offset: earliest, latest, a date (UTC), a time such as 2024-05-01T12:00Z, or
+    /// timestamp:MILLISECONDS. With anything but earliest, ZMS's Java consumers start at offset 0, or at the log end if
+    /// offset 0 has been deleted.
     #[arg(long, value_parser = time::consume_from, value_name = "earliest|latest|TIME")]
     consume_from: Option<ConsumeFrom>,
-    /// Every member gets every message. ZMS's Java consumers ignore it.
+    /// Deliver every message to every instance. ZMS's Java consumers ignore it.
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "true|false")]
     broadcast: Option<bool>,
-    /// Nothing is handled until it is resumed. ZMS's Java consumers ignore it.
+    /// Pause consumption. ZMS's Java consumers ignore it.
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "true|false")]
     suspend: Option<bool>,
     /// A setting for all SDK members, such as sessionTimeout=30s or fetch.min.bytes=1024. Durations without a unit are in
     /// milliseconds.
-    #[arg(long, value_parser = setting, value_name = "NAME=VALUE")]
+    #[arg(long, value_parser = parse_setting, value_name = "NAME=VALUE")]
     consumer: Vec<(String, String)>,
 }
 
 impl Command {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
-        let (admin, limit) = (&context.admin().await?, context.wait());
+        let (admin, timeout) = (&context.admin().await?, context.timeout());
         match self {
             Self::Add(args) => args.run(admin).await,
             Self::Set(args) => args.run(context).await,
@@ -154,8 +158,8 @@ impl Command {
                 Ok(View::One(json(name.as_str(), &group)))
             }
             Self::List => Ok(View::entries(COLUMNS, &admin.groups().await?, json)),
-            Self::Lag { name, cluster } => lag::run(admin, name, cluster, limit).await,
-            Self::ResetOffsets(args) => args.run(admin, limit).await,
+            Self::Lag { name, cluster } => lag::run(admin, name, cluster, timeout).await,
+            Self::ResetOffsets(args) => args.run(admin, timeout).await,
             Self::Remove { name, force } => {
                 admin.remove_group(&name, force.safety()).await?;
                 Ok(View::removed("group", name.as_str()))
@@ -170,7 +174,7 @@ impl AddArgs {
             self.gate.apply(&mut group.gate);
             self.settings.apply(group, &[]);
         };
-        let format = self.new.format(admin, Some(&admin.topic(&self.topic).await?.cluster)).await?;
+        let format = self.entry.format(admin, Some(&admin.topic(&self.topic).await?.cluster)).await?;
         let group = admin.add_group(&self.name, format, &self.topic, fill).await?;
         java::note_for_new_group(admin, &group).await;
         java_entries::warn(admin, [EntryName::Group(self.name.clone())]).await;
@@ -202,7 +206,7 @@ impl SetArgs {
         let group = admin.set_group(&self.name, self.force.safety(), change).await?;
         if cluster.is_some() {
             note(&format!(
-                "running members of {} finish what is left on their present cluster, then read from {}",
+                "running consumers of {} finish their backlog on the current cluster, then read from {}",
                 self.name, group.cluster
             ));
         }
@@ -222,7 +226,7 @@ impl SettingArgs {
         group.consume_from = self.consume_from.unwrap_or(group.consume_from);
         group.broadcast = self.broadcast.unwrap_or(group.broadcast);
         group.suspend = self.suspend.unwrap_or(group.suspend);
-        apply(&mut group.consumer, &self.consumer, unset);
+        update_settings(&mut group.consumer, &self.consumer, unset);
     }
 }
 
@@ -234,7 +238,7 @@ fn json(name: &str, group: &GroupMeta) -> Value {
         "consumeFrom": group.consume_from.to_string(),
         "broadcast": group.broadcast,
         "suspend": group.suspend,
-        "gate": gate_json(group.gate.as_ref()),
+        "gate": gray_release_json(group.gate.as_ref()),
         "consumer": group.consumer,
         "format": group.format().to_string(),
     })

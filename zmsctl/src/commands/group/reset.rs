@@ -12,10 +12,10 @@ use zms_sdk::{
     spi::{ClusterAdmin, CommittedOffset, EngineError, GroupMember, LogRange},
 };
 
-use super::lag::patiently;
 use crate::{
-    context::{ask, open_cluster},
+    context::{connect_cluster, run_blocking},
     error::CommandError,
+    offsets::{broadcast_notice, retry_coordinator_lookup},
     output::{print::note, view::View},
     time,
 };
@@ -34,44 +34,44 @@ const CLOCK_SKEW_MS: u64 = 60_000;
 
 #[derive(Debug, Args)]
 pub(crate) struct ResetArgs {
-    /// Its name.
+    /// The group name.
     name: GroupName,
-    /// The first message to handle: earliest or latest that is there, the first one that is not older than a time, or an
-    /// offset. A time is a date (UTC), 2024-05-01T12:00Z or timestamp:MILLISECONDS; a bare number is an offset.
+    /// The new offset: earliest, latest, an offset, or the first message at or after a time. A time is a date (UTC),
+    /// 2024-05-01T12:00Z or timestamp:MILLISECONDS; a bare number is an offset.
     #[arg(long, value_name = "earliest|latest|TIME|OFFSET")]
-    to: Target,
-    /// Only these partitions.
+    to: ResetTarget,
+    /// Reset only this partition. Repeatable.
     #[arg(long = "partition", value_name = "PARTITION")]
     partitions: Vec<i32>,
-    /// Another cluster than the group's.
+    /// Reset the offsets on this cluster instead of the group's.
     #[arg(long)]
     cluster: Option<ClusterName>,
-    /// Shows what would be done.
+    /// Print the new offsets without committing them.
     #[arg(long)]
     dry_run: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Target {
+enum ResetTarget {
     From(ConsumeFrom),
     Offset(i64),
 }
 
-impl FromStr for Target {
+impl FromStr for ResetTarget {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if let Ok(offset) = text.parse::<i64>() {
             let offset = Some(offset).filter(|offset| *offset >= 0);
-            return offset.map(Self::Offset).ok_or_else(|| "an offset is not negative".to_owned());
+            return offset.map(Self::Offset).ok_or_else(|| "an offset cannot be negative".to_owned());
         }
         time::consume_from(text).map(Self::From).map_err(|reason| format!("not an offset, and {reason}"))
     }
 }
 
-impl Target {
-    /// Where a partition begins anew. `timed` is the place of the time asked for, and `None` if that was not told: then nobody
-    /// knows.
+impl ResetTarget {
+    /// Resolves the target within a partition's log. `timed` is the result of the timestamp lookup; a timestamp target
+    /// without one resolves to `None`.
     fn offset(self, log: LogRange, timed: Option<i64>) -> Option<i64> {
         let offset = match self {
             Self::From(ConsumeFrom::Earliest) => log.low,
@@ -114,40 +114,41 @@ impl Target {
 }
 
 impl ResetArgs {
-    /// `limit` is for each answer of the cluster.
-    pub(super) async fn run(self, admin: &Admin, limit: Duration) -> Result<View, CommandError> {
+    /// `timeout` applies to each request.
+    pub(super) async fn run(self, admin: &Admin, timeout: Duration) -> Result<View, CommandError> {
         let group = admin.group(&self.name).await?;
         if group.broadcast {
-            let reason = "is a broadcast group: each instance keeps positions of its own";
-            return Err(CommandError::Refused(format!("{} {reason}", self.name)));
+            return Err(CommandError::Refused(broadcast_notice(&self.name)));
         }
         let cluster = self.cluster.clone().unwrap_or(group.cluster);
-        let client = open_cluster(&cluster, &admin.connectable_cluster(&cluster).await?)?;
-        let work = Work { client, group: self.name, topic: group.topic, cluster, limit };
-        ask(move || work.reset(self.to, &self.partitions, self.dry_run)).await
+        let client = connect_cluster(admin, &cluster).await?;
+        let reset = OffsetReset { client, group: self.name, topic: group.topic, cluster, timeout };
+        run_blocking(move || reset.reset(self.to, &self.partitions, self.dry_run)).await
     }
 }
 
-/// A group on a cluster. All of it blocks.
-struct Work {
+/// Resets one group's offsets on one cluster. All methods block.
+struct OffsetReset {
     client: Arc<dyn ClusterAdmin>,
     group: GroupName,
     topic: TopicName,
     cluster: ClusterName,
-    limit: Duration,
+    timeout: Duration,
 }
 
-impl Work {
-    fn reset(&self, target: Target, partitions: &[i32], dry_run: bool) -> Result<View, CommandError> {
-        let members = self.client.members(&self.group, &self.topic, self.limit);
-        let live = self.live(&members.map_err(|error| self.failed("its members are not known", error))?);
-        match live {
+impl OffsetReset {
+    fn reset(&self, target: ResetTarget, partitions: &[i32], dry_run: bool) -> Result<View, CommandError> {
+        let members = self.client.members(&self.group, &self.topic, self.timeout);
+        let members = members.map_err(|error| self.failed("cannot list its members", error))?;
+        match self.active_members_error(&members) {
             Some(refused) if !dry_run => return Err(refused),
-            Some(refused) => note(&format!("it would be refused now: {refused}")),
+            Some(refused) => note(&format!("the reset would be refused: {refused}")),
             None => {}
         }
-        let committed = patiently(self.limit, || self.client.committed(&self.group, &self.topic, self.limit));
-        let committed = committed.map_err(|error| self.failed("its positions are not known", error))?;
+        let committed = retry_coordinator_lookup(self.timeout, || {
+            self.client.committed(&self.group, &self.topic, self.timeout)
+        });
+        let committed = committed.map_err(|error| self.failed("cannot read its committed offsets", error))?;
         let committed: BTreeMap<i32, i64> = committed.iter().map(|at| (at.partition, at.offset)).collect();
         let plan = self.plan(target, partitions)?;
         if !dry_run {
@@ -166,35 +167,38 @@ impl Work {
         Ok(View::Many { columns: COLUMNS, rows })
     }
 
-    /// Partitions with their new positions and their logs.
-    fn plan(&self, target: Target, partitions: &[i32]) -> Result<Vec<(i32, i64, LogRange)>, CommandError> {
-        let unknown = |error| self.failed("the topic's logs are not known", error);
-        let logs = self.client.log_ranges(&self.topic, self.limit).map_err(unknown)?;
+    /// Returns each selected partition with its new offset and its log range.
+    fn plan(
+        &self,
+        target: ResetTarget,
+        partitions: &[i32],
+    ) -> Result<Vec<(i32, i64, LogRange)>, CommandError> {
+        let unknown = |error| self.failed("cannot look up the topic's offsets", error);
+        let logs = self.client.log_ranges(&self.topic, self.timeout).map_err(unknown)?;
         let times: BTreeMap<i32, i64> = match target {
-            Target::From(ConsumeFrom::Timestamp(millis)) => {
-                let found = self.client.offsets_for_times(&self.topic, millis, self.limit);
+            ResetTarget::From(ConsumeFrom::Timestamp(millis)) => {
+                let found = self.client.offsets_for_times(&self.topic, millis, self.timeout);
                 let found = found.map_err(unknown)?.into_iter();
-                // Where nothing is that young it is behind the end.
+                // A partition without a message that recent resolves to its log end.
                 found.map(|(partition, offset)| (partition, offset.unwrap_or(i64::MAX))).collect()
             }
             _ => BTreeMap::new(),
         };
-        if let Some(missing) = partitions.iter().find(|it| !(0..).zip(&logs).any(|(there, _)| there == **it))
-        {
+        if let Some(missing) = partitions.iter().find(|it| !(0..).zip(&logs).any(|(id, _)| id == **it)) {
             let (topic, count) = (&self.topic, logs.len());
             return Err(CommandError::Missing(format!(
-                "topic {topic} has no partition {missing}, only {count}"
+                "topic {topic} has no partition {missing}; its partition count is {count}"
             )));
         }
         let wanted = |partition: &i32| partitions.is_empty() || partitions.contains(partition);
         let plan = (0..).zip(logs).filter(|(partition, _)| wanted(partition)).map(|(partition, log)| {
             let offset = target.offset(log, times.get(&partition).copied()).ok_or_else(|| {
-                let reason = "its leader did not answer; nothing was changed, try again".to_owned();
+                let reason = "its leader did not respond; nothing was changed, try again".to_owned();
                 let error = EngineError { kind: FailureKind::Unreachable, reason };
-                self.failed(&format!("what partition {partition} has of that time is not known"), error)
+                self.failed(&format!("cannot look up the timestamp in partition {partition}"), error)
             })?;
             target.check(partition, log, offset)?;
-            if matches!(target, Target::Offset(wanted) if wanted < offset) {
+            if matches!(target, ResetTarget::Offset(wanted) if wanted < offset) {
                 note(&format!(
                     "warning: partition {partition} starts at offset {offset}; earlier messages are deleted"
                 ));
@@ -204,9 +208,9 @@ impl Work {
         plan.collect()
     }
 
-    /// The cluster refuses it too when a member has joined since.
+    /// The broker rejects the commit if a member has joined since the check.
     fn commit(&self, plan: &[(i32, i64, LogRange)]) -> Result<(), CommandError> {
-        let positions: Vec<CommittedOffset> = plan
+        let offsets: Vec<CommittedOffset> = plan
             .iter()
             .map(|(partition, offset, _)| CommittedOffset {
                 partition: *partition,
@@ -214,18 +218,18 @@ impl Work {
                 metadata: String::new(),
             })
             .collect();
-        let done = patiently(self.limit, || {
-            self.client.set_positions(&self.group, &self.topic, &positions, self.limit)
+        let done = retry_coordinator_lookup(self.timeout, || {
+            self.client.set_positions(&self.group, &self.topic, &offsets, self.timeout)
         });
         done.map_err(|error| match error.kind {
             FailureKind::Superseded => {
                 CommandError::Refused(format!("group {} has members: stop them first", self.group))
             }
-            _ => self.failed("its positions were not set", error),
+            _ => self.failed("cannot commit its offsets", error),
         })
     }
 
-    fn live(&self, members: &[GroupMember]) -> Option<CommandError> {
+    fn active_members_error(&self, members: &[GroupMember]) -> Option<CommandError> {
         let name =
             |member: &GroupMember| format!("{} ({})", member.client_id, member.host.trim_start_matches('/'));
         let names: Vec<String> = members.iter().map(name).collect();
@@ -249,23 +253,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_that_did_not_answer_is_not_put_to_its_end() {
+    fn a_failed_timestamp_lookup_does_not_resolve_to_the_log_end() {
         let log = LogRange { low: 10, high: 20 };
-        let time = Target::From(ConsumeFrom::Timestamp(1));
+        let time = ResetTarget::From(ConsumeFrom::Timestamp(1));
         assert_eq!(time.offset(log, Some(15)), Some(15));
-        assert_eq!(time.offset(log, Some(i64::MAX)), Some(20), "nothing is that young");
+        assert_eq!(time.offset(log, Some(i64::MAX)), Some(20), "no message is that recent");
         assert_eq!(time.offset(log, None), None);
-        assert_eq!(Target::Offset(5).offset(log, None), Some(10));
+        assert_eq!(ResetTarget::Offset(5).offset(log, None), Some(10));
     }
 
     #[test]
-    fn a_target_is_a_place_a_time_or_an_offset() {
-        assert_eq!("earliest".parse(), Ok(Target::From(ConsumeFrom::Earliest)));
-        assert_eq!("1970-01-01T00:00:01Z".parse(), Ok(Target::From(ConsumeFrom::Timestamp(1000))));
-        assert_eq!("timestamp:7".parse(), Ok(Target::From(ConsumeFrom::Timestamp(7))));
-        assert_eq!("4294967296".parse(), Ok(Target::Offset(4_294_967_296)));
-        for wrong in ["-1", "", "soon", "1.5"] {
-            assert!(wrong.parse::<Target>().is_err(), "{wrong}");
+    fn parses_keywords_times_and_offsets() {
+        assert_eq!("earliest".parse(), Ok(ResetTarget::From(ConsumeFrom::Earliest)));
+        assert_eq!("1970-01-01T00:00:01Z".parse(), Ok(ResetTarget::From(ConsumeFrom::Timestamp(1000))));
+        assert_eq!("timestamp:7".parse(), Ok(ResetTarget::From(ConsumeFrom::Timestamp(7))));
+        assert_eq!("4294967296".parse(), Ok(ResetTarget::Offset(4_294_967_296)));
+        for invalid in ["-1", "", "soon", "1.5"] {
+            assert!(invalid.parse::<ResetTarget>().is_err(), "{invalid}");
         }
     }
 }

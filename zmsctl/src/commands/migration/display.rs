@@ -1,4 +1,4 @@
-//! Where the operator watches a move: bars on a terminal, else lines.
+//! Displays the progress of a migration: bars on a terminal, and lines otherwise.
 
 use std::{
     collections::BTreeMap,
@@ -13,25 +13,25 @@ use zms_sdk::{
     migration::{Blocker, MigrationProgress, Phase, Warning},
 };
 
-use super::progress::{answers, copied, group, headline, lines, value, waits};
+use super::progress::{acks, blockers, copied, group, headline, lines, value};
 use crate::output::{
     print::{escape, note},
-    text::visible,
+    text::sanitize,
     view::Output,
 };
 
-/// Where no terminal is, what changes within one phase is told so often.
-const PACE: Duration = Duration::from_secs(5);
-/// How often the time shown moves on.
+/// The minimum interval between progress lines within one phase.
+const MIN_INTERVAL: Duration = Duration::from_secs(5);
+/// How often the spinner and the elapsed time are redrawn.
 const TICK: Duration = Duration::from_millis(250);
 
-/// Shows how far a move is, on stderr: what comes of it goes to stdout.
-pub(super) enum Screen {
+/// Writes progress to stderr, because stdout is for the final report.
+pub(super) enum ProgressDisplay {
     Bars(Bars),
     Lines(Lines),
 }
 
-impl Screen {
+impl ProgressDisplay {
     pub(super) fn new(output: Output) -> Self {
         if output == Output::Table && io::stderr().is_terminal() {
             Self::Bars(Bars::new())
@@ -42,7 +42,7 @@ impl Screen {
 
     pub(super) fn show(&mut self, progress: &MigrationProgress) {
         if progress.phase == Phase::Idle && progress.waits_for.is_empty() && progress.trouble.is_none() {
-            // Not begun, or over: what came of it is said elsewhere.
+            // The migration has not started, or has ended and will be reported by the caller.
             return;
         }
         match self {
@@ -51,15 +51,15 @@ impl Screen {
         }
     }
 
-    /// Says something to know, that the move does not wait for. Programs find it in the progress.
+    /// Prints a warning that does not block the migration. JSON output has it in the progress object.
     pub(super) fn warn(&self, warning: &Warning) {
         if !matches!(self, Self::Lines(Lines { output: Output::Json, .. })) {
-            self.say(&format!("  to know: {}", visible(&warning.to_string())));
+            self.print(&format!("  warning: {}", sanitize(&warning.to_string())));
         }
     }
 
-    /// Says something that stays.
-    pub(super) fn say(&self, text: &str) {
+    /// Prints a line that stays above the progress bars.
+    pub(super) fn print(&self, text: &str) {
         match self {
             Self::Bars(bars) => bars.all.suspend(|| note(text)),
             Self::Lines(_) => note(text),
@@ -67,14 +67,14 @@ impl Screen {
     }
 }
 
-/// A bar for the clients, and one for each group that has something left to handle.
+/// One bar for the clients, and one for each group's backlog.
 pub(super) struct Bars {
     all: MultiProgress,
     head: ProgressBar,
     copy: Option<ProgressBar>,
     clients: ProgressBar,
     groups: BTreeMap<GroupName, ProgressBar>,
-    waits: ProgressBar,
+    blockers: ProgressBar,
 }
 
 impl Bars {
@@ -83,8 +83,8 @@ impl Bars {
         let add = |template| all.add(ProgressBar::new(0).with_style(style(template)));
         let head = add("{spinner} {msg}  {elapsed}");
         head.enable_steady_tick(TICK);
-        let (clients, waits) = (add("  {msg}"), add("{msg}"));
-        Self { all, head, copy: None, clients, groups: BTreeMap::new(), waits }
+        let (clients, blockers) = (add("  {msg}"), add("{msg}"));
+        Self { all, head, copy: None, clients, groups: BTreeMap::new(), blockers }
     }
 
     fn show(&mut self, progress: &MigrationProgress) {
@@ -100,7 +100,7 @@ impl Bars {
         } else if let Some(bar) = self.copy.take() {
             bar.finish_and_clear();
         }
-        match answers(progress) {
+        match acks(progress) {
             Some((given, all)) => {
                 self.clients.set_style(style("  [{bar:20}] {pos} of {len} clients are ready"));
                 self.clients.set_length(all as u64);
@@ -109,31 +109,33 @@ impl Bars {
             None => self.clients.set_style(style("  {msg}")),
         }
         self.clients.tick();
-        for of in &progress.groups {
-            let bar = self.groups.entry(of.name.clone()).or_insert_with(|| {
+        for entry in &progress.groups {
+            let bar = self.groups.entry(entry.name.clone()).or_insert_with(|| {
                 let bar = ProgressBar::new(0).with_style(style("  [{bar:20}] {prefix}  {msg}"));
-                self.all.insert_before(&self.waits, bar.with_prefix(escape(&format!("group {}", of.name))))
+                self.all
+                    .insert_before(&self.blockers, bar.with_prefix(escape(&format!("group {}", entry.name))))
             });
-            let behind = of.behind.unwrap_or(0);
-            // As far behind as it was seen: the bar fills from there.
-            let most = bar.length().unwrap_or(0).max(behind).max(1);
-            bar.set_length(most);
-            bar.set_position(if Some(&of.cluster) == progress.to.as_ref() || of.behind.is_some() {
-                most - behind
+            let behind = entry.behind.unwrap_or(0);
+            // The bar's length is the highest lag seen so far.
+            let max_lag = bar.length().unwrap_or(0).max(behind).max(1);
+            bar.set_length(max_lag);
+            bar.set_position(if Some(&entry.cluster) == progress.to.as_ref() || entry.behind.is_some() {
+                max_lag - behind
             } else {
                 0
             });
-            bar.set_message(escape(&group(progress, of)));
+            bar.set_message(escape(&group(progress, entry)));
         }
-        let waits: Vec<String> = waits(progress).iter().map(|wait| format!("  waits: {wait}")).collect();
-        self.waits.set_message(escape(&waits.join("\n")));
+        let blockers: Vec<String> =
+            blockers(progress).iter().map(|wait| format!("  waiting: {wait}")).collect();
+        self.blockers.set_message(escape(&blockers.join("\n")));
     }
 }
 
 impl Drop for Bars {
     fn drop(&mut self) {
-        // What is left to say comes in their place. Each bar by itself: one that ticks would come back.
-        for bar in self.groups.values().chain(&self.copy).chain([&self.head, &self.clients, &self.waits]) {
+        // Makes room for the report. Each bar is finished separately, because a ticking bar would redraw itself.
+        for bar in self.groups.values().chain(&self.copy).chain([&self.head, &self.clients, &self.blockers]) {
             bar.finish_and_clear();
         }
         let _ = self.all.clear();
@@ -141,58 +143,60 @@ impl Drop for Bars {
 }
 
 fn style(template: &str) -> ProgressStyle {
-    let style = ProgressStyle::with_template(template).expect("the template is one of this file");
+    let style = ProgressStyle::with_template(template).expect("the template is valid");
     style.progress_chars("=> ")
 }
 
-/// Lines for logs, and for programs.
+/// Progress as lines of text or JSON.
 pub(super) struct Lines {
     output: Output,
-    told: Option<Told>,
+    printed: Option<Printed>,
 }
 
-struct Told {
+struct Printed {
     at: Instant,
     lines: Vec<String>,
 }
 
 impl Lines {
     pub(super) fn new(output: Output) -> Self {
-        Self { output, told: None }
+        Self { output, printed: None }
     }
 
     fn show(&mut self, progress: &MigrationProgress) {
-        self.news(progress, Instant::now()).iter().for_each(|line| note(line));
+        self.new_lines(progress, Instant::now()).iter().for_each(|line| note(line));
     }
 
-    /// Each phase at once. What it waits for is worth a line when it still does after a while, and then once.
-    pub(super) fn news(&mut self, progress: &MigrationProgress, now: Instant) -> Vec<String> {
-        let mut news = lines(&without_times(progress));
-        let told = self.told.as_ref().filter(|told| told.lines.first() == news.first());
-        // Everybody is waited for at first. Nobody shall restart a service for that.
-        if told.is_none() && progress.phase != Phase::Idle && self.output == Output::Table {
-            news.truncate(news.len() - waits(progress).len());
+    /// Returns the lines to print: a new phase immediately, and each blocker once, if it persists.
+    pub(super) fn new_lines(&mut self, progress: &MigrationProgress, now: Instant) -> Vec<String> {
+        let mut current = lines(&without_times(progress));
+        let printed = self.printed.as_ref().filter(|printed| printed.lines.first() == current.first());
+        // Every client is a blocker when a phase starts. Listing them would suggest needless restarts.
+        if printed.is_none() && progress.phase != Phase::Idle && self.output == Output::Table {
+            current.truncate(current.len() - blockers(progress).len());
         }
-        if told.is_some_and(|told| told.lines == news || now.duration_since(told.at) < PACE) {
+        if printed
+            .is_some_and(|printed| printed.lines == current || now.duration_since(printed.at) < MIN_INTERVAL)
+        {
             return Vec::new();
         }
-        let said = match self.output {
-            Output::Table => lines(progress).into_iter().take(news.len()).collect(),
+        let output = match self.output {
+            Output::Table => lines(progress).into_iter().take(current.len()).collect(),
             Output::Json => vec![json!({ "progress": value(progress) }).to_string()],
         };
-        self.told = Some(Told { at: now, lines: news });
-        said
+        self.printed = Some(Printed { at: now, lines: current });
+        output
     }
 }
 
-/// The same without the times that are left: that they pass is no news.
+/// Zeroes the countdowns, so that the passing of time does not count as a change.
 fn without_times(progress: &MigrationProgress) -> MigrationProgress {
     let mut progress = progress.clone();
-    for obstacle in &mut progress.waits_for {
+    for blocker in &mut progress.waits_for {
         if let Blocker::TooSoon { left }
         | Blocker::BackOff { left, .. }
         | Blocker::EndsYoung { left, .. }
-        | Blocker::Linger { left } = obstacle
+        | Blocker::Linger { left } = blocker
         {
             *left = Duration::ZERO;
         }

@@ -1,4 +1,4 @@
-//! How far the topics of a cluster are, all together.
+//! Displays the progress of a cluster drain.
 
 use std::{
     collections::BTreeMap,
@@ -15,50 +15,50 @@ use zms_sdk::{
 
 use crate::output::{print::note, view::Output};
 
-/// How often the time shown moves on.
+/// How often the spinner and the elapsed time are redrawn.
 const TICK: Duration = Duration::from_millis(250);
 
-/// Topics by how far they are.
+/// The number of topics in each state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Tally {
+pub(super) struct TopicCounts {
     pub(super) all: u64,
     pub(super) moved: u64,
     /// Migrated, but failed verification.
     pub(super) unverified: u64,
     failed: u64,
-    /// On the new cluster, while the old one is closed and handled to its end.
+    /// Cut over, while the source is being fenced and its late messages consumed.
     closing: u64,
-    moving: u64,
+    running: u64,
     /// Offsets of the history copies in progress.
     copied: u64,
     to_copy: u64,
 }
 
-impl Tally {
+impl TopicCounts {
     pub(super) fn of(progress: &DrainProgress) -> Self {
-        let mut tally = Self { all: progress.topics.len() as u64, ..Self::default() };
+        let mut counts = Self { all: progress.topics.len() as u64, ..Self::default() };
         for topic in &progress.topics {
             if let Some(copy) = copy_of(&topic.state) {
-                tally.copied += copy.copied;
-                tally.to_copy += copy.total;
+                counts.copied += copy.copied;
+                counts.to_copy += copy.total;
             }
             let count = match &topic.state {
                 TopicState::Waiting => continue,
-                TopicState::Moving(progress) if progress.phase == Phase::Closing => &mut tally.closing,
-                TopicState::Moving(_) => &mut tally.moving,
+                TopicState::Moving(progress) if progress.phase == Phase::Closing => &mut counts.closing,
+                TopicState::Moving(_) => &mut counts.running,
                 TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Moved(_)) => {
-                    &mut tally.moved
+                    &mut counts.moved
                 }
-                TopicState::Failed(MigrationError::Unverified { .. }) => &mut tally.unverified,
-                TopicState::Ended(_) | TopicState::Failed(_) => &mut tally.failed,
+                TopicState::Failed(MigrationError::Unverified { .. }) => &mut counts.unverified,
+                TopicState::Ended(_) | TopicState::Failed(_) => &mut counts.failed,
             };
             *count += 1;
         }
-        tally
+        counts
     }
 
     fn text(self) -> String {
-        let Self { all, moved, unverified, failed, closing, moving, copied, to_copy } = self;
+        let Self { all, moved, unverified, failed, closing, running, copied, to_copy } = self;
         let history = if to_copy > 0 {
             format!("; {}", super::progress::copied(copied, to_copy))
         } else {
@@ -66,24 +66,24 @@ impl Tally {
         };
         let failed = failed + unverified;
         format!(
-            "{moved} of {all} moved, {closing} there and closing, {moving} on their way, {failed} failed{history}"
+            "{moved} of {all} migrated, {closing} closing, {running} in progress, {failed} failed{history}"
         )
     }
 }
 
-/// Shows it on stderr: one bar on a terminal, else a line for each change of each topic.
-pub(super) enum Screen {
+/// Writes progress to stderr: one bar on a terminal, and otherwise a line for each change of each topic.
+pub(super) enum DrainDisplay {
     Bar(ProgressBar),
-    Lines { output: Output, told: BTreeMap<TopicName, String> },
+    Lines { output: Output, printed: BTreeMap<TopicName, String> },
 }
 
-impl Screen {
+impl DrainDisplay {
     pub(super) fn new(output: Output) -> Self {
         if output == Output::Json || !io::stderr().is_terminal() {
-            return Self::Lines { output, told: BTreeMap::new() };
+            return Self::Lines { output, printed: BTreeMap::new() };
         }
         let style = ProgressStyle::with_template("{spinner} {bar:30} {msg}  {elapsed}");
-        let style = style.expect("the template is one of this file").progress_chars("=> ");
+        let style = style.expect("the template is valid").progress_chars("=> ");
         let bar = ProgressBar::new(0).with_style(style);
         bar.enable_steady_tick(TICK);
         Self::Bar(bar)
@@ -92,17 +92,17 @@ impl Screen {
     pub(super) fn show(&mut self, progress: &DrainProgress) {
         match self {
             Self::Bar(bar) => {
-                let tally = Tally::of(progress);
-                bar.set_length(tally.all);
-                bar.set_position(tally.moved + tally.unverified + tally.failed);
-                bar.set_message(tally.text());
+                let counts = TopicCounts::of(progress);
+                bar.set_length(counts.all);
+                bar.set_position(counts.moved + counts.unverified + counts.failed);
+                bar.set_message(counts.text());
             }
-            Self::Lines { output, told } => tell(*output, told, progress),
+            Self::Lines { output, printed } => print_changes(*output, printed, progress),
         }
     }
 
-    /// Says something that stays.
-    pub(super) fn say(&self, text: &str) {
+    /// Prints a line that stays above the progress bars.
+    pub(super) fn print(&self, text: &str) {
         match self {
             Self::Bar(bar) => bar.suspend(|| note(text)),
             Self::Lines { .. } => note(text),
@@ -110,7 +110,7 @@ impl Screen {
     }
 }
 
-impl Drop for Screen {
+impl Drop for DrainDisplay {
     fn drop(&mut self) {
         if let Self::Bar(bar) = self {
             bar.finish_and_clear();
@@ -138,7 +138,7 @@ fn copy_of(state: &TopicState) -> Option<CopyProgress> {
     if let TopicState::Moving(progress) = state { progress.copy() } else { None }
 }
 
-fn tell(output: Output, told: &mut BTreeMap<TopicName, String>, progress: &DrainProgress) {
+fn print_changes(output: Output, printed: &mut BTreeMap<TopicName, String>, progress: &DrainProgress) {
     for topic in &progress.topics {
         let state = match &topic.state {
             TopicState::Waiting => continue,
@@ -150,7 +150,7 @@ fn tell(output: Output, told: &mut BTreeMap<TopicName, String>, progress: &Drain
         let copy = copy_of(&topic.state);
         let key =
             format!("{state} {:?}", copy.map(|copy| copy.copied.saturating_mul(10).checked_div(copy.total)));
-        if told.get(&topic.topic) == Some(&key) {
+        if printed.get(&topic.topic) == Some(&key) {
             continue;
         }
         let name = topic.topic.as_str();
@@ -162,6 +162,6 @@ fn tell(output: Output, told: &mut BTreeMap<TopicName, String>, progress: &Drain
             (Output::Json, None) => json!({ "topic": name, "state": state }).to_string(),
             (Output::Json, Some(copy)) => json!({ "topic": name, "state": state, "copy": copy }).to_string(),
         });
-        told.insert(topic.topic.clone(), key);
+        printed.insert(topic.topic.clone(), key);
     }
 }

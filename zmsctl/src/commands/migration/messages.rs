@@ -1,16 +1,16 @@
-//! What a move does, in words.
+//! Describes the phases of a migration, and the remedy for each blocker.
 
 use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{
-    TopicName,
+    ClusterName, TopicName,
     migration::{Blocker, MigrationProgress, Mode, Phase},
 };
 
 /// The phases in which a migration can be aborted.
 const ABORTABLE: [Phase; 4] = [Phase::Init, Phase::Prepare, Phase::Fence, Phase::Cut];
 
-/// The phases that a move of this mode goes through, in order.
-pub(super) fn way(mode: &Mode) -> &'static [Phase] {
+/// Returns the phases of a migration in this mode, in order.
+pub(super) fn phases(mode: &Mode) -> &'static [Phase] {
     use Phase::{Closing, Cut, Drain, Fence, Init, Prepare, Settle};
     match mode {
         Mode::Strict => &[Init, Prepare, Fence, Cut, Drain, Closing],
@@ -20,8 +20,7 @@ pub(super) fn way(mode: &Mode) -> &'static [Phase] {
     }
 }
 
-/// What happens in a phase of a move of this mode from one cluster to another.
-pub(super) fn what_happens((mode, phase): (&Mode, &Phase), from: &str, to: &str) -> String {
+pub(super) fn describe_phase(mode: &Mode, phase: &Phase, from: &str, to: &str) -> String {
     match phase {
         Phase::Prepare if *mode == Mode::Forced => {
             format!("all clients switch to {to} at once, without waiting for {from}")
@@ -47,60 +46,64 @@ pub(super) fn what_happens((mode, phase): (&Mode, &Phase), from: &str, to: &str)
     }
 }
 
-/// What happens now, with the place on the way: `drain (4 of 5): …`.
-pub(super) fn now(progress: &MigrationProgress) -> String {
-    let name = |cluster: &Option<_>| cluster.as_ref().map_or_else(|| "?".to_owned(), ToString::to_string);
-    let (from, to) = (name(&progress.from), name(&progress.to));
+/// Describes the current phase with its position: `drain (4 of 5): …`.
+pub(super) fn current_phase(progress: &MigrationProgress) -> String {
+    let (from, to) = (cluster_name(progress.from.as_ref()), cluster_name(progress.to.as_ref()));
     if let [Blocker::Unverified { .. }, ..] = progress.waits_for[..] {
         return format!("verifying that {to} accepts writes and that the consumers have joined it");
     }
-    let words = if stays(progress) {
-        format!("the topic stays on {from}; {}", what_happens((&Mode::Ordered, &Phase::Closing), &to, &from))
+    let text = if is_refencing_target(progress) {
+        format!("the topic stays on {from}; {}", describe_phase(&Mode::Ordered, &Phase::Closing, to, from))
     } else {
-        what_happens((&progress.mode, &progress.phase), &from, &to)
+        describe_phase(&progress.mode, &progress.phase, from, to)
     };
-    let way = way(&progress.mode);
-    match way.iter().position(|phase| *phase == progress.phase) {
-        Some(at) => format!("{} ({} of {}): {words}", progress.phase, at + 1, way.len()),
-        None => format!("{}: {words}", progress.phase),
+    let phases = phases(&progress.mode);
+    match phases.iter().position(|phase| *phase == progress.phase) {
+        Some(at) => format!("{} ({} of {}): {text}", progress.phase, at + 1, phases.len()),
+        None => format!("{}: {text}", progress.phase),
     }
 }
 
-/// An aborted move that had opened the target closes it again.
-fn stays(progress: &MigrationProgress) -> bool {
+fn cluster_name(cluster: Option<&ClusterName>) -> &str {
+    cluster.map_or("?", ClusterName::as_str)
+}
+
+/// Whether an aborted migration is restoring the fence that it removed from the target.
+fn is_refencing_target(progress: &MigrationProgress) -> bool {
     progress.phase == Phase::Closing && progress.left.is_some() && progress.left == progress.to
 }
 
-/// How a move stands that nobody watches any more, and how to go on. `seen` is how it stood before.
+/// Describes the state in which an interrupted command leaves the migration, and how to continue. `seen` is the last
+/// state that it displayed.
 pub(super) fn stopped(seen: &MigrationProgress, now: &MigrationProgress) -> String {
     let (topic, phase) = (&now.topic, &now.phase);
-    let name = |cluster: &Option<_>| cluster.as_ref().map_or_else(|| "?".to_owned(), ToString::to_string);
-    let stays = match phase {
+
+    let effect = match phase {
         Phase::Idle if seen.phase == Phase::Idle => {
-            return format!("stopped; no migration of {topic} is in progress, and nothing has changed");
+            return format!("interrupted; no migration of {topic} is in progress, and nothing has changed");
         }
         Phase::Idle => {
             return format!(
-                "stopped watching; the migration of {topic} has ended\n  look:  zmsctl migrate history {topic}\n  \
-                 check: zmsctl migrate verify {topic}"
+                "interrupted; the migration of {topic} has ended\n  history: zmsctl migrate history {topic}\n  \
+                 verify:  zmsctl migrate verify {topic}"
             );
         }
         Phase::Fence => "producers are paused until the hold limit expires".to_owned(),
         Phase::Cut => "producers are paused until the migration is resumed; resume it now".to_owned(),
         Phase::Settle => {
-            format!("messages sent to {} are not consumed until it is resumed", name(&now.to))
+            format!("messages sent to {} are not consumed until it is resumed", cluster_name(now.to.as_ref()))
         }
         _ => "it does not advance until it is resumed".to_owned(),
     };
     format!(
-        "stopped watching; the migration of {topic} is in phase {phase}: {stays}\n  \
-         resume:   zmsctl migrate resume {topic}\n  go back:  {}",
-        way_back(now)
+        "interrupted; the migration of {topic} is in phase {phase}: {effect}\n  \
+         resume:   zmsctl migrate resume {topic}\n  rollback: {}",
+        rollback_command(now)
     )
 }
 
-/// How to have a topic that is being moved on its old cluster again.
-pub(super) fn way_back(progress: &MigrationProgress) -> String {
+/// Returns the command that puts the topic back on its source cluster.
+pub(super) fn rollback_command(progress: &MigrationProgress) -> String {
     let topic = &progress.topic;
     match (&progress.phase, &progress.from) {
         (phase, _) if ABORTABLE.contains(phase) => format!("zmsctl migrate abort {topic}"),
@@ -109,11 +112,11 @@ pub(super) fn way_back(progress: &MigrationProgress) -> String {
     }
 }
 
-/// Returns the remedy for a running migration. The way past brokers that do not answer depends on its phase.
-pub(super) fn remedy_in_phase(progress: &MigrationProgress, obstacle: &Blocker) -> Option<String> {
+/// Returns the remedy for a blocker of a running migration. For unresponsive brokers, it depends on the phase.
+pub(super) fn remedy_in_phase(progress: &MigrationProgress, blocker: &Blocker) -> Option<String> {
     let topic = &progress.topic;
-    let check = remedy(topic, obstacle)?;
-    let cluster = match obstacle {
+    let check = remedy(topic, blocker)?;
+    let cluster = match blocker {
         Blocker::NoAnswer { fact, .. } => fact.cluster(),
         Blocker::NotYet { cluster, .. } | Blocker::Failed { cluster, .. } => cluster,
         _ => return Some(check),
@@ -130,9 +133,9 @@ pub(super) fn remedy_in_phase(progress: &MigrationProgress, obstacle: &Blocker) 
     Some(format!("{check}; if {cluster} does not recover: zmsctl migrate {alternative}"))
 }
 
-/// What to do about something that stands in a move's way, where more can be said than it says itself.
-pub(super) fn remedy(topic: &TopicName, obstacle: &Blocker) -> Option<String> {
-    Some(match obstacle {
+/// Returns the remedy for a blocker, if its own message does not give one.
+pub(super) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
+    Some(match blocker {
         Blocker::AnotherMove { phase, .. } => {
             let resume =
                 format!("zmsctl migrate resume {topic} (with --source-is-dead if the old cluster is down)");
@@ -168,9 +171,9 @@ pub(super) fn remedy(topic: &TopicName, obstacle: &Blocker) -> Option<String> {
         Blocker::ProducerNotReady { .. }
         | Blocker::MemberNotReady { .. }
         | Blocker::ProducerNotQuiet { .. }
-        | Blocker::ProducerNotLeft { .. } => "look at the log of that instance, or restart it".to_owned(),
+        | Blocker::ProducerNotLeft { .. } => "check the log of that instance, or restart it".to_owned(),
         Blocker::SlowProducer { .. } => {
-            "look at the brokers that it sends to, or begin again with a longer --hold-limit".to_owned()
+            "check the brokers that it sends to, or start again with a longer --hold-limit".to_owned()
         }
         Blocker::UnknownWriter { .. } => {
             format!(

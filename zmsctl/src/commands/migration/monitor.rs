@@ -1,4 +1,4 @@
-//! Seeing a move through, with the operator looking on.
+//! Runs a migration in the foreground, and handles Ctrl-C.
 
 use std::{future::Future, time::Duration};
 
@@ -9,7 +9,7 @@ use zms_sdk::{
 };
 
 use super::{
-    display::Screen,
+    display::ProgressDisplay,
     messages::{remedy, stopped},
     preflight::Checklist,
     report,
@@ -17,133 +17,133 @@ use super::{
 use crate::{
     error::CommandError,
     output::{
-        text::visible,
+        text::sanitize,
         view::{Output, View},
     },
     signal::Interrupt,
 };
 
-/// How often the screen is looked after while nothing changes.
-const LOOK: Duration = Duration::from_secs(1);
-/// How long the registry has to say how a move stands that nobody watches any more.
-const ANSWER: Duration = Duration::from_secs(5);
+/// How often the display is refreshed while nothing changes.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// The timeout for reading the migration's state after an interrupt.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The exit code after Ctrl-C.
 const INTERRUPTED: u8 = 30;
 
-/// What the operator wants to come of it.
+/// The outcome for which the command exits with 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wish {
-    Moves,
-    Stays,
+pub(super) enum Expected {
+    Migrated,
+    Aborted,
 }
 
-/// Sees a move through that is about to run, to its end or to the operator's Ctrl-C.
-pub(super) async fn follow(
+/// Starts a migration through `run`, and displays it until it ends or is interrupted.
+pub(super) async fn monitor(
     topic: &TopicName,
     run: impl Future<Output = Result<MigrationHandle, CommandError>>,
-    wish: Wish,
+    expected: Expected,
     output: Output,
 ) -> Result<View, CommandError> {
-    let mut interrupt = Interrupt::watch()?;
-    let mut run = interrupt.before(run).await.unwrap_or_else(|| Err(not_begun(topic)))?;
-    let mut screen = Screen::new(output);
+    let mut interrupt = Interrupt::install()?;
+    let mut run = interrupt.cancellable(run).await.unwrap_or_else(|| Err(not_started(topic)))?;
+    let mut display = ProgressDisplay::new(output);
     let mut progress = run.progress();
     // Verification follows the last phase, when the migration is idle again.
     let mut last_running = run.progress();
     let mut warned = Vec::new();
-    let mut wants_to_stop = false;
+    let mut is_stopping = false;
     // With JSON output, every line of stderr is a progress object.
     let mut checklist_is_due = output == Output::Table;
     loop {
         tokio::select! {
-            changed = timeout(LOOK, run.changed()) => match changed {
+            changed = timeout(REFRESH_INTERVAL, run.changed()) => match changed {
                 Ok(Some(changed)) => progress = changed,
                 Ok(None) => break,
-                Err(_nothing_new) => {}
+                Err(_elapsed) => {}
             },
             () = interrupt.received() => {
-                if wants_to_stop || !has_senders_hold(&progress) {
+                if is_stopping || !pauses_producers(&progress) {
                     return Err(stop(run, &last_running).await);
                 }
-                wants_to_stop = true;
-                screen.say("producers are paused: stopping as soon as they resume; Ctrl-C again stops at once");
+                is_stopping = true;
+                display.print("producers are paused: stopping as soon as they resume; press Ctrl-C again to stop now");
             }
         }
         if progress.phase != Phase::Idle {
             last_running.clone_from(&progress);
         }
-        if wants_to_stop && !has_senders_hold(&progress) {
+        if is_stopping && !pauses_producers(&progress) {
             return Err(stop(run, &last_running).await);
         }
         if checklist_is_due && let Some(preflight) = run.preflight() {
-            screen.say(&Checklist::new(topic, &preflight).text());
+            display.print(&Checklist::new(topic, &preflight).text());
             warned = preflight.survey.warnings;
             checklist_is_due = false;
         }
-        screen.show(&progress);
+        display.show(&progress);
         for warning in &progress.warnings {
             if !warned.contains(warning) {
-                screen.warn(warning);
+                display.warn(warning);
                 warned.push(warning.clone());
             }
         }
     }
     if checklist_is_due && let Some(preflight) = run.preflight() {
-        screen.say(&Checklist::new(topic, &preflight).text());
+        display.print(&Checklist::new(topic, &preflight).text());
     }
-    drop(screen);
+    drop(display);
     let report = match run.end().await {
         Err(MigrationError::Unverified { report, failures, .. }) => {
             return Ok(super::verify::unverified(&report, failures));
         }
         ended => ended.map_err(|error| refused(topic, error))?,
     };
-    let is_wished = match report.ending {
-        MigrationOutcome::Moved(_) => wish != Wish::Stays,
-        MigrationOutcome::Aborted(None) => wish != Wish::Moves,
-        MigrationOutcome::Aborted(Some(_)) => wish == Wish::Stays,
+    let is_expected = match report.ending {
+        MigrationOutcome::Moved(_) => expected != Expected::Aborted,
+        MigrationOutcome::Aborted(None) => expected != Expected::Migrated,
+        MigrationOutcome::Aborted(Some(_)) => expected == Expected::Aborted,
         MigrationOutcome::NothingToDo => true,
     };
-    Ok(report::view(&report, is_wished))
+    Ok(report::view(&report, is_expected))
 }
 
-/// Nobody else may end these phases before a limit: whoever runs the move had better see them through.
-fn has_senders_hold(progress: &MigrationProgress) -> bool {
+/// Producers stay paused in these phases until the coordinator advances or a timeout expires.
+fn pauses_producers(progress: &MigrationProgress) -> bool {
     matches!(progress.phase, Phase::Fence | Phase::Cut)
 }
 
-/// Stops a run, and says how things stand then: what was seen last may be out of date.
+/// Stops the coordinator, and reports the current state, because `seen` may be stale.
 async fn stop(run: MigrationHandle, seen: &MigrationProgress) -> CommandError {
-    let what = match timeout(ANSWER, run.stop()).await {
+    let message = match timeout(STOP_TIMEOUT, run.stop()).await {
         Ok(Ok(now)) => stopped(seen, &now),
         _ => format!(
-            "stopped watching; the registry did not report the state of the migration of {topic}\n  \
-             look:  zmsctl migrate status {topic}",
+            "interrupted; the registry did not report the state of the migration of {topic}\n  \
+             check: zmsctl migrate status {topic}",
             topic = seen.topic
         ),
     };
-    CommandError::Found { what, code: INTERRUPTED }
+    CommandError::WithCode { message, code: INTERRUPTED }
 }
 
-/// Whoever is stopped before he has reached the registry has changed nothing there.
-fn not_begun(topic: &TopicName) -> CommandError {
-    let what = format!(
-        "stopped before anything was done; nothing has changed\n  \
-         look:  zmsctl migrate status {topic}"
+/// The error for an interrupt before anything was written to the registry.
+fn not_started(topic: &TopicName) -> CommandError {
+    let message = format!(
+        "interrupted before the start; nothing has changed\n  \
+         check: zmsctl migrate status {topic}"
     );
-    CommandError::Found { what, code: INTERRUPTED }
+    CommandError::WithCode { message, code: INTERRUPTED }
 }
 
-/// Why a move did not begin or go on, with what to do.
+/// Adds the remedies to the error of a refused migration.
 fn refused(topic: &TopicName, error: MigrationError) -> CommandError {
-    let MigrationError::Refused(obstacles) = error else { return error.into() };
-    if let [Blocker::Stopped(stopped)] = &obstacles[..] {
-        let lines: Vec<_> = stopped.lines().iter().map(|line| visible(line)).collect();
+    let MigrationError::Refused(blockers) = error else { return error.into() };
+    if let [Blocker::Stopped(stopped)] = &blockers[..] {
+        let lines: Vec<_> = stopped.lines().iter().map(|line| sanitize(line)).collect();
         return CommandError::Refused(format!("{topic}: {}", lines.join("\n  ")));
     }
-    let reasons = obstacles.iter().map(|obstacle| {
-        let remedy = remedy(topic, obstacle).map_or_else(String::new, |remedy| format!("; do: {remedy}"));
-        visible(&format!("{obstacle}{remedy}"))
+    let reasons = blockers.iter().map(|blocker| {
+        let remedy = remedy(topic, blocker).map_or_else(String::new, |remedy| format!("; do: {remedy}"));
+        sanitize(&format!("{blocker}{remedy}"))
     });
     CommandError::Refused(format!("{topic}: {}", reasons.collect::<Vec<_>>().join("\n  ")))
 }

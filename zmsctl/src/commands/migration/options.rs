@@ -1,4 +1,4 @@
-//! How a move is to be, on the command line.
+//! The command-line options of a migration.
 
 use std::{num::NonZeroU64, time::Duration};
 
@@ -8,20 +8,19 @@ use zms_sdk::{
     migration::{CoordinatorConfig, FenceKind, MigrationOptions, Migrator, Mode, Risk},
 };
 
-use crate::{context::Context, error::CommandError, output::text::duration};
+use crate::{context::Context, error::CommandError, time::parse_duration};
 
-/// What a move promises.
 #[derive(Debug, Clone, Copy, Default, ValueEnum)]
 enum ModeArg {
-    /// Order by key. Producers pause for some tenths of a second. Needs all clients to be of this SDK.
+    /// Keeps order per key. Producers pause for a few tenths of a second. All clients must use this SDK.
     #[default]
     Ordered,
-    /// Order by key, with any producer: the old cluster is closed for writes while producers pause. Java producers do
-    /// not pause: about 4 s of their sends fail under the config fence, and about 1 s under the acl fence.
+    /// Keeps order per key with any producer, by fencing the old cluster while producers pause. Java producers do not
+    /// pause: about 4 s of their sends fail under the config fence, and about 1 s under the acl fence.
     Strict,
-    /// Order for each producer, without a pause.
+    /// Keeps order per producer, without a pause.
     Fast,
-    /// The old cluster is dead: go at once. What it still has is handled when it is back.
+    /// Switches immediately, for an old cluster that is down. Its backlog is consumed when it is back.
     Forced,
 }
 
@@ -34,28 +33,28 @@ enum FenceArg {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct MoveArgs {
-    /// The cluster to go to.
+pub(crate) struct MigrationArgs {
+    /// The target cluster.
     #[arg(long, value_name = "CLUSTER")]
     pub(super) to: ClusterName,
-    /// What the move promises.
+    /// The ordering guarantee during the cutover.
     #[arg(long, value_enum, default_value_t)]
     mode: ModeArg,
     /// How the old cluster is closed for writes. The default is config where that is safe and permitted; otherwise the old
     /// cluster stays unfenced. Strict mode prefers acl while Java producers are registered.
     #[arg(long, value_enum)]
     fence: Option<FenceArg>,
-    /// Accepts Java clients and old SDKs, whose messages may be reordered. Java producers restart at the cutover: their sends
-    /// throw or return code 401, typically for under 0.5 s. A Java-only group pauses for 3 to 5 s; see --plan.
+    /// Allow Java clients and old SDKs, whose messages may be reordered. Java producers restart at the cutover: their
+    /// sends throw or return code 401, typically for under 0.5 s. A Java-only group pauses for 3 to 5 s; see --plan.
     #[arg(long)]
     legacy: bool,
     /// The longest pause of producers in one cutover attempt. After it they resume on the old cluster until the next attempt.
-    #[arg(long, default_value = "10s", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "10s", value_parser = parse_duration, value_name = "DURATION")]
     hold_limit: Duration,
-    /// Copies the retained records to the new cluster before the cutover. Existing groups skip them; new groups read them.
+    /// Copy the retained records to the new cluster before the cutover. Existing groups skip them; new groups read them.
     #[arg(long)]
     pub(super) copy_history: bool,
-    /// Limits the copy to so many bytes per second, such as 20MiB, over all topics. Default: unlimited.
+    /// Limit the copy to this many bytes per second, such as 20MiB, over all topics. Default: unlimited.
     #[arg(long, value_parser = copy_rate, value_name = "BYTES", requires = "copy_history")]
     pub(super) copy_rate: Option<NonZeroU64>,
     #[command(flatten)]
@@ -66,31 +65,31 @@ pub(crate) struct MoveArgs {
 #[derive(Debug, Args)]
 #[allow(clippy::struct_excessive_bools, clippy::struct_field_names, reason = "each field is a flag")]
 struct RiskArgs {
-    /// Migrates although some consumers cannot follow. They stay on the old cluster and receive no new messages.
+    /// Migrate even if some consumers cannot follow. They stay on the old cluster and receive no new messages.
     #[arg(long)]
     accept_stranded_consumers: bool,
-    /// Migrates although some producers cannot follow. Their sends fail once the old cluster is fenced.
+    /// Migrate even if some producers cannot follow. Their sends fail once the old cluster is fenced.
     #[arg(long)]
     accept_stranded_producers: bool,
-    /// Migrates although the ACLs of the target appear to deny producers or consumers.
+    /// Migrate even if the ACLs of the target appear to deny producers or consumers.
     #[arg(long)]
     accept_denied_clients: bool,
-    /// Migrates a compacted topic although its records stay on the old cluster.
+    /// Migrate a compacted topic even if its records stay on the old cluster.
     #[arg(long)]
     accept_history_loss: bool,
-    /// Migrates although the topic has fewer replicas on the target.
+    /// Migrate even if the topic has fewer replicas on the target.
     #[arg(long)]
     accept_fewer_replicas: bool,
-    /// Migrates although the target is below its min.insync.replicas, so that sends with acks=all may fail.
+    /// Migrate even if the target is below its min.insync.replicas, so that sends with acks=all may fail.
     #[arg(long)]
     accept_under_min_isr: bool,
-    /// Migrates although the topic retains records or tombstones for less time, or fewer bytes, on the target.
+    /// Migrate even if the topic retains records or tombstones for less time, or fewer bytes, on the target.
     #[arg(long)]
     accept_shorter_retention: bool,
-    /// Migrates although the topic has a cleanup policy on the target that removes records which the source keeps.
+    /// Migrate even if the topic has a cleanup policy on the target that removes records which the source keeps.
     #[arg(long)]
     accept_cleanup_policy: bool,
-    /// Migrates although the topic has a smaller size limit on the target, so that large sends fail.
+    /// Migrate even if the topic has a smaller size limit on the target, so that large sends fail.
     #[arg(long)]
     accept_smaller_message_limit: bool,
 }
@@ -129,7 +128,7 @@ pub(super) fn override_flag(risk: Risk) -> Option<&'static str> {
     }
 }
 
-impl MoveArgs {
+impl MigrationArgs {
     pub(super) fn mode(&self) -> Mode {
         match self.mode {
             ModeArg::Ordered => Mode::Ordered,
@@ -139,7 +138,7 @@ impl MoveArgs {
         }
     }
 
-    pub(super) fn options(&self) -> MigrationOptions {
+    pub(super) fn to_options(&self) -> MigrationOptions {
         let options = MigrationOptions::to(self.to.clone()).mode(self.mode()).hold_limit(self.hold_limit);
         let options = self.risks.accepted().fold(options, MigrationOptions::accept);
         let options = match self.fence {
@@ -152,15 +151,16 @@ impl MoveArgs {
     }
 }
 
-/// How long to wait for what nobody can be asked about.
+/// The coordinator's waiting periods.
 #[derive(Debug, Args)]
-pub(crate) struct PatienceArgs {
-    /// How long the end offsets of the closed topic must stay unchanged: the brokers' replica.lag.time.max.ms and some more.
-    /// A Java-only group waits for it only if the brokers cannot confirm that every record is replicated.
-    #[arg(long, default_value = "35s", value_parser = duration, value_name = "DURATION")]
+pub(crate) struct TimingArgs {
+    /// How long the end offsets of the fenced topic must stay unchanged. Set it above the brokers'
+    /// replica.lag.time.max.ms. A Java-only group waits for it only if the brokers cannot confirm that every record is
+    /// replicated.
+    #[arg(long, default_value = "35s", value_parser = parse_duration, value_name = "DURATION")]
     replica_lag: Duration,
-    /// For how long at least the old cluster stays watched for late messages.
-    #[arg(long, default_value = "30s", value_parser = duration, value_name = "DURATION")]
+    /// The minimum time for which the old cluster is watched for late messages.
+    #[arg(long, default_value = "30s", value_parser = parse_duration, value_name = "DURATION")]
     linger: Duration,
     #[command(flatten)]
     verify: VerifyArgs,
@@ -169,22 +169,15 @@ pub(crate) struct PatienceArgs {
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
     /// How long to wait at the end for the new cluster to accept writes and for the consumers to join it.
-    #[arg(long, default_value = "60s", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "60s", value_parser = parse_duration, value_name = "DURATION")]
     pub(super) verify_timeout: Duration,
 }
 
-impl PatienceArgs {
-    pub(super) async fn moves(&self, context: &Context) -> Result<Migrator, CommandError> {
-        Ok(context.moves(self.settings()).await?.verify_timeout(self.verify.verify_timeout))
-    }
-
-    fn settings(&self) -> CoordinatorConfig {
-        CoordinatorConfig {
-            name: operator(),
-            lag: self.replica_lag,
-            linger: self.linger,
-            ..CoordinatorConfig::default()
-        }
+impl TimingArgs {
+    pub(super) async fn migrator(&self, context: &Context) -> Result<Migrator, CommandError> {
+        let (name, lag, linger) = (coordinator_name(), self.replica_lag, self.linger);
+        let config = CoordinatorConfig { name, lag, linger, ..CoordinatorConfig::default() };
+        Ok(Migrator::with(context.registry().await?, config).verify_timeout(self.verify.verify_timeout))
     }
 }
 
@@ -195,8 +188,8 @@ pub(super) fn copy_rate(text: &str) -> Result<NonZeroU64, String> {
         .ok_or_else(|| "expected bytes per second above 0, such as 512KiB or 20MiB".to_owned())
 }
 
-/// Who runs a move, as others will read it.
-fn operator() -> String {
+/// The coordinator name that is stored in the migration record.
+fn coordinator_name() -> String {
     match std::env::var("USER") {
         Ok(user) => format!("zmsctl of {user}"),
         Err(_) => "zmsctl".to_owned(),

@@ -9,15 +9,15 @@ use zms_sdk::{
 };
 
 use super::{
-    messages::{remedy, way, what_happens},
+    messages::{describe_phase, phases, remedy},
     preflight::Checklist,
 };
 use crate::{
     error::CommandError,
-    output::{text::visible, view::View},
+    output::{text::sanitize, view::View},
 };
 
-/// A move that has not begun, or that would be resumed.
+/// The plan for a new migration, or for resuming one.
 pub(super) struct Plan {
     pub(super) topic: TopicName,
     pub(super) from: ClusterName,
@@ -33,7 +33,7 @@ impl Plan {
         self.preflight.can_begin()
     }
 
-    /// For a list of plans.
+    /// The short form, for a cluster drain.
     pub(super) fn brief(&self) -> String {
         match &self.resumes {
             Some(phase) => format!("{}: would be resumed in phase {phase}.", self.topic),
@@ -42,8 +42,8 @@ impl Plan {
     }
 
     pub(super) fn view(&self) -> View {
-        let why = format!("{} cannot be moved to {} as things stand", self.topic, self.to);
-        let failure = (!self.can_begin()).then_some(CommandError::Refused(why));
+        let reason = format!("{} cannot be migrated to {}; see the blocking checks", self.topic, self.to);
+        let failure = (!self.can_begin()).then_some(CommandError::Refused(reason));
         View::Report { value: self.value(), text: self.text(), failure }
     }
 
@@ -71,16 +71,16 @@ impl Plan {
 
     fn steps(&self) -> impl Iterator<Item = (String, String)> {
         let (from, to) = (self.from.as_str(), self.to.as_str());
-        way(&self.mode)
+        phases(&self.mode)
             .iter()
             .skip_while(|phase| self.resumes.as_ref().is_some_and(|resumes| resumes != *phase))
-            .map(move |phase| (phase.to_string(), what_happens((&self.mode, phase), from, to)))
+            .map(move |phase| (phase.to_string(), describe_phase(&self.mode, phase, from, to)))
     }
 
     fn text(&self) -> String {
         let Self { topic, from, to, mode, .. } = self;
         let mut lines =
-            vec![format!("{topic}  {from} -> {to}  {mode}; nothing was changed"), "What happens:".to_owned()];
+            vec![format!("{topic}  {from} -> {to}  {mode}; nothing was changed"), "Steps:".to_owned()];
         lines.extend(
             self.steps().enumerate().map(|(at, (phase, what))| format!("  {}. {phase:8} {what}", at + 1)),
         );
@@ -96,5 +96,5 @@ impl Plan {
 }
 
 fn texts(of: &[impl Display]) -> Vec<String> {
-    of.iter().map(|text| visible(&text.to_string())).collect()
+    of.iter().map(|text| sanitize(&text.to_string())).collect()
 }

@@ -7,7 +7,7 @@ use zms_sdk::{
 };
 
 use super::{messages, options::override_flag};
-use crate::output::text::visible;
+use crate::output::text::sanitize;
 
 /// The results of one migration's checks, with remedies for the command line.
 pub(crate) struct Checklist(pub(crate) Vec<Check>);
@@ -49,10 +49,10 @@ impl Checklist {
                 "  {:7} {:width$}  {}{accepted}",
                 check.status,
                 check.name,
-                visible(&check.detail)
+                sanitize(&check.detail)
             ));
             lines.extend(
-                remedy(check).map(|remedy| format!("  {:7} {:width$}  do: {}", "", "", visible(&remedy))),
+                remedy(check).map(|remedy| format!("  {:7} {:width$}  do: {}", "", "", sanitize(&remedy))),
             );
         }
         lines

@@ -1,43 +1,43 @@
-//! A move as it is shown, wherever that is.
+//! Formats the progress of a migration, for the live display and for `migrate status`.
 
 use std::fmt::Write as _;
 
 use zms_core::metadata::name::shell_quoted;
 use zms_sdk::migration::{AckStatus, Blocker, ClientRole, GroupProgress, MigrationProgress, Phase};
 
-use super::messages::{now, remedy_in_phase};
-use crate::output::text::{counted, visible};
+use super::messages::{current_phase, remedy_in_phase};
+use crate::output::text::{plural, sanitize};
 
-/// Obstacles shown at a time: an operator takes on the first, and sees how many there are.
-const OBSTACLES: usize = 6;
+/// The maximum number of blockers listed. The rest are counted.
+const MAX_BLOCKERS: usize = 6;
 
-/// The first line: the topic, its way, and what happens now.
+/// Returns the first line: the topic, its clusters, the mode and the current phase.
 pub(super) fn headline(progress: &MigrationProgress) -> String {
     let MigrationProgress { topic, from, to, mode, .. } = progress;
     match (from, to) {
-        (Some(from), Some(to)) => format!("{topic}  {from} -> {to}  {mode}  {}", now(progress)),
-        _ => format!("{topic}  {}", now(progress)),
+        (Some(from), Some(to)) => format!("{topic}  {from} -> {to}  {mode}  {}", current_phase(progress)),
+        _ => format!("{topic}  {}", current_phase(progress)),
     }
 }
 
-/// How many clients have done what the phase asks, of how many; `None` where it asks nothing.
-pub(super) fn answers(progress: &MigrationProgress) -> Option<(usize, usize)> {
+/// Returns the number of acknowledgements received and required, or `None` if the phase requires none.
+pub(super) fn acks(progress: &MigrationProgress) -> Option<(usize, usize)> {
     let count = |wanted| progress.clients.iter().filter(|client| client.answer == wanted).count();
     let (given, awaited) = (count(AckStatus::Given), count(AckStatus::Awaited));
     (given + awaited > 0).then_some((given, given + awaited))
 }
 
-/// How far a group is, without its name.
+/// Describes a group's progress, without its name.
 pub(super) fn group(progress: &MigrationProgress, group: &GroupProgress) -> String {
     let mut text = format!("on {}", group.cluster);
     let left = progress.left.as_ref().or(progress.from.as_ref());
     match (group.behind, left) {
         (Some(behind), Some(left)) if behind > 0 => {
-            let _ = write!(text, ", {} to handle on {left}", counted(behind, "message"));
+            let _ = write!(text, ", {} to consume on {left}", plural(behind, "message"));
         }
         _ => {}
     }
-    let _ = write!(text, ", {}", counted(group.members as u64, "registered consumer"));
+    let _ = write!(text, ", {}", plural(group.members as u64, "registered consumer"));
     if group.is_suspended {
         text.push_str(", suspended");
     }
@@ -47,31 +47,31 @@ pub(super) fn group(progress: &MigrationProgress, group: &GroupProgress) -> Stri
     text
 }
 
-/// What it waits for, each with what to do, and what keeps the run from going on.
-pub(super) fn waits(progress: &MigrationProgress) -> Vec<String> {
-    let mut lines: Vec<String> = progress.trouble.iter().map(|trouble| visible(trouble)).collect();
-    let obstacles = progress.waits_for.iter().filter(|obstacle| !matches!(obstacle, Blocker::Copying { .. }));
-    lines.extend(obstacles.clone().take(OBSTACLES).map(|obstacle| with_remedy(progress, obstacle)));
-    let more = obstacles.count().saturating_sub(OBSTACLES);
+/// Returns the coordinator's current error, if any, and the blockers with their remedies.
+pub(super) fn blockers(progress: &MigrationProgress) -> Vec<String> {
+    let mut lines: Vec<String> = progress.trouble.iter().map(|error| sanitize(error)).collect();
+    let shown = progress.waits_for.iter().filter(|blocker| !matches!(blocker, Blocker::Copying { .. }));
+    lines.extend(shown.clone().take(MAX_BLOCKERS).map(|blocker| with_remedy(progress, blocker)));
+    let more = shown.count().saturating_sub(MAX_BLOCKERS);
     if more > 0 {
         lines.push(format!("and {more} more"));
     }
     lines
 }
 
-fn with_remedy(progress: &MigrationProgress, obstacle: &Blocker) -> String {
-    let words = visible(&obstacle.to_string());
-    if let Blocker::GroupBehind { group, suspended: false, .. } = obstacle
-        && progress.groups.iter().any(|of| of.name == *group && of.members == 0)
+fn with_remedy(progress: &MigrationProgress, blocker: &Blocker) -> String {
+    let text = sanitize(&blocker.to_string());
+    if let Blocker::GroupBehind { group, suspended: false, .. } = blocker
+        && progress.groups.iter().any(|entry| entry.name == *group && entry.members == 0)
     {
         let skip = format!("zmsctl migrate skip-group {} {}", progress.topic, shell_quoted(group));
         return format!(
-            "{words}, and no registered consumer; do: start one, or leave them unread with {skip}"
+            "{text}, and no registered consumer; do: start one, or leave them unread with {skip}"
         );
     }
-    match remedy_in_phase(progress, obstacle) {
-        Some(remedy) => format!("{words}; do: {}", visible(&remedy)),
-        None => words,
+    match remedy_in_phase(progress, blocker) {
+        Some(remedy) => format!("{text}; do: {}", sanitize(&remedy)),
+        None => text,
     }
 }
 
@@ -81,7 +81,6 @@ pub(super) fn copied(copied: u64, total: u64) -> String {
     format!("{copied} of {total} offsets copied ({percent}%)")
 }
 
-/// All of it, for programs.
 pub(super) fn value(progress: &MigrationProgress) -> serde_json::Value {
     let mut value = serde_json::json!(progress);
     if let Some(copy) = progress.copy() {
@@ -90,22 +89,21 @@ pub(super) fn value(progress: &MigrationProgress) -> serde_json::Value {
     value
 }
 
-/// All of it, as lines.
 pub(super) fn lines(progress: &MigrationProgress) -> Vec<String> {
     let mut lines = vec![headline(progress)];
     if progress.phase != Phase::Idle {
         lines.extend(progress.copy().map(|copy| format!("  history  {}", copied(copy.copied, copy.total))));
-        if let Some((given, all)) = answers(progress) {
+        if let Some((given, all)) = acks(progress) {
             lines.push(format!("  clients  {given} of {all} are ready"));
         }
-        lines
-            .extend(progress.groups.iter().map(|of| format!("  group {}  {}", of.name, group(progress, of))));
+        lines.extend(
+            progress.groups.iter().map(|entry| format!("  group {}  {}", entry.name, group(progress, entry))),
+        );
     }
-    lines.extend(waits(progress).into_iter().map(|wait| format!("  waits: {wait}")));
+    lines.extend(blockers(progress).into_iter().map(|wait| format!("  waiting: {wait}")));
     lines
 }
 
-/// A client's part, for lists.
 pub(super) fn role(role: &ClientRole) -> String {
     match role {
         ClientRole::Producer => "producer".to_owned(),
@@ -113,12 +111,11 @@ pub(super) fn role(role: &ClientRole) -> String {
     }
 }
 
-/// What a client has said to what the phase asks.
-pub(super) fn answer(answer: AckStatus) -> &'static str {
+pub(super) fn ack_status(answer: AckStatus) -> &'static str {
     match answer {
         AckStatus::Given => "ready",
-        AckStatus::Awaited => "waited for",
+        AckStatus::Awaited => "pending",
         AckStatus::NotNeeded => "-",
-        AckStatus::Impossible => "takes no part: a Java client, or an old SDK",
+        AckStatus::Impossible => "unsupported: a Java client or an old SDK",
     }
 }

@@ -1,4 +1,4 @@
-//! What a move came to.
+//! The final report of a migration.
 
 use std::time::Duration;
 
@@ -8,25 +8,25 @@ use zms_sdk::migration::{MigrationOutcome, MigrationReport};
 use crate::{
     error::CommandError,
     output::{
-        text::{counted, visible},
+        text::{plural, sanitize},
         view::View,
     },
 };
 
-/// Shown whatever came of it; a failure unless it is what the operator wanted.
-pub(super) fn view(report: &MigrationReport, is_wished: bool) -> View {
-    let failure = (!is_wished).then(|| CommandError::Found { what: summary(report), code: 31 });
+/// Returns the report, which is a failure unless the outcome is the expected one.
+pub(super) fn view(report: &MigrationReport, is_expected: bool) -> View {
+    let failure = (!is_expected).then(|| CommandError::WithCode { message: summary(report), code: 31 });
     View::Report { value: json!(report), text: text(report), failure }
 }
 
-/// How it ended, in a sentence.
+/// Describes the outcome in one sentence.
 pub(super) fn summary(report: &MigrationReport) -> String {
     let topic = &report.topic;
     match &report.ending {
         MigrationOutcome::Moved(to) => format!("{topic} is on {to}"),
-        MigrationOutcome::Aborted(None) => format!("{topic} stays where it was: the migration was aborted"),
+        MigrationOutcome::Aborted(None) => format!("{topic} was not migrated: the migration was aborted"),
         MigrationOutcome::Aborted(Some(conflict)) => {
-            format!("{topic} stays where it was: {}", visible(conflict))
+            format!("{topic} was not migrated: {}", sanitize(conflict))
         }
         MigrationOutcome::NothingToDo => {
             format!("no migration of {topic} is in progress; zmsctl migrate history {topic} lists past ones")
@@ -34,20 +34,20 @@ pub(super) fn summary(report: &MigrationReport) -> String {
     }
 }
 
-/// What this run has seen or counted, and nothing else.
+/// Formats the report. It covers only what this run of the coordinator observed.
 pub(super) fn text(report: &MigrationReport) -> String {
     let mut lines = vec![summary(report)];
     if report.ending != MigrationOutcome::NothingToDo {
         let mut line = |name: &str, value: String| lines.push(format!("  {name:18} {value}"));
         line("took", seconds(report.took));
         if report.rounds > 0 {
-            line("producers paused", held(report));
+            line("producers paused", pauses(report));
         }
         for followed in &report.followed {
             let after = seconds(followed.after);
             line(
                 "group followed",
-                format!("{} after {after}; newer messages waited for that", followed.group),
+                format!("{} after {after}; newer messages were delayed until then", followed.group),
             );
         }
         for group in &report.skipped {
@@ -61,8 +61,8 @@ pub(super) fn text(report: &MigrationReport) -> String {
     lines.join("\n")
 }
 
-fn held(report: &MigrationReport) -> String {
-    let times = counted(report.rounds, "time");
+fn pauses(report: &MigrationReport) -> String {
+    let times = plural(report.rounds, "time");
     if report.is_hold_measured() {
         format!("{times}, {} at most", seconds(report.longest_hold))
     } else {
@@ -75,11 +75,14 @@ fn held(report: &MigrationReport) -> String {
 fn stragglers(number: u64) -> String {
     match number {
         0 => "none".to_owned(),
-        _ => format!("{} came to the old cluster late, and were handled", counted(number, "message")),
+        _ => format!(
+            "{} reached the old cluster after the cutover; all were consumed",
+            plural(number, "message")
+        ),
     }
 }
 
-/// `0.21 s`
+/// Formats a duration as `0.21 s`.
 fn seconds(duration: Duration) -> String {
     format!("{:.2} s", duration.as_secs_f64())
 }

@@ -9,8 +9,8 @@ use zms_sdk::{
 };
 
 use super::{
-    monitor::{Wish, follow},
-    options::{MoveArgs, PatienceArgs},
+    monitor::{Expected, monitor},
+    options::{MigrationArgs, TimingArgs},
     plan::Plan,
 };
 use crate::{
@@ -25,10 +25,10 @@ use crate::{
 pub(crate) const EXAMPLES: &str = "\
 Examples:
   zmsctl topic migrate orders --to b --plan         # the steps and the preflight checks; changes nothing
-  zmsctl topic migrate orders --to b                # moves it, and shows how far it is
+  zmsctl topic migrate orders --to b                # migrates it and shows the progress
   zmsctl topic migrate orders --to b --copy-history # with its retained records
-  zmsctl topic migrate orders --to b --mode strict  # order by key although Java services send, too
-  zmsctl topic migrate orders --to b --mode forced  # cluster a is dead
+  zmsctl topic migrate orders --to b --mode strict  # keeps order per key with Java producers
+  zmsctl topic migrate orders --to b --mode forced  # the source cluster is down
 
 After Ctrl-C or a lost connection the migration stays in its phase, and nothing is lost. The same command resumes it, and
 `zmsctl migrate status orders` shows its progress.
@@ -39,35 +39,36 @@ pub(crate) struct MigrateArgs {
     /// The topic.
     name: TopicName,
     #[command(flatten)]
-    how: MoveArgs,
-    /// Only prints the steps and the preflight checks, with their remedies.
+    options: MigrationArgs,
+    /// Only print the steps and the preflight checks, with their remedies.
     #[arg(long)]
     plan: bool,
     #[command(flatten)]
-    patience: PatienceArgs,
+    timing: TimingArgs,
 }
 
 impl MigrateArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         if !self.plan {
             let report =
-                follow(&self.name, self.start_or_resume(context), Wish::Moves, context.output()).await?;
+                monitor(&self.name, self.start_or_resume(context), Expected::Migrated, context.output())
+                    .await?;
             return Ok(super::fence::add_to_report(context, &self.name, report).await);
         }
-        let moves = self.moves(context).await?;
+        let migrator = self.migrator(context).await?;
         let current = context.admin().await?.topic(&self.name).await?.cluster;
         let (from, resumes, preflight) = match self.unfinished(context).await? {
             Some(record) => (record.from.unwrap_or(current), Some(record.phase), Preflight::default()),
-            None => (current, None, moves.preflight(&self.name, &self.how.options()).await?),
+            None => (current, None, migrator.preflight(&self.name, &self.options.to_options()).await?),
         };
-        let (to, mode) = (self.how.to.clone(), self.how.mode());
+        let (to, mode) = (self.options.to.clone(), self.options.mode());
         Ok(Plan { topic: self.name, from, to, mode, resumes, preflight }.view())
     }
 
     async fn start_or_resume(&self, context: &Context) -> Result<MigrationHandle, CommandError> {
-        let moves = self.moves(context).await?;
+        let migrator = self.migrator(context).await?;
         let Some(record) = self.unfinished(context).await? else {
-            return Ok(moves.start(&self.name, self.how.options()));
+            return Ok(migrator.start(&self.name, self.options.to_options()));
         };
         if context.output() == Output::Table {
             note(&format!(
@@ -75,7 +76,7 @@ impl MigrateArgs {
                 record.phase
             ));
         }
-        Ok(moves.resume(&self.name, SafetyOverrides::default()))
+        Ok(migrator.resume(&self.name, SafetyOverrides::default()))
     }
 
     /// Returns the topic's unfinished migration if it has the requested target and mode.
@@ -87,11 +88,13 @@ impl MigrateArgs {
         };
         let record = record.filter(|record| {
             let is_aborted = record.phase == Phase::Closing && record.tail == record.to;
-            let is_requested = record.to.as_ref() == Some(&self.how.to) && record.mode == self.how.mode();
+            let is_requested =
+                record.to.as_ref() == Some(&self.options.to) && record.mode == self.options.mode();
             record.is_running() && !matches!(record.phase, Phase::Unknown(_)) && is_requested && !is_aborted
         });
-        if record.as_ref().is_some_and(|record| record.history_copy().is_some() != self.how.copy_history) {
-            let (topic, started) = (&self.name, if self.how.copy_history { "without" } else { "with" });
+        if record.as_ref().is_some_and(|record| record.history_copy().is_some() != self.options.copy_history)
+        {
+            let (topic, started) = (&self.name, if self.options.copy_history { "without" } else { "with" });
             return Err(CommandError::Refused(format!(
                 "{topic}: the migration in progress was started {started} --copy-history; do: zmsctl migrate resume {topic}, \
                  or before the cutover zmsctl migrate abort {topic}"
@@ -100,9 +103,9 @@ impl MigrateArgs {
         Ok(record)
     }
 
-    /// For a target that the registry knows.
-    async fn moves(&self, context: &Context) -> Result<Migrator, CommandError> {
-        context.admin().await?.cluster(&self.how.to).await?;
-        Ok(self.patience.moves(context).await?.copy_rate(self.how.copy_rate))
+    /// Fails unless the target cluster is registered.
+    async fn migrator(&self, context: &Context) -> Result<Migrator, CommandError> {
+        context.admin().await?.cluster(&self.options.to).await?;
+        Ok(self.timing.migrator(context).await?.copy_rate(self.options.copy_rate))
     }
 }

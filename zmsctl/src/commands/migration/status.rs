@@ -1,52 +1,52 @@
-//! Looking at moves without touching them.
+//! `zmsctl migrate status` and `zmsctl migrate history`.
 
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
-    migration::{CoordinatorConfig, MigrationProgress, PastMigration, PastOutcome, Phase},
+    migration::{MigrationProgress, PastMigration, PastOutcome, Phase},
 };
 
-use super::{messages::way_back, progress};
+use super::{messages::rollback_command, progress};
 use crate::{
     context::Context,
     error::CommandError,
     output::{
-        text::visible,
+        text::sanitize,
         view::{View, table},
     },
     time::utc,
 };
 
-const MOVES: &[&str] = &["topic", "from", "to", "mode", "phase", "startedAt", "begunBy", "waitsFor"];
+const RUNNING: &[&str] = &["topic", "from", "to", "mode", "phase", "startedAt", "begunBy", "waitsFor"];
 const PAST: &[&str] = &["endedAt", "from", "to", "outcome", "id"];
-const CLIENTS: &[&str] = &["client", "role", "answer"];
+const CLIENTS: &[&str] = &["client", "role", "status"];
 
-/// All moves under way.
+/// Lists the running migrations.
 pub(super) async fn all(context: &Context) -> Result<View, CommandError> {
-    let moves = context.moves(CoordinatorConfig::default()).await?;
-    let running = moves.running().await?;
-    Ok(View::Many { columns: MOVES, rows: running.iter().map(value).collect() })
+    let migrator = context.migrator().await?;
+    let running = migrator.running().await?;
+    Ok(View::Many { columns: RUNNING, rows: running.iter().map(value).collect() })
 }
 
-/// One topic's move, in full.
+/// Shows one topic's migration in detail.
 pub(super) async fn one(context: &Context, topic: &TopicName) -> Result<View, CommandError> {
-    let moves = context.moves(CoordinatorConfig::default()).await?;
-    let Some(progress) = moves.status(topic).await? else {
+    let migrator = context.migrator().await?;
+    let Some(progress) = migrator.status(topic).await? else {
         let cluster = context.admin().await?.topic(topic).await?.cluster;
         let value = json!({ "topic": topic.as_str(), "phase": "idle", "cluster": cluster.as_str() });
         return Ok(View::Report {
             value,
-            text: format!("{topic} is on {cluster} and was never moved\n"),
+            text: format!("{topic} is on {cluster} and was never migrated\n"),
             failure: None,
         });
     };
     Ok(View::Report { value: value(&progress), text: text(&progress), failure: None })
 }
 
-/// How the last moves ended.
+/// Lists the outcomes of a topic's recent migrations.
 pub(super) async fn history(context: &Context, topic: &TopicName) -> Result<View, CommandError> {
-    let moves = context.moves(CoordinatorConfig::default()).await?;
-    let past = moves.history(topic).await?;
+    let migrator = context.migrator().await?;
+    let past = migrator.history(topic).await?;
     if past.is_empty() {
         context.admin().await?.topic(topic).await?;
     }
@@ -70,15 +70,17 @@ fn value(progress: &MigrationProgress) -> Value {
 fn text(progress: &MigrationProgress) -> String {
     let mut text = progress::lines(progress).join("\n") + "\n";
     if progress.phase == Phase::Idle {
-        return text + &format!("zmsctl migrate history {} tells how its moves ended\n", progress.topic);
+        return text + &format!("zmsctl migrate history {} lists its past migrations\n", progress.topic);
     }
     let clients = progress.clients.iter().map(|client| {
-        json!({ "client": client.node, "role": progress::role(&client.role), "answer": progress::answer(client.answer) })
+        json!({ "client": client.node, "role": progress::role(&client.role), "status": progress::ack_status(client.answer) })
     });
     if !progress.clients.is_empty() {
         text += &table(CLIENTS, &clients.collect::<Vec<_>>());
     }
-    let (began, by) = (utc(progress.started_at_ms), visible(&progress.begun_by));
-    let (topic, back) = (&progress.topic, way_back(progress));
-    text + &format!("begun {began} by {by}\nresume:   zmsctl migrate resume {topic}\ngo back:  {back}\n")
+    let (started, by) = (utc(progress.started_at_ms), sanitize(&progress.begun_by));
+    let (topic, rollback) = (&progress.topic, rollback_command(progress));
+    text + &format!(
+        "started {started} by {by}\nresume:   zmsctl migrate resume {topic}\nrollback: {rollback}\n"
+    )
 }

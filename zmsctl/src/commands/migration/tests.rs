@@ -9,7 +9,7 @@ use zms_sdk::{
 
 use super::{
     display::Lines,
-    messages::{stopped, way, way_back, what_happens},
+    messages::{describe_phase, phases, rollback_command, stopped},
     progress::lines,
 };
 use crate::output::view::Output;
@@ -22,7 +22,7 @@ fn billing() -> GroupName {
     GroupName::new("billing").unwrap()
 }
 
-/// `orders` on its way from a to b.
+/// A migration of `orders` from a to b.
 fn in_phase(phase: Phase) -> MigrationProgress {
     MigrationProgress {
         topic: TopicName::new("orders").unwrap(),
@@ -48,7 +48,7 @@ fn client(node: &str, answer: AckStatus) -> ClientProgress {
 }
 
 #[test]
-fn who_is_waited_for_is_named_with_what_to_do() {
+fn a_pending_client_is_listed_with_its_remedy() {
     let mut progress = in_phase(Phase::Prepare);
     progress.clients = vec![client("p1", AckStatus::Given), client("p2", AckStatus::Awaited)];
     progress.waits_for = vec![Blocker::ProducerNotReady { client: "p2\u{1b}[31m".to_owned() }];
@@ -57,14 +57,14 @@ fn who_is_waited_for_is_named_with_what_to_do() {
         [
             "orders  a -> b  ordered  prepare (2 of 5): clients connect to b, and keep using a",
             "  clients  1 of 2 are ready",
-            "  waits: producer p2\u{FFFD}[31m is not ready for the target yet; do: look at the log of that instance, \
+            "  waiting: producer p2\u{FFFD}[31m is not ready for the target yet; do: check the log of that instance, \
              or restart it",
         ]
     );
 }
 
 #[test]
-fn a_group_that_is_behind_is_told_with_what_it_has_left_and_where() {
+fn a_lagging_group_is_listed_with_its_backlog() {
     let mut progress = in_phase(Phase::Drain);
     let group = GroupProgress {
         name: billing(),
@@ -77,48 +77,48 @@ fn a_group_that_is_behind_is_told_with_what_it_has_left_and_where() {
     progress.groups = vec![group];
     assert_eq!(
         lines(&progress)[1],
-        "  group billing  on a, 7 messages to handle on a, 2 registered consumers, suspended"
+        "  group billing  on a, 7 messages to consume on a, 2 registered consumers, suspended"
     );
 }
 
 #[test]
-fn a_long_list_is_cut_and_counted() {
+fn a_long_blocker_list_is_truncated() {
     let mut progress = in_phase(Phase::Prepare);
     progress.waits_for =
         (0..40).map(|number| Blocker::ProducerNotReady { client: format!("p{number}") }).collect();
     let lines = lines(&progress);
-    assert_eq!((lines.len(), lines[7].as_str()), (8, "  waits: and 34 more"));
+    assert_eq!((lines.len(), lines[7].as_str()), (8, "  waiting: and 34 more"));
 }
 
 #[test]
-fn the_way_back_is_an_abort_until_senders_have_gone() {
+fn rollback_is_an_abort_until_the_cutover() {
     for phase in [Phase::Init, Phase::Prepare, Phase::Fence, Phase::Cut] {
-        assert_eq!(way_back(&in_phase(phase)), "zmsctl migrate abort orders");
+        assert_eq!(rollback_command(&in_phase(phase)), "zmsctl migrate abort orders");
     }
     for phase in [Phase::Settle, Phase::Drain, Phase::Closing] {
-        assert!(way_back(&in_phase(phase)).ends_with("zmsctl topic migrate orders --to a"));
+        assert!(rollback_command(&in_phase(phase)).ends_with("zmsctl topic migrate orders --to a"));
     }
 }
 
 #[test]
-fn who_stops_watching_is_told_what_senders_do_and_how_to_go_on() {
-    let told = |phase| stopped(&in_phase(Phase::Prepare), &in_phase(phase));
-    for (phase, words) in [
+fn an_interrupt_reports_the_effect_and_the_resume_command() {
+    let printed = |phase| stopped(&in_phase(Phase::Prepare), &in_phase(phase));
+    for (phase, text) in [
         (Phase::Fence, "until the hold limit expires"),
         (Phase::Cut, "resume it now"),
         (Phase::Settle, "messages sent to b are not consumed until"),
         (Phase::Drain, "does not advance until"),
     ] {
-        let told = told(phase);
-        assert!(told.contains(words) && told.contains("zmsctl migrate resume orders"), "{told}");
+        let printed = printed(phase);
+        assert!(printed.contains(text) && printed.contains("zmsctl migrate resume orders"), "{printed}");
     }
-    assert!(told(Phase::Idle).contains("has ended"));
-    let never_begun = stopped(&in_phase(Phase::Idle), &in_phase(Phase::Idle));
-    assert!(never_begun.contains("nothing has changed"), "{never_begun}");
+    assert!(printed(Phase::Idle).contains("has ended"));
+    let never_started = stopped(&in_phase(Phase::Idle), &in_phase(Phase::Idle));
+    assert!(never_started.contains("nothing has changed"), "{never_started}");
 }
 
 #[test]
-fn what_a_move_waits_for_is_told_once_and_that_time_passes_is_not() {
+fn blockers_are_printed_once_and_countdowns_are_ignored() {
     let second = Duration::from_secs(1);
     let waiting = |left: u32| {
         let dead = Blocker::NotYet { cluster: cluster("a"), wanted: "closed" };
@@ -126,31 +126,32 @@ fn what_a_move_waits_for_is_told_once_and_that_time_passes_is_not() {
         MigrationProgress { waits_for, ..in_phase(Phase::Closing) }
     };
     for (output, later) in [(Output::Json, 0), (Output::Table, 3)] {
-        let (mut screen, begun) = (Lines::new(output), Instant::now());
-        let mut told =
-            |after: u32, progress: &MigrationProgress| screen.news(progress, begun + after * second).len();
-        assert_eq!(told(0, &waiting(30)), 1);
-        assert_eq!(told(1, &waiting(29)), 0, "nobody shall restart a service for that");
-        assert_eq!(told(10, &waiting(20)), later);
-        assert_eq!(told(20, &waiting(10)), 0);
-        assert!(told(30, &in_phase(Phase::Closing)) > 0, "something else is news");
+        let (mut display, start) = (Lines::new(output), Instant::now());
+        let mut printed = |after: u32, progress: &MigrationProgress| {
+            display.new_lines(progress, start + after * second).len()
+        };
+        assert_eq!(printed(0, &waiting(30)), 1);
+        assert_eq!(printed(1, &waiting(29)), 0, "blockers are not listed when a phase starts");
+        assert_eq!(printed(10, &waiting(20)), later);
+        assert_eq!(printed(20, &waiting(10)), 0);
+        assert!(printed(30, &in_phase(Phase::Closing)) > 0, "a different blocker is printed");
     }
 }
 
 #[test]
-fn an_aborted_move_that_closes_its_target_again_says_so() {
+fn an_abort_that_fences_the_target_again_is_described() {
     let mut progress = in_phase(Phase::Closing);
     progress.left = progress.to.clone();
-    let words = &lines(&progress)[0];
-    assert!(words.contains("the topic stays on a; b is closed for writes"), "{words}");
+    let text = &lines(&progress)[0];
+    assert!(text.contains("the topic stays on a; b is closed for writes"), "{text}");
 }
 
 #[test]
-fn every_mode_has_words_for_its_phases() {
+fn every_phase_of_every_mode_has_a_description() {
     for mode in [Mode::Ordered, Mode::Strict, Mode::Fast, Mode::Forced] {
-        for phase in way(&mode) {
-            let words = what_happens((&mode, phase), "a", "b");
-            assert!(words.contains('a') && words.contains(" b") || *phase == Phase::Closing, "{words}");
+        for phase in phases(&mode) {
+            let text = describe_phase(&mode, phase, "a", "b");
+            assert!(text.contains('a') && text.contains(" b") || *phase == Phase::Closing, "{text}");
         }
     }
 }

@@ -5,14 +5,14 @@ use std::time::Duration;
 use serde_json::json;
 use zms_sdk::{
     TopicName,
-    migration::{Check, CheckStatus, CoordinatorConfig, MigrationReport},
+    migration::{Check, CheckStatus, MigrationReport},
 };
 
 use super::{preflight::Checklist, report};
 use crate::{
     context::Context,
     error::CommandError,
-    output::{text::visible, view::View},
+    output::{text::sanitize, view::View},
 };
 
 /// The exit code when a topic has migrated, but its target rejects writes or a consumer has not followed.
@@ -24,8 +24,8 @@ pub(super) async fn run(
     timeout: Duration,
 ) -> Result<View, CommandError> {
     context.admin().await?.topic(topic).await?;
-    let moves = context.moves(CoordinatorConfig::default()).await?.verify_timeout(timeout);
-    let checks = moves.verify(topic).await?.ok_or_else(|| {
+    let migrator = context.migrator().await?.verify_timeout(timeout);
+    let checks = migrator.verify(topic).await?.ok_or_else(|| {
         CommandError::Refused(format!(
             "{topic} has no completed migration to verify; do: zmsctl migrate status {topic}"
         ))
@@ -48,9 +48,9 @@ pub(super) fn unverified(report: &MigrationReport, failures: Vec<Check>) -> View
 fn failure(topic: &TopicName, checks: &[Check]) -> CommandError {
     let mut lines = vec![format!("{topic} has migrated, but failed verification:")];
     for check in checks.iter().filter(|check| check.status == CheckStatus::Block) {
-        lines.push(format!("  {}", visible(&check.detail)));
-        lines.extend(check.remedy.iter().map(|remedy| format!("    do: {}", visible(remedy))));
+        lines.push(format!("  {}", sanitize(&check.detail)));
+        lines.extend(check.remedy.iter().map(|remedy| format!("    do: {}", sanitize(remedy))));
     }
     lines.push(format!("  check again: zmsctl migrate verify {topic}"));
-    CommandError::Found { what: lines.join("\n"), code: UNVERIFIED }
+    CommandError::WithCode { message: lines.join("\n"), code: UNVERIFIED }
 }

@@ -1,4 +1,4 @@
-//! Where the messages come from: the command line, or the lines of stdin.
+//! Reads the messages to send from the command line or from stdin.
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -8,38 +8,38 @@ use zms_sdk::Message;
 use super::{ProduceArgs, line::LineParser};
 use crate::{
     error::CommandError,
-    output::{print::note, text::counted},
+    output::{print::note, text::plural},
 };
 
-/// Lines read ahead.
-const AHEAD: usize = 64;
-/// Longest line: far above what a cluster takes as one message, so that the SDK's own error is seen first.
-const LONGEST: usize = 64 << 20;
+/// The number of lines to read ahead.
+const READ_AHEAD: usize = 64;
+/// Far above any broker's message size limit, so that the SDK reports an oversized message first.
+const MAX_LINE_BYTES: usize = 64 << 20;
 
 /// The messages to send.
 pub(super) enum Input {
     /// One message, this many times.
-    Repeated { message: Message, left: u64 },
-    /// One for each line.
+    Repeated { message: Message, remaining: u64 },
+    /// One message per line of stdin.
     Lines { lines: mpsc::Receiver<io::Result<Vec<u8>>>, parser: LineParser },
 }
 
 impl Input {
     pub(super) fn new(args: &ProduceArgs) -> Self {
-        let repeated = |message| Self::Repeated { message, left: args.count };
+        let repeated = |message| Self::Repeated { message, remaining: args.count };
         match args.message.as_deref() {
-            _ if args.null => repeated(args.frame()),
+            _ if args.null => repeated(args.template()),
             None | Some("-") => Self::Lines { lines: stdin_lines(), parser: LineParser::new(args) },
-            Some(text) => repeated(args.frame().with_payload(text.as_bytes().to_vec())),
+            Some(text) => repeated(args.template().with_payload(text.as_bytes().to_vec())),
         }
     }
 
-    /// The next message; `None` at the end. Dropping the future loses none.
+    /// Returns the next message, or `None` at the end of the input. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Option<Message>, CommandError> {
         match self {
-            Self::Repeated { left: 0, .. } => Ok(None),
-            Self::Repeated { message, left } => {
-                *left -= 1;
+            Self::Repeated { remaining: 0, .. } => Ok(None),
+            Self::Repeated { message, remaining } => {
+                *remaining -= 1;
                 Ok(Some(message.clone()))
             }
             Self::Lines { lines, parser } => {
@@ -56,7 +56,7 @@ impl Input {
         }
     }
 
-    /// Tells the operator if lines were skipped, or if there were none.
+    /// Prints a note if lines were skipped, or if there were none.
     pub(super) fn note_skipped(&self) {
         let Self::Lines { parser, .. } = self else { return };
         if parser.read == 0 {
@@ -64,15 +64,15 @@ impl Input {
         } else if parser.skipped > 0 {
             note(&format!(
                 "{} skipped; --verbatim sends blank lines too",
-                counted(parser.skipped, "blank line")
+                plural(parser.skipped, "blank line")
             ));
         }
     }
 }
 
-/// Reads on a thread of its own, which the process does not wait for: nobody can interrupt a read of a terminal.
+/// Reads stdin on a detached thread, because a read from a terminal cannot be interrupted.
 fn stdin_lines() -> mpsc::Receiver<io::Result<Vec<u8>>> {
-    let (lines, received) = mpsc::channel(AHEAD);
+    let (lines, received) = mpsc::channel(READ_AHEAD);
     std::thread::spawn(move || {
         let mut reader = BufReader::new(io::stdin());
         loop {
@@ -86,15 +86,15 @@ fn stdin_lines() -> mpsc::Receiver<io::Result<Vec<u8>>> {
     received
 }
 
-/// One line without its end; `None` at the end of all.
+/// Reads one line without its terminator. Returns `None` at the end of the input.
 fn read_line(reader: &mut impl BufRead) -> io::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
-    reader.take(LONGEST as u64 + 1).read_until(b'\n', &mut line)?;
+    reader.take(MAX_LINE_BYTES as u64 + 1).read_until(b'\n', &mut line)?;
     if line.is_empty() {
         return Ok(None);
     }
-    if line.len() > LONGEST {
-        return Err(io::Error::other(format!("longer than {LONGEST} bytes")));
+    if line.len() > MAX_LINE_BYTES {
+        return Err(io::Error::other(format!("longer than {MAX_LINE_BYTES} bytes")));
     }
     if line.last() == Some(&b'\n') {
         line.pop();
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_lose_their_end_and_nothing_else() {
+    fn strips_only_the_line_terminator() {
         let mut reader: &[u8] = b"one\r\n\n two \nlast";
         let mut lines = Vec::new();
         while let Some(line) = read_line(&mut reader).unwrap() {

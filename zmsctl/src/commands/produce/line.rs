@@ -11,7 +11,7 @@ const UTF8_BOM: &[u8] = b"\xEF\xBB\xBF";
 #[derive(Default)]
 pub(super) struct LineParser {
     /// The key, partition and headers of all messages.
-    frame: Message,
+    template: Message,
     separator: Option<String>,
     verbatim: bool,
     /// The number of lines seen.
@@ -23,7 +23,7 @@ pub(super) struct LineParser {
 impl LineParser {
     pub(super) fn new(args: &ProduceArgs) -> Self {
         let separator = args.key_separator.as_ref().map(|text| text.replace(r"\t", "\t"));
-        Self { frame: args.frame(), separator, verbatim: args.verbatim, ..Self::default() }
+        Self { template: args.template(), separator, verbatim: args.verbatim, ..Self::default() }
     }
 
     /// Parses a line without its terminator. Returns `None` for a line that is skipped.
@@ -40,15 +40,15 @@ impl LineParser {
                 return Ok(None);
             }
         }
-        let frame = self.frame.clone();
-        let Some(separator) = &self.separator else { return Ok(Some(frame.with_payload(line.to_vec()))) };
+        let template = self.template.clone();
+        let Some(separator) = &self.separator else { return Ok(Some(template.with_payload(line.to_vec()))) };
         let Some(at) = line.windows(separator.len()).position(|window| window == separator.as_bytes()) else {
             return Err(CommandError::Usage(format!(
                 "line {} of stdin has no key separator {separator:?}; only the lines before it were sent",
                 self.read
             )));
         };
-        Ok(Some(frame.key(line[..at].to_vec()).with_payload(line[at + separator.len()..].to_vec())))
+        Ok(Some(template.key(line[..at].to_vec()).with_payload(line[at + separator.len()..].to_vec())))
     }
 }
 
@@ -73,8 +73,8 @@ mod tests {
 
     #[test]
     fn a_key_ends_at_the_first_separator() {
-        let frame = Message::default().header("h", "v");
-        let mut parser = LineParser { frame, separator: Some("::".to_owned()), ..LineParser::default() };
+        let template = Message::default().header("h", "v");
+        let mut parser = LineParser { template, separator: Some("::".to_owned()), ..LineParser::default() };
         assert_eq!(parser.parse(b"k::a::b").unwrap(), Some(Message::new("a::b").key("k").header("h", "v")));
         assert_eq!(parser.parse(b"k::").unwrap(), Some(Message::new("").key("k").header("h", "v")));
         assert_eq!(parser.parse(b"").unwrap(), None);

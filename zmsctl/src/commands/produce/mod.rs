@@ -1,4 +1,4 @@
-//! `zmsctl produce`: sends as a service does.
+//! `zmsctl produce`: sends messages through the SDK.
 
 mod input;
 mod line;
@@ -15,22 +15,21 @@ use zms_sdk::{Message, Producer, Receipt, SendError, TopicName, producer::SendOu
 
 use self::input::Input;
 use crate::{
-    args::assignment,
+    args::parse_key_value,
     context::Context,
     error::CommandError,
     output::{
-        print::{self, ReaderGone, note},
-        text::counted,
+        print::{self, StdoutError, note},
+        text::plural,
         view::{Output, View},
     },
     signal::Interrupt,
 };
 
 pub(crate) const ABOUT: &str = "\
-Prints where each message lies, in the order of sending: cluster/partition@offset, or with --output json one object in
-each line. It ends at the first message that is not acknowledged; the messages under way then are waited for, and it
-says which of them are stored. Stopped by Ctrl-C or SIGTERM it fails, as not all was sent; lines that are typed at a
-terminal may be ended so.
+Prints cluster/partition@offset for each message in send order, or one JSON object per line with --output json.
+Stops at the first message that is not acknowledged, waits for the sends in flight, and reports which were stored.
+Ctrl-C and SIGTERM are failures, because input remains unsent, unless stdin is a terminal.
 
 Blank lines and UTF-8 byte order marks in stdin are skipped, and UTF-16 is refused, unless --verbatim is given.
 
@@ -43,37 +42,37 @@ Examples:
   zmsctl produce orders --key-separator=: < keys-and-values  # key:value
 ";
 
-/// Messages handed over and not yet reported.
-const WINDOW: usize = 1_000;
+/// The maximum number of sends in flight.
+const MAX_IN_FLIGHT: usize = 1_000;
 
 #[derive(Debug, Args)]
 #[command(after_help = ABOUT)]
 pub(crate) struct ProduceArgs {
     /// The topic.
     topic: TopicName,
-    /// The message. Without it, or as -, each line of stdin is one. A message that starts with - goes after --.
+    /// The payload. If it is omitted or -, each line of stdin is a message. Put -- before a payload that starts with -.
     #[arg(conflicts_with = "null", allow_negative_numbers = true)]
     message: Option<String>,
     /// The key of all messages.
     #[arg(long)]
     key: Option<String>,
-    /// A header of all messages; may be repeated.
-    #[arg(long, value_parser = assignment, value_name = "NAME=VALUE")]
+    /// A header for all messages. Repeatable.
+    #[arg(long, value_parser = parse_key_value, value_name = "NAME=VALUE")]
     header: Vec<(String, String)>,
-    /// The partition, in place of the one that the key selects.
+    /// Send to this partition instead of partitioning by key.
     #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// Sends no payload: a tombstone, which deletes its key on a compacted topic.
+    /// Send a null payload: a tombstone, which deletes its key on a compacted topic.
     #[arg(long)]
     null: bool,
-    /// How often to send the message.
+    /// Send the message this many times.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
-    /// Lines of stdin are a key, this separator (a tab unless given; \t is a tab too), and the payload.
+    /// Split each line of stdin into key and payload at this separator. The default is a tab, also written \t.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "\t", value_name = "TEXT")]
     #[arg(conflicts_with_all = ["key", "null"])]
     key_separator: Option<String>,
-    /// Sends every line of stdin as it is: keeps blank lines and byte order marks, and does not check the encoding.
+    /// Send every line of stdin unchanged: keep blank lines and byte order marks, and do not check the encoding.
     #[arg(long, conflicts_with = "null")]
     verbatim: bool,
 }
@@ -81,14 +80,14 @@ pub(crate) struct ProduceArgs {
 impl ProduceArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         self.check()?;
-        let mut interrupt = Interrupt::watch()?;
+        let mut interrupt = Interrupt::install()?;
         let zms = context.zms().await?;
         let sent = match zms.producer(self.topic.as_str()).await {
             Ok(producer) => self.send(&producer, context.output(), &mut interrupt).await,
             Err(error) => Err(error.into()),
         };
-        // Every message has its result: there is nothing left that a late close could lose.
-        let _ = zms.close(context.wait()).await;
+        // Every send has completed, so a timeout here loses nothing.
+        let _ = zms.close(context.timeout()).await;
         sent.map(|()| View::Printed)
     }
 
@@ -97,24 +96,24 @@ impl ProduceArgs {
     }
 
     fn check(&self) -> Result<(), CommandError> {
-        let wrong = |reason: &str| Err(CommandError::Usage(reason.to_owned()));
+        let invalid = |reason: &str| Err(CommandError::Usage(reason.to_owned()));
         if self.reads_stdin() && self.count != 1 {
-            return wrong("--count repeats a message of the command line; lines of stdin are sent once each");
+            return invalid("--count needs a message argument; lines of stdin are sent once each");
         }
         if !self.reads_stdin() && self.key_separator.is_some() {
-            return wrong(
+            return invalid(
                 "--key-separator is for lines of stdin, and its value follows an equals sign (--key-separator=:); use --key \
-                 with a message of the command line",
+                 with a message argument",
             );
         }
         if self.key_separator.as_deref() == Some("") {
-            return wrong("--key-separator is empty");
+            return invalid("--key-separator is empty");
         }
         Ok(())
     }
 
-    /// What all messages share.
-    fn frame(&self) -> Message {
+    /// Returns a message with the key, partition and headers that all messages share.
+    fn template(&self) -> Message {
         let mut message = Message::default();
         if let Some(key) = &self.key {
             message = message.key(key.clone());
@@ -131,18 +130,18 @@ impl ProduceArgs {
         output: Output,
         interrupt: &mut Interrupt,
     ) -> Result<(), CommandError> {
-        let is_typed = self.reads_stdin() && io::stdin().is_terminal();
-        if is_typed {
+        let is_interactive = self.reads_stdin() && io::stdin().is_terminal();
+        if is_interactive {
             note("each line is a message; end with Ctrl-D");
         }
         let mut input = Input::new(self);
         let mut receipts = Receipts { output, ..Receipts::default() };
-        let (mut ended, mut is_cut_short) = (None, false);
+        let (mut ended, mut is_incomplete) = (None, false);
         while ended.is_none() || !receipts.pending.is_empty() {
             tokio::select! {
                 biased;
                 () = interrupt.received(), if ended.is_none() => {
-                    is_cut_short = !is_typed;
+                    is_incomplete = !is_interactive;
                     ended = Some(Ok(()));
                 }
                 () = receipts.next(), if !receipts.pending.is_empty() => {
@@ -150,8 +149,8 @@ impl ProduceArgs {
                         ended.get_or_insert(Ok(()));
                     }
                 }
-                next = input.next(), if ended.is_none() && receipts.pending.len() < WINDOW => match next {
-                    Ok(Some(message)) => receipts.expect(producer, message).await,
+                next = input.next(), if ended.is_none() && receipts.pending.len() < MAX_IN_FLIGHT => match next {
+                    Ok(Some(message)) => receipts.send(producer, message).await,
                     Ok(None) => ended = Some(Ok(())),
                     Err(failure) => ended = Some(Err(failure)),
                 },
@@ -159,51 +158,51 @@ impl ProduceArgs {
         }
         input.note_skipped();
         receipts.outcome()?;
-        if is_cut_short {
+        if is_incomplete {
             return Err(receipts.interrupted());
         }
         ended.unwrap_or(Ok(()))
     }
 }
 
-/// Results of sends, in the order of sending.
+/// Collects and prints send results in send order.
 #[derive(Default)]
 struct Receipts {
     output: Output,
     pending: VecDeque<oneshot::Receiver<Result<Receipt, SendError>>>,
     acknowledged: u64,
     failed: u64,
-    /// Why the first message failed that did, and its number; all before it were acknowledged.
+    /// The number and error of the first failed message. All earlier ones were acknowledged.
     failure: Option<(u64, String)>,
-    /// Nobody reads the receipts any more; messages are sent all the same.
-    unread: Option<ReaderGone>,
+    /// Set once stdout has failed. Sending continues.
+    write_error: Option<StdoutError>,
 }
 
 impl Receipts {
-    async fn expect(&mut self, producer: &Producer, message: Message) {
+    async fn send(&mut self, producer: &Producer, message: Message) {
         let (result, receipt) = oneshot::channel();
         self.pending.push_back(receipt);
         producer.send_with(message, move |sent| drop(result.send(sent))).await;
     }
 
-    /// Waits for the oldest result. Dropping the future loses none.
+    /// Waits for the oldest result. Cancel safe.
     async fn next(&mut self) {
         let Some(oldest) = self.pending.front_mut() else { return };
         let result = oldest.await;
         self.pending.pop_front();
         match result {
-            Ok(Ok(receipt)) => self.arrived(&receipt),
-            Ok(Err(error)) => self.refused(&error),
-            Err(_) => self.not_acknowledged("the handle was closed".to_owned()),
+            Ok(Ok(receipt)) => self.on_receipt(&receipt),
+            Ok(Err(error)) => self.on_error(&error),
+            Err(_) => self.not_acknowledged("the client was closed".to_owned()),
         }
     }
 
-    fn arrived(&mut self, receipt: &Receipt) {
+    fn on_receipt(&mut self, receipt: &Receipt) {
         self.acknowledged += 1;
-        self.print(|| place(receipt), || receipt_json(receipt));
+        self.print(|| location(receipt), || receipt_json(receipt));
     }
 
-    fn refused(&mut self, error: &SendError) {
+    fn on_error(&mut self, error: &SendError) {
         let arrived = match error.outcome() {
             SendOutcome::Unknown => "unknown",
             SendOutcome::NotSent => "no",
@@ -221,40 +220,40 @@ impl Receipts {
     }
 
     fn print(&mut self, text: impl FnOnce() -> String, value: impl FnOnce() -> Value) {
-        if self.unread.is_none() {
-            self.unread = print::line(self.output, text, value).err();
+        if self.write_error.is_none() {
+            self.write_error = print::line(self.output, text, value).err();
         }
     }
 
     fn outcome(&self) -> Result<(), CommandError> {
         let Some((number, reason)) = &self.failure else {
-            return self.unread.as_ref().map_or(Ok(()), ReaderGone::outcome);
+            return self.write_error.as_ref().map_or(Ok(()), StdoutError::outcome);
         };
         if self.acknowledged + self.failed == 1 {
-            let what = "message 1 was not acknowledged; nothing behind it was sent";
+            let what = "message 1 was not acknowledged; nothing after it was sent";
             return Err(CommandError::NotAcknowledged(format!("{what}: {reason}")));
         }
         let which = match self.failed - 1 {
             0 => format!("message {number} was"),
-            more => format!("message {number} and {more} behind it were"),
+            more => format!("message {number} and {more} after it were"),
         };
         let (last, before) = (self.acknowledged + self.failed, number - 1);
-        let behind = self.acknowledged - before;
+        let after = self.acknowledged - before;
         Err(CommandError::NotAcknowledged(format!(
-            "{which} not acknowledged, {before} before it and {behind} behind it were; nothing behind message {last} \
+            "{which} not acknowledged, {before} before it and {after} after it were; nothing after message {last} \
              was sent: {reason}"
         )))
     }
 
     fn interrupted(&self) -> CommandError {
-        let acknowledged = counted(self.acknowledged, "message");
+        let acknowledged = plural(self.acknowledged, "message");
         CommandError::NotAcknowledged(format!(
             "interrupted; {acknowledged} acknowledged, the rest was not sent"
         ))
     }
 }
 
-fn place(receipt: &Receipt) -> String {
+fn location(receipt: &Receipt) -> String {
     let offset = receipt.offset.map_or_else(|| "?".to_owned(), |offset| offset.to_string());
     format!("{}/{}@{offset}", receipt.cluster, receipt.partition)
 }

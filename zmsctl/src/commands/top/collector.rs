@@ -1,4 +1,4 @@
-//! Lists the registry's topics and groups, and observes them repeatedly.
+//! Samples all topics and groups of the registry.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +14,15 @@ use crate::{
 const PIPELINED: usize = 64;
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Estate {
+pub(super) struct Snapshot {
     pub(super) observations: BTreeMap<(Kind, String), Observation>,
-    /// Why nothing newer is known.
-    pub(super) trouble: Option<String>,
+    /// The error of the last refresh.
+    pub(super) error: Option<String>,
 }
 
-impl Estate {
+impl Snapshot {
     /// Observes the readable entries whose names contain `filter`.
-    pub(super) async fn look(sampler: &mut Sampler, filter: &str) -> Result<Self, CommandError> {
+    pub(super) async fn collect(sampler: &mut Sampler, filter: &str) -> Result<Self, CommandError> {
         let admin = sampler.admin();
         let (topics, groups) = (admin.topics().await?, admin.groups().await?);
         let groups: Vec<_> = groups
@@ -38,15 +38,15 @@ impl Estate {
                 Some(Target::topic(TopicName::new(&entry.name).ok()?, entry.meta.ok()??))
             }),
         );
-        Ok(Self { observations: sampler.observe(&targets).await, trouble: None })
+        Ok(Self { observations: sampler.observe(&targets).await, error: None })
     }
 
     /// Observes again. Without the registry, only the names and their clusters are kept.
-    pub(super) async fn look_again(&mut self, sampler: &mut Sampler, filter: &str) {
-        match Self::look(sampler, filter).await {
-            Ok(seen) => *self = seen,
+    pub(super) async fn refresh(&mut self, sampler: &mut Sampler, filter: &str) {
+        match Self::collect(sampler, filter).await {
+            Ok(snapshot) => *self = snapshot,
             Err(error) => {
-                self.trouble = Some(format!("lag is not known: {error}"));
+                self.error = Some(format!("lag is unavailable: {error}"));
                 let unknown = Observation::unknown(Unknown::from(error));
                 for observation in self.observations.values_mut() {
                     *observation = Observation { cluster: observation.cluster.take(), ..unknown.clone() };

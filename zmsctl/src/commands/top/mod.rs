@@ -17,24 +17,25 @@ use ratatui::crossterm::event;
 use tokio::{
     sync::{mpsc, watch},
     task::JoinHandle,
-    time::{Instant, MissedTickBehavior, interval, sleep_until},
+    time::sleep_until,
 };
 
 use self::{
-    collector::Estate,
-    screen::{Screen, Wish},
+    collector::Snapshot,
+    screen::{KeyAction, Screen},
     table::{Direction, GROUP_COLUMNS, Sort, TOPIC_COLUMNS, Tables},
 };
 use crate::{
     context::Context,
     error::CommandError,
-    metrics::{Brokers, Feed, Sampler, WindowArgs},
+    metrics::{Brokers, Sampler, StatsReader, WindowArgs},
     output::{
         print::{self, note},
-        text::{duration, visible},
+        text::sanitize,
         view::{Output, View, list},
     },
     signal::Interrupt,
+    time::{parse_duration, ticker},
 };
 
 pub(crate) const EXAMPLES: &str = "\
@@ -61,17 +62,18 @@ const RESAMPLES: usize = 2;
 
 #[derive(Debug, Args)]
 pub(crate) struct TopArgs {
-    /// Only topics and groups whose names contain this.
+    /// Show only the topics and groups whose names contain this text.
     #[arg(default_value = "", hide_default_value = true)]
     filter: String,
-    /// What comes first.
+    /// The sort order.
     #[arg(long, value_enum, default_value_t)]
     sort: Sort,
-    /// Prints the tables once. So it is where the output is no terminal; JSON without it is a line every --every.
+    /// Print the tables once, which is the default if stdout is not a terminal. Without this flag, JSON output has one
+    /// line per --every.
     #[arg(long)]
     once: bool,
-    /// How often the registry is read and clusters are asked for offsets.
-    #[arg(long, default_value = "5s", value_parser = duration, value_name = "DURATION")]
+    /// The interval between reads of the registry and of broker offsets.
+    #[arg(long, default_value = "5s", value_parser = parse_duration, value_name = "DURATION")]
     every: Duration,
     #[command(flatten)]
     window: WindowArgs,
@@ -80,32 +82,32 @@ pub(crate) struct TopArgs {
 impl TopArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let admin = context.admin().await?;
-        let brokers = Arc::new(Brokers::new(admin.clone(), context.wait()));
-        let feed = Feed::open(context, &admin).await?;
-        feed.caught_up(context.wait()).await;
+        let brokers = Arc::new(Brokers::new(admin.clone(), context.timeout()));
+        let reader = StatsReader::open(context, &admin).await?;
+        reader.caught_up(context.timeout()).await;
         let mut sampler = Sampler::new(context.registry().await?, brokers, self.window);
-        let shown = match context.output() {
-            Output::Json if !self.once => self.stream(&mut sampler, &feed).await,
+        let result = match context.output() {
+            Output::Json if !self.once => self.stream(&mut sampler, &reader).await,
             Output::Table if !self.once && stdout().is_terminal() => {
-                self.screen(sampler, &feed, &context.registry_name()).await
+                self.screen(sampler, &reader, &context.registry_name()).await
             }
-            _ => self.answer(&mut sampler, &feed).await,
+            _ => self.print_once(&mut sampler, &reader).await,
         };
-        feed.close(context.wait()).await;
-        shown
+        reader.close(context.timeout()).await;
+        result
     }
 
-    fn tables(&self, estate: &Estate, feed: &Feed) -> Tables {
-        let figures = feed.board().figures(Instant::now());
-        Tables::new(estate, &figures, &feed.problems(), &self.filter).sorted(self.sort, Direction::Usual)
+    fn tables(&self, snapshot: &Snapshot, reader: &StatsReader) -> Tables {
+        let stats = reader.snapshot();
+        Tables::new(snapshot, &stats, &reader.problems(), &self.filter).sorted(self.sort, Direction::Normal)
     }
 
-    async fn answer(&self, sampler: &mut Sampler, feed: &Feed) -> Result<View, CommandError> {
-        let mut tables = self.tables(&Estate::look(sampler, &self.filter).await?, feed);
+    async fn print_once(&self, sampler: &mut Sampler, reader: &StatsReader) -> Result<View, CommandError> {
+        let mut tables = self.tables(&Snapshot::collect(sampler, &self.filter).await?, reader);
         for _ in 0..RESAMPLES {
             let Some(until) = tables.pending else { break };
             sleep_until(until).await;
-            tables = self.tables(&Estate::look(sampler, &self.filter).await?, feed);
+            tables = self.tables(&Snapshot::collect(sampler, &self.filter).await?, reader);
         }
         tables.offset_problems.values().for_each(|problem| note(problem));
         let text =
@@ -113,106 +115,108 @@ impl TopArgs {
         Ok(View::Report { value: tables.json(), text, failure: None })
     }
 
-    /// A line for each look, until nobody reads or the operator ends it.
-    async fn stream(&self, sampler: &mut Sampler, feed: &Feed) -> Result<View, CommandError> {
-        let mut estate = Estate::look(sampler, &self.filter).await?;
-        let mut interrupt = Interrupt::watch()?;
-        let mut look = paced(self.every);
-        let mut is_said = false;
+    /// Prints one JSON line per refresh, until stdout is closed or a signal arrives.
+    async fn stream(&self, sampler: &mut Sampler, reader: &StatsReader) -> Result<View, CommandError> {
+        let mut snapshot = Snapshot::collect(sampler, &self.filter).await?;
+        let mut interrupt = Interrupt::install()?;
+        let mut tick = ticker(self.every);
+        let mut has_noted_error = false;
         let mut noted = BTreeMap::new();
-        look.reset();
+        tick.reset();
         loop {
-            match &estate.trouble {
-                Some(trouble) if !is_said => note(trouble),
-                None if is_said => note("lag is known again"),
+            match &snapshot.error {
+                Some(error) if !has_noted_error => note(error),
+                None if has_noted_error => note("lag is available again"),
                 _ => {}
             }
-            is_said = estate.trouble.is_some();
-            let tables = self.tables(&estate, feed);
+            has_noted_error = snapshot.error.is_some();
+            let tables = self.tables(&snapshot, reader);
             let new = tables.offset_problems.iter().filter(|(cluster, _)| !noted.contains_key(*cluster));
             new.for_each(|(_, problem)| note(problem));
             noted.clone_from(&tables.offset_problems);
-            if let Err(gone) = print::line(Output::Json, String::new, || tables.json()) {
-                return gone.outcome().map(|()| View::Printed);
+            if let Err(error) = print::line(Output::Json, String::new, || tables.json()) {
+                return error.outcome().map(|()| View::Printed);
             }
             tokio::select! {
                 () = interrupt.received() => return Ok(View::Printed),
-                _ = look.tick() => estate.look_again(sampler, &self.filter).await,
+                _ = tick.tick() => snapshot.refresh(sampler, &self.filter).await,
             }
         }
     }
 
-    async fn screen(&self, mut sampler: Sampler, feed: &Feed, address: &str) -> Result<View, CommandError> {
+    async fn screen(
+        &self,
+        mut sampler: Sampler,
+        reader: &StatsReader,
+        address: &str,
+    ) -> Result<View, CommandError> {
         // The operator can change the filter, so everything is sampled.
-        let estate = Estate::look(&mut sampler, "").await?;
-        let mut interrupt = Interrupt::watch()?;
-        let (estates, looking) = keep_looking(estate, sampler, self.every);
+        let snapshot = Snapshot::collect(&mut sampler, "").await?;
+        let mut interrupt = Interrupt::install()?;
+        let (snapshots, refresh_task) = spawn_refresh(snapshot, sampler, self.every);
         let mut screen = Screen::new(self.sort, &self.filter);
         let mut keys = keys()?;
-        let mut redraw = paced(Duration::from_secs(1));
-        let mut terminal = ratatui::try_init().map_err(|error| cannot(&error))?;
+        let mut redraw = ticker(Duration::from_secs(1));
+        let mut terminal = ratatui::try_init().map_err(|error| terminal_error(&error))?;
         let ended = loop {
-            let figures = feed.board().figures(Instant::now());
-            let tables = Tables::new(&estates.borrow(), &figures, &feed.problems(), &screen.filter);
+            let stats = reader.snapshot();
+            let tables = Tables::new(&snapshots.borrow(), &stats, &reader.problems(), &screen.filter);
             let tables = tables.sorted(screen.sort, screen.direction);
-            if let Err(error) = terminal.draw(|frame| screen.draw(frame, &tables, &visible(address))) {
-                break Err(cannot(&error));
+            if let Err(error) = terminal.draw(|frame| screen.draw(frame, &tables, &sanitize(address))) {
+                break Err(terminal_error(&error));
             }
             tokio::select! {
                 () = interrupt.received() => break Ok(()),
                 _ = redraw.tick() => {}
                 key = keys.recv() => match key.map(|key| screen.handle(&key)) {
-                    Some(Wish::Draw) => {}
-                    Some(Wish::End) | None => break Ok(()),
+                    Some(KeyAction::Draw) => {}
+                    Some(KeyAction::Quit) | None => break Ok(()),
                 },
             }
         };
         ratatui::restore();
-        looking.abort();
+        refresh_task.abort();
         ended.map(|()| View::Printed)
     }
 }
 
-/// Looks at registry and clusters in the background, so that one that is slow holds up no key.
-fn keep_looking(
-    first: Estate,
+/// Refreshes the snapshot in a background task, so that a slow cluster does not delay key presses.
+fn spawn_refresh(
+    first: Snapshot,
     mut sampler: Sampler,
     every: Duration,
-) -> (watch::Receiver<Estate>, JoinHandle<()>) {
-    let (estates, seen) = watch::channel(first.clone());
-    let looking = tokio::spawn(async move {
-        let (mut look, mut estate) = (paced(every), first);
-        // The first tick comes at once, and that was done.
-        look.tick().await;
+) -> (watch::Receiver<Snapshot>, JoinHandle<()>) {
+    let (snapshots, receiver) = watch::channel(first.clone());
+    let refresh_task = tokio::spawn(async move {
+        let (mut tick, mut snapshot) = (ticker(every), first);
+        // The first tick is immediate, and `first` is still current.
+        tick.tick().await;
         loop {
-            look.tick().await;
-            estate.look_again(&mut sampler, "").await;
-            estates.send_replace(estate.clone());
+            tick.tick().await;
+            snapshot.refresh(&mut sampler, "").await;
+            snapshots.send_replace(snapshot.clone());
         }
     });
-    (seen, looking)
+    (receiver, refresh_task)
 }
 
-/// What the operator types, read by a thread that ends with the process or with the terminal.
+/// Reads terminal events on a detached thread.
 fn keys() -> Result<mpsc::Receiver<event::Event>, CommandError> {
-    let (typed, keys) = mpsc::channel(64);
+    let (sender, keys) = mpsc::channel(64);
     let read = move || {
         while let Ok(event) = event::read() {
-            if typed.blocking_send(event).is_err() {
+            if sender.blocking_send(event).is_err() {
                 break;
             }
         }
     };
-    std::thread::Builder::new().name("zmsctl-keys".to_owned()).spawn(read).map_err(|error| cannot(&error))?;
+    std::thread::Builder::new()
+        .name("zmsctl-keys".to_owned())
+        .spawn(read)
+        .map_err(|error| terminal_error(&error))?;
     Ok(keys)
 }
 
-fn paced(every: Duration) -> tokio::time::Interval {
-    let mut interval = interval(every);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    interval
-}
-
-fn cannot(error: &std::io::Error) -> CommandError {
+fn terminal_error(error: &std::io::Error) -> CommandError {
     CommandError::Other(format!("cannot use the terminal: {error}"))
 }

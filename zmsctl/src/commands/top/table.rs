@@ -1,31 +1,31 @@
-//! The two tables, as people and programs get them.
+//! Builds and sorts the rows of the topic and group tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::collector::Estate;
-use crate::metrics::{Figures, Kind, Summary, Unknown};
+use super::collector::Snapshot;
+use crate::metrics::{ClientStats, Kind, Summary, Unknown};
 
 pub(super) const TOPIC_COLUMNS: &[&str] =
     &["topic", "cluster", "instances", "rate", "source", "failures", "p50Ms", "p99Ms", "maxMs"];
 pub(super) const GROUP_COLUMNS: &[&str] =
     &["group", "cluster", "instances", "rate", "source", "failures", "p50Ms", "p99Ms", "maxMs", "lag"];
 
-/// What comes first.
+/// The sort order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub(super) enum Sort {
     /// By name.
     Name,
-    /// The busiest.
+    /// Highest rate first.
     #[default]
     Rate,
-    /// The most failures.
+    /// Highest failure rate first.
     Failures,
-    /// The slowest, by the 99th percentile.
+    /// Highest p99 latency first.
     Latency,
-    /// The groups that are behind the most.
+    /// Highest lag first.
     Lag,
 }
 
@@ -40,7 +40,6 @@ impl Sort {
         }
     }
 
-    /// The column that decides.
     pub(super) fn column(self) -> &'static str {
         match self {
             Self::Name => "name",
@@ -68,24 +67,24 @@ pub(super) struct Tables {
 impl Tables {
     /// Includes only names that contain `filter`. `problems` has the kinds whose reports may be missing.
     pub(super) fn new(
-        estate: &Estate,
-        figures: &BTreeMap<(Kind, String), Figures>,
+        snapshot: &Snapshot,
+        stats: &BTreeMap<(Kind, String), ClientStats>,
         problems: &BTreeMap<Kind, Unknown>,
         filter: &str,
     ) -> Self {
         let mut tables = Self::default();
-        tables.problems.extend(estate.trouble.iter().chain(problems.values().map(|it| &it.reason)).cloned());
+        tables.problems.extend(snapshot.error.iter().chain(problems.values().map(|it| &it.reason)).cloned());
         tables.problems.dedup();
-        let keys: BTreeSet<_> = estate.observations.keys().chain(figures.keys()).collect();
+        let keys: BTreeSet<_> = snapshot.observations.keys().chain(stats.keys()).collect();
         for key @ (kind, name) in keys.into_iter().filter(|(_, name)| name.contains(filter)) {
-            let observed = estate.observations.get(key);
-            let reported = figures.get(key).copied().unwrap_or_default();
+            let observed = snapshot.observations.get(key);
+            let reported = stats.get(key).copied().unwrap_or_default();
             let reports = problems.get(kind).cloned().map_or(Ok(reported), Err);
             let summary = Summary::new(*kind, observed, &reports);
             tables.pending = tables.pending.max(summary.pending);
             let cluster = observed.and_then(|it| it.cluster.as_ref()).map(ToString::to_string);
             if let (Some(cluster), Some(Err(unknown)), None) =
-                (&cluster, observed.map(|it| &it.rate), &estate.trouble)
+                (&cluster, observed.map(|it| &it.rate), &snapshot.error)
             {
                 tables.offset_problems.entry(cluster.clone()).or_insert_with(|| unknown.reason.clone());
             }
@@ -102,8 +101,8 @@ impl Tables {
         tables
     }
 
-    /// Largest first, names from A to Z; the other way round when `reversed`.
-    pub(super) fn sorted(mut self, sort: Sort, reversed: Direction) -> Self {
+    /// Sorts numbers in descending and names in ascending order, unless `direction` is reversed.
+    pub(super) fn sorted(mut self, sort: Sort, direction: Direction) -> Self {
         let order = |one: &Value, other: &Value| {
             let number = |row: &Value| row.get(sort.column()).and_then(Value::as_f64).unwrap_or(0.0);
             let instances = |row: &Value| row["instances"].as_u64().filter(|_| sort != Sort::Name);
@@ -111,7 +110,7 @@ impl Tables {
                 .total_cmp(&number(one))
                 .then_with(|| instances(other).cmp(&instances(one)))
                 .then_with(|| name(one).cmp(name(other)));
-            if reversed == Direction::Reversed { order.reverse() } else { order }
+            if direction == Direction::Reversed { order.reverse() } else { order }
         };
         self.topics.sort_by(order);
         self.groups.sort_by(order);
@@ -126,15 +125,15 @@ impl Tables {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Direction {
     #[default]
-    Usual,
+    Normal,
     Reversed,
 }
 
 impl Direction {
-    pub(super) fn other(self) -> Self {
+    pub(super) fn reverse(self) -> Self {
         match self {
-            Self::Usual => Self::Reversed,
-            Self::Reversed => Self::Usual,
+            Self::Normal => Self::Reversed,
+            Self::Reversed => Self::Normal,
         }
     }
 }
@@ -144,7 +143,7 @@ fn name(row: &Value) -> &str {
 }
 
 /// Adds the measurements to a row.
-fn row(mut row: Value, summary: Summary, reported: &Figures) -> Value {
+fn row(mut row: Value, summary: Summary, reported: &ClientStats) -> Value {
     row["instances"] = json!(summary.instances);
     // A zero from some of the clients says nothing about the others.
     let [rate, failures] = [summary.rate, summary.failures]
@@ -182,14 +181,14 @@ mod tests {
             observed(Kind::Group, "billing", 3, Some(7)),
             observed(Kind::Group, "audit", 0, None),
         ];
-        let estate = Estate { observations: observations.into(), trouble: None };
-        let busy = |rate| Figures { instances: 2, rate, ..Figures::default() };
-        let figures = [
+        let snapshot = Snapshot { observations: observations.into(), error: None };
+        let busy = |rate| ClientStats { instances: 2, rate, ..ClientStats::default() };
+        let stats = [
             ((Kind::Topic, "orders".to_owned()), busy(10.04)),
             ((Kind::Topic, "refunds".to_owned()), busy(20.0)),
             ((Kind::Group, "billing".to_owned()), busy(9.0)),
         ];
-        Tables::new(&estate, &figures.into(), &BTreeMap::new(), filter)
+        Tables::new(&snapshot, &stats.into(), &BTreeMap::new(), filter)
     }
 
     fn names(rows: &[Value]) -> Vec<&str> {
@@ -197,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_without_members_are_there_for_their_lag() {
+    fn groups_without_members_are_listed() {
         let all = tables("");
         assert_eq!(names(&all.groups), ["audit", "billing"]);
         assert_eq!((&all.groups[1]["lag"], &all.groups[0]["lag"]), (&json!(7), &Value::Null));
@@ -206,15 +205,15 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_come_first_and_names_in_order() {
-        assert_eq!(names(&tables("").sorted(Sort::Rate, Direction::Usual).topics), ["refunds", "orders"]);
+    fn sorts_numbers_descending_and_names_ascending() {
+        assert_eq!(names(&tables("").sorted(Sort::Rate, Direction::Normal).topics), ["refunds", "orders"]);
         assert_eq!(names(&tables("").sorted(Sort::Rate, Direction::Reversed).topics), ["orders", "refunds"]);
-        assert_eq!(names(&tables("").sorted(Sort::Name, Direction::Usual).groups), ["audit", "billing"]);
-        assert_eq!(names(&tables("").sorted(Sort::Lag, Direction::Usual).groups), ["billing", "audit"]);
+        assert_eq!(names(&tables("").sorted(Sort::Name, Direction::Normal).groups), ["audit", "billing"]);
+        assert_eq!(names(&tables("").sorted(Sort::Lag, Direction::Normal).groups), ["billing", "audit"]);
     }
 
     #[test]
-    fn unknown_figures_of_a_mixed_group_are_null() {
+    fn unknown_values_of_a_mixed_group_are_null() {
         let expected = json!({ "group": "billing", "cluster": "a", "instances": 3, "rate": 10.0, "source": "offsets",
             "failures": null, "p50Ms": null, "p99Ms": null, "maxMs": null, "lag": 7 });
         assert_eq!(tables("billing").groups, [expected]);

@@ -1,4 +1,4 @@
-//! `zmsctl topic create`: the topic on the cluster, and in the registry if asked for.
+//! `zmsctl topic create`: creates a topic in Kafka, and optionally registers it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,16 +12,16 @@ use zms_sdk::{
 };
 
 use crate::{
-    args::{NewArgs, assignment},
-    context::{Context, ask, open_cluster},
+    args::{NewEntryArgs, parse_key_value},
+    context::{Context, connect_cluster, run_blocking},
     error::CommandError,
     java_entries,
     output::view::View,
 };
 
 pub(super) const EXAMPLES: &str = "\
-Without --cluster it is created on the cluster that the registry's entry of the topic names. With --cluster it may be
-created elsewhere too, for example where it is to move.
+Without --cluster, the topic is created on the cluster that its registry entry names. Use --cluster to create it
+elsewhere, for example on the target of a migration.
 
 Examples:
   zmsctl topic create orders --cluster a --partitions 12 --replication 3 --register
@@ -30,25 +30,25 @@ Examples:
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// Its name.
+    /// The topic name.
     name: TopicName,
     /// The cluster to create it on.
     #[arg(long)]
     cluster: Option<ClusterName>,
-    /// Number of partitions. It can grow later, but then keys change their partitions.
+    /// The number of partitions. Increasing it later changes the partitions of existing keys.
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..=100_000))]
     partitions: i32,
-    /// Replicas of each partition; the cluster's default unless given.
+    /// The replication factor. Default: that of the brokers.
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..=100))]
     replication: Option<i32>,
-    /// A setting of the topic, by Kafka's name.
-    #[arg(long, value_parser = assignment, value_name = "NAME=VALUE")]
+    /// A Kafka topic config. Repeatable.
+    #[arg(long, value_parser = parse_key_value, value_name = "NAME=VALUE")]
     config: Vec<(String, String)>,
-    /// Adds the topic to the registry too, unless it is there.
+    /// Also add the topic to the registry, unless it is already registered.
     #[arg(long)]
     register: bool,
     #[command(flatten)]
-    new: NewArgs,
+    entry: NewEntryArgs,
 }
 
 impl CreateArgs {
@@ -61,13 +61,13 @@ impl CreateArgs {
         };
         let cluster = self.cluster(registered.as_ref())?;
         if self.register && registered.is_none() {
-            let format = self.new.format(&admin, Some(&cluster)).await?;
+            let format = self.entry.format(&admin, Some(&cluster)).await?;
             admin.check_format(format, &cluster).await?;
-            self.create(&admin, &cluster, context.wait()).await?;
+            self.create(&admin, &cluster, context.timeout()).await?;
             self.register(&admin, &cluster, format).await?;
             java_entries::warn(&admin, [EntryName::Topic(self.name.clone())]).await;
         } else {
-            self.create(&admin, &cluster, context.wait()).await?;
+            self.create(&admin, &cluster, context.timeout()).await?;
         }
         let registered = registered.or_else(|| self.register.then(|| cluster.clone()));
         Ok(View::One(json!({
@@ -82,17 +82,17 @@ impl CreateArgs {
     fn cluster(&self, registered: Option<&ClusterName>) -> Result<ClusterName, CommandError> {
         let name = &self.name;
         match (&self.cluster, registered) {
-            (Some(asked), Some(registered)) if self.register && asked != registered => {
+            (Some(requested), Some(registered)) if self.register && requested != registered => {
                 Err(CommandError::Refused(format!(
-                    "topic {name} is registered on cluster {registered}, not {asked}; without --register it is created \
-                     on {asked} and stays registered on {registered}"
+                    "topic {name} is registered on cluster {registered}, not {requested}; without --register it is created \
+                     on {requested} and stays registered on {registered}"
                 )))
             }
-            (Some(asked), _) => Ok(asked.clone()),
+            (Some(requested), _) => Ok(requested.clone()),
             (None, Some(registered)) => Ok(registered.clone()),
             (None, None) => Err(CommandError::Usage(format!(
-                "topic {name} is not in the registry, so that nothing tells its cluster; add --cluster <cluster>, and \
-                 --register to put it into the registry too"
+                "topic {name} is not in the registry; add --cluster <cluster>, and \
+                 --register to register it"
             ))),
         }
     }
@@ -101,9 +101,9 @@ impl CreateArgs {
         &self,
         admin: &Admin,
         cluster: &ClusterName,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<(), CommandError> {
-        let client = open_cluster(cluster, &admin.connectable_cluster(cluster).await?)?;
+        let client = connect_cluster(admin, cluster).await?;
         let topic = NewTopic {
             topic: self.name.clone(),
             partitions: self.partitions,
@@ -111,7 +111,7 @@ impl CreateArgs {
             settings: self.config.iter().cloned().collect(),
         };
         let cluster = cluster.clone();
-        ask(move || create_new(&client, &topic, &cluster, limit)).await
+        run_blocking(move || create_new(&client, &topic, &cluster, timeout)).await
     }
 
     async fn register(
@@ -124,8 +124,8 @@ impl CreateArgs {
         match admin.add_topic(name, format, cluster, |_| ()).await {
             Ok(_) | Err(AdminError::Exists { .. }) => Ok(()),
             Err(error) => Err(CommandError::Other(format!(
-                "topic {name} was created on cluster {cluster}, but not registered: {error}; when that is mended, \
-                 `zmsctl topic add {name} --cluster {cluster}` does the rest"
+                "topic {name} was created on cluster {cluster}, but not registered: {error}; after the fix, run \
+                 `zmsctl topic add {name} --cluster {cluster}`"
             ))),
         }
     }
@@ -136,7 +136,7 @@ fn create_new(
     client: &Arc<dyn ClusterAdmin>,
     topic: &NewTopic,
     cluster: &ClusterName,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<(), CommandError> {
     let name = &topic.topic;
     let failed = |error: EngineError| CommandError::Cluster {
@@ -144,29 +144,30 @@ fn create_new(
         what: format!("topic {name} was not created{}", hint(topic, &error)),
         error,
     };
-    let found = client.topic(name, limit).map_err(failed)?;
+    let found = client.topic(name, timeout).map_err(failed)?;
     if let Some(found) = found {
         let partitions = found.partitions;
         return Err(CommandError::Exists(format!(
-            "topic {name} exists on cluster {cluster} already, with {partitions} partitions; if it is not in the \
-             registry, `zmsctl topic add {name} --cluster {cluster}` puts it there"
+            "topic {name} already exists on cluster {cluster}, with {partitions} partitions; if it is not in the \
+             registry, `zmsctl topic add {name} --cluster {cluster}` registers it"
         )));
     }
-    client.create_topic(topic, limit).map_err(failed)
+    client.create_topic(topic, timeout).map_err(failed)
 }
 
 fn hint(topic: &NewTopic, error: &EngineError) -> &'static str {
     match error.kind {
         FailureKind::Unreachable => {
-            " (look whether the cluster runs and its bootstrap servers are right; when in doubt try again, which tells \
-             if it exists)"
+            " (check that the cluster is up and its bootstrap servers are correct; a retry reports if the topic exists)"
         }
         // A failed authentication or TLS handshake explains itself.
         FailureKind::Denied if !error.reason.contains("AuthorizationFailed") => "",
-        FailureKind::Denied => " (the identity in the cluster's properties needs the right to create topics)",
+        FailureKind::Denied => {
+            " (the principal in the cluster's properties needs permission to create topics)"
+        }
         FailureKind::Unsuited if topic.replication.is_none() => {
             " (--replication is required on this cluster)"
         }
-        _ => " (look at --config, and whether --replication is at most the number of brokers)",
+        _ => " (check --config, and that --replication does not exceed the number of brokers)",
     }
 }

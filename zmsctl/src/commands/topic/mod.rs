@@ -15,7 +15,10 @@ use zms_sdk::{
 
 use self::create::CreateArgs;
 use crate::{
-    args::{ForceArgs, GateArgs, GateChangeArgs, NewArgs, apply, gate_json, setting},
+    args::{
+        ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, gray_release_json, parse_setting,
+        update_settings,
+    },
     commands::migration::start::{self, MigrateArgs},
     context::Context,
     error::CommandError,
@@ -42,38 +45,38 @@ Examples:
   zmsctl topic set orders --gate-addresses 10.0.0.7 --gate-cluster b
   zmsctl topic set orders --no-gate
   zmsctl topic set orders payments refunds --producer profile=throughput
-  zmsctl topic set orders --cluster b --force     # at once, moves no message; then each group: group set G --cluster b
+  zmsctl topic set orders --cluster b --force     # manual switch; then for each group: group set G --cluster b
 ";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Creates a topic on its Kafka cluster, and with --register in the registry too.
+    /// Create a topic in Kafka, and with --register in the registry too.
     #[command(after_help = create::EXAMPLES)]
     Create(CreateArgs),
-    /// Adds a topic to the registry; on the Kafka cluster it must exist, or be created by `topic create`.
+    /// Register a topic. This does not create it in Kafka; see `topic create`.
     #[command(after_help = ADD_EXAMPLES)]
     Add(AddArgs),
-    /// Changes one topic or many; running producers follow.
+    /// Change one or more topics. Running producers apply the change.
     #[command(after_help = SET_EXAMPLES)]
     Set(SetArgs),
     #[command(flatten)]
     Java(java_entries::Command),
-    /// Moves a topic to another cluster while services send and read, with its groups and what is left to handle.
+    /// Migrate a topic and its consumer groups to another cluster while services keep running.
     #[command(after_help = start::EXAMPLES)]
     Migrate(MigrateArgs),
-    /// Removes the write fence that a migration has left on a cluster.
+    /// Remove the write fence that a migration has left on a cluster.
     #[command(after_help = reopen::EXAMPLES)]
     Reopen(reopen::ReopenArgs),
-    /// Shows a topic.
+    /// Show a topic.
     Show {
-        /// Its name.
+        /// The topic name.
         name: TopicName,
     },
-    /// Lists all topics.
+    /// List all topics.
     List,
-    /// Removes a topic that no group and no producer uses from the registry; on the Kafka cluster it stays.
+    /// Remove a topic that no group or producer uses from the registry. It is not deleted in Kafka.
     Remove {
-        /// Its name.
+        /// The topic name.
         name: TopicName,
         #[command(flatten)]
         force: ForceArgs,
@@ -82,17 +85,17 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 pub(crate) struct AddArgs {
-    /// Its name.
+    /// The topic name.
     name: TopicName,
-    /// The cluster that it lives on.
+    /// The cluster that hosts the topic.
     #[arg(long)]
     cluster: ClusterName,
     #[command(flatten)]
-    gate: GateArgs,
+    gate: GrayReleaseArgs,
     #[command(flatten)]
     settings: SettingArgs,
     #[command(flatten)]
-    new: NewArgs,
+    entry: NewEntryArgs,
 }
 
 #[derive(Debug, Args)]
@@ -100,18 +103,18 @@ pub(crate) struct AddArgs {
     "cluster", "gate_addresses", "gate_cluster", "no_gate", "statistics", "producer", "unset_producer",
 ])))]
 pub(crate) struct SetArgs {
-    /// Their names. Each is changed, or not, by itself.
+    /// The topic names. A failure of one does not affect the others.
     #[arg(required = true, value_name = "NAME")]
     names: Vec<TopicName>,
-    /// Another cluster, at once and without moving a message. Refused while groups are bound to the topic or producers
-    /// are connected, unless forced.
+    /// Switch the topic to this cluster immediately, without a migration. Needs --force while the topic has groups or
+    /// connected producers.
     #[arg(long)]
     cluster: Option<ClusterName>,
     #[command(flatten)]
-    gate: GateChangeArgs,
+    gate: GrayReleaseChangeArgs,
     #[command(flatten)]
     settings: SettingArgs,
-    /// Removes a producer setting.
+    /// Remove a producer setting.
     #[arg(long, value_name = "NAME")]
     unset_producer: Vec<String>,
     #[command(flatten)]
@@ -125,7 +128,7 @@ struct SettingArgs {
     statistics: Option<Statistics>,
     /// A setting for all producers of the topic, such as linger=20ms or compression.type=lz4. Durations without a unit
     /// are in milliseconds.
-    #[arg(long, value_parser = setting, value_name = "NAME=VALUE")]
+    #[arg(long, value_parser = parse_setting, value_name = "NAME=VALUE")]
     producer: Vec<(String, String)>,
 }
 
@@ -137,7 +140,7 @@ enum Statistics {
 
 impl Command {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
-        // Reached by those that need it at once. Others watch for Ctrl-C first.
+        // Connects only when awaited, so that `migrate` can install its signal handler first.
         let admin = context.admin();
         match self {
             Self::Create(args) => args.run(context).await,
@@ -165,7 +168,7 @@ impl AddArgs {
             self.gate.apply(&mut topic.gate);
             self.settings.apply(topic, &[]);
         };
-        let format = self.new.format(admin, Some(&self.cluster)).await?;
+        let format = self.entry.format(admin, Some(&self.cluster)).await?;
         let topic = admin.add_topic(&self.name, format, &self.cluster, fill).await?;
         java_entries::warn(admin, [EntryName::Topic(self.name.clone())]).await;
         Ok(View::One(json(self.name.as_str(), &topic)))
@@ -206,34 +209,34 @@ impl SetArgs {
         admin: &Admin,
         results: Vec<Result<TopicMeta, AdminError>>,
     ) -> Result<View, CommandError> {
-        let Some(cluster) = &self.cluster else { return answer(&self.names, results.into_iter().map(told)) };
-        let behind = left_behind(admin, &self.names, cluster).await;
-        let results = self.names.iter().zip(results).map(|(name, result)| match (result, &behind) {
+        let Some(cluster) = &self.cluster else {
+            return results_view(&self.names, results.into_iter().map(|result| result.map_err(Into::into)));
+        };
+        let unswitched = unswitched_groups(admin, &self.names, cluster).await;
+        let results = self.names.iter().zip(results).map(|(name, result)| match (result, &unswitched) {
             (Ok(topic), _) => {
-                say_what_is_next(name, cluster, behind.as_deref());
+                print_next_steps(name, cluster, unswitched.as_deref());
                 Ok(topic)
             }
-            (Err(AdminError::InUse { users, .. }), Ok(behind)) => Err(in_use(name, &users, cluster, behind)),
+            (Err(AdminError::InUse { users, .. }), Ok(unswitched)) => {
+                Err(in_use(name, &users, cluster, unswitched))
+            }
             (Err(AdminError::InUse { .. }), Err(error)) => Err(error.clone().into()),
             (Err(error), _) => Err(error.into()),
         });
-        answer(&self.names, results)
+        results_view(&self.names, results)
     }
 }
 
-fn told(result: Result<TopicMeta, AdminError>) -> Result<TopicMeta, CommandError> {
-    result.map_err(Into::into)
-}
-
-/// One topic, or a row for each of several, with why it was not changed.
-fn answer(
+/// Shows a single topic, or one row per topic with the error of each that was not changed.
+fn results_view(
     names: &[TopicName],
     results: impl Iterator<Item = Result<TopicMeta, CommandError>>,
 ) -> Result<View, CommandError> {
     let mut results: Vec<_> = results.collect();
     if let [name] = names {
         let topic =
-            results.pop().ok_or_else(|| CommandError::Other(format!("topic {name}: no answer")))??;
+            results.pop().ok_or_else(|| CommandError::Other(format!("topic {name}: no result")))??;
         return Ok(View::One(json(name.as_str(), &topic)));
     }
     let row = |(name, result): (&TopicName, &Result<TopicMeta, CommandError>)| match result {
@@ -242,9 +245,9 @@ fn answer(
     };
     let rows: Vec<Value> = names.iter().zip(&results).map(row).collect();
     let failures: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).collect();
-    let failure = failures.first().map(|first| CommandError::Found {
-        what: format!(
-            "{} of {} topics were not changed; see the column PROBLEM",
+    let failure = failures.first().map(|first| CommandError::WithCode {
+        message: format!(
+            "{} of {} topics were not changed; see the PROBLEM column",
             failures.len(),
             names.len()
         ),
@@ -253,57 +256,71 @@ fn answer(
     Ok(View::Report { text: list(COLUMNS, &rows), value: Value::Array(rows), failure })
 }
 
-/// What uses the topic need not end: producers follow by themselves, and each group when it is told.
-fn in_use(name: &TopicName, users: &[String], cluster: &ClusterName, behind: &[Behind]) -> CommandError {
-    let groups = behind.iter().filter(|behind| behind.topic == *name);
+/// Explains the two ways to change the cluster of a topic that is in use.
+fn in_use(
+    name: &TopicName,
+    users: &[String],
+    cluster: &ClusterName,
+    unswitched: &[UnswitchedGroup],
+) -> CommandError {
+    let groups = unswitched.iter().filter(|unswitched| unswitched.topic == *name);
     let commands: Vec<_> = groups
         .map(|it| format!("`zmsctl group set {} --cluster {cluster}`", shell_quoted(&it.group)))
         .collect();
     let then = if commands.is_empty() { String::new() } else { format!(", then {}", commands.join(", ")) };
     let users = users.join(", ");
     CommandError::Refused(format!(
-        "topic {name} is in use by {users}; to move it live: `zmsctl topic migrate {name} --to {cluster}`; by hand: add \
+        "topic {name} is in use by {users}; to migrate it: `zmsctl topic migrate {name} --to {cluster}`; to switch it manually: add \
+         \
          --force{then}"
     ))
 }
 
-/// A topic moved by hand is half of the work: its groups still read where they read before.
-fn say_what_is_next(name: &TopicName, cluster: &ClusterName, behind: Result<&[Behind], &AdminError>) {
+/// After a manual switch of a topic, prints the commands that switch its groups.
+fn print_next_steps(
+    name: &TopicName,
+    cluster: &ClusterName,
+    unswitched: Result<&[UnswitchedGroup], &AdminError>,
+) {
     note(&format!("producers of {name} send to {cluster} from now on"));
-    match behind {
-        Ok(behind) => {
-            for Behind { group, old, .. } in behind.iter().filter(|behind| behind.topic == *name) {
+    match unswitched {
+        Ok(unswitched) => {
+            for UnswitchedGroup { group, old, .. } in
+                unswitched.iter().filter(|unswitched| unswitched.topic == *name)
+            {
                 note(&format!(
                     "group {group} still reads from {old}; next: zmsctl group set {} --cluster {cluster}",
                     shell_quoted(group)
                 ));
             }
         }
-        // The topic was changed, whatever can be said of its groups.
+        // The topic has been changed, so this is only a note.
         Err(error) => {
             note(&format!(
-                "which of its groups still read elsewhere is not known ({error}); zmsctl doctor tells"
+                "cannot check which groups still read from another cluster ({error}); run zmsctl doctor"
             ));
         }
     }
 }
 
-/// A group that reads its topic elsewhere.
-struct Behind {
+/// A group that is not on its topic's cluster.
+struct UnswitchedGroup {
     group: String,
     topic: TopicName,
     old: ClusterName,
 }
 
-/// The groups of these topics that read elsewhere than on a cluster.
-async fn left_behind(
+/// Returns the groups of `topics` that are not on `cluster`.
+async fn unswitched_groups(
     admin: &Admin,
     topics: &[TopicName],
     cluster: &ClusterName,
-) -> Result<Vec<Behind>, AdminError> {
+) -> Result<Vec<UnswitchedGroup>, AdminError> {
     let groups = admin.groups().await?.into_iter().filter_map(|entry| Some((entry.name, entry.meta.ok()??)));
-    let behind = groups.filter(|(_, group)| group.cluster != *cluster && topics.contains(&group.topic));
-    Ok(behind.map(|(name, group)| Behind { group: name, topic: group.topic, old: group.cluster }).collect())
+    let unswitched = groups.filter(|(_, group)| group.cluster != *cluster && topics.contains(&group.topic));
+    Ok(unswitched
+        .map(|(name, group)| UnswitchedGroup { group: name, topic: group.topic, old: group.cluster })
+        .collect())
 }
 
 impl SettingArgs {
@@ -313,7 +330,7 @@ impl SettingArgs {
             Some(Statistics::Disk) => topic.statistics = StatisticsLogger::Disk,
             None => {}
         }
-        apply(&mut topic.producer, &self.producer, unset);
+        update_settings(&mut topic.producer, &self.producer, unset);
     }
 }
 
@@ -321,7 +338,7 @@ fn json(name: &str, topic: &TopicMeta) -> Value {
     json!({
         "name": name,
         "cluster": topic.cluster.as_str(),
-        "gate": gate_json(topic.gate.as_ref()),
+        "gate": gray_release_json(topic.gate.as_ref()),
         "statisticsLogger": topic.statistics.as_str(),
         "producer": topic.producer,
         "format": topic.format().to_string(),

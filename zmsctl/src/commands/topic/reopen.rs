@@ -5,7 +5,7 @@ use serde_json::json;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::AdminError,
-    migration::{Blocker, CoordinatorConfig, MigrationError, ReopenOutcome},
+    migration::{Blocker, MigrationError, ReopenOutcome},
 };
 
 use crate::{
@@ -34,18 +34,18 @@ pub(crate) struct ReopenArgs {
 impl ReopenArgs {
     pub(super) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let (admin, topic) = (context.admin().await?, &self.name);
-        let moves = context.moves(CoordinatorConfig::default()).await?;
+        let migrator = context.migrator().await?;
         let (cluster, live) = match (self.cluster, admin.topic(topic).await) {
             (cluster, Ok(entry)) => (cluster.unwrap_or_else(|| entry.cluster.clone()), Some(entry.cluster)),
             // The migration record outlives the topic's entry.
-            (Some(cluster), Err(AdminError::Missing { .. })) if moves.status(topic).await?.is_some() => {
+            (Some(cluster), Err(AdminError::Missing { .. })) if migrator.status(topic).await?.is_some() => {
                 (cluster, None)
             }
             (_, Err(error)) => return Err(error.into()),
         };
         admin.cluster(&cluster).await?;
-        let outcome = moves.reopen(topic, &cluster).await.map_err(|error| match &error {
-            MigrationError::Refused(obstacles) if matches!(obstacles[..], [Blocker::AnotherMove { .. }]) => CommandError::Refused(format!(
+        let outcome = migrator.reopen(topic, &cluster).await.map_err(|error| match &error {
+            MigrationError::Refused(blockers) if matches!(blockers[..], [Blocker::AnotherMove { .. }]) => CommandError::Refused(format!(
                 "a running migration of {topic} controls the fence on {cluster}; end it first: zmsctl migrate resume {topic}"
             )),
             _ => error.into(),

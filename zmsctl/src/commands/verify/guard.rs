@@ -1,7 +1,5 @@
 //! Keeps a run from consuming the messages of services, and warns about the groups that receive its probes.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use tokio::sync::watch;
 use zms_core::verify::read_stamp;
 use zms_sdk::{Delivery, admin::Admin};
@@ -11,8 +9,9 @@ use crate::{
     error::CommandError,
     output::{
         print::note,
-        text::{counted, first_few},
+        text::{first_few, plural},
     },
+    time::now_ms,
 };
 
 /// The start of every run's name, which is part of each probe's payload.
@@ -55,7 +54,7 @@ impl CommitGuard {
             0 => "nothing was sent".to_owned(),
             _ => format!(
                 "stopped after sending {}, some of which the group may still receive",
-                counted(sent, "probe")
+                plural(sent, "probe")
             ),
         };
         Err(CommandError::Refused(format!(
@@ -91,8 +90,7 @@ pub(super) async fn warn_of_other_groups(admin: &Admin, args: &VerifyArgs) {
 
 /// Returns a name that distinguishes this run's probes from those of other runs.
 pub(super) fn run_name() -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    format!("{RUN_PREFIX}{}-{}", std::process::id(), now.as_millis())
+    format!("{RUN_PREFIX}{}-{}", std::process::id(), now_ms())
 }
 
 fn is_probe(payload: &[u8]) -> bool {

@@ -1,47 +1,52 @@
-//! Tells late messages from lost ones by asking the clusters how far the group is.
+//! Distinguishes lost messages from late ones by the group's committed offsets.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
 use zms_sdk::{ClusterName, GroupName, Subscription, TopicName, admin::Admin, spi::ClusterAdmin};
 
-use super::{LOOK, Shared, VerifyArgs, tracker::Passed};
+use super::{POLL_INTERVAL, RunState, VerifyArgs, tracker::ConsumedOffsets};
 use crate::{
-    context::{ask, open_cluster},
+    context::{connect_cluster, run_blocking},
     error::CommandError,
 };
 
-/// Asks about one topic and group.
-pub(super) struct Judge<'a> {
+pub(super) struct LossCheck<'a> {
     admin: &'a Admin,
     topic: TopicName,
     group: GroupName,
-    limit: Duration,
+    timeout: Duration,
     clients: BTreeMap<String, Arc<dyn ClusterAdmin>>,
 }
 
-impl<'a> Judge<'a> {
-    pub(super) fn new(admin: &'a Admin, args: &VerifyArgs, limit: Duration) -> Self {
-        Self { admin, topic: args.topic.clone(), group: args.group.clone(), limit, clients: BTreeMap::new() }
+impl<'a> LossCheck<'a> {
+    pub(super) fn new(admin: &'a Admin, args: &VerifyArgs, timeout: Duration) -> Self {
+        Self {
+            admin,
+            topic: args.topic.clone(),
+            group: args.group.clone(),
+            timeout,
+            clients: BTreeMap::new(),
+        }
     }
 
-    /// Enters what is lost by now. A cluster that does not answer tells nothing: its messages stay late.
-    pub(super) async fn judge(&mut self, shared: &Shared) {
-        let waiting = shared.tally().waiting_on();
+    /// Marks the messages that the group has skipped as lost. Those on an unresponsive cluster stay outstanding.
+    pub(super) async fn run(&mut self, state: &RunState) {
+        let waiting = state.tracker.lock().waiting_on();
         for cluster in waiting {
-            if let Ok(passed) = self.passed(&cluster).await {
-                shared.tally().passed(&cluster, &passed);
+            if let Ok(consumed) = self.consumed_offsets(&cluster).await {
+                state.tracker.lock().mark_lost(&cluster, &consumed);
             }
         }
     }
 
-    /// Waits until the subscription has read up to the current end offsets. Gives up if the cluster does not answer or
+    /// Waits until the subscription has read up to the current end offsets. Gives up if the cluster does not respond or
     /// the consumer stops advancing, as it may before a transaction marker.
     pub(super) async fn backlog_read(&mut self, subscription: &Subscription) {
         let cluster = subscription.inspect().cluster;
         let Ok(client) = self.client(cluster.as_str()).await else { return };
-        let (topic, timeout) = (self.topic.clone(), self.limit);
-        let Ok(Ok(logs)) = ask(move || Ok(client.log_ranges(&topic, timeout))).await else { return };
+        let (topic, timeout) = (self.topic.clone(), self.timeout);
+        let Ok(Ok(logs)) = run_blocking(move || Ok(client.log_ranges(&topic, timeout))).await else { return };
         let (mut least, mut advanced) = (i64::MAX, Instant::now());
         while advanced.elapsed() < timeout {
             let inspection = subscription.inspect();
@@ -56,23 +61,24 @@ impl<'a> Judge<'a> {
             if unread < least {
                 (least, advanced) = (unread, Instant::now());
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn passed(&mut self, cluster: &str) -> Result<Passed, CommandError> {
+    async fn consumed_offsets(&mut self, cluster: &str) -> Result<ConsumedOffsets, CommandError> {
         let client = self.client(cluster).await?;
-        let (group, topic, limit) = (self.group.clone(), self.topic.clone(), self.limit);
-        ask(move || {
-            let unanswered = |error: zms_sdk::spi::EngineError| CommandError::NoAnswer(error.to_string());
-            let committed = client.committed(&group, &topic, limit).map_err(unanswered)?;
-            let mut passed: Passed = committed.into_iter().map(|at| (at.partition, at.offset)).collect();
-            // What the log no longer holds nobody will be given.
-            for (partition, log) in (0..).zip(client.log_ranges(&topic, limit).map_err(unanswered)?) {
-                let passed = passed.entry(partition).or_insert(log.low);
-                *passed = log.low.max(*passed);
+        let (group, topic, timeout) = (self.group.clone(), self.topic.clone(), self.timeout);
+        run_blocking(move || {
+            let unavailable = |error: zms_sdk::spi::EngineError| CommandError::Unavailable(error.to_string());
+            let committed = client.committed(&group, &topic, timeout).map_err(unavailable)?;
+            let mut consumed: ConsumedOffsets =
+                committed.into_iter().map(|at| (at.partition, at.offset)).collect();
+            // Messages below the log start offset will never be delivered.
+            for (partition, log) in (0..).zip(client.log_ranges(&topic, timeout).map_err(unavailable)?) {
+                let consumed = consumed.entry(partition).or_insert(log.low);
+                *consumed = log.low.max(*consumed);
             }
-            Ok(passed)
+            Ok(consumed)
         })
         .await
     }
@@ -81,8 +87,8 @@ impl<'a> Judge<'a> {
         if let Some(client) = self.clients.get(cluster) {
             return Ok(Arc::clone(client));
         }
-        let name = ClusterName::new(cluster).map_err(|error| CommandError::Usage(error.to_string()))?;
-        let client = open_cluster(&name, &self.admin.connectable_cluster(&name).await?)?;
+        let name = ClusterName::new(cluster)?;
+        let client = connect_cluster(self.admin, &name).await?;
         self.clients.insert(cluster.to_owned(), Arc::clone(&client));
         Ok(client)
     }

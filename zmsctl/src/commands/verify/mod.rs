@@ -1,4 +1,4 @@
-//! `zmsctl verify`: numbered messages from end to end.
+//! `zmsctl verify`: an end-to-end check with numbered messages.
 
 mod guard;
 mod loss_check;
@@ -6,17 +6,15 @@ mod progress;
 mod report;
 mod tracker;
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use clap::Args;
+use parking_lot::Mutex;
 use tokio::{
     sync::Semaphore,
     time::{Instant, MissedTickBehavior, interval, sleep},
 };
-use zms_core::verify::stamp;
+use zms_core::verify::{Position, stamp};
 use zms_sdk::{
     Delivery, GroupName, Message, Outcome, Producer, Receipt, RetryPolicy, SendError, Subscription,
     TopicName, Zms,
@@ -24,18 +22,14 @@ use zms_sdk::{
     producer::SendOutcome,
 };
 
-use self::{
-    guard::CommitGuard,
-    loss_check::Judge,
-    progress::ProgressLine,
-    tracker::{Place, Tally},
-};
+use self::{guard::CommitGuard, loss_check::LossCheck, progress::ProgressLine, tracker::ProbeTracker};
 use crate::{
     commands::consume::LEAVE_UNREAD,
     context::Context,
     error::CommandError,
-    output::{print::note, text::duration, view::View},
+    output::{print::note, view::View},
     signal::Interrupt,
+    time::parse_duration,
 };
 
 pub(crate) const ABOUT: &str = "\
@@ -43,8 +37,8 @@ Use a dedicated topic and group: every group of the topic receives the numbered 
 that verify did not send, it stops and leaves that message unread, unless --force is given. The group must have no other
 members, because the probes that they handle would look lost. The topic may be migrated during the run.
 
-A message is lost when the group's position is past it, or the topic no longer holds it, and it was never handled. One
-that is merely late by the end of --timeout counts as unfinished.
+A message is lost if it was never handled, and the group has committed past it or the topic no longer holds it.
+A message that is only late when --timeout expires counts as unfinished.
 
 Exit codes: 0 clean, 10 loss, 11 duplicates, 12 reordering, 13 several of these, 14 unfinished, 9 sends that were not
 acknowledged and nothing worse, 5 refused.
@@ -55,16 +49,14 @@ Examples:
   zmsctl verify --topic smoke --group smoke --count 60000 --rate 500 --keys 100 --output json
 ";
 
-/// Messages handed over and not yet reported.
-const WINDOW: usize = 1_000;
-/// How often progress is looked at.
-const LOOK: Duration = Duration::from_millis(200);
-/// Without any progress for this long the clusters are asked what became of the rest, and again each time.
-const STALLED: Duration = Duration::from_secs(2);
-/// After the last one: time for duplicates to show up.
-const AFTERMATH: Duration = Duration::from_secs(1);
-/// How long the end may take.
-const END: Duration = Duration::from_secs(10);
+/// The maximum number of sends in flight.
+const MAX_IN_FLIGHT: usize = 1_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// While nothing advances, the loss check runs at this interval.
+const STALL_INTERVAL: Duration = Duration::from_secs(2);
+/// How long to wait for duplicates after the last message.
+const DUPLICATE_WAIT: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 #[command(after_help = ABOUT)]
@@ -72,36 +64,36 @@ pub(crate) struct VerifyArgs {
     /// The topic to send to.
     #[arg(long)]
     topic: TopicName,
-    /// The group that handles; it must be bound to the topic.
+    /// The consumer group, which must be bound to the topic.
     #[arg(long)]
     group: GroupName,
     /// How many messages to send.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     count: u64,
-    /// Messages in a second; as fast as it goes unless given.
+    /// Messages per second. Default: unlimited.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
-    /// Over how many keys the messages are spread. Order is checked for each key.
+    /// The number of keys. Order is checked per key.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     keys: u64,
     /// How long to wait for the group to join, and after the last message for the rest to be handled.
-    #[arg(long, default_value = "60s", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "60s", value_parser = parse_duration, value_name = "DURATION")]
     timeout: Duration,
-    /// Skips and commits messages that verify did not send. The group's services will never receive them.
+    /// Skip and commit messages that verify did not send. The group's services will never receive them.
     #[arg(long)]
     force: bool,
 }
 
 impl VerifyArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
-        let mut interrupt = Interrupt::watch()?;
+        let mut interrupt = Interrupt::install()?;
         let admin = context.admin().await?;
         let group = self.check(&admin).await?;
         guard::warn_of_other_groups(&admin, &self).await;
         let zms = context.zms().await?;
-        let mut judge = Judge::new(&admin, &self, context.wait());
-        let measured = self.measure(&zms, &group, &mut judge, &mut interrupt).await;
-        let _ = zms.close(END).await;
+        let mut loss_check = LossCheck::new(&admin, &self, context.timeout());
+        let measured = self.measure(&zms, &group, &mut loss_check, &mut interrupt).await;
+        let _ = zms.close(SHUTDOWN_TIMEOUT).await;
         measured
     }
 
@@ -112,14 +104,14 @@ impl VerifyArgs {
         if meta.topic != *topic {
             let bound = meta.topic;
             return Err(CommandError::Refused(format!(
-                "group {group} reads topic {bound}, not {topic}; add one for this purpose with `zmsctl group add \
+                "group {group} reads topic {bound}, not {topic}; add a dedicated group with `zmsctl group add \
                  <group> --topic {topic}`"
             )));
         }
         let members = admin.members(group).await?.len();
         if members > 0 {
             return Err(CommandError::Refused(format!(
-                "group {group} has {members} other members, and what they handle would look lost; use a dedicated \
+                "group {group} has {members} other members, whose messages would be counted as lost; use a dedicated \
                  topic and group, as `zmsctl verify --help` shows"
             )));
         }
@@ -136,54 +128,54 @@ impl VerifyArgs {
         &self,
         zms: &Zms,
         group: &GroupMeta,
-        judge: &mut Judge<'_>,
+        loss_check: &mut LossCheck<'_>,
         interrupt: &mut Interrupt,
     ) -> Result<View, CommandError> {
         // A broadcast consumer does not commit the group's offsets.
         let allows_foreign = self.force || group.broadcast;
         let guard = CommitGuard::new(allows_foreign);
-        let shared = Arc::new(Shared { tally: Mutex::new(Tally::new(guard::run_name())), guard });
-        let subscription = self.subscribe(zms, group, Arc::clone(&shared)).await?;
+        let state = Arc::new(RunState { tracker: Mutex::new(ProbeTracker::new(guard::run_name())), guard });
+        let subscription = self.subscribe(zms, group, Arc::clone(&state)).await?;
         self.join(&subscription, interrupt).await?;
         if !allows_foreign && !group.suspend {
             // Reading the backlog first keeps probes out of a topic on which the run will be refused.
             tokio::select! {
-                () = judge.backlog_read(&subscription) => {}
-                () = shared.guard.rejected() => {}
+                () = loss_check.backlog_read(&subscription) => {}
+                () = state.guard.rejected() => {}
                 () = interrupt.received() => return Err(unfinished("interrupted; nothing was sent".to_owned())),
             }
-            shared.guard.check(self, 0)?;
+            state.guard.check(self, 0)?;
         }
 
-        let began = Instant::now();
-        let progress = ProgressLine::show(&shared, self.count);
+        let started = Instant::now();
+        let progress = ProgressLine::show(&state, self.count);
         let producer = zms.producer(self.topic.as_str()).await?;
         let exchange = async {
-            self.send(&producer, &shared).await;
-            self.wait(&shared, judge).await;
+            self.send(&producer, &state).await;
+            self.wait(&state, loss_check).await;
         };
         tokio::select! {
             () = exchange => {}
-            () = shared.guard.rejected() => {}
+            () = state.guard.rejected() => {}
             () = interrupt.received() => {}
         }
         drop(progress);
-        let took = began.elapsed();
-        // What is done is committed, so that the next run does not begin with the rest of this one.
-        let _ = subscription.shutdown(END).await;
-        judge.judge(&shared).await;
-        let summary = shared.tally().summary();
+        let elapsed = started.elapsed();
+        // Commits the handled probes, so that the next run does not receive them again.
+        let _ = subscription.shutdown(SHUTDOWN_TIMEOUT).await;
+        loss_check.run(&state).await;
+        let summary = state.tracker.lock().summary();
         if summary.sent < self.count || summary.unfinished > 0 {
-            shared.guard.check(self, summary.sent)?;
+            state.guard.check(self, summary.sent)?;
         }
-        Ok(report::view(self, &summary, took))
+        Ok(report::view(self, &summary, elapsed))
     }
 
     async fn subscribe(
         &self,
         zms: &Zms,
         group: &GroupMeta,
-        shared: Arc<Shared>,
+        state: Arc<RunState>,
     ) -> Result<Subscription, CommandError> {
         // A retry policy from the environment could skip a message that has to stay unread.
         let mut subscriber = zms.subscribe(self.group.as_str()).retry(RetryPolicy::new());
@@ -191,7 +183,7 @@ impl VerifyArgs {
             // Stays in broadcast mode even if the group's entry changes during the run.
             subscriber = subscriber.broadcast();
         }
-        Ok(subscriber.handle(move |delivery| std::future::ready(shared.handle(&delivery))).await?)
+        Ok(subscriber.handle(move |delivery| std::future::ready(state.handle(&delivery))).await?)
     }
 
     async fn join(&self, subscription: &Subscription, interrupt: &mut Interrupt) -> Result<(), CommandError> {
@@ -200,18 +192,18 @@ impl VerifyArgs {
             ready = subscription.ready() => Ok(ready?),
             () = sleep(self.timeout) => {
                 let inspection = subscription.inspect();
-                let reason = inspection.failure.unwrap_or_else(|| "it gave no partitions".to_owned());
+                let reason = inspection.failure.unwrap_or_else(|| "timed out waiting for an assignment".to_owned());
                 let cluster = inspection.cluster;
-                Err(unfinished(format!("group {group} could not be joined on cluster {cluster}: {reason}; nothing was sent")))
+                Err(unfinished(format!("cannot join group {group} on cluster {cluster}: {reason}; nothing was sent")))
             }
             () = interrupt.received() => Err(unfinished("interrupted; nothing was sent".to_owned())),
         }
     }
 
-    /// Hands all messages over. Dropping the future leaves those that were handed over to their results.
-    async fn send(&self, producer: &Producer, shared: &Arc<Shared>) {
-        let run = shared.tally().run().to_owned();
-        let window = Arc::new(Semaphore::new(WINDOW));
+    /// Sends all probes. If the future is dropped, the sends in flight still record their results.
+    async fn send(&self, producer: &Producer, state: &Arc<RunState>) {
+        let run = state.tracker.lock().run().to_owned();
+        let window = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
         let mut pace = self.rate.map(|rate| {
             let mut pace = interval(Duration::from_secs(1) / rate);
             pace.set_missed_tick_behavior(MissedTickBehavior::Burst);
@@ -221,94 +213,89 @@ impl VerifyArgs {
             if let Some(pace) = &mut pace {
                 pace.tick().await;
             }
-            // Never closed, so there is always a permit in the end.
+            // The semaphore is never closed.
             let Ok(permit) = Arc::clone(&window).acquire_owned().await else { return };
             let (key, number) = (format!("key-{}", index % self.keys), index / self.keys);
-            shared.tally().sent(&key, number);
+            state.tracker.lock().sent(&key, number);
             let message = Message::new(stamp(&run, number)).key(key.clone());
-            let results = Arc::clone(shared);
-            let ended = move |result| {
-                results.ended(&key, number, result);
+            let results = Arc::clone(state);
+            let on_sent = move |result| {
+                results.on_sent(&key, number, result);
                 drop(permit);
             };
-            producer.send_with(message, ended).await;
+            producer.send_with(message, on_sent).await;
         }
     }
 
-    /// Waits until everything that was acknowledged is handled or lost, or the time is over.
-    async fn wait(&self, shared: &Shared, judge: &mut Judge<'_>) {
-        let mut seen = shared.tally().progress();
-        let (mut moved, mut acknowledged) = (Instant::now(), Instant::now());
-        let mut asked = moved;
+    /// Waits until every acknowledged probe is handled or lost, or the timeout expires.
+    async fn wait(&self, state: &RunState, loss_check: &mut LossCheck<'_>) {
+        let mut seen = state.tracker.lock().progress();
+        let (mut advanced, mut acknowledged) = (Instant::now(), Instant::now());
+        let mut checked = advanced;
         loop {
-            let now = shared.tally().progress();
+            let now = state.tracker.lock().progress();
             if now.in_flight == 0 && now.outstanding == 0 {
-                return sleep(AFTERMATH).await;
+                return sleep(DUPLICATE_WAIT).await;
             }
             if now.in_flight > 0 {
-                // Each send has a limit of its own; the wait for the rest begins behind the last result.
+                // Each send has its own timeout, so this one starts at the last result.
                 acknowledged = Instant::now();
             }
             if now != seen {
-                (seen, moved) = (now, Instant::now());
+                (seen, advanced) = (now, Instant::now());
             }
             if acknowledged.elapsed() >= self.timeout {
                 return;
             }
-            if moved.elapsed() >= STALLED && asked.elapsed() >= STALLED {
-                judge.judge(shared).await;
-                asked = Instant::now();
+            if advanced.elapsed() >= STALL_INTERVAL && checked.elapsed() >= STALL_INTERVAL {
+                loss_check.run(state).await;
+                checked = Instant::now();
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-fn unfinished(what: String) -> CommandError {
-    CommandError::Found { what, code: 14 }
+fn unfinished(message: String) -> CommandError {
+    CommandError::WithCode { message, code: 14 }
 }
 
-/// The books, as handlers, results and the command itself share them.
-pub(crate) struct Shared {
-    tally: Mutex<Tally>,
+/// The state that the handler, the send callbacks and the command share.
+pub(crate) struct RunState {
+    tracker: Mutex<ProbeTracker>,
     guard: CommitGuard,
 }
 
-impl Shared {
-    // Short: entries are made under it, nothing is called.
-    fn tally(&self) -> MutexGuard<'_, Tally> {
-        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
+impl RunState {
     fn handle(&self, delivery: &Delivery) -> Outcome {
         if !self.guard.admit(delivery) {
             return LEAVE_UNREAD;
         }
-        let place = Place {
+        let position = Position {
             cluster: delivery.cluster().to_string(),
             partition: delivery.partition(),
             offset: delivery.offset(),
         };
         let (key, payload) = (delivery.key().unwrap_or_default(), delivery.payload().unwrap_or_default());
-        self.tally().handled(key, payload, place);
+        self.tracker.lock().handled(key, payload, position);
         Outcome::Done
     }
 
-    fn ended(&self, key: &str, number: u64, result: Result<Receipt, SendError>) {
-        let mut tally = self.tally();
+    fn on_sent(&self, key: &str, number: u64, result: Result<Receipt, SendError>) {
+        let mut tracker = self.tracker.lock();
         match result {
             Ok(receipt) => {
-                let place = Place {
+                let position = Position {
                     cluster: receipt.cluster.to_string(),
                     partition: receipt.partition,
-                    // Unknown for a message that idempotence found there already: never known to be passed.
+                    // A retry that the broker deduplicated has no offset. Such a probe is never counted as lost.
                     offset: receipt.offset.unwrap_or(i64::MAX),
                 };
-                tally.acknowledged(key, number, place);
+                tracker.acknowledged(key, number, position);
             }
             Err(error) => {
                 let may_have_arrived = error.outcome() == SendOutcome::Unknown;
-                tally.failed(key, number, may_have_arrived, error.to_string());
+                tracker.failed(key, number, may_have_arrived, error.to_string());
             }
         }
     }

@@ -1,4 +1,4 @@
-//! One line on the terminal that tells how far a run is.
+//! The progress line of a run.
 
 use std::{
     io::{self, IsTerminal, Write},
@@ -7,24 +7,24 @@ use std::{
 
 use tokio::{task::JoinHandle, time::interval};
 
-use super::{LOOK, Shared};
+use super::{POLL_INTERVAL, RunState};
 
-/// Shown as long as it is kept; nothing at all where stderr is no terminal.
+/// Updates a line on stderr until it is dropped. Does nothing unless stderr is a terminal.
 pub(super) struct ProgressLine {
     task: Option<JoinHandle<()>>,
 }
 
 impl ProgressLine {
-    pub(super) fn show(shared: &Arc<Shared>, count: u64) -> Self {
+    pub(super) fn show(state: &Arc<RunState>, count: u64) -> Self {
         if !io::stderr().is_terminal() {
             return Self { task: None };
         }
-        let shared = Arc::clone(shared);
+        let state = Arc::clone(state);
         let show = async move {
-            let mut look = interval(LOOK);
+            let mut tick = interval(POLL_INTERVAL);
             loop {
-                look.tick().await;
-                let now = shared.tally().progress();
+                tick.tick().await;
+                let now = state.tracker.lock().progress();
                 let (sent, acknowledged, handled) = (now.sent, now.acknowledged, now.handled);
                 let line = format!("sent {sent} of {count}, acknowledged {acknowledged}, handled {handled}");
                 let _ = write!(io::stderr(), "\r\x1b[K{line}");

@@ -1,4 +1,4 @@
-//! The verdict of a run, and how it is shown.
+//! The verdict and report of a run.
 
 use std::time::Duration;
 
@@ -8,12 +8,11 @@ use super::{VerifyArgs, tracker::Summary};
 use crate::{
     error::CommandError,
     output::{
-        text::{counted, visible},
+        text::{plural, sanitize},
         view::{View, fields},
     },
 };
 
-/// What a run comes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Clean,
@@ -26,7 +25,7 @@ enum Verdict {
 }
 
 impl Verdict {
-    /// Judges a run that was to send `wanted` messages.
+    /// Returns the verdict for a run that was to send `wanted` messages.
     fn of(summary: &Summary, wanted: u64) -> Self {
         let kinds = [
             (summary.lost > 0, Self::Loss),
@@ -56,8 +55,8 @@ impl Verdict {
     }
 
     fn failure(self, summary: &Summary, wanted: u64) -> Option<CommandError> {
-        let found = |what: String, code| Some(CommandError::Found { what, code });
-        let messages = |number, what: &str| format!("{} {what}", counted(number, "message"));
+        let found = |message: String, code| Some(CommandError::WithCode { message, code });
+        let messages = |number, what: &str| format!("{} {what}", plural(number, "message"));
         match self {
             Self::Clean => None,
             Self::Loss => found(messages(summary.lost, "lost"), 10),
@@ -80,8 +79,10 @@ impl Verdict {
             Self::Unfinished => found(messages(summary.unfinished, "not handled in time"), 14),
             Self::NotAcknowledged => {
                 let reason = summary.first_failure.as_deref().unwrap_or("no reason given");
-                let failed = counted(summary.not_sent + summary.unknown, "message");
-                Some(CommandError::NotAcknowledged(format!("{failed} not acknowledged; the first: {reason}")))
+                let failed = plural(summary.not_sent + summary.unknown, "message");
+                Some(CommandError::NotAcknowledged(format!(
+                    "{failed} not acknowledged; first error: {reason}"
+                )))
             }
         }
     }
@@ -91,7 +92,7 @@ fn duplicates(summary: &Summary) -> u64 {
     summary.report.redelivered.count + summary.report.copied.count
 }
 
-pub(super) fn view(args: &VerifyArgs, summary: &Summary, took: Duration) -> View {
+pub(super) fn view(args: &VerifyArgs, summary: &Summary, elapsed: Duration) -> View {
     let verdict = Verdict::of(summary, args.count);
     let value = json!({
         "verdict": verdict.name(),
@@ -109,7 +110,7 @@ pub(super) fn view(args: &VerifyArgs, summary: &Summary, took: Duration) -> View
         "reordered": summary.report.reordered.count,
         "unfinished": summary.unfinished,
         "foreign": summary.foreign,
-        "milliseconds": u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+        "milliseconds": u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX),
         "examples": summary.examples,
     });
     View::Report { text: text(&value, summary), failure: verdict.failure(summary, args.count), value }
@@ -120,7 +121,7 @@ fn text(value: &Value, summary: &Summary) -> String {
     if let Some(shown) = shown.as_object_mut() {
         shown.remove("examples");
     }
-    let examples = summary.examples.iter().map(|example| visible(example) + "\n");
+    let examples = summary.examples.iter().map(|example| sanitize(example) + "\n");
     examples.fold(fields(&shown), |text, example| text + &example)
 }
 
@@ -152,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_has_its_exit_code_and_several_have_one_too() {
+    fn each_verdict_has_its_exit_code() {
         assert_eq!(code(|_| ()), None);
         assert_eq!(code(|summary| summary.foreign = 7), None);
         assert_eq!(code(|summary| summary.lost = 1), Some(10));

@@ -1,24 +1,24 @@
-//! What was sent, what was acknowledged, what was handled.
+//! Tracks each probe from its send to its delivery.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use zms_core::verify::{Checker, Example, Position, Report, Stream, read_stamp};
 
-/// A message of this run: its key and its number.
+/// A probe's key and sequence number.
 type Id = (String, u64);
 
-/// Examples kept of each kind.
+/// The number of examples kept for each kind of anomaly.
 const EXAMPLES: usize = 5;
 
-/// The books of one run. Every message is entered when it is sent and crossed out when it is handled; what is left
-/// at the end is lost, or late.
+/// The probes of one run. A probe is added when it is sent and removed when it is handled, so those that remain are
+/// lost or late.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
-    /// The sender's name in the stamps: tells this run's messages from others.
+pub(super) struct ProbeTracker {
+    /// The producer name in each payload, which distinguishes this run's probes.
     run: String,
     checker: Checker,
-    /// Sent and not handled; with their places once they are acknowledged.
-    open: BTreeMap<Id, Option<Place>>,
+    /// The probes that are sent but not handled, with their positions once they are acknowledged.
+    pending: BTreeMap<Id, Option<Position>>,
     sent: u64,
     not_sent: u64,
     unknown: u64,
@@ -29,18 +29,9 @@ pub(super) struct Tally {
     clusters: BTreeSet<String>,
 }
 
-/// Where a message lies.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
-    pub(super) cluster: String,
-    pub(super) partition: i32,
-    pub(super) offset: i64,
-}
+/// For each partition, the offset below which the group will receive no more messages.
+pub(super) type ConsumedOffsets = BTreeMap<i32, i64>;
 
-/// Below these offsets, by partition, a cluster has nothing left that the group will be given.
-pub(super) type Passed = BTreeMap<i32, i64>;
-
-/// How far a run is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Progress {
     pub(super) sent: u64,
@@ -65,58 +56,56 @@ pub(super) struct Summary {
     pub(super) report: Report,
     pub(super) first_failure: Option<String>,
     pub(super) clusters: BTreeSet<String>,
-    /// A few messages of each kind, in words.
+    /// Descriptions of a few anomalies of each kind.
     pub(super) examples: Vec<String>,
 }
 
-impl Tally {
+impl ProbeTracker {
     pub(super) fn new(run: String) -> Self {
         Self { run, ..Self::default() }
     }
 
-    /// The sender's name in the stamps.
     pub(super) fn run(&self) -> &str {
         &self.run
     }
 
     pub(super) fn sent(&mut self, key: &str, number: u64) {
         self.sent += 1;
-        self.open.insert((key.to_owned(), number), None);
+        self.pending.insert((key.to_owned(), number), None);
     }
 
-    pub(super) fn acknowledged(&mut self, key: &str, number: u64, place: Place) {
+    pub(super) fn acknowledged(&mut self, key: &str, number: u64, position: Position) {
         self.checker.acknowledged(&self.stream(key), number);
-        self.clusters.insert(place.cluster.clone());
-        // Not entered any more: it was handled before its sender heard of it.
-        if let Some(open) = self.open.get_mut(&(key.to_owned(), number)) {
-            *open = Some(place);
+        self.clusters.insert(position.cluster.clone());
+        // The entry is gone if the probe was handled before its receipt arrived.
+        if let Some(pending) = self.pending.get_mut(&(key.to_owned(), number)) {
+            *pending = Some(position);
         }
     }
 
-    /// A send ended without an acknowledgement; nothing is owed.
+    /// Records a failed send, whose probe is no longer expected.
     pub(super) fn failed(&mut self, key: &str, number: u64, may_have_arrived: bool, reason: String) {
         *(if may_have_arrived { &mut self.unknown } else { &mut self.not_sent }) += 1;
-        self.open.remove(&(key.to_owned(), number));
+        self.pending.remove(&(key.to_owned(), number));
         self.first_failure.get_or_insert(reason);
     }
 
-    /// A message came to the handler.
-    pub(super) fn handled(&mut self, key: &[u8], payload: &[u8], place: Place) {
+    /// Records a delivery to the handler.
+    pub(super) fn handled(&mut self, key: &[u8], payload: &[u8], position: Position) {
         let own = read_stamp(payload).filter(|(run, _)| *run == self.run);
         let (Some((_, number)), Ok(key)) = (own, std::str::from_utf8(key)) else {
             self.foreign += 1;
             return;
         };
-        let at = Position { cluster: place.cluster, partition: place.partition, offset: place.offset };
-        self.checker.handled(&self.stream(key), number, &at);
-        self.clusters.insert(at.cluster);
-        self.open.remove(&(key.to_owned(), number));
+        self.checker.handled(&self.stream(key), number, &position);
+        self.clusters.insert(position.cluster);
+        self.pending.remove(&(key.to_owned(), number));
     }
 
     pub(super) fn progress(&self) -> Progress {
         let report = self.checker.report();
-        let outstanding = self.open.values().flatten().count() as u64;
-        let in_flight = self.open.len() as u64 - outstanding;
+        let outstanding = self.pending.values().flatten().count() as u64;
+        let in_flight = self.pending.len() as u64 - outstanding;
         Progress {
             sent: self.sent,
             in_flight,
@@ -126,23 +115,23 @@ impl Tally {
         }
     }
 
-    /// Clusters on which acknowledged messages wait to be handled.
+    /// Returns the clusters that hold outstanding probes.
     pub(super) fn waiting_on(&self) -> BTreeSet<String> {
-        self.open.values().flatten().map(|place| place.cluster.clone()).collect()
+        self.pending.values().flatten().map(|position| position.cluster.clone()).collect()
     }
 
-    /// Counts as lost what waits on a cluster below what it has passed.
-    pub(super) fn passed(&mut self, cluster: &str, passed: &Passed) {
-        let is_lost = |place: &Place| {
-            place.cluster == cluster
-                && passed.get(&place.partition).is_some_and(|&passed| place.offset < passed)
+    /// Counts the outstanding probes on `cluster` that are below `consumed` as lost.
+    pub(super) fn mark_lost(&mut self, cluster: &str, consumed: &ConsumedOffsets) {
+        let is_lost = |position: &Position| {
+            position.cluster == cluster
+                && consumed.get(&position.partition).is_some_and(|&consumed| position.offset < consumed)
         };
         let (lost, examples) = (&mut self.lost, &mut self.lost_examples);
-        self.open.retain(|(key, number), place| {
-            let Some(place) = place.as_ref().filter(|place| is_lost(place)) else { return true };
+        self.pending.retain(|(key, number), position| {
+            let Some(position) = position.as_ref().filter(|position| is_lost(position)) else { return true };
             *lost += 1;
             if examples.len() < EXAMPLES {
-                let Place { cluster, partition, offset } = place;
+                let Position { cluster, partition, offset } = position;
                 examples.push(format!(
                     "lost: message {number} of key {key} at {cluster}/{partition}@{offset}: the group is past it"
                 ));
@@ -155,16 +144,18 @@ impl Tally {
         let report = self.checker.report();
         let progress = self.progress();
         let mut examples = self.lost_examples.clone();
-        let late = self.open.iter().filter_map(|(id, place)| Some((id, place.as_ref()?)));
-        examples.extend(late.take(EXAMPLES).map(|((key, number), Place { cluster, partition, offset })| {
-            format!("not handled yet: message {number} of key {key} at {cluster}/{partition}@{offset}")
-        }));
-        for (what, findings) in [
+        let late = self.pending.iter().filter_map(|(id, position)| Some((id, position.as_ref()?)));
+        examples.extend(late.take(EXAMPLES).map(
+            |((key, number), Position { cluster, partition, offset })| {
+                format!("not handled yet: message {number} of key {key} at {cluster}/{partition}@{offset}")
+            },
+        ));
+        for (kind, findings) in [
             ("handled again", &report.redelivered),
             ("stored twice", &report.copied),
             ("out of order", &report.reordered),
         ] {
-            examples.extend(findings.examples.iter().map(|example| words(what, example)));
+            examples.extend(findings.examples.iter().map(|example| describe(kind, example)));
         }
         Summary {
             sent: self.sent,
@@ -185,9 +176,9 @@ impl Tally {
     }
 }
 
-fn words(what: &str, example: &Example) -> String {
+fn describe(kind: &str, example: &Example) -> String {
     let Example { stream, number, at, highest } = example;
-    let mut text = format!("{what}: message {number} of key {}", stream.key);
+    let mut text = format!("{kind}: message {number} of key {}", stream.key);
     if let Some(Position { cluster, partition, offset }) = at {
         text = format!("{text} at {cluster}/{partition}@{offset}");
     }
@@ -203,43 +194,43 @@ mod tests {
 
     use super::*;
 
-    fn at(offset: i64) -> Place {
-        Place { cluster: "a".to_owned(), partition: 0, offset }
+    fn at(offset: i64) -> Position {
+        Position { cluster: "a".to_owned(), partition: 0, offset }
     }
 
-    fn tally(acknowledged: u64) -> Tally {
-        let mut tally = Tally::new("run".to_owned());
+    fn tracker(acknowledged: u64) -> ProbeTracker {
+        let mut tracker = ProbeTracker::new("run".to_owned());
         for number in 0..acknowledged {
-            tally.sent("k", number);
-            tally.acknowledged("k", number, at(i64::try_from(number).unwrap()));
+            tracker.sent("k", number);
+            tracker.acknowledged("k", number, at(i64::try_from(number).unwrap()));
         }
-        tally
+        tracker
     }
 
-    fn handle(tally: &mut Tally, number: u64, offset: i64) {
-        tally.handled(b"k", stamp("run", number).as_bytes(), at(offset));
+    fn handle(tracker: &mut ProbeTracker, number: u64, offset: i64) {
+        tracker.handled(b"k", stamp("run", number).as_bytes(), at(offset));
     }
 
     #[test]
-    fn what_is_handled_once_in_order_is_clean() {
-        let mut tally = tally(2);
-        handle(&mut tally, 0, 0);
-        handle(&mut tally, 1, 1);
-        let summary = tally.summary();
+    fn probes_handled_once_and_in_order_are_clean() {
+        let mut tracker = tracker(2);
+        handle(&mut tracker, 0, 0);
+        handle(&mut tracker, 1, 1);
+        let summary = tracker.summary();
         assert!(summary.report.is_clean());
         assert_eq!((summary.sent, summary.lost, summary.unfinished), (2, 0, 0));
     }
 
     #[test]
     fn a_message_is_lost_once_the_group_is_past_it_and_late_until_then() {
-        let mut tally = tally(3);
-        handle(&mut tally, 0, 0);
-        assert_eq!(tally.progress().outstanding, 2);
-        tally.passed("b", &Passed::from([(0, 9)]));
-        tally.passed("a", &Passed::from([(1, 9)]));
-        assert_eq!(tally.summary().lost, 0, "another cluster, another partition");
-        tally.passed("a", &Passed::from([(0, 2)]));
-        let summary = tally.summary();
+        let mut tracker = tracker(3);
+        handle(&mut tracker, 0, 0);
+        assert_eq!(tracker.progress().outstanding, 2);
+        tracker.mark_lost("b", &ConsumedOffsets::from([(0, 9)]));
+        tracker.mark_lost("a", &ConsumedOffsets::from([(1, 9)]));
+        assert_eq!(tracker.summary().lost, 0, "another cluster, another partition");
+        tracker.mark_lost("a", &ConsumedOffsets::from([(0, 2)]));
+        let summary = tracker.summary();
         assert_eq!((summary.lost, summary.unfinished), (1, 1));
         assert!(
             summary.examples[0].starts_with("lost: message 1 of key k at a/0@1"),
@@ -249,39 +240,39 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_handled_before_its_receipt_is_owed_no_more() {
-        let mut tally = Tally::new("run".to_owned());
-        tally.sent("k", 0);
-        assert_eq!(tally.progress().in_flight, 1);
-        handle(&mut tally, 0, 0);
-        tally.acknowledged("k", 0, at(0));
-        let progress = tally.progress();
+    fn a_probe_handled_before_its_receipt_is_not_outstanding() {
+        let mut tracker = ProbeTracker::new("run".to_owned());
+        tracker.sent("k", 0);
+        assert_eq!(tracker.progress().in_flight, 1);
+        handle(&mut tracker, 0, 0);
+        tracker.acknowledged("k", 0, at(0));
+        let progress = tracker.progress();
         assert_eq!((progress.in_flight, progress.outstanding, progress.handled), (0, 0, 1));
     }
 
     #[test]
     fn a_send_without_a_result_is_unfinished() {
-        let mut tally = tally(0);
-        tally.sent("k", 0);
-        assert_eq!(tally.summary().unfinished, 1);
+        let mut tracker = tracker(0);
+        tracker.sent("k", 0);
+        assert_eq!(tracker.summary().unfinished, 1);
     }
 
     #[test]
-    fn messages_of_others_and_of_other_runs_are_passed_over() {
-        let mut tally = tally(0);
-        tally.handled(b"k", b"an order", at(0));
-        tally.handled(b"k", stamp("earlier", 0).as_bytes(), at(1));
-        tally.handled(b"\xff", stamp("run", 0).as_bytes(), at(2));
-        let summary = tally.summary();
+    fn foreign_messages_and_probes_of_other_runs_are_ignored() {
+        let mut tracker = tracker(0);
+        tracker.handled(b"k", b"an order", at(0));
+        tracker.handled(b"k", stamp("earlier", 0).as_bytes(), at(1));
+        tracker.handled(b"\xff", stamp("run", 0).as_bytes(), at(2));
+        let summary = tracker.summary();
         assert_eq!((summary.foreign, summary.report.handled), (3, 0));
     }
 
     #[test]
-    fn a_failed_send_is_owed_nothing() {
-        let mut tally = tally(0);
-        tally.sent("k", 0);
-        tally.failed("k", 0, true, "no answer".to_owned());
-        let summary = tally.summary();
+    fn a_failed_send_is_not_outstanding() {
+        let mut tracker = tracker(0);
+        tracker.sent("k", 0);
+        tracker.failed("k", 0, true, "no answer".to_owned());
+        let summary = tracker.summary();
         assert_eq!((summary.unknown, summary.not_sent, summary.unfinished), (1, 0, 0));
         assert_eq!(summary.first_failure.as_deref(), Some("no answer"));
     }

@@ -1,40 +1,43 @@
-//! When a rule speaks up: once when it has held for long enough, once when it does not hold any more.
+//! The alert state of a rule: it fires once after its condition has held for the pending period, and resolves once.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The state of one rule.
 #[derive(Debug, Default)]
-pub(super) struct Alarm {
-    /// Since when it holds.
+pub(super) struct AlertState {
+    /// When the condition became true.
     since: Option<Instant>,
     is_firing: bool,
 }
 
-/// What changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Change {
+pub(super) enum Transition {
     Firing,
     Resolved,
 }
 
-impl Alarm {
-    /// Takes in whether the rule holds now. What is not known changes nothing.
-    pub(super) fn see(&mut self, now: Instant, holds: bool, lasting: Duration) -> Option<Change> {
+impl AlertState {
+    /// Records whether the condition holds now. The caller skips this while the value is unknown.
+    pub(super) fn update(
+        &mut self,
+        now: Instant,
+        holds: bool,
+        pending_period: Duration,
+    ) -> Option<Transition> {
         if !holds {
             self.since = None;
-            return std::mem::take(&mut self.is_firing).then_some(Change::Resolved);
+            return std::mem::take(&mut self.is_firing).then_some(Transition::Resolved);
         }
         let since = *self.since.get_or_insert(now);
-        if self.is_firing || now.saturating_duration_since(since) < lasting {
+        if self.is_firing || now.saturating_duration_since(since) < pending_period {
             return None;
         }
         self.is_firing = true;
-        Some(Change::Firing)
+        Some(Transition::Firing)
     }
 
-    /// It holds, and not yet for long enough.
+    /// Whether the condition holds, but not yet for the pending period.
     pub(super) fn is_pending(&self) -> bool {
         self.since.is_some() && !self.is_firing
     }
@@ -45,23 +48,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_speaks_up_once_when_it_has_held_and_once_when_it_is_over() {
-        let (start, lasting) = (Instant::now(), Duration::from_secs(120));
-        let mut alarm = Alarm::default();
-        let looks = [
+    fn fires_once_after_the_pending_period_and_resolves_once() {
+        let (start, pending_period) = (Instant::now(), Duration::from_secs(120));
+        let mut alert = AlertState::default();
+        let samples = [
             (0, true, None),
             (60, false, None),
             (70, true, None),
             (189, true, None),
-            (190, true, Some(Change::Firing)),
+            (190, true, Some(Transition::Firing)),
             (200, true, None),
-            (210, false, Some(Change::Resolved)),
+            (210, false, Some(Transition::Resolved)),
             (220, false, None),
         ];
-        for (second, holds, change) in looks {
+        for (second, holds, transition) in samples {
             let now = start + Duration::from_secs(second);
-            assert_eq!(alarm.see(now, holds, lasting), change, "{second}");
+            assert_eq!(alert.update(now, holds, pending_period), transition, "{second}");
         }
-        assert_eq!(alarm.see(start, true, Duration::ZERO), Some(Change::Firing), "at once");
+        assert_eq!(alert.update(start, true, Duration::ZERO), Some(Transition::Firing), "at once");
     }
 }

@@ -1,4 +1,4 @@
-//! The value that a rule looks at.
+//! Measures the metric of a rule.
 
 use std::sync::Arc;
 
@@ -8,21 +8,24 @@ use zms_sdk::{GroupName, admin::AdminError};
 use super::rule::{Metric, Rule, Value};
 use crate::{
     error::CommandError,
-    metrics::{Brokers, Feed, Figures, Kind, Observation, Progress, Rate, Sampler, Summary, Target, Unknown},
+    metrics::{
+        Brokers, ClientStats, GroupProgress, Kind, Observation, Rate, Sampler, StatsReader, Summary, Target,
+        Unknown,
+    },
     output::print::note,
 };
 
-/// Where values come from.
+/// The connections that all rules share.
 pub(super) struct Sources {
     pub(super) brokers: Arc<Brokers>,
-    /// There when a rule needs it.
-    pub(super) feed: Option<Feed>,
+    /// Opened only if a rule needs client statistics.
+    pub(super) reader: Option<StatsReader>,
 }
 
-/// Measures for one rule.
-pub(super) struct Gauge {
+/// Measures the metric of one rule.
+pub(super) struct MetricReader {
     sources: Arc<Sources>,
-    standing: Option<Standing>,
+    last_commit: Option<LastCommit>,
     sampler: Sampler,
     is_once: bool,
     has_warned: bool,
@@ -35,34 +38,34 @@ pub(super) enum Measurement {
     Pending(Instant),
 }
 
-/// Where a group stands.
+/// The last observed change of a group's committed offsets.
 #[derive(Debug, Clone, Copy)]
-struct Standing {
-    position: i64,
-    /// When it was first seen there.
+struct LastCommit {
+    committed_sum: i64,
+    /// When this value was first observed.
     since: Instant,
-    /// It came there before anybody looked.
+    /// The value predates the first sample, so its true age is unknown.
     is_older: bool,
 }
 
-impl Gauge {
+impl MetricReader {
     pub(super) fn new(sources: Arc<Sources>, sampler: Sampler, is_once: bool) -> Self {
-        Self { sources, standing: None, sampler, is_once, has_warned: false }
+        Self { sources, last_commit: None, sampler, is_once, has_warned: false }
     }
 
     pub(super) async fn measure(&mut self, rule: &Rule) -> Result<Measurement, CommandError> {
         let value = match rule.metric {
-            Metric::Lag => Value::Known(whole(self.progress(rule).await?.lag)),
+            Metric::Lag => Value::Known(to_f64(self.progress(rule).await?.lag)),
             Metric::Age => {
                 let progress = self.progress(rule).await?;
-                age(&mut self.standing, Instant::now(), progress)
+                age(&mut self.last_commit, Instant::now(), progress)
             }
             Metric::Rate(kind) => {
-                let summary = self.summary(kind, &rule.of).await;
+                let summary = self.summary(kind, &rule.name).await;
                 return self.rate(rule, summary.rate, summary.pending);
             }
             Metric::Failures(kind) => {
-                let summary = self.summary(kind, &rule.of).await;
+                let summary = self.summary(kind, &rule.name).await;
                 // Offsets matter only to show that a name without instances is idle.
                 return self.rate(
                     rule,
@@ -81,13 +84,14 @@ impl Gauge {
         pending: Option<Instant>,
     ) -> Result<Measurement, CommandError> {
         const PARTIAL: &str = "only some of its clients report failures";
-        let decides = |rate: &Rate| !rate.is_partial || rule.judge(Value::AtLeast(rate.per_second)).is_some();
+        let decides =
+            |rate: &Rate| !rate.is_partial || rule.evaluate(Value::AtLeast(rate.per_second)).is_some();
         let rate = match (rate, pending) {
             (Ok(rate), _) if decides(&rate) => rate,
             (_, Some(until)) => return Ok(Measurement::Pending(until)),
             (Err(unknown), None) => return Err(unknown.into()),
             (Ok(_), None) if self.is_once => {
-                return Err(CommandError::NoAnswer(format!("{}: {PARTIAL}", rule.of)));
+                return Err(CommandError::Unavailable(format!("{}: {PARTIAL}", rule.name)));
             }
             // An alert that the reporting clients have raised must also resolve.
             (Ok(rate), None) => {
@@ -106,32 +110,36 @@ impl Gauge {
             Err(CommandError::Admin(AdminError::Missing { .. })) => None,
             Err(failure) => Some(Observation::unknown(failure.into())),
         };
-        Summary::new(kind, observed.as_ref(), &self.figures(kind, name).map_err(Unknown::from))
+        Summary::new(kind, observed.as_ref(), &self.stats(kind, name).map_err(Unknown::from))
     }
 
-    async fn progress(&self, rule: &Rule) -> Result<Progress, CommandError> {
-        let group = GroupName::new(&rule.of).map_err(|error| CommandError::Usage(error.to_string()))?;
+    async fn progress(&self, rule: &Rule) -> Result<GroupProgress, CommandError> {
+        let group = GroupName::new(&rule.name)?;
         self.sources.brokers.progress(&group).await
     }
 
-    fn figures(&self, kind: Kind, of: &str) -> Result<Figures, CommandError> {
-        let feed = self.sources.feed.as_ref();
-        feed.map_or_else(|| Ok(Figures::default()), |feed| feed.figures(kind, of))
+    fn stats(&self, kind: Kind, name: &str) -> Result<ClientStats, CommandError> {
+        let reader = self.sources.reader.as_ref();
+        reader.map_or_else(|| Ok(ClientStats::default()), |reader| reader.stats(kind, name))
     }
 }
 
-/// Seconds since a group has moved; none while there is nothing to handle.
-fn age(standing: &mut Option<Standing>, now: Instant, Progress { lag, position }: Progress) -> Value {
-    let is_first = standing.is_none();
-    let known = standing.filter(|known| known.position == position && lag > 0);
-    let here = known.unwrap_or(Standing { position, since: now, is_older: is_first && lag > 0 });
-    *standing = Some(here);
-    let seconds = now.saturating_duration_since(here.since).as_secs_f64();
-    if here.is_older { Value::AtLeast(seconds) } else { Value::Known(seconds) }
+/// Returns the seconds since the group's committed offsets changed, or 0 while it has no lag.
+fn age(
+    last_commit: &mut Option<LastCommit>,
+    now: Instant,
+    GroupProgress { lag, committed_sum }: GroupProgress,
+) -> Value {
+    let is_first = last_commit.is_none();
+    let known = last_commit.filter(|known| known.committed_sum == committed_sum && lag > 0);
+    let current = known.unwrap_or(LastCommit { committed_sum, since: now, is_older: is_first && lag > 0 });
+    *last_commit = Some(current);
+    let seconds = now.saturating_duration_since(current.since).as_secs_f64();
+    if current.is_older { Value::AtLeast(seconds) } else { Value::Known(seconds) }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "nobody writes a rule about the last of 2^53 messages")]
-fn whole(number: i64) -> f64 {
+#[expect(clippy::cast_precision_loss, reason = "a lag is far below 2^53")]
+fn to_f64(number: i64) -> f64 {
     number as f64
 }
 
@@ -142,14 +150,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn how_long_a_group_stands_is_known_once_it_was_seen_to_move_or_to_have_nothing_to_do() {
+    fn age_is_a_lower_bound_until_the_group_commits_or_has_no_lag() {
         let start = Instant::now();
-        let ages = |looks: &[(u64, i64, i64)]| {
-            let mut standing = None;
-            let look = |&(second, lag, position): &(u64, i64, i64)| {
-                age(&mut standing, start + Duration::from_secs(second), Progress { lag, position })
+        let ages = |samples: &[(u64, i64, i64)]| {
+            let mut last_commit = None;
+            let sample = |&(second, lag, committed_sum): &(u64, i64, i64)| {
+                age(
+                    &mut last_commit,
+                    start + Duration::from_secs(second),
+                    GroupProgress { lag, committed_sum },
+                )
             };
-            looks.iter().map(look).collect::<Vec<_>>()
+            samples.iter().map(sample).collect::<Vec<_>>()
         };
         let (known, at_least) = (Value::Known, Value::AtLeast);
         assert_eq!(ages(&[(0, 5, 7), (9, 6, 7)]), [at_least(0.0), at_least(9.0)]);

@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::{
     process::Command,
     task::JoinSet,
-    time::{Instant, MissedTickBehavior, interval, timeout},
+    time::{Instant, timeout},
 };
 use zms_sdk::{
     GroupName, TopicName,
@@ -19,63 +19,63 @@ use zms_sdk::{
 };
 
 use self::{
-    alert::{Alarm, Change},
-    metric::{Gauge, Measurement, Sources},
+    alert::{AlertState, Transition},
+    metric::{Measurement, MetricReader, Sources},
     rule::{Metric, Rule},
 };
 use crate::{
-    commands::group::lag::no_position,
     context::Context,
     error::CommandError,
-    metrics::{Brokers, Feed, Kind, Sampler, WindowArgs},
+    metrics::{Brokers, Kind, Sampler, StatsReader, WindowArgs},
+    offsets::broadcast_notice,
     output::{
         print::{self, note},
-        text::duration,
         view::{Output, View},
     },
     signal::Interrupt,
+    time::{parse_duration, ticker},
 };
 
 pub(crate) const HELP: &str = "\
 Rules: METRIC(NAME) > NUMBER [for DURATION], also with >=, < and <=. Metrics:
-  lag(GROUP)            messages that it has not handled
-  age(GROUP)            time since its position moved, while there is something to handle: age(billing) > 5m.
-                        It is counted from the first look: for a group that stands still --once takes those 5 minutes
+  lag(GROUP)            messages between the committed offsets and the log end offsets
+  age(GROUP)            time since the committed offsets last changed, while there is lag: age(billing) > 5m. Counted from
+                        the first sample, so --once takes those 5 minutes for a stalled group
   rate(GROUP)           messages handled per second, over the last minute
-  failures(GROUP)       failures of its handlers per second
+  failures(GROUP)       handler failures per second
   send_rate(TOPIC)      messages sent per second
   send_failures(TOPIC)  failed sends per second
 Rates come from the clients' statistics if those cover all traffic, and otherwise from broker offsets, which cover any
 Kafka client. The first rate from offsets takes 10 s, or --window. Failures come only from statistics, and are not known
 for Java consumers and plain Kafka clients. A rule whose value is not known neither fires nor resolves. Services report
-every 10 s unless they are set otherwise; --once does not wait for those that report less often than every 25 s.
-Lag and age are not known of broadcast groups, whose instances keep positions of their own.
+every 10 s by default; --once does not wait for those that report less often than every 25 s.
+Broadcast groups have no lag or age, because each instance keeps its own offsets.
 
-The command gets ZMS_ALERT_STATE (firing or resolved), ZMS_ALERT_RULE, ZMS_ALERT_NAME and ZMS_ALERT_VALUE, has a minute,
-and what it prints goes to stderr. What it answers is said and changes nothing.
+The --exec command receives ZMS_ALERT_STATE (firing or resolved), ZMS_ALERT_RULE, ZMS_ALERT_NAME and ZMS_ALERT_VALUE.
+It is killed after a minute. Its output goes to stderr, and a failure is only reported.
 
 Examples:
   zmsctl watch --rule 'lag(billing) > 10000 for 2m' --exec 'mail -s \"$ZMS_ALERT_RULE: $ZMS_ALERT_STATE\" ops@example.org </dev/null'
-  zmsctl watch --once --rule 'lag(billing) > 0'      # exit code 22 when it holds
+  zmsctl watch --once --rule 'lag(billing) > 0'      # exit code 22 if it fires
 ";
 
-/// The exit code when a rule holds.
-const HOLDS: u8 = 22;
-const COMMAND_LIMIT: Duration = Duration::from_secs(60);
+/// The exit code of `--once` if a rule fires.
+const FIRING: u8 = 22;
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(crate) struct WatchArgs {
-    /// When to speak up; any number of them.
+    /// An alert rule. Repeatable.
     #[arg(long = "rule", required = true, value_name = "RULE")]
     rules: Vec<Rule>,
-    /// Run by sh when a rule has held for its time, and again when it does not hold any more.
+    /// A shell command to run when a rule fires, and again when it resolves.
     #[arg(long, value_name = "COMMAND")]
     exec: Option<String>,
-    /// Ends as soon as it is known of each rule whether it holds, for its time if it has one.
+    /// Exit as soon as every rule has either fired or been found false.
     #[arg(long)]
     once: bool,
-    /// Time between two looks.
-    #[arg(long, default_value = "10s", value_parser = duration, value_name = "DURATION")]
+    /// The evaluation interval.
+    #[arg(long, default_value = "10s", value_parser = parse_duration, value_name = "DURATION")]
     every: Duration,
     #[command(flatten)]
     window: WindowArgs,
@@ -83,42 +83,46 @@ pub(crate) struct WatchArgs {
 
 impl WatchArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
-        let mut interrupt = Interrupt::watch()?;
+        let mut interrupt = Interrupt::install()?;
         let sources = Arc::new(self.sources(context).await?);
-        let mut guards = JoinSet::new();
+        let mut tasks = JoinSet::new();
         for rule in &self.rules {
             let sampler = Sampler::new(context.registry().await?, Arc::clone(&sources.brokers), self.window);
-            let guard = Guard {
+            let task = RuleTask {
                 rule: rule.clone(),
-                gauge: Gauge::new(Arc::clone(&sources), sampler, self.once),
-                alarm: Alarm::default(),
+                metric_reader: MetricReader::new(Arc::clone(&sources), sampler, self.once),
+                alert: AlertState::default(),
                 command: self.exec.clone(),
                 output: context.output(),
             };
-            let patience = self.once.then_some(context.wait());
-            guards.spawn(guard.watch(self.every, patience));
+            let once_timeout = self.once.then_some(context.timeout());
+            tasks.spawn(task.watch(self.every, once_timeout));
         }
-        let held = tokio::select! {
+        let firing = tokio::select! {
             () = interrupt.received() => self.interrupted(),
-            held = all(&mut guards) => held,
+            firing = count_firing(&mut tasks) => firing,
         };
-        // Commands that still run end with their tasks.
-        guards.shutdown().await;
-        if let Some(feed) = Arc::into_inner(sources).and_then(|sources| sources.feed) {
-            feed.close(context.wait()).await;
+        // Aborting the tasks kills the commands that are still running.
+        tasks.shutdown().await;
+        if let Some(reader) = Arc::into_inner(sources).and_then(|sources| sources.reader) {
+            reader.close(context.timeout()).await;
         }
-        match held? {
+        match firing? {
             0 => Ok(View::Printed),
-            held => Err(CommandError::Found {
-                what: format!("{held} of {} rules hold", self.rules.len()),
-                code: HOLDS,
+            firing => Err(CommandError::WithCode {
+                message: format!("{firing} of {} rules are firing", self.rules.len()),
+                code: FIRING,
             }),
         }
     }
 
-    /// The usual end, unless an answer was waited for.
+    /// A signal is the normal way to stop, except with `--once`.
     fn interrupted(&self) -> Result<usize, CommandError> {
-        if self.once { Err(CommandError::Other("interrupted before it was known".to_owned())) } else { Ok(0) }
+        if self.once {
+            Err(CommandError::Other("interrupted before all rules were evaluated".to_owned()))
+        } else {
+            Ok(0)
+        }
     }
 
     async fn sources(&self, context: &Context) -> Result<Sources, CommandError> {
@@ -129,32 +133,32 @@ impl WatchArgs {
             Metric::Rate(kind) | Metric::Failures(kind) => Some((rule, kind)),
         });
         let needed: Vec<_> = needed.collect();
-        let feed = if needed.is_empty() { None } else { Some(Feed::open(context, &admin).await?) };
-        if let Some(feed) = &feed {
+        let reader = if needed.is_empty() { None } else { Some(StatsReader::open(context, &admin).await?) };
+        if let Some(reader) = &reader {
             for (rule, kind) in needed {
-                if is_unregistered(&admin, kind, &rule.of).await {
-                    let missing = format!("{rule}: {} is not in the registry", rule.of);
-                    if !feed.has(kind) {
+                if is_unregistered(&admin, kind, &rule.name).await {
+                    let missing = format!("{rule}: {} is not in the registry", rule.name);
+                    if !reader.has(kind) {
                         return Err(CommandError::Missing(missing));
                     }
                     note(&format!("warning: {missing}; without reports its value is 0"));
-                } else if matches!(rule.metric, Metric::Failures(_)) && !feed.has(kind) {
+                } else if matches!(rule.metric, Metric::Failures(_)) && !reader.has(kind) {
                     let reason = "needs the clients' statistics, for which the registry has no topic";
                     return Err(CommandError::Missing(format!("{rule}: {reason}")));
                 }
             }
-            feed.caught_up(context.wait()).await;
+            reader.caught_up(context.timeout()).await;
         }
-        Ok(Sources { brokers: Arc::new(Brokers::new(admin, context.wait())), feed })
+        Ok(Sources { brokers: Arc::new(Brokers::new(admin, context.timeout())), reader })
     }
 
-    /// A rule that can never hold is refused. What cannot be read now may be read later.
+    /// Refuses lag and age rules for broadcast groups. A group that cannot be read now is accepted.
     async fn check_groups(&self, admin: &Admin) -> Result<(), CommandError> {
         for rule in self.rules.iter().filter(|rule| matches!(rule.metric, Metric::Lag | Metric::Age)) {
-            let Ok(name) = GroupName::new(&rule.of) else { continue };
+            let Ok(name) = GroupName::new(&rule.name) else { continue };
             if admin.group(&name).await.is_ok_and(|group| group.broadcast) {
                 let instead = format!("watch failures({name}) or rate({name}) instead");
-                return Err(CommandError::Refused(format!("{rule}: {}; {instead}", no_position(&name))));
+                return Err(CommandError::Refused(format!("{rule}: {}; {instead}", broadcast_notice(&name))));
             }
         }
         Ok(())
@@ -170,77 +174,82 @@ async fn is_unregistered(admin: &Admin, kind: Kind, name: &str) -> bool {
     matches!(error, Some(AdminError::Missing { .. }))
 }
 
-/// How many rules hold, once each has ended.
-async fn all(guards: &mut JoinSet<Result<bool, CommandError>>) -> Result<usize, CommandError> {
-    let mut held = 0;
-    while let Some(ended) = guards.join_next().await {
+/// Waits for all rule tasks, and returns how many fired.
+async fn count_firing(tasks: &mut JoinSet<Result<bool, CommandError>>) -> Result<usize, CommandError> {
+    let mut firing = 0;
+    while let Some(ended) = tasks.join_next().await {
         let holds =
-            ended.map_err(|error| CommandError::Other(format!("a rule's task broke off: {error}")))??;
-        held += usize::from(holds);
+            ended.map_err(|error| CommandError::Other(format!("a rule's task failed: {error}")))??;
+        firing += usize::from(holds);
     }
-    Ok(held)
+    Ok(firing)
 }
 
-/// Watches one rule, so that a command that takes its time holds up no other.
-struct Guard {
+/// Evaluates one rule in its own task, so that a slow `--exec` command does not delay the others.
+struct RuleTask {
     rule: Rule,
-    gauge: Gauge,
-    alarm: Alarm,
+    metric_reader: MetricReader,
+    alert: AlertState,
     command: Option<String>,
     output: Output,
 }
 
-impl Guard {
-    /// With `patience`, ends when it is known whether the rule holds, or when that cannot be told for so long.
-    async fn watch(mut self, every: Duration, patience: Option<Duration>) -> Result<bool, CommandError> {
-        let mut look = interval(every);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+impl RuleTask {
+    /// Evaluates the rule periodically. With `once_timeout`, returns whether it fired, or fails if its value stays
+    /// unknown for that long.
+    async fn watch(mut self, every: Duration, once_timeout: Option<Duration>) -> Result<bool, CommandError> {
+        let mut tick = ticker(every);
         let mut unknown_since: Option<Instant> = None;
         loop {
-            look.tick().await;
-            let (value, source) = match self.gauge.measure(&self.rule).await {
+            tick.tick().await;
+            let (value, source) = match self.metric_reader.measure(&self.rule).await {
                 Ok(Measurement::Ready(value, source)) => (value, source),
                 Ok(Measurement::Pending(until)) => {
-                    look.reset_at(until.min(Instant::now() + every));
+                    tick.reset_at(until.min(Instant::now() + every));
                     continue;
                 }
                 Err(error) => {
                     let since = *unknown_since.get_or_insert_with(|| {
-                        note(&format!("{}: not known now: {error}", self.rule));
+                        note(&format!("{}: value unavailable: {error}", self.rule));
                         Instant::now()
                     });
                     let is_final = matches!(error, CommandError::Admin(AdminError::Missing { .. }));
-                    if patience.is_some_and(|patience| is_final || since.elapsed() >= patience) {
+                    if once_timeout.is_some_and(|once_timeout| is_final || since.elapsed() >= once_timeout) {
                         return Err(error);
                     }
                     continue;
                 }
             };
             if unknown_since.take().is_some() {
-                note(&format!("{}: known again", self.rule));
+                note(&format!("{}: value available again", self.rule));
             }
-            let Some(holds) = self.rule.judge(value) else { continue };
-            let change = self.alarm.see(Instant::now(), holds, self.rule.lasting);
-            if let Some(change) = change {
-                self.tell(change, value.number(), source).await?;
+            let Some(holds) = self.rule.evaluate(value) else { continue };
+            let transition = self.alert.update(Instant::now(), holds, self.rule.pending_period);
+            if let Some(transition) = transition {
+                self.notify(transition, value.number(), source).await?;
             }
-            if patience.is_some() && !self.alarm.is_pending() {
-                return Ok(change == Some(Change::Firing));
+            if once_timeout.is_some() && !self.alert.is_pending() {
+                return Ok(transition == Some(Transition::Firing));
             }
         }
     }
 
-    async fn tell(&self, change: Change, value: f64, source: Option<&str>) -> Result<(), CommandError> {
-        let state = match change {
-            Change::Firing => "firing",
-            Change::Resolved => "resolved",
+    async fn notify(
+        &self,
+        transition: Transition,
+        value: f64,
+        source: Option<&str>,
+    ) -> Result<(), CommandError> {
+        let state = match transition {
+            Transition::Firing => "firing",
+            Transition::Resolved => "resolved",
         };
         let from = source.map(|source| format!(", source: {source}")).unwrap_or_default();
         let rounded = (value * 1000.0).round() / 1000.0;
         let text = || format!("{state}: {} (now {rounded}{from})", self.rule);
-        let object = || json!({ "state": state, "rule": self.rule.to_string(), "name": self.rule.of, "value": value, "source": source });
-        if let Err(gone) = print::line(self.output, text, object) {
-            gone.outcome()?;
+        let object = || json!({ "state": state, "rule": self.rule.to_string(), "name": self.rule.name, "value": value, "source": source });
+        if let Err(error) = print::line(self.output, text, object) {
+            error.outcome()?;
         }
         if let Some(command) = &self.command {
             self.execute(command, state, value).await;
@@ -252,12 +261,12 @@ impl Guard {
         let mut shell = Command::new("sh");
         shell.args(["-c", command]).stdin(Stdio::null()).stdout(stderr()).kill_on_drop(true);
         shell.env("ZMS_ALERT_STATE", state).env("ZMS_ALERT_RULE", self.rule.to_string());
-        shell.env("ZMS_ALERT_NAME", &self.rule.of).env("ZMS_ALERT_VALUE", value.to_string());
-        match timeout(COMMAND_LIMIT, shell.status()).await {
+        shell.env("ZMS_ALERT_NAME", &self.rule.name).env("ZMS_ALERT_VALUE", value.to_string());
+        match timeout(COMMAND_TIMEOUT, shell.status()).await {
             Ok(Ok(status)) if status.success() => {}
-            Ok(Ok(status)) => note(&format!("{}: the command ended with {status}", self.rule)),
-            Ok(Err(error)) => note(&format!("{}: the command cannot be run: {error}", self.rule)),
-            Err(_) => note(&format!("{}: the command did not end within {COMMAND_LIMIT:?}", self.rule)),
+            Ok(Ok(status)) => note(&format!("{}: the command failed with {status}", self.rule)),
+            Ok(Err(error)) => note(&format!("{}: cannot run the command: {error}", self.rule)),
+            Err(_) => note(&format!("{}: the command timed out after {COMMAND_TIMEOUT:?}", self.rule)),
         }
     }
 }

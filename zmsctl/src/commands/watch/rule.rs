@@ -1,27 +1,26 @@
-//! The rules' language: `lag(billing) > 10000 for 2m`.
+//! Parses alert rules such as `lag(billing) > 10000 for 2m`.
 
 use std::{fmt, str::FromStr, time::Duration};
 
 use zms_sdk::{GroupName, TopicName};
 
-use crate::{metrics::Kind, output::text::duration};
+use crate::{metrics::Kind, time::parse_duration};
 
-/// What to watch, and when to speak up.
+/// An alert rule.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Rule {
-    /// As it was written.
+    /// The source text.
     text: String,
     pub(super) metric: Metric,
     /// The topic's or the group's name.
-    pub(super) of: String,
+    pub(super) name: String,
     comparison: Comparison,
     /// In messages, messages per second, or seconds.
     pub(super) threshold: f64,
-    /// How long it has to hold.
-    pub(super) lasting: Duration,
+    /// How long the condition must hold before the rule fires.
+    pub(super) pending_period: Duration,
 }
 
-/// What is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Metric {
     Lag,
@@ -30,7 +29,6 @@ pub(super) enum Metric {
     Failures(Kind),
 }
 
-/// With the words that name them.
 const METRICS: [(&str, Metric); 6] = [
     ("lag", Metric::Lag),
     ("age", Metric::Age),
@@ -48,7 +46,7 @@ enum Comparison {
     AtMost,
 }
 
-/// The longer signs first, for the others begin like them.
+/// The two-character operators come first, because the others are their prefixes.
 const COMPARISONS: [(&str, Comparison); 4] = [
     (">=", Comparison::AtLeast),
     ("<=", Comparison::AtMost),
@@ -56,11 +54,11 @@ const COMPARISONS: [(&str, Comparison); 4] = [
     ("<", Comparison::Below),
 ];
 
-/// What was measured.
+/// A measured value.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Value {
     Known(f64),
-    /// It may be any more.
+    /// A lower bound.
     AtLeast(f64),
 }
 
@@ -72,27 +70,27 @@ impl Value {
     }
 }
 
-/// A place in a rule where something else was expected.
+/// A syntax error at byte `at` of a rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Unexpected {
+pub(super) struct ParseError {
     rule: String,
     at: usize,
     expected: String,
 }
 
-impl fmt::Display for Unexpected {
-    /// The rule, and below it a mark at the place.
+impl fmt::Display for ParseError {
+    /// Prints the rule with a caret under the error.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let before = self.rule[..self.at].chars().count();
         write!(f, "\n  {}\n  {:before$}^ expected {}", self.rule, "", self.expected)
     }
 }
 
-impl std::error::Error for Unexpected {}
+impl std::error::Error for ParseError {}
 
 impl Rule {
-    /// Whether it holds, if that value tells.
-    pub(super) fn judge(&self, value: Value) -> Option<bool> {
+    /// Returns whether the condition holds, or `None` if a lower bound does not decide it.
+    pub(super) fn evaluate(&self, value: Value) -> Option<bool> {
         let holds = self.holds(value.number());
         let is_certain = matches!(value, Value::Known(_)) || self.holds(f64::INFINITY) == holds;
         is_certain.then_some(holds)
@@ -115,17 +113,17 @@ impl fmt::Display for Rule {
 }
 
 impl FromStr for Rule {
-    type Err = Unexpected;
+    type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.replace(char::is_whitespace, " ");
         let mut parser = Parser { rule: &text, at: 0 };
         let metric = parser.metric()?;
-        let of = parser.name(metric)?;
+        let name = parser.name(metric)?;
         let comparison = parser.one_of(&COMPARISONS, || "one of > >= < <=".to_owned())?;
         let threshold = parser.threshold(metric)?;
-        let lasting = parser.lasting()?;
-        Ok(Self { text, metric, of, comparison, threshold, lasting })
+        let pending_period = parser.pending_period()?;
+        Ok(Self { text, metric, name, comparison, threshold, pending_period })
     }
 }
 
@@ -135,7 +133,7 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    fn metric(&mut self) -> Result<Metric, Unexpected> {
+    fn metric(&mut self) -> Result<Metric, ParseError> {
         let start = self.skip_blanks();
         let word = self.word(|char| char.is_ascii_lowercase() || char == '_');
         let known = METRICS.iter().find(|(name, _)| *name == word);
@@ -145,7 +143,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    fn name(&mut self, metric: Metric) -> Result<String, Unexpected> {
+    fn name(&mut self, metric: Metric) -> Result<String, ParseError> {
         let is_topic = matches!(metric, Metric::Rate(Kind::Topic) | Metric::Failures(Kind::Topic));
         let what = if is_topic { "a topic" } else { "a group" };
         self.one_of(&[("(", ())], || format!("( and {what}"))?;
@@ -159,19 +157,19 @@ impl<'a> Parser<'a> {
         Ok(name)
     }
 
-    fn threshold(&mut self, metric: Metric) -> Result<f64, Unexpected> {
+    fn threshold(&mut self, metric: Metric) -> Result<f64, ParseError> {
         let start = self.skip_blanks();
         let word = self.word(|char| char != ' ');
         if metric == Metric::Age {
-            let age = duration(word).map(|age| age.as_secs_f64());
+            let age = parse_duration(word).map(|age| age.as_secs_f64());
             return age.map_err(|_| self.unexpected(start, "a duration such as 30s or 5m".to_owned()));
         }
         let number = word.parse::<f64>().ok().filter(|number| number.is_finite() && *number >= 0.0);
         number.ok_or_else(|| self.unexpected(start, "a number such as 10000 or 0.5".to_owned()))
     }
 
-    /// Nothing, or `for` and a duration, and then the end.
-    fn lasting(&mut self) -> Result<Duration, Unexpected> {
+    /// Parses the optional `for DURATION`, which must end the rule.
+    fn pending_period(&mut self) -> Result<Duration, ParseError> {
         let start = self.skip_blanks();
         if start == self.rule.len() {
             return Ok(Duration::ZERO);
@@ -180,31 +178,31 @@ impl<'a> Parser<'a> {
             return Err(self.unexpected(start, "the end, or for and a duration".to_owned()));
         }
         let start = self.skip_blanks();
-        let lasting = duration(self.word(|char| char != ' '));
-        let lasting =
-            lasting.map_err(|_| self.unexpected(start, "a duration such as 30s or 5m".to_owned()))?;
+        let pending_period = parse_duration(self.word(|char| char != ' '));
+        let pending_period =
+            pending_period.map_err(|_| self.unexpected(start, "a duration such as 30s or 5m".to_owned()))?;
         let end = self.skip_blanks();
         if end < self.rule.len() {
-            return Err(self.unexpected(end, "the end: give each rule a --rule of its own".to_owned()));
+            return Err(self.unexpected(end, "the end; use one --rule for each rule".to_owned()));
         }
-        Ok(lasting)
+        Ok(pending_period)
     }
 
     fn one_of<T: Copy>(
         &mut self,
-        signs: &[(&str, T)],
+        tokens: &[(&str, T)],
         expected: impl Fn() -> String,
-    ) -> Result<T, Unexpected> {
+    ) -> Result<T, ParseError> {
         let start = self.skip_blanks();
-        let found = signs.iter().find(|(sign, _)| self.rule[start..].starts_with(sign));
-        let (sign, meaning) = found.ok_or_else(|| self.unexpected(start, expected()))?;
-        self.at += sign.len();
+        let found = tokens.iter().find(|(token, _)| self.rule[start..].starts_with(token));
+        let (token, meaning) = found.ok_or_else(|| self.unexpected(start, expected()))?;
+        self.at += token.len();
         Ok(*meaning)
     }
 
-    fn word(&mut self, belongs: impl Fn(char) -> bool) -> &'a str {
+    fn word(&mut self, accepts: impl Fn(char) -> bool) -> &'a str {
         let rest = &self.rule[self.at..];
-        let length = rest.find(|char| !belongs(char)).unwrap_or(rest.len());
+        let length = rest.find(|char| !accepts(char)).unwrap_or(rest.len());
         self.at += length;
         &rest[..length]
     }
@@ -214,8 +212,8 @@ impl<'a> Parser<'a> {
         self.at
     }
 
-    fn unexpected(&self, at: usize, expected: String) -> Unexpected {
-        Unexpected { rule: self.rule.to_owned(), at, expected }
+    fn unexpected(&self, at: usize, expected: String) -> ParseError {
+        ParseError { rule: self.rule.to_owned(), at, expected }
     }
 }
 
@@ -224,30 +222,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rule_says_what_how_much_and_how_long() {
+    fn parses_metric_threshold_and_pending_period() {
         let rule: Rule = "lag(billing) > 10000 for 2m".parse().unwrap();
-        assert_eq!((rule.metric, rule.of.as_str()), (Metric::Lag, "billing"));
-        assert_eq!((rule.threshold, rule.lasting), (10_000.0, Duration::from_secs(120)));
+        assert_eq!((rule.metric, rule.name.as_str()), (Metric::Lag, "billing"));
+        assert_eq!((rule.threshold, rule.pending_period), (10_000.0, Duration::from_secs(120)));
         assert!(rule.holds(10_001.0) && !rule.holds(10_000.0));
         let rule: Rule = " send_rate( orders )<=0.5".parse().unwrap();
-        assert_eq!((rule.metric, rule.of.as_str()), (Metric::Rate(Kind::Topic), "orders"));
-        assert!(rule.holds(0.5) && rule.lasting.is_zero());
+        assert_eq!((rule.metric, rule.name.as_str()), (Metric::Rate(Kind::Topic), "orders"));
+        assert!(rule.holds(0.5) && rule.pending_period.is_zero());
         let rule: Rule = "age(billing) >= 5m".parse().unwrap();
         assert_eq!((rule.metric, rule.threshold), (Metric::Age, 300.0));
     }
 
     #[test]
-    fn a_value_that_may_be_more_tells_only_what_more_would_not_change() {
-        let judge = |rule: &str, value| rule.parse::<Rule>().unwrap().judge(value);
-        assert_eq!(judge("age(billing) > 5m", Value::AtLeast(300.0)), None);
-        assert_eq!(judge("age(billing) > 5m", Value::AtLeast(301.0)), Some(true));
-        assert_eq!(judge("age(billing) > 5m", Value::Known(0.0)), Some(false));
-        assert_eq!(judge("age(billing) < 5m", Value::AtLeast(0.0)), None);
-        assert_eq!(judge("age(billing) < 5m", Value::AtLeast(300.0)), Some(false));
+    fn a_lower_bound_decides_only_if_larger_values_agree() {
+        let evaluate = |rule: &str, value| rule.parse::<Rule>().unwrap().evaluate(value);
+        assert_eq!(evaluate("age(billing) > 5m", Value::AtLeast(300.0)), None);
+        assert_eq!(evaluate("age(billing) > 5m", Value::AtLeast(301.0)), Some(true));
+        assert_eq!(evaluate("age(billing) > 5m", Value::Known(0.0)), Some(false));
+        assert_eq!(evaluate("age(billing) < 5m", Value::AtLeast(0.0)), None);
+        assert_eq!(evaluate("age(billing) < 5m", Value::AtLeast(300.0)), Some(false));
     }
 
     #[test]
-    fn an_error_points_at_the_place() {
+    fn errors_point_at_the_offending_token() {
         for (rule, at, expected) in [
             ("", 0, "one of lag, age,"),
             ("lagg(billing) > 1", 0, "one of lag, age,"),

@@ -241,8 +241,8 @@ fn the_cluster_id_still_rejects_other_brokers() {
     route.done(&format!("cluster add a --format properties --bootstrap {}", Shared::get().a().bootstrap()));
     ZmsConsole::new(&route.operator.registry).save_cluster("a", &Shared::get().b().bootstrap());
     let report = doctor(&route);
-    assert_found(&report, "error", "cluster a", "but the registry states clusterId");
-    follow_advice(&route, &report, "but the registry states clusterId");
+    assert_found(&report, "error", "cluster a", "but the registry has clusterId");
+    follow_advice(&route, &report, "but the registry has clusterId");
     assert_eq!(doctor(&route)["errors"], 0);
 }
 
