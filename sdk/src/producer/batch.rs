@@ -2,12 +2,11 @@
 
 use super::{
     Producer,
-    error::SendError,
+    buffer::quota::{AcquireError, BufferPermit},
     handle::cost,
-    report::SendResult,
-    room::{NoRoom, Room},
+    pipeline::{delivery::SendResult, topic::Denied},
     sending::Sending,
-    topic::Denied,
+    status::error::SendError,
 };
 use crate::message::Message;
 
@@ -61,7 +60,8 @@ impl Producer {
                 Ok(room) => self.accept_part(rest.by_ref().take(count), room, &mut accepted),
                 Err(Denied { no_room, waited }) => {
                     // Too large concerns its message alone, or a part that a buffer made smaller does not hold any more.
-                    let concerned = if matches!(no_room, NoRoom::Ever { .. }) { count } else { rest.len() };
+                    let concerned =
+                        if matches!(no_room, AcquireError::Ever { .. }) { count } else { rest.len() };
                     let refused = rest.by_ref().take(concerned);
                     accepted
                         .extend(refused.map(|message| Err(self.refuse(no_room.clone(), message, waited))));
@@ -74,7 +74,7 @@ impl Producer {
     fn accept_part(
         &self,
         messages: impl Iterator<Item = Message>,
-        mut room: Room,
+        mut room: BufferPermit,
         accepted: &mut Vec<Result<Sending, SendError>>,
     ) {
         let parcels = messages.map(|message| {

@@ -4,10 +4,10 @@ use tokio::{runtime::Handle, time::Instant};
 
 use super::{
     Producer,
-    error::{Returned, SendError},
+    buffer::quota::{AcquireError, BufferPermit},
     handle::cost,
-    report::{SendResult, is_reporting},
-    room::{NoRoom, Room},
+    pipeline::delivery::{SendResult, is_reporting},
+    status::error::{Returned, SendError},
 };
 use crate::message::Message;
 
@@ -42,10 +42,10 @@ impl Producer {
         }
     }
 
-    fn admit_blocking(&self, bytes: usize, started: Instant) -> Result<Room, NoRoom> {
+    fn admit_blocking(&self, bytes: usize, started: Instant) -> Result<BufferPermit, AcquireError> {
         let account = &self.topic.account;
         match account.try_take(bytes) {
-            Err(NoRoom::InTime(_)) => {}
+            Err(AcquireError::InTime(_)) => {}
             taken_or_never => return taken_or_never,
         }
         let _hurry = self.hurry(bytes);

@@ -4,7 +4,7 @@ use std::{ops::Deref, time::Duration};
 
 use tokio::time::timeout;
 
-use super::topic::Topic;
+use super::pipeline::topic::Topic;
 
 /// How often a flush checks its topic. Delivery reports wake it earlier only while the gate holds.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -13,10 +13,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 ///
 /// A message leaves the gate or the hold queue before its callback runs, so that a slow callback delays no cutover. Create
 /// the guard before the message leaves, and drop it after the callback.
-pub(super) struct CompletionGuard<T: Deref<Target = Topic>>(T);
+pub(crate) struct CompletionGuard<T: Deref<Target = Topic>>(T);
 
 impl<T: Deref<Target = Topic>> CompletionGuard<T> {
-    pub(super) fn new(topic: T) -> Self {
+    pub(crate) fn new(topic: T) -> Self {
         topic.holding().completing += 1;
         Self(topic)
     }
@@ -33,7 +33,7 @@ impl<T: Deref<Target = Topic>> Drop for CompletionGuard<T> {
 
 impl Topic {
     /// Waits until no message is held or in flight and all callbacks have returned.
-    pub(super) async fn idle(&self) {
+    pub(crate) async fn idle(&self) {
         while !self.is_idle() {
             let _either_way = timeout(POLL_INTERVAL, self.reports.notified()).await;
         }

@@ -14,14 +14,18 @@ use zms_core::{
 };
 
 use super::{
-    error::{Returned, SendError},
-    first_route::RouteWait,
-    reach::Reach,
-    report::{Claim, Parcel, Reply, SendResult},
-    room::{NoRoom, Room},
+    buffer::quota::{AcquireError, BufferPermit},
+    pipeline::{
+        delivery::{PendingRecord, Reply, SendContext, SendResult},
+        first_route::RouteWait,
+        topic::{Denied, Topic},
+    },
     sending::Sending,
-    stats::Counters,
-    topic::{Denied, Topic},
+    status::{
+        error::{Returned, SendError},
+        stats::Counters,
+    },
+    topics::topic_ref::TopicRef,
 };
 use crate::{
     engine::{COPIED, FailureKind},
@@ -35,18 +39,18 @@ use crate::{
 /// the old cluster stopped answering meanwhile (logged and counted).
 #[derive(Clone)]
 pub struct Producer {
-    pub(super) topic: Reach,
+    pub(crate) topic: TopicRef,
 }
 
 /// Counted for each message beside its data: what it is kept in here and in the client library, and its result to come.
 /// As measured: see the test of memory.
-pub(super) const OVERHEAD: usize = 704 + trace::COST;
+pub(crate) const OVERHEAD: usize = 704 + trace::COST;
 /// The same for each header.
 const OF_A_HEADER: usize = 160;
 
 impl Producer {
-    pub(super) fn new(topic: Arc<Topic>) -> Self {
-        Self { topic: Reach::Open(topic) }
+    pub(crate) fn new(topic: Arc<Topic>) -> Self {
+        Self { topic: TopicRef::Open(topic) }
     }
 
     /// Sends a message and waits for the cluster's acknowledgement.
@@ -81,7 +85,7 @@ impl Producer {
                 reply.give(Err(self.refusal(no_room, message, waited)), &core.counters);
             }
         }
-        if let Reach::Pending(request) = &self.topic {
+        if let TopicRef::Pending(request) = &self.topic {
             // A failed lookup has reached the callback when this returns.
             drop(Box::pin(request.finished()).await);
         }
@@ -178,31 +182,31 @@ impl Producer {
     }
 
     /// Waits for room, and has what lingers sent meanwhile.
-    pub(super) async fn admit(&self, bytes: usize) -> Result<Room, Denied> {
+    pub(crate) async fn admit(&self, bytes: usize) -> Result<BufferPermit, Denied> {
         self.patiently(bytes, self.topic.admit(bytes)).await
     }
 
     /// Sends a message that has its room.
-    pub(super) fn accept(&self, message: Message, room: Room) -> Sending {
+    pub(crate) fn accept(&self, message: Message, room: BufferPermit) -> Sending {
         let (parcel, sending) = self.parcel(message, room);
         self.topic.submit(parcel);
         sending
     }
 
     /// A message that has its room, and its result to come.
-    pub(super) fn parcel(&self, message: Message, room: Room) -> (Parcel, Sending) {
+    pub(crate) fn parcel(&self, message: Message, room: BufferPermit) -> (PendingRecord, Sending) {
         let (caller, result) = oneshot::channel();
         (self.pack(message, room, Reply::Future(caller)), Sending::new(result, self.clone()))
     }
 
-    fn submit(&self, message: Message, room: Room, reply: Reply) {
+    fn submit(&self, message: Message, room: BufferPermit, reply: Reply) {
         self.topic.submit(self.pack(message, room, reply));
     }
 
-    fn pack(&self, mut message: Message, room: Room, reply: Reply) -> Parcel {
+    fn pack(&self, mut message: Message, room: BufferPermit, reply: Reply) -> PendingRecord {
         let trace = trace::SendSpan::begin(self.topic.name.as_str(), &mut message);
-        let mut parcel = Parcel::new(message, Claim::new(room, reply, trace));
-        if let Reach::Pending(request) = &self.topic {
+        let mut parcel = PendingRecord::new(message, SendContext::new(room, reply, trace));
+        if let TopicRef::Pending(request) = &self.topic {
             parcel.route_wait =
                 Some(Box::new(RouteWait::new(request.last_attempt, &self.topic.core.counters)));
         }
@@ -210,20 +214,20 @@ impl Producer {
     }
 
     /// Counts a message that was not taken; what its sender learns.
-    pub(super) fn refuse(&self, no_room: NoRoom, message: Message, waited: Duration) -> SendError {
+    pub(crate) fn refuse(&self, no_room: AcquireError, message: Message, waited: Duration) -> SendError {
         Counters::count(&self.topic.core.counters.not_sent);
         self.refusal(no_room, message, waited)
     }
 
-    fn refusal(&self, no_room: NoRoom, message: Message, waited: Duration) -> SendError {
+    fn refusal(&self, no_room: AcquireError, message: Message, waited: Duration) -> SendError {
         let size = cost(&message);
         self.no_room(no_room, size, message, waited)
     }
 
     /// What its sender learns when there was no room for so many bytes. Counts as a failure of the topic.
-    pub(super) fn no_room(
+    pub(crate) fn no_room(
         &self,
-        no_room: NoRoom,
+        no_room: AcquireError,
         size: usize,
         message: Message,
         waited: Duration,
@@ -232,8 +236,8 @@ impl Producer {
         let (topic, cluster) = (self.topic.name.clone(), self.topic.cluster());
         let message = Returned::from(message);
         match no_room {
-            NoRoom::Closed => SendError::Closed { topic, cluster, message },
-            NoRoom::Ever { limit, bound } => {
+            AcquireError::Closed => SendError::Closed { topic, cluster, message },
+            AcquireError::Ever { limit, bound } => {
                 let limited_by = match bound {
                     Bound::Topic => {
                         "the part of the send buffer that one topic may have; raise `buffer` or `topic_cap`"
@@ -247,7 +251,7 @@ impl Producer {
                 };
                 SendError::TooLarge { topic, cluster, size, limit, limited_by, message }
             }
-            NoRoom::InTime(cause) => {
+            AcquireError::InTime(cause) => {
                 let Level { total, free, topic_cap } = self.topic.core.pool.level();
                 let cause = Box::new(cause);
                 SendError::BufferFull { topic, cluster, size, cause, total, topic_cap, free, waited, message }
@@ -256,7 +260,7 @@ impl Producer {
     }
 
     /// For a result that got lost with its sender: only a crash inside the client does that.
-    pub(super) fn no_result(&self) -> SendError {
+    pub(crate) fn no_result(&self) -> SendError {
         let topic = self.topic.name.clone();
         let Some(cluster) = self.topic.cluster() else {
             return SendError::Closed { topic, cluster: None, message: Returned::default() };
@@ -268,7 +272,7 @@ impl Producer {
 
 /// What a message takes of the send buffer: about what it takes of memory until its report. Key and headers are there
 /// twice, for the client library copies them; the payload of a small one too.
-pub(super) fn cost(message: &Message) -> usize {
+pub(crate) fn cost(message: &Message) -> usize {
     let size = message.size();
     let payload = message.payload.as_ref().map_or(0, Bytes::len);
     let copied = if size > COPIED { size - payload } else { size };

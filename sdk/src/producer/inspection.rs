@@ -5,14 +5,16 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 use super::{
-    map::TopicMap,
-    stats::{PoolStats, ProducerStats},
-    topic::{Core, Topic},
-    waits::Knowledge,
+    pipeline::topic::{ProducerShared, Topic},
+    status::{
+        stats::{PoolStats, ProducerStats},
+        waits::Knowledge,
+    },
+    topics::table::TopicTable,
 };
 
 /// Counts may be of slightly different moments: nothing is stopped to be looked at.
-pub(super) fn stats(core: &Core, topics: &TopicMap) -> ProducerStats {
+pub(crate) fn stats(core: &ProducerShared, topics: &TopicTable) -> ProducerStats {
     let (now, topics) = (Instant::now(), topics.all());
     let pool = PoolStats::of(&core.pool);
     let counted = core.counters.snapshot();
@@ -36,7 +38,7 @@ fn to_unknown(topic: &Topic) -> usize {
 }
 
 /// The longest silence on each client, by the address of its slot.
-fn silences(core: &Core, topics: &[Arc<Topic>], now: Instant) -> HashMap<usize, Duration> {
+fn silences(core: &ProducerShared, topics: &[Arc<Topic>], now: Instant) -> HashMap<usize, Duration> {
     let mut longest = HashMap::new();
     for topic in topics {
         let active = topic.active.load();

@@ -4,68 +4,50 @@
 //! cluster; the delivery report ends the count, returns the room in the buffer, and gives the caller the result. When
 //! the route changes to another client, new sends are held until those on the old one have their reports.
 
-mod acked;
 mod batch;
 mod blocking;
+mod buffer;
 mod clients;
-mod config_error;
-mod configured;
-mod error;
-mod figures;
-mod first_route;
-mod fit;
+mod cutover;
 mod flush;
 mod handle;
-mod holding;
-mod hurry;
 mod inspection;
-mod limits;
-mod map;
-mod memory;
-mod moves;
 mod options;
-mod overrides;
+mod pipeline;
 mod producers;
-mod profile;
-mod reach;
-mod recreation;
-mod replacement;
-mod report;
-mod resolver;
-mod returned;
-mod room;
 mod sending;
-mod stats;
-mod switch;
+mod status;
 #[cfg(test)]
 mod tests;
-mod topic;
-mod waits;
-mod wish;
+mod topics;
 mod written;
 
+pub(crate) use self::options::keys::KEYS;
+pub(crate) use self::status::topic_metrics::TopicMetrics;
+pub(crate) use self::topics::resolver::{Demand, Resolver};
 pub(crate) use blocking::may_block;
-pub(crate) use configured::KEYS;
-pub(crate) use figures::TopicMetrics;
 pub(crate) use producers::Producers;
-pub(crate) use resolver::{Demand, Resolver};
 pub use zms_core::producer::pool::Cause as FullCause;
 
 pub use self::{
-    config_error::ProducerConfigError,
-    error::{Returned, SendOutcome},
-    options::{ProducerConfig, ProducerOptions},
-    profile::Profile,
+    options::{
+        builder::{ProducerConfig, ProducerOptions},
+        error::ProducerConfigError,
+        profile::Profile,
+    },
+    status::error::{Returned, SendOutcome},
 };
 // Documented at the crate root or in `status`.
 #[doc(hidden)]
 pub use self::{
-    error::SendError,
     handle::Producer,
-    limits::{Limits, check_overrides, limits},
+    options::limits::{Limits, check_overrides, limits},
     sending::Sending,
-    stats::{ClientStats, ClusterUse, HeldTopic, PoolStats, ProducerStats},
-    waits::{SendWaits, WaitTimes},
+    status::{
+        error::SendError,
+        stats::{ClientStats, ClusterUse, HeldTopic, PoolStats, ProducerStats},
+        waits::{SendWaits, WaitTimes},
+    },
 };
 #[doc(inline)]
 pub use crate::engine::FailureKind;

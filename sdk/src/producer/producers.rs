@@ -23,20 +23,21 @@ use zms_core::{
 };
 
 use super::{
-    clients::{Clients, OVERTIME},
-    config_error::ProducerConfigError,
-    figures::TopicMetrics,
-    fit::check_largest,
+    buffer::quota::Pool,
+    clients::cache::{ClientCache, OVERTIME},
     handle::Producer,
-    holding::Why,
     inspection,
-    map::TopicMap,
-    options::ProducerConfig,
-    recreation,
-    report::Slip,
-    room::Pool,
-    stats::{Counters, ProducerStats},
-    topic::{Core, Topic},
+    options::{builder::ProducerConfig, error::ProducerConfigError, validate::check_largest},
+    pipeline::{
+        delivery::PooledCompletion,
+        hold::HoldReason,
+        topic::{ProducerShared, Topic},
+    },
+    status::{
+        stats::{Counters, ProducerStats},
+        topic_metrics::TopicMetrics,
+    },
+    topics::{recreation, table::TopicTable},
 };
 use crate::routing::sink::TopicSink;
 use crate::{engine::Engine, registry::port::BoxFuture, routing::MigrationWriter};
@@ -46,8 +47,8 @@ use crate::{engine::Engine, registry::port::BoxFuture, routing::MigrationWriter}
 /// Routes come in by [`TopicSink::adopt`]; sends go out by [`lookup`](Self::lookup). Dropped without
 /// [`close`](Self::close), it closes its clients in the background.
 pub(crate) struct Producers {
-    pub(super) core: Arc<Core>,
-    pub(super) topics: Arc<TopicMap>,
+    pub(crate) core: Arc<ProducerShared>,
+    pub(crate) topics: Arc<TopicTable>,
     closed: watch::Sender<Option<usize>>,
     closing: AtomicBool,
     /// By when a close has to end: the earliest that was asked for.
@@ -68,10 +69,10 @@ impl Producers {
     /// Starts on the current runtime, which also runs its background work.
     pub(crate) fn start(engine: Arc<dyn Engine>, config: ProducerConfig) -> Arc<Self> {
         let counters = Arc::new(Counters::default());
-        let (slips, callbacks) = Slip::spares();
-        let core = Arc::new(Core {
+        let (slips, callbacks) = PooledCompletion::spares();
+        let core = Arc::new(ProducerShared {
             pool: Arc::new(Pool::new(config.options.buffer, config.options.block_size, config.shares)),
-            clients: Clients::new(
+            clients: ClientCache::new(
                 engine,
                 config.options.client_id.clone().unwrap_or_default(),
                 counters.clone(),
@@ -85,7 +86,7 @@ impl Producers {
             runtime: tokio::runtime::Handle::current(),
             config,
         });
-        let topics = Arc::new(TopicMap::new());
+        let topics = Arc::new(TopicTable::new());
         core.runtime.spawn(care(core.attention.clone(), Arc::downgrade(&core), Arc::downgrade(&topics)));
         core.runtime.spawn(recreation::monitor(core.first_use.clone(), Arc::downgrade(&topics)));
         let (closed, deadline) = (watch::Sender::new(None), watch::Sender::new(None));
@@ -98,11 +99,11 @@ impl Producers {
     }
 
     /// Returns the topic, adding it without a route if it is new.
-    pub(super) fn topic(&self, name: &TopicName) -> Arc<Topic> {
+    pub(crate) fn topic(&self, name: &TopicName) -> Arc<Topic> {
         self.topics.find_or_add(name, || Topic::new(name.clone(), self.core.clone()))
     }
 
-    pub(super) fn is_closing(&self) -> bool {
+    pub(crate) fn is_closing(&self) -> bool {
         self.closing.load(Ordering::Acquire)
     }
 
@@ -164,7 +165,7 @@ impl Producers {
     /// Topics for which no client can be opened, with their cluster and the reason.
     pub(crate) fn unusable(&self) -> Vec<(TopicName, ClusterName, String)> {
         let unusable = |topic: Arc<Topic>| match topic.why() {
-            Why::Unusable { cluster, reason } => Some((topic.name.clone(), cluster, reason)),
+            HoldReason::Unusable { cluster, reason } => Some((topic.name.clone(), cluster, reason)),
             _ => None,
         };
         self.topics.all().into_iter().filter_map(unusable).collect()
@@ -188,7 +189,7 @@ impl Producers {
 
     /// Boxes kept for the next messages.
     #[cfg(test)]
-    pub(super) fn spare_slips(&self) -> usize {
+    pub(crate) fn spare_slips(&self) -> usize {
         self.core.slips.count()
     }
 
@@ -328,20 +329,20 @@ impl Drop for Producers {
     }
 }
 
-impl Core {
+impl ProducerShared {
     /// Gives back what messages in flight were kept in, when there are none.
     fn let_go_of_spares(&self) {
         let level = self.pool.level();
         if level.free == level.total {
-            self.slips.let_go();
-            self.callbacks.let_go();
+            self.slips.clear();
+            self.callbacks.clear();
         }
     }
 }
 
 /// Replaces failed clients, tries again what could not be opened, closes idle clients, gives memory back; until the handle is
 /// gone.
-async fn care(attention: Arc<Notify>, core: Weak<Core>, topics: Weak<TopicMap>) {
+async fn care(attention: Arc<Notify>, core: Weak<ProducerShared>, topics: Weak<TopicTable>) {
     let mut acked_since = Instant::now();
     for round in 1_u64.. {
         let _either_way = timeout(CARE, attention.notified()).await;

@@ -9,7 +9,7 @@ use std::{
 
 use tokio::sync::oneshot;
 
-use super::{Producer, error::SendError, report::SendResult};
+use super::{Producer, pipeline::delivery::SendResult, status::error::SendError};
 use crate::message::Receipt;
 
 /// A message that was taken, and its result to come: a future of it, exactly one.
@@ -22,12 +22,12 @@ pub struct Sending {
 }
 
 impl Sending {
-    pub(super) fn new(result: oneshot::Receiver<SendResult>, producer: Producer) -> Self {
+    pub(crate) fn new(result: oneshot::Receiver<SendResult>, producer: Producer) -> Self {
         Self { result, producer }
     }
 
     /// What was refused while it was handed over comes back at once.
-    pub(super) fn unless_refused(mut self) -> Result<Self, SendError> {
+    pub(crate) fn unless_refused(mut self) -> Result<Self, SendError> {
         match self.result.try_recv() {
             Ok(Err(error)) => Err(error),
             Ok(Ok(receipt)) => Ok(self.done(receipt)),
@@ -36,7 +36,7 @@ impl Sending {
     }
 
     /// Waits on this thread. Never on an async thread.
-    pub(super) fn wait(self) -> SendResult {
+    pub(crate) fn wait(self) -> SendResult {
         self.result.blocking_recv().unwrap_or_else(|_| Err(self.producer.no_result()))
     }
 

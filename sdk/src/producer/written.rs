@@ -7,11 +7,13 @@ use tokio::time::Instant;
 
 use super::{
     Producer,
-    error::{Returned, SendError},
+    buffer::blocks::{WriteError, Written},
     handle::cost,
-    memory::{WriteError, Written},
-    report::SendResult,
-    stats::Counters,
+    pipeline::delivery::SendResult,
+    status::{
+        error::{Returned, SendError},
+        stats::Counters,
+    },
 };
 use crate::{engine::COPIED, message::Message};
 

@@ -58,7 +58,7 @@ impl<B: Deref> ObjectPool<B> {
     }
 
     /// Takes them back. Whatever is still in them is dropped when they are used again, so there should be nothing.
-    pub(crate) fn take_back(&self, empty: &mut Vec<B>) {
+    pub(crate) fn recycle(&self, empty: &mut Vec<B>) {
         let mut back = locked(&self.back);
         let room = self.most.saturating_sub(back.len());
         let surplus = empty.split_off(room.min(empty.len()));
@@ -68,7 +68,7 @@ impl<B: Deref> ObjectPool<B> {
     }
 
     /// Gives the memory of all of them back.
-    pub(crate) fn let_go(&self) {
+    pub(crate) fn clear(&self) {
         let front = mem::take(&mut *locked(&self.front));
         let back = mem::take(&mut *locked(&self.back));
         drop((front, back));
@@ -101,17 +101,17 @@ mod tests {
         let take = || spares.take(|| Box::new(0));
         let mut used: Vec<_> = (0..=FRONT).map(|_| take()).collect();
         assert_eq!(spares.count(), FRONT - 1, "so many are made at a time");
-        spares.let_go();
+        spares.clear();
         let kept = &raw const *used[1];
         *used[1] = 7;
-        spares.take_back(&mut used);
+        spares.recycle(&mut used);
         assert!(used.is_empty());
         assert_eq!(spares.count(), 2);
         let again = take();
         assert_eq!((&raw const *again, *again), (kept, 7));
-        spares.take_back(&mut vec![again, Box::new(0), Box::new(0)]);
+        spares.recycle(&mut vec![again, Box::new(0), Box::new(0)]);
         assert_eq!(spares.count(), 3, "one at the front, two at the back");
-        spares.let_go();
+        spares.clear();
         assert_eq!(spares.count(), 0);
     }
 }

@@ -148,12 +148,12 @@ impl Loads {
 
     /// Takes empty ones back.
     pub(super) fn take_back(&self, empty: &mut Vec<Arc<Load>>) {
-        self.spares.take_back(empty);
+        self.spares.recycle(empty);
     }
 
     /// Gives the memory back that waits for the next records.
     pub(super) fn let_go(&self) {
-        self.spares.let_go();
+        self.spares.clear();
         // As long as it is listed an allocation is not given back.
         let mut all = self.all();
         all.retain(|load| load.strong_count() > 0);

@@ -1,5 +1,5 @@
 use super::*;
-use crate::producer::clients::MANY;
+use crate::producer::clients::cache::MANY;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_topics_on_a_cluster_that_does_not_answer_keep_few_threads() {

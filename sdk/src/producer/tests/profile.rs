@@ -6,7 +6,7 @@ use zms_core::metadata::property::{Scope, check, parse_duration};
 
 use crate::producer::{
     Limits, ProducerConfigError, Profile, check_overrides, limits,
-    wish::{Settings, Wish},
+    options::client_config::{EffectiveConfig, RequestedConfig},
 };
 
 const SHARE: usize = 16 << 20;
@@ -15,13 +15,13 @@ fn overrides(entries: &[(&str, &str)]) -> BTreeMap<String, String> {
     entries.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect()
 }
 
-fn settle(entries: &[(&str, &str)]) -> Result<Settings, ProducerConfigError> {
-    Wish::default()
+fn settle(entries: &[(&str, &str)]) -> Result<EffectiveConfig, ProducerConfigError> {
+    RequestedConfig::default()
         .with_overrides(&overrides(entries), |name| panic!("unknown {name}"))?
         .settle(&BTreeMap::new(), SHARE)
 }
 
-fn property<'a>(settings: &'a Settings, name: &str) -> Option<&'a str> {
+fn property<'a>(settings: &'a EffectiveConfig, name: &str) -> Option<&'a str> {
     settings.properties.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
 }
 
@@ -45,7 +45,7 @@ fn every_profile_is_free_of_contradictions() {
 #[test]
 fn equal_results_are_equal_whatever_way_they_were_asked_for() {
     assert_eq!(settle(&[("linger", "5ms")]).unwrap(), settle(&[]).unwrap());
-    let mut wish = Wish::default();
+    let mut wish = RequestedConfig::default();
     wish.set("queue.buffering.max.ms", "20").unwrap();
     assert_eq!(wish.settle(&BTreeMap::new(), SHARE).unwrap(), settle(&[("linger", "20ms")]).unwrap());
 }
@@ -60,7 +60,7 @@ fn contradictions_are_refused_with_their_numbers() {
     let text = error(&[("batchSize", "2000000")]);
     assert!(text.contains("2000000 bytes") && text.contains("1000000 bytes"), "{text}");
     let own = |profile: Profile, name: &str, value: &str| {
-        let mut wish = Wish { profile, ..Wish::default() };
+        let mut wish = RequestedConfig { profile, ..RequestedConfig::default() };
         wish.set(name, value).unwrap();
         wish.settle(&BTreeMap::new(), SHARE)
     };
@@ -69,7 +69,7 @@ fn contradictions_are_refused_with_their_numbers() {
     let text = own(Profile::Durable, "max.in.flight", "10").unwrap_err().to_string();
     assert!(text.contains("is 10") && text.contains("1 to 5"), "{text}");
     assert!(own(Profile::Custom, "max.in.flight", "10").is_ok());
-    let mut wish = Wish::default();
+    let mut wish = RequestedConfig::default();
     wish.set("acks", "1").unwrap();
     assert!(matches!(
         wish.settle(&BTreeMap::new(), SHARE),
@@ -82,7 +82,7 @@ fn values_that_are_none_and_names_that_are_reserved_are_refused() {
     assert!(matches!(settle(&[("linger", "soon")]), Err(ProducerConfigError::Invalid { .. })));
     assert!(matches!(settle(&[("profile", "fast")]), Err(ProducerConfigError::Invalid { .. })));
     assert!(matches!(settle(&[("deliveryTimeout", "0s")]), Err(ProducerConfigError::Invalid { .. })));
-    let reserved = Wish::default().set("metadata.broker.list", "x:1").unwrap_err();
+    let reserved = RequestedConfig::default().set("metadata.broker.list", "x:1").unwrap_err();
     assert!(matches!(reserved, ProducerConfigError::Reserved { .. }));
 }
 
@@ -95,7 +95,7 @@ fn producers_are_idempotent_unless_they_are_custom_and_nothing_weakens_that_unno
     }
     assert_eq!(property(&settle(&[("profile", "custom")]).unwrap(), "enable.idempotence"), None);
     for (name, value) in [("acks", "1"), ("max.in.flight", "6")] {
-        let mut wish = Wish::default();
+        let mut wish = RequestedConfig::default();
         wish.set(name, value).unwrap();
         assert!(wish.settle(&BTreeMap::new(), SHARE).is_err(), "{name}={value}");
     }
@@ -105,7 +105,7 @@ fn producers_are_idempotent_unless_they_are_custom_and_nothing_weakens_that_unno
 fn transactions_cannot_be_had_from_the_registry_either() {
     let mut named = Vec::new();
     let found = overrides(&[("transactional.id", "t"), ("transaction.timeout.ms", "1000")]);
-    let wish = Wish::default().with_overrides(&found, |name| named.push(name.to_owned())).unwrap();
+    let wish = RequestedConfig::default().with_overrides(&found, |name| named.push(name.to_owned())).unwrap();
     assert_eq!(named, ["transaction.timeout.ms", "transactional.id"]);
     let settings = wish.settle(&BTreeMap::new(), SHARE).unwrap();
     assert_eq!(property(&settings, "transactional.id"), None);
@@ -118,10 +118,10 @@ fn transactions_cannot_be_had_from_the_registry_either() {
 #[test]
 fn limits_of_the_cluster_are_taken_into_account() {
     let cluster = overrides(&[("message.max.bytes", "3000000")]);
-    let settings = Wish::default().settle(&cluster, SHARE).unwrap();
+    let settings = RequestedConfig::default().settle(&cluster, SHARE).unwrap();
     assert_eq!(settings.bounds.max_message, 3_000_000);
     assert_eq!(property(&settings, "message.max.bytes"), None, "the cluster's own property says it");
-    assert!(Wish::default().settle(&cluster, 2_000_000).is_err());
+    assert!(RequestedConfig::default().settle(&cluster, 2_000_000).is_err());
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn overrides_that_the_registry_may_not_set_are_named_and_passed_over() {
     let mut named = Vec::new();
     let found =
         overrides(&[("acks", "0"), ("lingr", "5ms"), ("linger", "7ms"), ("plugin.library.paths", "evil.so")]);
-    let wish = Wish::default().with_overrides(&found, |name| named.push(name.to_owned())).unwrap();
+    let wish = RequestedConfig::default().with_overrides(&found, |name| named.push(name.to_owned())).unwrap();
     assert_eq!(named, ["acks", "lingr", "plugin.library.paths"]);
     let settings = wish.settle(&BTreeMap::new(), SHARE).unwrap();
     assert_eq!(settings.bounds.linger, Duration::from_millis(7));
@@ -204,9 +204,9 @@ fn durations_are_read_with_their_unit() {
 
 #[test]
 fn a_profile_from_the_registry_keeps_the_security_properties_of_the_service() {
-    let own = Wish {
+    let own = RequestedConfig {
         properties: overrides(&[("security.protocol", "SSL"), ("linger.ms", "7")]),
-        ..Wish::default()
+        ..RequestedConfig::default()
     };
     let wish = own.with_overrides(&overrides(&[("profile", "throughput")]), |_| ()).unwrap();
     assert_eq!(wish.properties, overrides(&[("security.protocol", "SSL")]));

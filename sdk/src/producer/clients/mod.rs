@@ -1,0 +1,2 @@
+pub(super) mod cache;
+pub(super) mod early_flush;

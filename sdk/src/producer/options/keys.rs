@@ -1,0 +1,32 @@
+//! Producer settings as files and the environment name them.
+
+use std::time::Duration;
+
+use zms_core::metadata::input::keyword;
+
+use crate::config::Key;
+use crate::producer::ProducerOptions;
+
+const MILLISECOND: Duration = Duration::from_millis(1);
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// In the order of [`ProducerOptions`]' setters, which document them.
+pub(crate) const KEYS: &[Key<ProducerOptions>] = &[
+    Key::text("profile", "durable, throughput, latency or custom", |options, name| {
+        keyword(name).parse().ok().map(|profile| options.profile(profile))
+    }),
+    Key::size("buffer", (64 << 10, 1 << 40), ProducerOptions::buffer),
+    Key::size("block_size", (1 << 10, 1 << 30), ProducerOptions::block_size),
+    Key::count("topic_cap", (1, 100), |options, percent| options.topic_cap(narrow(percent))),
+    Key::count("cluster_floor", (0, 100), |options, percent| options.cluster_floor(narrow(percent))),
+    Key::count("cluster_ceiling", (1, 100), |options, percent| options.cluster_ceiling(narrow(percent))),
+    Key::time("max_block", (Duration::ZERO, HOUR), ProducerOptions::max_block),
+    Key::time("idle_timeout", (Duration::ZERO, HOUR), ProducerOptions::idle_timeout),
+    Key::time("switch_stall", (MILLISECOND, HOUR), ProducerOptions::switch_stall),
+    Key::time("switch_limit", (MILLISECOND, HOUR), ProducerOptions::switch_limit),
+];
+
+/// The range was checked.
+fn narrow(percent: u64) -> u8 {
+    u8::try_from(percent).unwrap_or(u8::MAX)
+}

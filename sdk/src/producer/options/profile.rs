@@ -1,0 +1,77 @@
+//! Profiles: what a producer is tuned for, as librdkafka properties that fit one another.
+
+use std::{fmt, str::FromStr};
+
+use super::error::{ProducerConfigError, invalid};
+
+/// What sending is tuned for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum Profile {
+    /// Nothing acknowledged is lost, order survives retries: `acks=all`, idempotent, linger 5 ms, 30 s to deliver.
+    #[default]
+    Durable,
+    /// Large batches, lz4, linger 50 ms, 120 s to deliver; as safe as [`Durable`](Self::Durable).
+    Throughput,
+    /// No linger, 10 s to deliver; as safe as [`Durable`](Self::Durable).
+    Latency,
+    /// librdkafka's own defaults and what you set; nothing is promised about order or loss.
+    Custom,
+}
+
+impl FromStr for Profile {
+    type Err = ProducerConfigError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "durable" => Ok(Self::Durable),
+            "throughput" => Ok(Self::Throughput),
+            "latency" => Ok(Self::Latency),
+            "custom" => Ok(Self::Custom),
+            _ => Err(invalid("profile", text, "durable, throughput, latency or custom")),
+        }
+    }
+}
+
+impl fmt::Display for Profile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Durable => "durable",
+            Self::Throughput => "throughput",
+            Self::Latency => "latency",
+            Self::Custom => "custom",
+        })
+    }
+}
+
+impl Profile {
+    /// By librdkafka's names.
+    pub(crate) fn properties(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::Durable => &[
+                ("acks", "all"),
+                ("enable.idempotence", "true"),
+                ("linger.ms", "5"),
+                ("message.timeout.ms", "30000"),
+                ("request.timeout.ms", "10000"),
+            ],
+            Self::Throughput => &[
+                ("acks", "all"),
+                ("batch.num.messages", "100000"),
+                ("compression.type", "lz4"),
+                ("enable.idempotence", "true"),
+                ("linger.ms", "50"),
+                ("message.timeout.ms", "120000"),
+                ("request.timeout.ms", "30000"),
+            ],
+            Self::Latency => &[
+                ("acks", "all"),
+                ("enable.idempotence", "true"),
+                ("linger.ms", "0"),
+                ("message.timeout.ms", "10000"),
+                ("request.timeout.ms", "5000"),
+            ],
+            Self::Custom => &[],
+        }
+    }
+}
