@@ -1,4 +1,4 @@
-//! The clusters that moves are between, opened once for all of them.
+//! Broker clients for the clusters of all migrations in a process.
 
 use std::{
     collections::HashMap,
@@ -33,17 +33,18 @@ use crate::{
     settings::SecurityGuard,
 };
 
-/// How long brokers have for one answer.
+/// The timeout of one broker query.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// Questions to brokers under way at a time, each on a thread that may block.
+/// The maximum number of concurrent queries. Each occupies a blocking thread.
 const QUESTIONS: usize = 48;
-/// The same for what brokers are to do. Apart: joining a group takes seconds, and senders may be waiting for answers.
+/// The maximum number of concurrent actions. They have a separate limit because joining a group takes
+/// seconds, and must not delay the queries that paused producers wait for.
 const ACTIONS: usize = 32;
-/// Who asks for a cluster's id gets no client that is older: it knows the id from when it connected. Others keep theirs, so
-/// that no senders wait for a new connection.
+/// The maximum age of a client that is asked for the cluster id, which it caches when it connects. Other
+/// queries reuse a client of any age, so that paused producers never wait for a new connection.
 const LIFETIME: Duration = Duration::from_secs(60);
 
-/// Opens clusters as the registry describes them, and asks them away from the tasks.
+/// Caches a client for each cluster in the registry, and runs its blocking calls off the async threads.
 #[derive(Debug)]
 pub(super) struct Clusters {
     pub(super) registry: SharedRegistry,
@@ -75,7 +76,7 @@ impl Clusters {
         }
     }
 
-    /// Answers to all of these, whatever they are.
+    /// Runs the queries concurrently. A failure becomes [`BrokerResponse::Unreadable`].
     pub(super) async fn ask(
         &self,
         topic: &TopicName,
@@ -126,12 +127,12 @@ impl Clusters {
         result.map_err(|reason| EngineError { kind: FailureKind::Other, reason })?
     }
 
-    /// Waits for a turn to have brokers do something.
+    /// Waits for a permit to perform a broker action.
     pub(super) async fn turn(&self) -> Turn<'_> {
         Turn { clusters: self, _permit: self.actions.acquire().await.ok() }
     }
 
-    /// Calls a client that is no older than this.
+    /// Runs a blocking call on a client that is at most `max_age` old.
     async fn call<T: Send + 'static>(
         &self,
         (cluster, age): (&ClusterName, Duration),
@@ -140,7 +141,7 @@ impl Clusters {
         let spec = self.spec(cluster).await?;
         let client = self.client(spec, age)?;
         let called = tokio::task::spawn_blocking(move || call(&*client)).await;
-        called.unwrap_or_else(|error| Err(format!("the call broke off: {error}")))
+        called.unwrap_or_else(|error| Err(format!("the request was interrupted: {error}")))
     }
 
     pub(super) async fn copier(
@@ -177,7 +178,7 @@ impl Clusters {
         Ok(spec)
     }
 
-    /// Opening does not wait for the cluster.
+    /// Returns the cached client, or creates one without waiting for a connection.
     fn client(&self, spec: ClusterSpec, age: Duration) -> Result<Arc<dyn MigrationClient>, String> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let fits = |known: &&Known| known.spec.same_client(&spec) && known.since.elapsed() <= age;
@@ -191,7 +192,8 @@ impl Clusters {
     }
 }
 
-/// The right to have brokers do something at once: what it rests on is checked in between.
+/// A permit to perform one broker action without further queueing, so that the caller can check its
+/// precondition immediately before.
 pub(super) struct Turn<'a> {
     clusters: &'a Clusters,
     _permit: Option<SemaphorePermit<'a>>,
@@ -210,7 +212,7 @@ impl Turn<'_> {
         self.clusters.call((cluster, Duration::MAX), join).await
     }
 
-    /// Has brokers do it.
+    /// Performs the action.
     pub(super) async fn act(self, topic: &TopicName, action: BrokerAction) -> Result<(), EngineError> {
         let (topic, cluster) = (topic.clone(), action.cluster().clone());
         let fence = self.clusters.recorded_fence(&topic, &cluster).await?;

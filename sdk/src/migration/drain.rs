@@ -1,4 +1,4 @@
-//! Moving every topic of a cluster to another one.
+//! Migrates all topics of a cluster to another cluster.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -25,10 +25,10 @@ use super::{
 };
 use crate::admin::{Admin, AdminError};
 
-/// Topics between the beginning of their move and the target, unless told otherwise.
+/// The default number of topics that are between their start and their cutover.
 const CONCURRENCY: usize = 50;
 
-/// How a cluster is to be emptied.
+/// Options for [`Migrator::drain_cluster`].
 #[derive(Debug, Clone)]
 pub struct DrainOptions {
     each: MigrationOptions,
@@ -36,13 +36,13 @@ pub struct DrainOptions {
 }
 
 impl DrainOptions {
-    /// Moves each topic like this, 50 at a time.
+    /// Creates options that migrate each topic with `each`, 50 at a time.
     pub fn new(each: MigrationOptions) -> Self {
         Self { each, concurrency: CONCURRENCY }
     }
 
-    /// How many topics are on their way to the target at a time, at least 1. Those that are there, and only wait for the
-    /// end of what they left, do not count. Of those on their way, 8 at a time have their senders hold.
+    /// Sets how many topics may be between their start and their cutover, at least 1. Regardless of this
+    /// limit, the producers of at most 8 topics are paused at a time.
     #[must_use]
     pub fn concurrency(mut self, topics: usize) -> Self {
         self.concurrency = topics.max(1);
@@ -50,55 +50,59 @@ impl DrainOptions {
     }
 }
 
-/// How far the topics of a cluster are.
+/// The progress of a cluster drain.
 #[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DrainProgress {
-    /// All topics that were on the cluster at the beginning, by name; then those that left it earlier and fail verification.
+    /// The topics that were on the cluster at the start, sorted by name, followed by those that left it
+    /// earlier and fail verification.
     pub topics: Vec<TopicDrain>,
 }
 
-/// How far one of them is.
+/// The progress of one topic in a cluster drain.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicDrain {
-    /// Its name.
+    /// The topic.
     #[serde(serialize_with = "json::text")]
     pub topic: TopicName,
-    /// How far it is.
+    /// Its state.
     pub state: TopicState,
 }
 
-/// How far a topic of the cluster is.
+/// The state of one topic in a cluster drain.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum TopicState {
-    /// Its turn has not come.
+    /// The migration has not started.
     Waiting,
-    /// It moves.
+    /// The migration is in progress.
     Moving(Box<MigrationProgress>),
-    /// Its move has ended.
+    /// The migration has ended.
     Ended(Box<MigrationReport>),
-    /// It could not be moved, or failed verification ([`MigrationError::Unverified`]). The others go on.
+    /// The migration failed, or its verification did ([`MigrationError::Unverified`]). The other topics
+    /// continue.
     Failed(#[serde(serialize_with = "json::text")] MigrationError),
 }
 
-/// What emptying a cluster would do with one of its topics.
+/// The dry run of one topic in a cluster drain.
 #[derive(Debug, Clone)]
 pub struct TopicPlan {
     /// The topic.
     pub topic: TopicName,
-    /// The move that is under way already and would be resumed; `None` if one would begin.
+    /// The running migration that would be resumed, or `None` if a new one would start.
     pub resumes: Option<Box<MigrationProgress>>,
-    /// What a move that begins would meet.
+    /// The dry run of the new migration.
     pub survey: MigrationPlan,
 }
 
-/// A cluster as it is emptied. As with a [`MigrationHandle`], dropping it stops everything where it is; to go on, begin again.
+/// A handle to a running cluster drain.
+///
+/// Dropping it stops all of its migrations in their current phases. Start the drain again to resume them.
 #[derive(Debug)]
-#[must_use = "the run ends when it is dropped"]
+#[must_use = "dropping the handle stops the drain"]
 pub struct ClusterDrain {
-    /// Closed once no more topics are to begin.
+    /// Limits the concurrency. Closed once no more topics are to start.
     turns: Arc<Semaphore>,
     progress: watch::Receiver<DrainProgress>,
     preflights: Arc<Preflights>,
@@ -125,22 +129,22 @@ impl ClusterDrain {
         std::mem::take(&mut self.preflights.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Begins no further topic: those stay [`TopicState::Waiting`]. The ones on their way are seen through, and then the
-    /// run ends.
+    /// Stops starting topics, which stay [`TopicState::Waiting`]. The drain ends when the running migrations
+    /// have.
     pub fn begin_no_more(&self) {
         self.turns.close();
     }
 
-    /// Waits until something is different from the last call; `None` once all have ended. Cancel safe.
+    /// Waits for the progress to change. Returns `None` once the drain has ended. Cancel safe.
     pub async fn changed(&mut self) -> Option<DrainProgress> {
         self.progress.changed().await.ok()?;
         Some(self.progress.borrow_and_update().clone())
     }
 
-    /// Waits for the end of all moves. Each topic that was begun then is [`TopicState::Ended`] or [`TopicState::Failed`].
+    /// Waits until every started topic is [`TopicState::Ended`] or [`TopicState::Failed`].
     ///
     /// # Errors
-    /// [`MigrationError`] when the topics of the cluster cannot be listed.
+    /// Fails if the cluster's topics cannot be listed.
     pub async fn end(mut self) -> Result<DrainProgress, MigrationError> {
         let ended = (&mut self.task).await;
         ended.unwrap_or_else(|error| Err(MigrationError::BrokeOff(error.to_string())))?;
@@ -212,7 +216,7 @@ async fn add_unverified(
     Ok(())
 }
 
-/// What [`drain`] would do with each topic.
+/// Returns the dry run of [`drain`].
 pub(super) async fn plan(
     moves: &Migrator,
     from: &ClusterName,
@@ -241,7 +245,7 @@ pub(super) async fn plan(
     stream::iter(topics_of(moves, from, each).await?).map(plan).buffered(CONCURRENCY).try_collect().await
 }
 
-/// Sees one move to its end; its turn is over once the topic is on the target.
+/// Runs one migration to its end, and releases `permit` at the cutover.
 async fn follow<T>(
     mut run: MigrationHandle,
     turn: T,
@@ -258,19 +262,19 @@ async fn follow<T>(
     run.end().await
 }
 
-/// What a topic needs.
+/// The action that a drain takes for a topic.
 enum Todo {
     Move,
-    /// Its move is under way already: somebody began to empty the cluster before.
+    /// An earlier drain has started the migration.
     Resume(Box<MigrationProgress>),
-    /// It may be on the cluster, and nobody can tell: this node cannot be understood.
+    /// The topic may be on the cluster, but this znode is unreadable.
     Nothing {
         path: String,
         error: MigrationError,
     },
 }
 
-/// Topics that are on the cluster, and those that are leaving it for the same target.
+/// Returns the topics that are on the cluster or are migrating from it to the same target.
 async fn topics_of(
     moves: &Migrator,
     from: &ClusterName,
@@ -287,7 +291,7 @@ async fn topics_of(
     let mut found = Vec::new();
     for entry in topics {
         let Ok(topic) = TopicName::new(&entry.name) else {
-            tracing::warn!(topic = entry.name, "no client can use a topic of this name; it is passed over");
+            tracing::warn!(topic = entry.name, "skipping a topic whose name no client can use");
             continue;
         };
         let todo = match (moves.record(&topic).await, entry.meta) {

@@ -1,4 +1,4 @@
-//! Does what a coordinator decides: reads, asks, writes, acts, waits.
+//! Runs a coordinator: reads the registry, queries the brokers and executes each step.
 
 use std::{
     sync::{Arc, Weak},
@@ -36,15 +36,15 @@ use crate::registry::{
     write::{commit, is_current, written},
 };
 
-/// How long to wait for a change before looking again, by phase: brokers do not tell of theirs.
+/// The poll interval while producers wait for the coordinator. Brokers do not push changes.
 const WHILE_HELD: Duration = Duration::from_millis(50);
 const ELSE: Duration = Duration::from_secs(1);
-/// The same while nothing but a fixed time is waited for.
+/// The longest sleep while only a timer is pending.
 const LONGEST: Duration = Duration::from_secs(5);
-/// After a write that was refused: somebody else is at work, or the registry does not let us.
+/// The backoff per consecutive write conflict.
 const AFTER_REFUSAL: Duration = Duration::from_millis(20);
 
-/// Sees one task of one topic through.
+/// Runs one coordinator task for one topic.
 pub(super) struct Driver {
     shared: Arc<Shared>,
     topic: TopicName,
@@ -52,7 +52,7 @@ pub(super) struct Driver {
     progress: watch::Sender<MigrationProgress>,
     wake: Arc<Wake>,
     gate: Option<Gate>,
-    /// The right to have this topic's senders hold.
+    /// The permit to pause this topic's producers.
     fence: Option<OwnedSemaphorePermit>,
     holds: HoldTimer,
     following: Following,
@@ -61,7 +61,7 @@ pub(super) struct Driver {
     /// When a Java group last finished or began waiting for its backlog, and whether it has one.
     java_wait: Option<(Instant, bool)>,
     warnings: Vec<Warning>,
-    /// Writes refused one after the other.
+    /// The number of consecutive write conflicts.
     refusals: u32,
 }
 
@@ -111,7 +111,7 @@ impl Driver {
         *self.coordinator.task() == Task::Abort
     }
 
-    /// Until the task is done, or cannot be.
+    /// Runs until the task is done or refused.
     async fn run(&mut self) -> Result<MigrationReport, MigrationError> {
         let begun = Instant::now();
         let mut world = self.read().await?;
@@ -137,12 +137,12 @@ impl Driver {
                 world = self.read().await?;
                 continue;
             }
-            // Refusals are in the error that follows.
+            // A refusal is reported as the run's error.
             if !matches!(step, Step::Refused(_)) {
                 self.tell(&world, &step, &copier.warnings);
             }
             if matches!(step, Step::Wait(_)) && !self.holds.is_paused() {
-                // Our turn has come, and something else is in the way by now.
+                // A new blocker appeared after the permit was granted, so let another topic use it.
                 self.fence = None;
             }
             let has_copied = copier.serve(&mut self.coordinator, &world, &step).await;
@@ -167,7 +167,7 @@ impl Driver {
         }
     }
 
-    /// Reads everything, however long the registry is away.
+    /// Reads the registry, retrying for as long as it is unavailable.
     async fn read(&mut self) -> Result<ObservedState, MigrationError> {
         loop {
             let reader = Reader::new(&self.shared.registry, &self.shared.groups, Some(&self.wake));
@@ -189,7 +189,7 @@ impl Driver {
         }
     }
 
-    /// Waits a moment when the registry does not answer; any other refusal of it is for good.
+    /// Sleeps before a retry if the registry is unavailable. Returns any other error.
     async fn pass(&mut self, error: RegistryError) -> Result<(), MigrationError> {
         let RegistryError::Unavailable { .. } = &error else { return Err(error.into()) };
         self.holds.interrupt();
@@ -220,7 +220,7 @@ impl Driver {
         if world.record == NodeState::Missing {
             self.make_parent().await?;
         }
-        tracing::info!(topic = %self.topic, write = %write.purpose, "taking a move on");
+        tracing::info!(topic = %self.topic, write = %write.purpose, "advancing the migration");
         // `write` stays unchanged: after a rejection, the coordinator compares its size with that of its next write.
         let mut complete = write.clone().guarded(&self.topic, world);
         if let Some(options) = options {
@@ -236,7 +236,7 @@ impl Driver {
                 return Err(error.into());
             }
             Err(error) => {
-                tracing::debug!(topic = %self.topic, %error, "somebody else was faster");
+                tracing::debug!(topic = %self.topic, %error, "migration write conflicted; reading again");
                 self.refusals = (self.refusals + 1).min(50);
                 tokio::time::sleep(AFTER_REFUSAL * self.refusals).await;
             }
@@ -244,14 +244,15 @@ impl Driver {
         Ok(())
     }
 
-    /// Returns `true` if `world` is outdated afterwards.
+    /// Returns `true` if `observed` is outdated afterwards.
     async fn join_java_groups(&mut self, world: &ObservedState) -> bool {
         !self.is_abort()
             && !self.coordinator.permits().source_is_dead
             && self.standbys.join(&self.shared.clusters, &self.topic, world).await
     }
 
-    /// Waits for our turn to have senders hold; `false` if what was read is out of date by then.
+    /// Acquires the permit to pause producers. Returns `false` if that took a wait, which outdates the
+    /// observed state.
     async fn may_hold_now(&mut self) -> bool {
         let now = Arc::clone(&self.shared.fences).try_acquire_owned().ok();
         let is_now = now.is_some();
@@ -278,7 +279,7 @@ impl Driver {
         recheck_java_entries(&self.shared, &self.topic, world).await
     }
 
-    /// Senders go on with the next phase: another topic's may hold.
+    /// Times the pause, and releases its permit once producers have resumed.
     fn note_fence(&mut self, record: Option<&Record>) {
         let is_held = record.is_some_and(|record| matches!(record.phase, Phase::Fence | Phase::Cut));
         if !is_held && self.holds.is_paused() {
@@ -294,7 +295,7 @@ impl Driver {
         }
     }
 
-    /// Brokers have no compare-and-set: the record's version is checked once more right before.
+    /// Brokers have no compare-and-set, so the record's version is checked immediately before the request.
     async fn act(&mut self, action: BrokerAction, record_version: Option<i32>) -> Result<(), MigrationError> {
         let shared = Arc::clone(&self.shared);
         let turn = shared.clusters.turn().await;
@@ -307,7 +308,7 @@ impl Driver {
             self.coordinator.acted(&action, Ok(()));
             return Ok(());
         }
-        tracing::info!(topic = %self.topic, ?action, "having brokers act for a move");
+        tracing::info!(topic = %self.topic, ?action, "sending a broker request for the migration");
         let outcome = if self.standbys.commit(&action).await {
             Ok(())
         } else {
@@ -342,7 +343,7 @@ impl Driver {
     }
 
     fn tell(&mut self, world: &ObservedState, step: &Step, of_copy: &[Warning]) {
-        // Only some steps ask brokers for them, and nobody may look on just then.
+        // Only some steps query the brokers for these, so they are kept for later progress updates.
         if let Some(warnings) = warnings(world, world.current().map(|record| &record.value)) {
             self.warnings = warnings;
         }
@@ -366,7 +367,7 @@ fn is_draining(world: &ObservedState) -> bool {
     world.current().is_some_and(|record| record.value.phase == Phase::Drain)
 }
 
-/// How long an obstacle stands that goes by itself.
+/// Returns the remaining time of a blocker that clears by itself.
 fn time_left(obstacle: &Blocker) -> Option<Duration> {
     match obstacle {
         Blocker::TooSoon { left }

@@ -1,4 +1,4 @@
-//! Why a move did not go on.
+//! The error type of [`Migrator`](super::Migrator).
 
 use zms_core::{
     metadata::MetaError,
@@ -8,7 +8,7 @@ use zms_core::{
 use super::MigrationReport;
 use crate::registry::port::RegistryError;
 
-/// Why a run of a move ended without one, or a question about moves has no answer.
+/// An error from running or inspecting a migration.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum MigrationError {
@@ -16,13 +16,14 @@ pub enum MigrationError {
     /// [`Blocker::Stopped`] or [`Blocker::SourceUnconfirmed`].
     #[error("{}", words(.0))]
     Refused(Vec<Blocker>),
-    /// The registry does not answer, or refuses. A move that was begun stays as it is: resume it.
+    /// The registry is unavailable or refused a request. A started migration stays in its phase and can be
+    /// resumed.
     #[error(transparent)]
     Registry(#[from] RegistryError),
-    /// A node cannot be understood.
+    /// A znode cannot be parsed.
     #[error(transparent)]
     Unreadable(#[from] MetaError),
-    /// The run was stopped from inside. The move stays as it is: resume it.
+    /// The migration's task panicked or was cancelled. The migration stays in its phase and can be resumed.
     #[error("migration interrupted: {0}; continue with `zmsctl migrate resume`")]
     BrokeOff(String),
     /// The topic has migrated, but the target does not accept writes or a consumer has not followed. Apply the remedies, then

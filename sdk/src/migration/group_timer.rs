@@ -1,11 +1,11 @@
-//! How long after its topic each group came to the target.
+//! Measures how long after the topic each group switches to the target.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 use zms_core::{metadata::name::GroupName, migration::ObservedState};
 
-/// Sees the topic go, then its groups. A run that was begun later knows nothing of them: it has not seen when.
+/// The switch delays of a topic's groups. A run that starts after the cutover measures none.
 #[derive(Debug, Default)]
 pub(super) struct Following {
     was_before: bool,
@@ -14,7 +14,7 @@ pub(super) struct Following {
 }
 
 impl Following {
-    /// Told of everything that is read.
+    /// Called with every reading of the registry.
     pub(super) fn see(&mut self, world: &ObservedState) {
         let Some(record) = world.current().map(|record| &record.value).filter(|record| record.is_running())
         else {

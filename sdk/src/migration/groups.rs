@@ -1,9 +1,10 @@
-//! Which groups are bound to which topic, for many moves at once.
+//! A cache of which group consumes which topic, shared by all migrations in a process.
 //!
-//! It stands only in the groups' own nodes. Reading all of them at each look at a topic would take the longer the more
-//! groups there are, just while senders hold. So they are read once, and again when a watch says that they changed; names
-//! are listed at each look. What this says may be late by as long as a notice takes, as if the group had been bound a
-//! moment later: moves look more than once. The groups of the topic itself are read by whoever asks.
+//! Only a group's own entry names its topic. Reading every entry in every coordinator step would lengthen the
+//! pause of producers in proportion to the number of groups. Entries are therefore cached until their watch
+//! fires, and only the names are listed each time. The cache can lag by the latency of a watch event, which
+//! is equivalent to the group having been created a moment later; the coordinator checks for late groups in
+//! every phase. Callers read the entries of the topic's own groups themselves.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -19,10 +20,10 @@ use zms_core::metadata::{
 
 use crate::registry::port::{ChangeListener, RegistryError, SharedRegistry};
 
-/// Requests under way at a time.
+/// The maximum number of concurrent registry requests.
 const PIPELINED: usize = 64;
 
-/// All groups of the registry, as far as they concern any topic.
+/// The cached topic of every group in the registry.
 #[derive(Debug)]
 pub(super) struct Groups {
     registry: SharedRegistry,
@@ -32,26 +33,26 @@ pub(super) struct Groups {
 
 #[derive(Debug, Default)]
 struct Known {
-    /// The registry's connection that the watches belong to.
+    /// The registry connection that the watches belong to.
     connection: u64,
     groups: Arc<Bindings>,
 }
 
-/// By the names of the groups' nodes.
+/// Keyed by znode name.
 pub(super) type Bindings = BTreeMap<String, Binding>;
 
-/// What a group's node says of its topic.
+/// The topic that a group's entry names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Binding {
-    /// It is bound to this one.
+    /// The group consumes this topic.
     To(GroupName, TopicName),
-    /// Created, and not yet filled.
+    /// The entry was created but not yet filled.
     Empty,
-    /// It cannot be understood.
+    /// The entry cannot be parsed.
     Unreadable {
         path: String,
         reason: String,
-        /// The topics that it names all the same; `None`: it may be bound to any.
+        /// The topics that could still be extracted, or `None` if it may be any topic.
         topics: Option<Vec<String>>,
     },
 }
@@ -63,13 +64,13 @@ impl Groups {
         Self { registry, changed, known: tokio::sync::Mutex::default() }
     }
 
-    /// All bindings as they are now.
+    /// Returns the current bindings.
     pub(super) async fn read(&self) -> Result<Arc<Bindings>, RegistryError> {
         let mut known = self.known.lock().await;
         loop {
             let connection = self.connection();
             if known.connection != connection {
-                // Watches may be lost.
+                // The watches may have been lost.
                 *known = Known { connection, ..Known::default() };
             }
             self.refresh(&mut known.groups).await?;
@@ -126,7 +127,7 @@ impl Groups {
     }
 }
 
-/// The names of groups whose nodes have changed since they were read.
+/// The groups whose entries have changed since they were cached.
 #[derive(Debug, Default)]
 struct Changed(Mutex<HashSet<String>>);
 
@@ -140,7 +141,8 @@ impl Changed {
     }
 }
 
-/// Names that are being read. Unless that comes to its end they go back: their watches are used up.
+/// Changed groups that are being read. Their watches have fired, so they are put back if the read fails or is
+/// cancelled.
 struct Taken<'a> {
     names: HashSet<String>,
     from: &'a Changed,
@@ -172,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_whose_reading_is_given_up_are_read_next_time() {
+    fn a_cancelled_read_keeps_the_changed_names() {
         let changed = Changed::default();
         changed.changed("/zms/consumergroup/billing");
         drop(changed.take());

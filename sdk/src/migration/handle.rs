@@ -1,16 +1,17 @@
-//! A move as it is seen through.
+//! The handle to a running migration.
 
 use tokio::{sync::watch, task::JoinHandle};
 use zms_core::metadata::name::TopicName;
 
 use super::{MigrationError, MigrationProgress, MigrationReport, Migrator, Preflight, driver::Driver};
 
-/// A run of a move: it goes on by itself, on the runtime that it was begun on.
+/// A handle to a migration that runs as a task on the current tokio runtime.
 ///
-/// Dropping it stops the run at once and leaves the move as it is, which harms nobody: senders that hold go on by
-/// themselves. Resume it soon all the same, as the move costs its clients a second connection.
+/// Dropping the handle stops the task and leaves the migration in its current phase. Paused producers resume
+/// by themselves after the hold limit, except in [`Phase::Cut`](super::Phase::Cut). Resume the migration
+/// soon, since its clients stay connected to both clusters.
 #[derive(Debug)]
-#[must_use = "the run ends when it is dropped"]
+#[must_use = "dropping the handle stops the migration"]
 pub struct MigrationHandle {
     moves: Migrator,
     topic: TopicName,
@@ -45,35 +46,36 @@ impl MigrationHandle {
         self.preflight.as_mut()?.wait_for(Option::is_some).await.ok()?.clone()
     }
 
-    /// How far it is.
+    /// Returns the current progress.
     pub fn progress(&self) -> MigrationProgress {
         self.progress.borrow().clone()
     }
 
-    /// Waits until something is different from the last call, and answers how far it is then; `None` once the run has
-    /// ended. Passes over what was true in between. Cancel safe.
+    /// Waits for the progress to change, and returns the latest value. Returns `None` once the run has ended.
+    /// Cancel safe.
     pub async fn changed(&mut self) -> Option<MigrationProgress> {
         self.progress.changed().await.ok()?;
         Some(self.progress.borrow_and_update().clone())
     }
 
-    /// Waits for the end. Dropping the future stops the run, as dropping the run does.
+    /// Waits for the run to end. Dropping the future stops the run.
     ///
     /// # Errors
-    /// [`MigrationError`]: why the move was not begun, or not seen through. With [`MigrationError::Unverified`] the topic has migrated.
+    /// Fails if the migration could not be started or completed. With [`MigrationError::Unverified`] the
+    /// topic has migrated.
     pub async fn end(mut self) -> Result<MigrationReport, MigrationError> {
         let ended = (&mut self.task).await;
         ended.unwrap_or_else(|error| Err(MigrationError::BrokeOff(error.to_string())))
     }
 
-    /// Stops the run as dropping it does, and answers how the move stands then, with all that the run has written: its
-    /// phase, mode and clusters, without groups and clients. The run is stopped however this ends.
+    /// Stops the run, and returns the phase, mode and clusters that it left in the registry, without groups
+    /// and clients. The run is stopped even if this fails.
     ///
     /// # Errors
     /// [`MigrationError::Registry`], [`MigrationError::Unreadable`].
     pub async fn stop(mut self) -> Result<MigrationProgress, MigrationError> {
         self.task.abort();
-        // What it wrote last may be under way until it has ended, and stands before what is read after that.
+        // Wait for the task, so that its last write is ordered before the read.
         let _ended = (&mut self.task).await;
         let record = self.moves.record(&self.topic).await?;
         Ok(MigrationProgress::of(&self.topic, record.as_ref().map(|record| &record.value)))

@@ -1,27 +1,27 @@
-//! Moves that have ended.
+//! The history of a topic's migrations.
 
 use zms_core::{
     metadata::name::ClusterName,
     migration::{History, PastOutcome, Record},
 };
 
-/// A move that has ended, as [`Migrator::history`](super::Migrator::history) tells.
+/// A finished migration, returned by [`Migrator::history`](super::Migrator::history).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PastMigration {
-    /// Its id.
+    /// The migration id.
     pub id: String,
-    /// How it ended.
+    /// The outcome.
     pub outcome: PastOutcome,
-    /// When, in milliseconds since the Unix epoch by the clock of whoever ran it.
+    /// The end time in milliseconds since the Unix epoch, by the coordinator's clock.
     pub ended_at_ms: u64,
-    /// The cluster that the topic was on. Known of the last move, and of the last eight that moved the topic.
+    /// The source. Known for the latest migration and for the last eight completed ones.
     pub from: Option<ClusterName>,
-    /// The cluster that it was to go to; known as [`from`](Self::from).
+    /// The target. Known whenever [`from`](Self::from) is.
     pub to: Option<ClusterName>,
 }
 
-/// Puts together what the record says of all moves and the history of some.
+/// Joins the outcomes in the record with the clusters in the history.
 pub(super) fn moves(record: &Record, history: &History) -> Vec<PastMigration> {
     let clusters = |id: &str| {
         let past = history.moves.iter().find(|past| past.id == id).map(|past| (&past.from, &past.to));

@@ -1,4 +1,4 @@
-//! How names and obstacles stand in JSON: as the text that people read.
+//! Serializers that write a value as its display text.
 
 use std::fmt::Display;
 

@@ -1,50 +1,44 @@
-//! Moving topics from one Kafka cluster to another while services send and read.
+//! Migrates topics between Kafka clusters while services keep producing and consuming.
 //!
-//! A move is a record in the registry that producers, members of groups and whoever runs the move follow and take on,
-//! each by compare-and-set. Nothing resident runs it: this is the part of the one who does, for as long as he likes. He
-//! may be killed at any moment; another one [resumes](Moves::resume), and several at once do no harm.
+//! A migration is a record in the registry. Producers, consumers and a coordinator advance it by
+//! compare-and-set. [`Migrator`] runs the coordinator inside your process, so there is no server to deploy.
+//! If the process dies, another one can [resume](Migrator::resume) the migration, and several may run it at
+//! once.
 //!
 //! ```no_run
 //! use std::sync::Arc;
 //!
 //! use zms_sdk::{
 //!     ClusterName, TopicName,
-//!     moves::{Mode, MoveOptions, Moves, Permits},
+//!     migration::{MigrationOptions, Migrator, Mode},
 //!     registry::{ZooKeeper, ZooKeeperOptions},
 //! };
 //!
 //! # async fn operator() -> Result<(), Box<dyn std::error::Error>> {
 //! let registry = ZooKeeper::connect(ZooKeeperOptions::new("zk1:2181,zk2:2181")).await?;
-//! let moves = Moves::new(Arc::new(registry));
+//! let migrator = Migrator::new(Arc::new(registry));
 //! let orders = TopicName::new("orders")?;
-//! let wanted = MoveOptions::to(ClusterName::new("b")?).mode(Mode::Ordered);
+//! let options = MigrationOptions::to(ClusterName::new("b")?).mode(Mode::Ordered);
 //!
-//! // Nothing is written. Every reason that stands in the way, and what an operator should know before.
-//! let plan = moves.plan(&orders, &wanted).await?;
-//! plan.refusals.iter().for_each(|refusal| println!("cannot begin: {refusal}"));
-//! plan.warnings.iter().for_each(|warning| println!("note: {warning}"));
+//! // A dry run writes nothing.
+//! let plan = migrator.plan(&orders, &options).await?;
+//! plan.refusals.iter().for_each(|refusal| println!("cannot start: {refusal}"));
+//! plan.warnings.iter().for_each(|warning| println!("warning: {warning}"));
 //!
-//! // From here on the move goes on by itself as long as `run` lives.
-//! let mut run = moves.start(&orders, wanted);
-//! while let Some(progress) = run.changed().await {
-//!     println!("{} {}, round {}", progress.topic, progress.phase, progress.round);
-//!     progress.waits_for.iter().for_each(|obstacle| println!("  waits: {obstacle}"));
+//! // The migration runs until it ends or the handle is dropped.
+//! let mut migration = migrator.start(&orders, options);
+//! while let Some(progress) = migration.changed().await {
+//!     println!("{} is in phase {}", progress.topic, progress.phase);
+//!     progress.waits_for.iter().for_each(|blocker| println!("  waiting: {blocker}"));
 //!     for group in &progress.groups {
-//!         println!("  group {} on {}, behind by {:?}", group.name, group.cluster, group.behind);
-//!     }
-//!     for client in progress.clients.iter().filter(|client| client.is_late()) {
-//!         println!("  still to answer: {}", client.node);
+//!         println!("  group {} on {}, lag {:?}", group.name, group.cluster, group.behind);
 //!     }
 //! }
-//! println!("{}", run.end().await?);
+//! println!("{}", migration.end().await?);
 //!
-//! // Somebody ended that program in the middle: another one goes on, here with a permit.
-//! let permits = Permits { accept_stragglers: true, ..Permits::default() };
-//! moves.resume(&orders, permits).end().await?;
-//!
-//! // All moves that are under way, whoever runs them or nobody.
-//! for progress in moves.running().await? {
-//!     println!("{} is in phase {}", progress.topic, progress.phase);
+//! // Resume the migrations that an earlier process left unfinished.
+//! for progress in migrator.running().await? {
+//!     migrator.resume(&progress.topic, Default::default()).end().await?;
 //! }
 //! # Ok(())
 //! # }
@@ -52,17 +46,17 @@
 //!
 //! | to | call |
 //! |---|---|
-//! | look what a move would meet | [`Migrator::preflight`], [`Migrator::plan`] |
-//! | begin a move and see it through | [`Migrator::start`] |
-//! | go on with one that was begun, also with permits: end it without the source's last messages, skip a group, give the source up | [`Migrator::resume`] |
-//! | have the topic stay where it is | [`Migrator::abort`] |
-//! | see how far one or all are, without touching them | [`Migrator::status`], [`Migrator::running`] |
+//! | do a dry run | [`Migrator::preflight`], [`Migrator::plan`] |
+//! | start a migration | [`Migrator::start`] |
+//! | resume one, optionally with [`SafetyOverrides`] | [`Migrator::resume`] |
+//! | abort one before the cutover | [`Migrator::abort`] |
+//! | show progress | [`Migrator::status`], [`Migrator::running`] |
 //! | check again that the target accepts writes and the consumers have followed | [`Migrator::verify`] |
-//! | see how past ones ended | [`Migrator::history`] |
+//! | list finished migrations | [`Migrator::history`] |
 //! | remove a write fence | [`Migrator::reopen`] |
-//! | empty a cluster; look what that would meet | [`Migrator::drain_cluster`], [`Migrator::plan_drain`] |
+//! | migrate all topics of a cluster | [`Migrator::drain_cluster`], [`Migrator::plan_drain`] |
 //!
-//! What the phases mean, and what to do when one does not end, is in `docs/operations.md`.
+//! `docs/migration.md` explains the phases, and what to do when a migration stalls.
 
 mod clusters;
 mod copy;
@@ -148,13 +142,13 @@ pub use self::{
     PastMigration as PastMove, SafetyOverrides as Permits, TopicAccess as Access,
 };
 
-/// Topics that one program holds senders of at the same time. Each costs its senders some tenths of a second, and room in
-/// their buffers.
+/// The maximum number of topics whose producers one process pauses at a time. A pause takes a few tenths of a
+/// second, during which held records use buffer memory.
 const FENCED: usize = 8;
 
-/// Runs moves of topics, and tells how they are. Clones share what they know and the limits of what they do at once.
+/// Starts, resumes and inspects topic migrations. See the [module documentation](super) for an example.
 ///
-/// Needs a tokio runtime. To see what it does, and how to use it, see [the module](self).
+/// Clones share their broker clients, caches and concurrency limits. Requires a tokio runtime.
 #[derive(Debug, Clone)]
 pub struct Migrator {
     shared: Arc<Shared>,
@@ -162,7 +156,7 @@ pub struct Migrator {
     verify_timeout: std::time::Duration,
 }
 
-/// What all moves that one program runs have in common.
+/// The state that all migrations of a [`Migrator`](super::Migrator) and its clones share.
 #[derive(Debug)]
 struct Shared {
     registry: SharedRegistry,
@@ -176,7 +170,7 @@ struct Shared {
 }
 
 impl Shared {
-    /// The time, for all coordinators of this program.
+    /// Returns the current time for a coordinator step.
     fn now(&self) -> Now {
         let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Now { monotonic: self.begun.elapsed(), unix_ms: u64::try_from(unix.as_millis()).unwrap_or(u64::MAX) }
@@ -184,12 +178,12 @@ impl Shared {
 }
 
 impl Migrator {
-    /// Moves of the topics in this registry, between Kafka clusters.
+    /// Creates a migrator for the topics in `registry`, with the default configuration.
     pub fn new(registry: SharedRegistry) -> Self {
         Self::with(registry, CoordinatorConfig::default())
     }
 
-    /// The same with other times to wait, and a name by which people know who runs a move.
+    /// Creates a migrator with a custom name and waiting times.
     pub fn with(registry: SharedRegistry, settings: CoordinatorConfig) -> Self {
         Self::with_engines(registry, Engines::default(), settings)
     }
@@ -225,16 +219,17 @@ impl Migrator {
         }
     }
 
-    /// Limits the history copies that this handle starts or resumes to so many bytes per second together, counting keys,
-    /// values and headers before compression. With `None`, the default, a new copy is unlimited and a resumed one keeps its
-    /// limit. The limit does not apply while producers are paused.
+    /// Limits the combined rate of the history copies that this migrator starts or resumes, counting keys,
+    /// values and headers before compression. With `None`, the default, a new copy is unlimited and a resumed
+    /// one keeps its limit. The limit does not apply while producers are paused.
     #[must_use]
     pub fn copy_rate(mut self, bytes_per_second: Option<NonZeroU64>) -> Self {
         self.copy_rate = bytes_per_second;
         self
     }
 
-    /// What a move would meet: the same conditions that [`start`](Self::start) checks, and nothing written. Cancel safe.
+    /// Returns the refusals and warnings that [`start`](Self::start) would report. Writes nothing. Cancel
+    /// safe.
     ///
     /// # Errors
     /// [`MigrationError::Registry`].
@@ -271,7 +266,7 @@ impl Migrator {
         Ok(preflight::run(&self.shared, topic, wanted, &coordinator, world, batch).await)
     }
 
-    /// Begins a move and sees it through. What refuses it is in the error of [`MigrationHandle::end`].
+    /// Starts a migration and runs it to its end. [`MigrationHandle::end`] reports a refusal.
     pub fn start(&self, topic: &TopicName, wanted: MigrationOptions) -> MigrationHandle {
         self.start_in(topic, wanted, Arc::default())
     }
@@ -289,8 +284,8 @@ impl Migrator {
         MigrationHandle::begin(self, topic, driver).with_preflight(preflight)
     }
 
-    /// Goes on with the move of this topic that is under way, whoever began it. With permits it may pass what it waits
-    /// for; they hold as long as the run lives, and need be given once.
+    /// Resumes the topic's running migration, whichever process started it. `overrides` apply to this run
+    /// only.
     pub fn resume(&self, topic: &TopicName, permits: SafetyOverrides) -> MigrationHandle {
         self.run(topic, Task::Resume, permits)
     }
@@ -309,14 +304,14 @@ impl Migrator {
         })
     }
 
-    /// Ends the move of this topic that is under way with the topic where it is. Possible until senders have gone to the
-    /// target: later it is refused, and the way back is another move.
+    /// Aborts the topic's running migration. This is refused after the cutover; migrate the topic back
+    /// instead.
     pub fn abort(&self, topic: &TopicName) -> MigrationHandle {
         self.run(topic, Task::Abort, SafetyOverrides::default())
     }
 
-    /// How far the topic's move is; of a topic that is not moved just now, how it ended; `None` if it was never moved.
-    /// Touches nothing. Cancel safe.
+    /// Returns the progress of the topic's current or latest migration, or `None` if it was never migrated.
+    /// Writes nothing. Cancel safe.
     ///
     /// # Errors
     /// [`MigrationError::Registry`].
@@ -338,7 +333,7 @@ impl Migrator {
         }
     }
 
-    /// How far all moves under way are, by topic. Cancel safe.
+    /// Returns the progress of every running migration. Cancel safe.
     ///
     /// # Errors
     /// [`MigrationError::Registry`].
@@ -348,7 +343,7 @@ impl Migrator {
             let Ok(topic) = TopicName::new(&name) else { continue };
             let is_idle = match self.record(&topic).await {
                 Ok(record) => record.is_some_and(|record| !record.value.is_running()),
-                // Shown as that, beside all others.
+                // The status reports the parse error, without hiding the other topics.
                 Err(MigrationError::Unreadable(_)) => false,
                 Err(error) => return Err(error),
             };
@@ -359,7 +354,7 @@ impl Migrator {
         Ok(found)
     }
 
-    /// How the topic's past moves ended, oldest first; the last dozen are known. Cancel safe.
+    /// Returns the topic's last twelve finished migrations, oldest first. Cancel safe.
     ///
     /// # Errors
     /// [`MigrationError::Registry`], [`MigrationError::Unreadable`].
@@ -367,21 +362,21 @@ impl Migrator {
         let Some(record) = self.record(topic).await? else { return Ok(Vec::new()) };
         let path = path::migration_history(topic);
         let node = self.shared.registry.read(&path).await?;
-        // It only adds the clusters: what is unreadable there hides no outcome.
+        // The history only adds cluster names, so a parse error is ignored.
         let history = node.and_then(|node| History::parse(&path, &node.data).ok().flatten());
         Ok(history::moves(&record.value, &history.unwrap_or_default()))
     }
 
-    /// Moves every topic of a cluster to another one, several at a time.
+    /// Migrates every topic of a cluster to another cluster, several at a time.
     pub fn drain_cluster(&self, from: &ClusterName, options: DrainOptions) -> ClusterDrain {
         ClusterDrain::begin(self.clone(), from.clone(), options)
     }
 
-    /// What [`drain_cluster`](Self::drain_cluster) would do with each topic if each were moved like this, by name. Nothing
-    /// is written. Cancel safe.
+    /// Returns the dry run of [`drain_cluster`](Self::drain_cluster), sorted by topic. Writes nothing. Cancel
+    /// safe.
     ///
     /// # Errors
-    /// [`MigrationError`] when the topics of the cluster cannot be listed, or the registry does not answer.
+    /// Fails if the cluster's topics cannot be listed, or the registry is unavailable.
     pub async fn plan_drain(
         &self,
         from: &ClusterName,

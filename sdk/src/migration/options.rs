@@ -1,4 +1,4 @@
-//! What a move is to be like.
+//! The options of a new migration.
 
 use std::{
     hash::{BuildHasher, Hasher, RandomState},
@@ -11,7 +11,7 @@ use zms_core::{
     migration::{FenceKind, MigrationRequest, Mode, Record, Risk, SafetyOverrides},
 };
 
-/// A move to begin.
+/// Options for [`Migrator::start`](super::Migrator::start).
 #[derive(Debug, Clone)]
 pub struct MigrationOptions {
     pub(super) to: ClusterName,
@@ -25,7 +25,7 @@ pub struct MigrationOptions {
 }
 
 impl MigrationOptions {
-    /// A move to this cluster, in [`Mode::Ordered`].
+    /// Creates the default options for a migration to `cluster`.
     pub fn to(cluster: ClusterName) -> Self {
         Self {
             to: cluster,
@@ -39,7 +39,7 @@ impl MigrationOptions {
         }
     }
 
-    /// What the move promises; [`Mode::Ordered`] by default.
+    /// Sets the ordering guarantee. Defaults to [`Mode::Ordered`].
     #[must_use]
     pub fn mode(mut self, mode: Mode) -> Self {
         self.mode = mode;
@@ -55,8 +55,9 @@ impl MigrationOptions {
         self
     }
 
-    /// Accepts clients that acknowledge nothing: ZMS's Java clients, and SDKs from before moves. What they send may
-    /// overtake, and is handled all the same. Refused by default, but for modes that need nobody's word.
+    /// Accepts clients that do not support migrations: ZMS's Java clients and older SDKs. Their records are
+    /// still consumed, but possibly out of order. By default, such clients block all modes except strict and
+    /// forced.
     #[must_use]
     pub fn accept_legacy(mut self) -> Self {
         self.accepts_legacy = true;
@@ -82,24 +83,23 @@ impl MigrationOptions {
         self
     }
 
-    /// How long a producer holds what is sent in one attempt at most; 10 s by default. No send fails by it whose own
-    /// delivery timeout is longer.
+    /// Sets the longest pause of producers in one cutover attempt. Defaults to 10 s. The pause does not fail
+    /// a send whose delivery timeout is longer.
     #[must_use]
     pub fn hold_limit(mut self, limit: Duration) -> Self {
         self.hold_limit = limit;
         self
     }
 
-    /// What the move may pass over from the beginning; nothing by default.
+    /// Waives safety checks from the start. By default none is waived.
     #[must_use]
     pub fn permits(mut self, permits: SafetyOverrides) -> Self {
         self.permits = permits;
         self
     }
 
-    /// The move, under a new id.
+    /// Returns a request with a new random id.
     pub(super) fn to_move(&self) -> MigrationRequest {
-        // The keys of the standard library's hash maps are drawn anew for each.
         let number = RandomState::new().build_hasher().finish();
         MigrationRequest {
             id: StartTag::new(format!("m{number:016x}")).expect("letters and digits"),

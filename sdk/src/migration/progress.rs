@@ -1,4 +1,4 @@
-//! How far a move is, for people and programs that look on.
+//! The progress of a migration, for display and monitoring.
 
 use std::collections::BTreeMap;
 
@@ -13,113 +13,113 @@ use zms_core::{
 
 use super::json;
 
-/// How far a move is. All clusters and phases are those of the registry when it was last read.
+/// A snapshot of a migration, as of the last reading of the registry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MigrationProgress {
     /// The topic.
     #[serde(serialize_with = "json::text")]
     pub topic: TopicName,
-    /// The move's id; empty before it has begun.
+    /// The migration id. Empty before the start.
     pub id: String,
-    /// Its phase; [`Phase::Idle`] before it has begun and once it has ended.
+    /// The phase, which is [`Phase::Idle`] before the start and after the end.
     #[serde(serialize_with = "json::text")]
     pub phase: Phase,
-    /// What it promises.
+    /// The ordering guarantee.
     #[serde(serialize_with = "json::text")]
     pub mode: Mode,
-    /// How often senders were asked to hold.
+    /// The number of cutover attempts.
     pub round: u64,
-    /// The cluster that the topic leaves.
+    /// The source cluster.
     #[serde(serialize_with = "json::text_if_any")]
     pub from: Option<ClusterName>,
-    /// The cluster that it goes to.
+    /// The target cluster.
     #[serde(serialize_with = "json::text_if_any")]
     pub to: Option<ClusterName>,
-    /// The cluster that is closed for writes and handled to its end in [`Phase::Closing`]: the source; of a move that was
-    /// aborted after the target had been opened, the target.
+    /// The cluster being closed in [`Phase::Closing`]. This is the source, or the target if the migration was
+    /// aborted after reopening it.
     #[serde(serialize_with = "json::text_if_any")]
     pub left: Option<ClusterName>,
-    /// Who began it, as he called himself.
+    /// The name of the coordinator that started the migration.
     pub begun_by: String,
-    /// When it began, in milliseconds since the Unix epoch.
+    /// The start time in milliseconds since the Unix epoch.
     pub started_at_ms: u64,
-    /// What it waits for now, each in a sentence with what to do about it; empty while it goes on.
+    /// The conditions that the migration is waiting for. Empty while it advances.
     #[serde(serialize_with = "json::texts")]
     pub waits_for: Vec<Blocker>,
-    /// Who may use the topic on the source, by the clusters' ACLs, and not on the target, each in a sentence. Compared right
-    /// before senders go over; the move does not wait for it.
+    /// Warnings such as differences in ACLs and topic configuration, which are compared just before the
+    /// cutover. They do not delay the migration.
     #[serde(serialize_with = "json::texts")]
     pub warnings: Vec<Warning>,
-    /// Why the run cannot go on just now, if it is not for the move itself: the registry does not answer, or refuses.
+    /// The registry error that is currently delaying the run.
     pub trouble: Option<String>,
-    /// The groups that read the topic.
+    /// The topic's groups.
     pub groups: Vec<GroupProgress>,
-    /// The clients that are registered now, producers first.
+    /// The registered clients, producers first.
     pub clients: Vec<ClientProgress>,
 }
 
-/// How far a group is.
+/// The progress of one group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupProgress {
-    /// Its name.
+    /// The group.
     #[serde(serialize_with = "json::text")]
     pub name: GroupName,
-    /// The cluster that it is on.
+    /// The group's current cluster.
     #[serde(serialize_with = "json::text")]
     pub cluster: ClusterName,
-    /// Offsets up to which it has yet to handle the cluster left behind, all partitions together; `None` while there are
-    /// no marks, or nobody has asked.
+    /// The group's lag behind the cutover or final offsets on the old cluster, summed over all partitions.
+    /// `None` if those offsets or the group's commits are not known.
     pub behind: Option<u64>,
-    /// It went to the target without having handled the source.
+    /// The group switched without consuming the source.
     pub was_skipped: bool,
-    /// Nothing is handled until it is resumed.
+    /// The group is suspended.
     pub is_suspended: bool,
-    /// Members that are registered.
+    /// The number of registered consumers.
     pub members: usize,
 }
 
-/// A client and its answer to what the present phase asks.
+/// A registered client and its acknowledgement of the current phase.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClientProgress {
-    /// The name of its node: address, instance, version and start of the client.
+    /// The registration name, which includes the client's address, instance, version and start time.
     pub node: String,
-    /// What it does.
+    /// The client's role.
     pub role: ClientRole,
-    /// Its answer.
+    /// Whether the client has acknowledged the phase.
     pub answer: AckStatus,
-    /// The age of its oldest send in flight when it last said so, in milliseconds.
+    /// The last reported age of its oldest send in flight, in milliseconds.
     pub oldest_in_flight_ms: u64,
 }
 
-/// What a client does with the topic.
+/// The role of a registered client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum ClientRole {
-    /// It sends.
+    /// A producer.
     Producer,
-    /// It is a member of this group.
+    /// A consumer in this group.
     Member(#[serde(serialize_with = "json::text")] GroupName),
 }
 
-/// What a client has said to what the present phase asks.
+/// The state of a client's acknowledgement of the current phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum AckStatus {
-    /// Done.
+    /// The client has acknowledged the phase.
     Given,
-    /// The move waits for it.
+    /// The migration is waiting for the client.
     Awaited,
-    /// The phase asks nothing of it.
+    /// The phase needs no acknowledgement from the client.
     NotNeeded,
-    /// It takes no part in moves: a Java client, or an SDK from before them.
+    /// The client does not support migrations. It is a Java client or uses an older SDK.
     Impossible,
 }
 
 impl ClientProgress {
-    /// Whether the move waits for this client.
+    /// Returns `true` if the migration is waiting for this client.
     pub fn is_late(&self) -> bool {
         self.answer == AckStatus::Awaited
     }
@@ -144,7 +144,7 @@ impl MigrationProgress {
         })
     }
 
-    /// As far as this was read, with what is to be done next.
+    /// Describes the observed state, and the blockers of `step`.
     pub(super) fn new(topic: &TopicName, world: &ObservedState, step: &Step) -> Self {
         let record = world.current().map(|record| &record.value);
         let waits_for = match step {
@@ -173,7 +173,7 @@ impl MigrationProgress {
         }
     }
 
-    /// What the record says alone.
+    /// Describes the record alone, without groups and clients.
     pub(super) fn of(topic: &TopicName, record: Option<&Record>) -> Self {
         Self {
             topic: topic.clone(),
@@ -195,7 +195,7 @@ impl MigrationProgress {
     }
 }
 
-/// What an operator should know of a move that runs; `None` as long as brokers were not asked.
+/// Returns the warnings of a running migration, or `None` if the brokers have not been queried.
 pub(super) fn warnings(world: &ObservedState, record: Option<&Record>) -> Option<Vec<Warning>> {
     let record = record.filter(|record| record.is_running())?;
     if record.is_downgraded() {
@@ -218,7 +218,7 @@ fn groups(world: &ObservedState, record: Option<&Record>) -> Vec<GroupProgress> 
     world.groups.iter().map(of).collect()
 }
 
-/// How far a group is from the marks on the cluster left behind, as far as brokers were asked.
+/// Returns the group's lag on the old cluster, if its committed offsets were queried.
 fn behind(world: &ObservedState, record: &Record, group: &GroupName) -> Option<u64> {
     let marks = world.marks.content().map(|marks| &marks.value).filter(|marks| marks.id == record.id)?;
     let (cluster, marks) = match record.phase {
@@ -269,7 +269,7 @@ fn answer(client: &RegistrationData, record: &Record, role: &ClientRole) -> AckS
     if given { AckStatus::Given } else { AckStatus::Awaited }
 }
 
-/// Whether a write has senders hold that did not before.
+/// Returns `true` if the change from `before` to `after` pauses producers.
 pub(super) fn begins_fence(before: Option<&Record>, after: &Record) -> bool {
     after.phase == Phase::Fence && before.is_none_or(|before| Round::of(before) != Round::of(after))
 }

@@ -1,4 +1,4 @@
-//! Answers a coordinator's queries.
+//! Executes a coordinator's broker queries.
 
 use zms_core::{
     metadata::name::TopicName,
@@ -7,7 +7,8 @@ use zms_core::{
 
 use super::{clusters::Clusters, refusals::query_failed};
 
-/// Adds the brokers' responses to `world`, and resolves the start timestamps that the same decision depends on.
+/// Adds the brokers' responses to `observed`, and resolves the start timestamps that the same decision
+/// depends on.
 pub(super) async fn look_up(
     clusters: &Clusters,
     topic: &TopicName,

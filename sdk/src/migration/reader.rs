@@ -1,4 +1,4 @@
-//! Reading what a coordinator goes by, in the order that its conclusions rest on.
+//! Reads a topic's state from the registry, in the order that [`ObservedState`] requires.
 
 use std::collections::BTreeMap;
 
@@ -24,14 +24,14 @@ use crate::{
     settings::{self, ReadError},
 };
 
-/// Requests under way at a time.
+/// The maximum number of concurrent registry requests.
 const PIPELINED: usize = 32;
 
-/// Reads [`ObservedState`]s.
+/// Reads the registry's part of an [`ObservedState`].
 pub(super) struct Reader<'a> {
     registry: &'a SharedRegistry,
     groups: &'a Groups,
-    /// Who is told when something that was read changes.
+    /// If set, every read also sets a watch that wakes the driver.
     wake: Option<&'a Wake>,
 }
 
@@ -40,7 +40,7 @@ impl<'a> Reader<'a> {
         Self { registry, groups, wake }
     }
 
-    /// Reads all that the registry says of a topic and its move: each field completely before the next.
+    /// Reads the topic's state. The order of the reads matters.
     pub(super) async fn read(&self, topic: &TopicName) -> Result<ObservedState, RegistryError> {
         let mut world = ObservedState::default();
         let mut unreadable = BTreeMap::new();
@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
                     world.groups.extend(node.map(|node| (group.clone(), node.clone())));
                 }
                 Binding::Unreadable { path, reason, topics } => {
-                    // A group of other topics is no concern of this one's moves.
+                    // An unreadable group that belongs to other topics does not block this one.
                     if topics.as_ref().is_none_or(|topics| topics.iter().any(|it| it == topic.as_str())) {
                         unreadable.insert(path.clone(), reason.clone());
                     }
@@ -117,7 +117,7 @@ impl<'a> Reader<'a> {
         Ok(groups.collect())
     }
 
-    /// Clients registered below a node. One that goes while it is read is gone.
+    /// Returns the clients registered under `parent`, omitting any that deregister during the read.
     pub(super) async fn clients(&self, parent: &str) -> Result<BTreeMap<String, Client>, RegistryError> {
         let names = self.registry.children(parent).await?.unwrap_or_default();
         let clients = stream::iter(names).map(|name| async move {

@@ -65,7 +65,7 @@ impl Migrator {
         }
     }
 
-    /// Returns `None` if the record has changed since `world` was read.
+    /// Returns `None` if the record has changed since `observed` was read.
     async fn remove_fence(
         &self,
         topic: &TopicName,

@@ -1,4 +1,4 @@
-//! What a run of a move comes to.
+//! The result of a migration run.
 
 use std::{fmt, time::Duration};
 
@@ -10,53 +10,53 @@ use zms_core::{
 
 use super::{group_timer::Following, json};
 
-/// What a run of a move came to. Counts cover the whole move; times, what this run has seen of it.
+/// The result of a run. Counts cover the whole migration, and durations only the part that this run observed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MigrationReport {
     /// The topic.
     pub topic: TopicName,
-    /// How it ended.
+    /// The outcome.
     pub ending: MigrationOutcome,
-    /// How often senders were asked to hold.
+    /// The number of times that producers were paused.
     pub rounds: u64,
-    /// The longest time that senders were held, from just before they were told until just after the end was written.
-    /// Each client's own statistics tell what single sends took.
-    /// Zero if a pause [was not measured](Self::is_hold_measured).
+    /// The longest pause of producers, from just before the write that began it until just after the write
+    /// that ended it. Zero if a pause [was not measured](Self::is_hold_measured). Each client's statistics
+    /// show the latency of individual sends.
     pub longest_hold: Duration,
-    /// How long the run took.
+    /// The duration of the run.
     pub took: Duration,
-    /// How long after the topic each group went to the target. What was sent there meanwhile waited for it. Only of groups
-    /// that this run has seen go, and the topic before them.
+    /// The delay of each group's switch, during which new records waited on the target. Present only if this
+    /// run observed both the cutover and the switch.
     pub followed: Vec<GroupCutover>,
-    /// Messages that came to the source after its senders had gone, from clients that nobody could reach: handled, but
-    /// perhaps not in order. An upper bound: the marks of transactions count too.
+    /// The records that unreachable producers wrote to the source after the cutover. They were consumed, but
+    /// possibly out of order. This is an upper bound, because transaction markers count too.
     pub stragglers: u64,
-    /// Groups that went to the target without having handled the source.
+    /// The groups that switched without consuming the source.
     pub skipped: Vec<GroupName>,
 }
 
-/// How long a group took.
+/// The delay of one group's switch to the target.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupCutover {
     /// The group.
     #[serde(serialize_with = "json::text")]
     pub group: GroupName,
-    /// From when the topic was on the target until the group was.
+    /// The time from the topic's cutover to the group's switch.
     #[serde(serialize_with = "milliseconds")]
     pub after: Duration,
 }
 
-/// How a run ended.
+/// The outcome of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum MigrationOutcome {
-    /// The topic moved to this cluster.
+    /// The topic was migrated to this cluster.
     Moved(#[serde(serialize_with = "json::text")] ClusterName),
-    /// The topic stays where it was: somebody aborted the move, or changed the topic or a group by hand meanwhile, with
-    /// what was found.
+    /// The migration was aborted. Has the cause, such as a manual switch of the topic, unless an operator
+    /// aborted it.
     Aborted(Option<String>),
-    /// No move was under way.
+    /// No migration was in progress.
     NothingToDo,
 }
 

@@ -29,7 +29,8 @@ pub(super) struct Standbys {
 }
 
 impl Standbys {
-    /// Tries once to join each Java group that has not switched. Returns `true` if it did, so that `world` is outdated.
+    /// Tries once to join each Java group that has not switched. Returns `true` if it did, so that `observed`
+    /// is outdated.
     pub(super) async fn join(
         &mut self,
         clusters: &Clusters,

@@ -1,4 +1,4 @@
-//! Waking a run when something changes that it has read.
+//! Wakes a driver when a znode that it has read changes.
 
 use std::{
     collections::HashSet,
@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use crate::registry::port::ChangeListener;
 
-/// Notices changes of nodes that were read.
+/// A listener for changes of the watched znodes.
 #[derive(Debug, Default)]
 pub(super) struct Wake {
     watched: Mutex<HashSet<String>>,
@@ -18,12 +18,12 @@ pub(super) struct Wake {
 }
 
 impl Wake {
-    /// A watch is about to be armed on this node. It stays of interest: one that was armed before may fire in between.
+    /// Adds a path before its watch is set. Paths are never removed, because an earlier watch may still fire.
     pub(super) fn watches(&self, path: &str) {
         self.watched.lock().unwrap_or_else(PoisonError::into_inner).insert(path.to_owned());
     }
 
-    /// Waits for a change since the last wait, at most so long.
+    /// Waits up to `timeout` for a change since the last wait.
     pub(super) async fn wait(&self, limit: Duration) {
         let _ = tokio::time::timeout(limit, self.changed.notified()).await;
     }

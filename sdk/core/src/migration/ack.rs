@@ -1,20 +1,21 @@
-//! What a client says, in its registration, about its part in a move.
+//! The acknowledgements that clients publish in their registrations during a migration.
 
 use super::{Phase, Record};
 use crate::metadata::json_tree::{Value, object};
 
-/// The phase that an acknowledgement is about.
+/// The phase that an acknowledgement refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum AckPhase {
-    /// Ready for the target. A producer has opened it; a member has joined it, paused, and fixed its positions.
+    /// The client is ready for the target. A producer has connected to it; a consumer has joined it, paused,
+    /// and committed its start offsets.
     Prepare,
-    /// A producer holds new sends and has nothing in flight. Stands for [`AckPhase::Prepare`] too.
+    /// A producer holds new sends and has none in flight. Implies [`AckPhase::Prepare`].
     Fence,
     /// A producer sends to the target and has nothing in flight on the source.
     Settle,
-    /// A member of a broadcast group has handled the source up to its marks.
+    /// A broadcast consumer has processed the source up to the cutover offsets.
     Drain,
-    /// A member of a broadcast group has handled the cluster left behind up to its final end.
+    /// A broadcast consumer has processed the old cluster up to its final offsets.
     Closing,
 }
 
@@ -41,45 +42,47 @@ impl AckPhase {
     }
 }
 
-/// One round of one move. Fences are counted within a move, and whatever is said about one fence says nothing about the
-/// next: a producer that held in round 1 and went on when that round ended has not acknowledged round 2.
+/// One cutover attempt of one migration.
+///
+/// An acknowledgement is valid for one round only: a producer that paused in round 1 and resumed when that
+/// round ended has not acknowledged round 2.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Round {
-    /// The move's id.
+    /// The migration id.
     pub id: String,
-    /// The fence within it, from 1; 0 before the first.
+    /// The attempt number, starting at 1. It is 0 before the first attempt.
     pub round: u64,
 }
 
 impl Round {
-    /// The round that a record is in.
+    /// Returns the current round of `record`.
     pub fn of(record: &Record) -> Self {
         Self { id: record.id.clone(), round: record.round }
     }
 }
 
-/// What a client acknowledges. A client has one acknowledgement at a time; the next replaces it.
+/// A client's acknowledgement. Each one replaces the previous one.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Ack {
-    /// The move and its round.
+    /// The migration and its round.
     pub round: Round,
-    /// What is acknowledged.
+    /// The acknowledged phase.
     pub phase: AckPhase,
 }
 
 impl Ack {
-    /// An acknowledgement of `phase` in the round that `record` is in.
+    /// Creates an acknowledgement of `phase` in the current round of `record`.
     pub fn of(record: &Record, phase: AckPhase) -> Self {
         Self { round: Round::of(record), phase }
     }
 
-    /// Whether this says that the client is ready for the target of the move `id`. The round does not matter: who was
-    /// ready before a fence is so after it.
+    /// Returns `true` if the client is ready for the target of migration `id`. Readiness carries over to
+    /// later rounds.
     pub fn is_ready(&self, id: &str) -> bool {
         self.round.id == id && matches!(self.phase, AckPhase::Prepare | AckPhase::Fence | AckPhase::Settle)
     }
 
-    /// Whether this is exactly the acknowledgement of `phase` in `record`'s round.
+    /// Returns `true` if this acknowledges exactly `phase` in the current round of `record`.
     pub fn is_of(&self, record: &Record, phase: AckPhase) -> bool {
         self.phase == phase && self.round.id == record.id && self.round.round == record.round
     }
@@ -88,7 +91,7 @@ impl Ack {
         object!({ "id": self.round.id.as_str(), "round": self.round.round, "phase": self.phase.as_str() })
     }
 
-    /// `None` for anything that this version cannot read: then nothing is acknowledged.
+    /// Returns `None`, meaning no acknowledgement, for anything that this version cannot parse.
     pub(crate) fn from_value(value: &Value) -> Option<Self> {
         let round = Round {
             id: value.get("id")?.as_str()?.to_owned(),
@@ -98,7 +101,7 @@ impl Ack {
     }
 }
 
-/// The phase that a producer acknowledges while a move is in `phase`.
+/// Returns the acknowledgement that `phase` requires from producers.
 pub(super) fn producers_ack(phase: &Phase) -> Option<AckPhase> {
     match phase {
         Phase::Prepare => Some(AckPhase::Prepare),

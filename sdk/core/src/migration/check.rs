@@ -10,7 +10,7 @@ pub struct Check {
     pub name: &'static str,
     /// The verdict.
     pub status: CheckStatus,
-    /// The finding, for people.
+    /// A human-readable description of the finding.
     pub detail: String,
     /// The fix. Present unless the check passed.
     pub remedy: Option<String>,

@@ -1,4 +1,4 @@
-//! The JSON of a move's nodes: read field by field, written whole, with the fields that are not known here kept.
+//! JSON encoding of the migration znodes. Unknown fields survive a rewrite.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::metadata::{
     json_tree::{Map, Value, parse_object},
 };
 
-/// Fields of a node that this version does not know, as they were read. They are written again with the node.
+/// The fields of a znode that this version does not know. They are written back unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct OtherFields(Option<Arc<str>>);
 
@@ -38,20 +38,20 @@ impl OtherFields {
         self.0.as_deref().and_then(|text| parse_object(text.as_bytes()).ok()).unwrap_or_default()
     }
 
-    /// Whether there are none.
+    /// Returns `true` if there are no such fields.
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
     }
 }
 
 impl std::fmt::Debug for OtherFields {
-    /// The content is left out: it may be anything.
+    /// Omits the content, which is arbitrary.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(if self.is_empty() { "none" } else { "some" })
     }
 }
 
-/// Builds a node's data.
+/// Builder for the JSON data of a znode.
 pub(super) struct Writing(Map);
 
 impl Writing {
@@ -64,7 +64,7 @@ impl Writing {
         self
     }
 
-    /// Leaves the field out when there is nothing to say.
+    /// Adds the field unless `value` is `None`.
     pub(super) fn put_some(self, field: &str, value: Option<impl Into<Value>>) -> Self {
         match value {
             Some(value) => self.put(field, value),
@@ -80,7 +80,7 @@ impl Writing {
     }
 }
 
-/// Reads a node of schema 1 that is no record; `None` if it is empty.
+/// Parses a schema 1 znode other than the migration record. Returns `None` if it is empty.
 pub(super) fn open(path: &str, data: &[u8]) -> Result<Option<Document>, MetaError> {
     let Some(document) = Document::parse(path, data)? else { return Ok(None) };
     document.require_json()?;
@@ -88,14 +88,14 @@ pub(super) fn open(path: &str, data: &[u8]) -> Result<Option<Document>, MetaErro
     Ok(Some(document))
 }
 
-/// An array of offsets; empty if missing.
+/// Reads an array of offsets. A missing field is an empty array.
 pub(super) fn offsets(document: &Document, field: &str) -> Result<Vec<i64>, MetaError> {
     let read = |value: &Value| value.as_array()?.iter().map(Value::as_i64).collect::<Option<Vec<_>>>();
     let Some(value) = document.value(field) else { return Ok(Vec::new()) };
     read(value).ok_or_else(|| document.wrong(field, "an array of offsets"))
 }
 
-/// An array of offsets, `null` where there is none; empty if missing.
+/// Reads an array of offsets that may contain `null`. A missing field is an empty array.
 pub(super) fn known_offsets(document: &Document, field: &str) -> Result<Vec<Option<i64>>, MetaError> {
     let entry = |value: &Value| if value.is_null() { Some(None) } else { value.as_i64().map(Some) };
     let read = |value: &Value| value.as_array()?.iter().map(entry).collect::<Option<Vec<_>>>();
@@ -103,8 +103,8 @@ pub(super) fn known_offsets(document: &Document, field: &str) -> Result<Vec<Opti
     read(value).ok_or_else(|| document.wrong(field, "an array of offsets and null"))
 }
 
-/// A text; empty if missing.
+/// Reads a string. A missing field is an empty string.
 pub(super) fn text(document: &Document, field: &str) -> Result<String, MetaError> {
     let Some(value) = document.value(field) else { return Ok(String::new()) };
-    value.as_str().map(str::to_owned).ok_or_else(|| document.wrong(field, "a text"))
+    value.as_str().map(str::to_owned).ok_or_else(|| document.wrong(field, "a string"))
 }

@@ -5,11 +5,11 @@
 use super::GroupRecord;
 use crate::metadata::json_tree::{Value, object};
 
-/// The field of a group's part for its [`ObservedConsumers`].
+/// The field of a group record that stores its [`ObservedConsumers`].
 const CONSUMERS: &str = "consumers";
 const AWAITED_JAVA: &str = "awaitedJava";
 const RESUME_AT: &str = "resumeAt";
-/// The names are for people, and every consumer of the group reads the node.
+/// The names serve only for display, and every consumer of the group has to read the znode.
 const MAX_NAMES: usize = 5;
 
 /// The consumers that a group had before the cutover.
@@ -38,7 +38,8 @@ impl GroupRecord {
         Some(ObservedConsumers { names: names.collect(), reached_target: value.get("reached")?.as_bool()? })
     }
 
-    /// Stores the group's consumers. Each migration replaces the whole part, so they need no migration id.
+    /// Stores the group's consumers. Each migration replaces the whole group record, so they need no
+    /// migration id.
     pub fn set_consumers(&mut self, consumers: ObservedConsumers) {
         self.others
             .set(CONSUMERS, Some(object!({ "names": consumers.names, "reached": consumers.reached_target })));

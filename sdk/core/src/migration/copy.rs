@@ -17,8 +17,8 @@ use crate::metadata::{
 pub const COPY_PROTO: u32 = 2;
 
 const FIELD: &str = "copy";
-/// Appended to the migration id in a [`GroupRecord`] without start offsets. Consumers below [`COPY_PROTO`] take such a part
-/// for that of another migration, and stay off the target.
+/// Appended to the migration id in a [`GroupRecord`] without start offsets. Consumers below [`COPY_PROTO`]
+/// then attribute the record to another migration, and stay off the target.
 const PENDING_SUFFIX: &str = "/pending";
 const PENDING_OFFSET: i64 = -1;
 
@@ -149,7 +149,7 @@ impl Record {
 }
 
 impl GroupRecord {
-    /// Returns `true` if the part belongs to migration `id`, with or without start offsets.
+    /// Returns `true` if this record belongs to migration `id`, with or without start offsets.
     pub fn belongs_to(&self, id: &str) -> bool {
         self.id.strip_suffix(PENDING_SUFFIX).unwrap_or(&self.id) == id
     }

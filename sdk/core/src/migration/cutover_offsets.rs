@@ -1,4 +1,4 @@
-//! The offsets of a move, and those of moves that have ended.
+//! The offsets that delimit the current migration and past ones.
 
 use bytes::Bytes;
 
@@ -11,27 +11,29 @@ use crate::metadata::{
 
 const KNOWN: &[&str] = &["schema", "id", "drainTo", "finalTo", "baseStart"];
 
-/// Where the present move divides the topic's two clusters: the node `<R>/offsets`. Offsets stand at the place of their
-/// partition.
+/// The offsets at which the current migration divides the topic, indexed by partition. Stored at
+/// `<record>/offsets`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct CutoverOffsets {
-    /// The move that they belong to. Marks of another move say nothing.
+    /// The migration id. Offsets of another migration must be ignored.
     pub id: String,
-    /// Written at the flip: groups handle `from` up to here (exclusive) before they move. Empty before.
+    /// The cutover offsets, exclusive. Groups consume the source up to here before they switch. Empty before
+    /// the cutover.
     pub drain_to: Vec<i64>,
-    /// Written when the cluster left behind is closed: its final end (exclusive). Empty before.
+    /// The old cluster's final offsets, exclusive. Empty until that cluster is closed.
     pub final_to: Vec<i64>,
-    /// The end of `to` when the move was created, or at the cutover of a history copy: where a group that comes later begins.
+    /// The start offsets for groups that are created later: the target's log end offsets when the migration
+    /// started or, with a history copy, at the cutover.
     pub base_start: Vec<i64>,
     /// Fields that this version does not know.
     pub others: OtherFields,
 }
 
 impl CutoverOffsets {
-    /// Reads the node's data; `None` if it is empty.
+    /// Parses the znode's data. Returns `None` if it is empty.
     ///
     /// # Errors
-    /// [`MetaError`] with the path and field.
+    /// Returns a [`MetaError`] that names the path and the invalid field.
     pub fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
         let Some(document) = codec::open(path, data)? else { return Ok(None) };
         Ok(Some(Self {
@@ -43,7 +45,7 @@ impl CutoverOffsets {
         }))
     }
 
-    /// The data to write.
+    /// Encodes the znode's data.
     pub fn encode(&self) -> Bytes {
         Writing::new()
             .put("id", self.id.as_str())
@@ -54,57 +56,58 @@ impl CutoverOffsets {
     }
 }
 
-/// Marks of moves that have ended, oldest first: the node `<R>/history`. A reader that takes its partitions itself, and
-/// comes back after its topic has moved, finds here up to where the cluster that it was on has to be read first.
+/// The offsets of completed migrations, stored at `<record>/history`.
 ///
-/// Bounded by [`MAX_MOVES`](Self::MAX_MOVES) and [`MAX_BYTES`](Self::MAX_BYTES); the oldest go first. The record itself
-/// keeps only how each move ended, so that it stays small however many partitions the topic has.
+/// A consumer with manual assignment that restarts after a migration looks up here how far it must read its
+/// previous cluster. The offsets are kept out of the record so that its size does not depend on the partition
+/// count. The oldest entries are evicted beyond [`MAX_MOVES`](Self::MAX_MOVES) or
+/// [`MAX_BYTES`](Self::MAX_BYTES).
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct History {
-    /// The moves.
+    /// The migrations, oldest first.
     pub moves: Vec<PastCutoverOffsets>,
 }
 
-/// The marks of one move that has ended with the topic on `to`.
+/// The offsets of one completed migration.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct PastCutoverOffsets {
-    /// The move.
+    /// The migration id.
     pub id: String,
-    /// The cluster that was left.
+    /// The source cluster.
     pub from: ClusterName,
-    /// The cluster that the topic went to.
+    /// The target cluster.
     pub to: ClusterName,
     /// See [`CutoverOffsets::drain_to`]; empty if the source was dead.
     pub drain_to: Vec<i64>,
-    /// See [`CutoverOffsets::final_to`]; empty if the operator ended the move without.
+    /// See [`CutoverOffsets::final_to`]; empty if the operator ended the migration without them.
     pub final_to: Vec<i64>,
     /// See [`CutoverOffsets::base_start`].
     pub base_start: Vec<i64>,
 }
 
 impl History {
-    /// The most moves kept.
+    /// The maximum number of migrations kept.
     pub const MAX_MOVES: usize = 8;
-    /// The most bytes of data, as far as more than one move is kept.
+    /// The maximum encoded size. The latest migration is kept even if it is larger.
     pub const MAX_BYTES: usize = 128 * 1024;
 
-    /// Reads the node's data; `None` if it is empty. Entries of a form that is not known here are passed over.
+    /// Parses the znode's data, skipping entries of unknown form. Returns `None` if it is empty.
     ///
     /// # Errors
-    /// [`MetaError`] with the path and field.
+    /// Returns a [`MetaError`] that names the path and the invalid field.
     pub fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
         let Some(document) = codec::open(path, data)? else { return Ok(None) };
         let entries = document.value("moves").and_then(Value::as_array).into_iter().flatten();
         Ok(Some(Self { moves: entries.filter_map(PastCutoverOffsets::read).collect() }))
     }
 
-    /// The data to write.
+    /// Encodes the znode's data.
     pub fn encode(&self) -> Bytes {
         let moves: Vec<Value> = self.moves.iter().map(PastCutoverOffsets::to_value).collect();
         Writing::new().put("moves", moves).finish(&OtherFields::default())
     }
 
-    /// The same with one more move, and without the oldest as far as the bounds ask for it.
+    /// Returns the history with `ended` appended and the oldest entries evicted as needed.
     #[must_use]
     pub fn with(&self, ended: PastCutoverOffsets) -> Self {
         let mut moves: Vec<_> = self.moves.iter().filter(|past| past.id != ended.id).cloned().collect();
@@ -117,7 +120,7 @@ impl History {
         history
     }
 
-    /// The move by which the topic last left `cluster`, if it is still known.
+    /// Returns the latest known migration away from `cluster`.
     pub fn left(&self, cluster: &ClusterName) -> Option<&PastCutoverOffsets> {
         self.moves.iter().rev().find(|past| past.from == *cluster)
     }

@@ -1,4 +1,4 @@
-//! What a move has fixed for one group.
+//! The stored state of one group in a migration.
 
 use bytes::Bytes;
 
@@ -7,54 +7,55 @@ use crate::metadata::MetaError;
 
 const KNOWN: &[&str] = &["schema", "id", "kind", "startAt", "fromAt", "state"];
 
-/// What the present move has fixed for one group: the node `<R>/g-<group>`. Offsets stand at the place of their
+/// A group's state in the current migration, stored at `<record>/g-<group>`. Offsets are indexed by
 /// partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct GroupRecord {
-    /// The move. A part of another move says nothing.
+    /// The migration id. A record of another migration must be ignored.
     pub id: String,
-    /// What kind of members it had when the move was created.
+    /// The kind of consumers that the group had when the migration started.
     pub kind: GroupKind,
-    /// Where the group begins on `to`, for every partition there: its own valid position from an earlier stay, else
-    /// the end before the move. Written once for each move and never changed. With a history copy it is
-    /// the end of the copy, and is written at the cutover.
+    /// The start offsets on the target: the group's valid committed offsets from an earlier stay, or else the
+    /// log end offsets before the migration. They never change once written. With a history copy they are the
+    /// end of the copy, and are written at the cutover.
     pub start_at: Vec<i64>,
-    /// Its position on `from` when the move was created, where it had one: stands in for a commit that the broker has
-    /// forgotten.
+    /// The committed offsets on the source when the migration started. They substitute for offsets that
+    /// expire at the broker.
     pub from_at: Vec<Option<i64>>,
-    /// How far it is.
+    /// The group's progress.
     pub state: GroupState,
     /// Fields that this version does not know.
     pub others: OtherFields,
 }
 
-/// What kind of members a group has.
+/// The kind of consumers in a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum GroupKind {
-    /// At least one of this SDK, speaking the protocol of moves; or none at all.
+    /// At least one consumer supports migrations, or there are no consumers.
     Sdk,
-    /// Only others: ZMS's Java clients, or an SDK from before the protocol.
+    /// All consumers are ZMS's Java clients or use an SDK without migration support.
     Java,
-    /// Every member gets every message and keeps its own position.
+    /// Every consumer receives every record and keeps its own offsets.
     Broadcast,
 }
 
-/// How far a group is.
+/// A group's progress in a migration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum GroupState {
-    /// On `from`.
+    /// The group is on the source.
     Draining,
-    /// On `to`, having handled `from` up to its marks.
+    /// The group has reached the cutover offsets and switched to the target.
     Moved,
-    /// On `to`, because an operator said so.
+    /// An operator switched the group to the target without waiting for it.
     Skipped,
 }
 
 impl GroupRecord {
-    /// Reads the node's data; `None` if it is empty. An unknown kind or state is an error: who reads on would guess.
+    /// Parses the znode's data. Returns `None` if it is empty.
     ///
     /// # Errors
-    /// [`MetaError`] with the path and field.
+    /// Returns a [`MetaError`] that names the path and the invalid field. An unknown kind or state is an
+    /// error.
     pub fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
         if let Some(guard) = super::guard::parse(data) {
             return Ok(Some(guard));
@@ -82,7 +83,7 @@ impl GroupRecord {
         }))
     }
 
-    /// The data to write.
+    /// Encodes the znode's data.
     pub fn encode(&self) -> Bytes {
         let kind = match self.kind {
             GroupKind::Sdk => "sdk",

@@ -1,7 +1,9 @@
-//! The guard node, which keeps coordinators of version 0.1.0 away from a topic whose state they would misread.
+//! The guard node, which keeps coordinators of version 0.1.0 away from a topic whose state they would
+//! misread.
 //!
-//! Such a coordinator neither starts nor advances a migration while a node `R/g-<name>` is unreadable. Producers read no
-//! such node and consumers only their own group's, so running services are unaffected. An inactive guard is an empty node.
+//! Such a coordinator neither starts nor advances a migration while a node `<record>/g-<name>` is unreadable.
+//! Producers read no such node and consumers only their own group's, so running services are unaffected. An
+//! inactive guard is an empty node.
 
 use bytes::Bytes;
 
@@ -29,8 +31,8 @@ impl Record {
 }
 
 impl Write {
-    /// Adds the operation that brings the guard node in line with the record that this write stores. `world` is the state
-    /// that the write was decided on.
+    /// Adds the operation that brings the guard node in line with the record that this write stores.
+    /// `observed` is the state that the write was decided on.
     #[must_use]
     pub fn guarded(mut self, topic: &TopicName, world: &ObservedState) -> Self {
         let (Some(record), Ok(name)) = (self.stored_record(topic), GroupName::new(NAME)) else { return self };
@@ -56,7 +58,7 @@ impl Write {
     }
 }
 
-/// Reads an active guard as a group's part that belongs to no migration.
+/// Parses an active guard as a group record that belongs to no migration.
 pub(super) fn parse(data: &[u8]) -> Option<GroupRecord> {
     (data == DATA).then(|| GroupRecord {
         id: NAME.to_owned(),

@@ -1,38 +1,38 @@
-//! Moving a topic from one Kafka cluster to another while traffic flows: all decisions, no action.
+//! The protocol that migrates a topic between Kafka clusters under live traffic. This module performs no I/O.
 //!
-//! A move is a record in the registry, [`Record`] at `/zms/migration/<topic>` (R for short), and three kinds of machines
-//! that read it and change it by compare-and-set:
+//! A migration is a [`Record`] at `/zms/migration/<topic>`. Three state machines read it and update it by
+//! compare-and-set:
 //!
-//! | machine | who has one | what it decides |
+//! | machine | runs in | decides |
 //! |---|---|---|
-//! | [`ProducerParticipant`] | each client that sends to the topic | when to hold, where to send, what to acknowledge |
-//! | [`ConsumerParticipant`] | each member of a group of the topic | which clusters to join and handle, and when the group moves |
-//! | [`Coordinator`] | whoever runs a move: an operator's command; several at once do no harm | everything else |
+//! | [`ProducerParticipant`] | each producer of the topic | when to pause, where to send, what to acknowledge |
+//! | [`ConsumerParticipant`] | each consumer of the topic | which clusters to join and consume, and when the group switches |
+//! | [`Coordinator`] | an operator's command; several may run at once | everything else |
 //!
-//! None of them does anything. They are told what happened and answer what to do: small effects, and [`Write`]s, of
-//! which every single one states the version of R that it was decided on. The rules for their drivers:
+//! Each machine takes events and returns effects. Every [`Write`] names the record version that it is based
+//! on. Drivers must follow these rules:
 //!
-//! - **Reading.** Under a new session first create the own registration, with what the part says by `data(session)`;
-//!   then read R; then `R/offsets` and the own `R/g-<group>`; then the node of the topic or group; then adopt all of it
-//!   at once. Again on every event, on reconnecting, and every minute.
-//! - **Writing.** A [`Write`] is one multi. Its outcome goes back to the machine that asked. One that failed, or whose
-//!   outcome is unknown, is not repeated: read again, and the machine decides again.
-//! - **Acknowledging.** The registration's data is what the part says by `data(session)` for the *current* session.
-//!   `Acknowledge` only says that it has changed. An acknowledgement of an earlier session is never carried over.
-//! - Effects are carried out in the order given. Each event's effects are relative to those before: none may be lost.
+//! - **Reading.** In a new session, first create the client's registration from the participant's
+//!   `data(session)`. Then read the record, then `offsets` and the client's `g-<group>`, then the topic's or
+//!   group's entry, and pass all of it to the machine at once. Repeat on every watch event, on reconnection
+//!   and every minute.
+//! - **Writing.** A [`Write`] is one `ZooKeeper` transaction. Report its outcome to the machine. Never retry
+//!   one that failed or whose outcome is unknown: read again, and the machine decides again.
+//! - **Acknowledging.** The registration holds `data(session)` of the *current* session. The effect
+//!   `Acknowledge` only signals a change. An acknowledgement never carries over to a new session.
+//! - **Effects.** Execute all effects in order. Each one assumes that the earlier ones were executed.
 //!
-//! # Nodes
-//! | node | holds | written by |
+//! # Znodes
+//! | path | content | written by |
 //! |---|---|---|
-//! | R | [`Record`], less than 2 KiB, never deleted | all three machines |
-//! | `R/offsets` | [`CutoverOffsets`] | the coordinator |
-//! | `R/g-<group>` | [`GroupRecord`] | the coordinator, and members when the group moves |
-//! | `R/g-upgrade-zmsctl-to-migrate-this-topic` | the guard against coordinators of version 0.1.0 | the driver, by [`Write::guarded`] |
-//! | `R/history` | [`History`]: the marks of past moves, for readers that come late; bounded | the coordinator |
-//! | the registration of a client | [`RegistrationData`](crate::migration::registration::RegistrationData) with an [`Ack`] | its owner |
+//! | `<record>` | [`Record`], under 2 KiB, never deleted | all three machines |
+//! | `<record>/offsets` | [`CutoverOffsets`] | the coordinator |
+//! | `<record>/g-<group>` | [`GroupRecord`] | the coordinator, and consumers when the group switches |
+//! | `<record>/g-upgrade-zmsctl-to-migrate-this-topic` | the guard against coordinators of version 0.1.0 | the driver, through [`Write::guarded`] |
+//! | `<record>/history` | [`History`] | the coordinator |
+//! | a client's registration | [`RegistrationData`](registration::RegistrationData) with an [`Ack`] | the client |
 //!
-//! A client that does not understand a record must not guess: an unknown schema or phase is a value,
-//! [`Phase::Unknown`], on which traffic is held.
+//! An unknown schema or phase parses as [`Phase::Unknown`], and clients hold their traffic rather than guess.
 
 mod accepted_risks;
 mod ack;
@@ -102,11 +102,11 @@ pub use self::{
     TaskOutcome as Ending, TopicAccess as Access, WriteState as Writes,
 };
 
-/// A record as clients read it.
+/// The migration record, under the name that routing uses.
 pub type MigrationRecord = Record;
 
-/// The highest schema of records that this version follows.
+/// The highest record schema that this version supports.
 pub const SCHEMA: u64 = 1;
 
-/// The protocol of moves that this version speaks, as a client's registration states it.
+/// The migration protocol version that clients state in their registrations.
 pub const PROTO: u32 = 1;

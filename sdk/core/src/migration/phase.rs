@@ -1,27 +1,28 @@
-//! How far a move is, and what it promises.
+//! The phases and modes of a migration.
 
 use std::fmt;
 
-/// How far a move is.
+/// The phase of a migration.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Phase {
-    /// No move is running.
+    /// No migration is in progress.
     Idle,
-    /// Start positions on the target are being fixed.
+    /// The coordinator stores the start offsets on the target.
     Init,
-    /// Clients make ready for the target.
+    /// Clients connect to the target.
     Prepare,
-    /// Producers hold new sends and finish what is in flight.
+    /// Producers pause: they hold new sends and complete those in flight.
     Fence,
-    /// Strict mode: the source is being closed and its ends are read.
+    /// Strict mode only: the coordinator closes the source and reads the cutover offsets.
     Cut,
-    /// Fast mode: producers leave the source.
+    /// Producers send to the target and complete their sends to the source. Used by fast mode, and to recover
+    /// from a failed `cut`.
     Settle,
-    /// Groups handle the source up to its marks, then move.
+    /// Groups consume the source up to the cutover offsets, and then switch.
     Drain,
-    /// The cluster left behind is closed and its final end handled.
+    /// The old cluster is closed for writes and consumed up to its final offsets.
     Closing,
-    /// Something that this version does not know: a phase, or a schema.
+    /// A phase or schema that this version does not know.
     Unknown(String),
 }
 
@@ -40,8 +41,7 @@ impl Phase {
         }
     }
 
-    /// Whether the topic is still on the cluster that it leaves, so that the move can be aborted or ended for good
-    /// without anybody having left.
+    /// Returns `true` if the migration is running and the topic has not cut over yet.
     pub fn is_before_the_flip(&self) -> bool {
         matches!(self, Self::Init | Self::Prepare | Self::Fence | Self::Cut)
     }
@@ -63,18 +63,18 @@ impl fmt::Display for Phase {
     }
 }
 
-/// What a move promises.
+/// The ordering guarantee of a migration.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Mode {
-    /// Order per key, as long as no producer loses its session and no Java producer sends.
+    /// Preserves order per key, unless a producer loses its registry session or is a Java client.
     Ordered,
-    /// Order always: the source is closed at the broker before its ends are read.
+    /// Always preserves order. The source is fenced at the brokers before the cutover offsets are read.
     Strict,
-    /// Order per producer, without holding sends.
+    /// Preserves order per producer, without pausing producers.
     Fast,
-    /// The source is dead.
+    /// Switches away from a dead source, without preserving order.
     Forced,
-    /// Something that this version does not know. Which phases a move has does not depend on it for a follower.
+    /// A mode that this version does not know. Clients follow the phases regardless.
     Unknown(String),
 }
 

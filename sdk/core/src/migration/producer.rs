@@ -1,4 +1,4 @@
-//! A producer's part in a move.
+//! The producer's state machine for migrations.
 
 use std::time::Duration;
 
@@ -14,92 +14,92 @@ use crate::{
     migration::registration::{RegistrationData, Role},
 };
 
-/// What a producer's driver has to do now. In the order given.
+/// An instruction to a producer's driver. Effects must be executed in order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum ProducerEffect {
-    /// Hold new sends of the topic; what was accepted before goes on. When `round` is stated: as soon as nothing of the
-    /// topic is in flight any more, on any cluster and by any profile, say [`ProducerParticipant::quiet`]; and when `limit` has
-    /// passed since holding began (by the own monotonic clock) say [`ProducerParticipant::hold_limit_over`]. Holding again
-    /// while holding only replaces round, limit and reason; the count in flight has to be looked at again.
+    /// Hold new sends to the topic, and let accepted ones complete.
+    ///
+    /// If `round` is set, call [`ProducerParticipant::quiet`] once no send to the topic is in flight on any
+    /// cluster or profile, and [`ProducerParticipant::hold_limit_over`] once `limit` has elapsed since the
+    /// hold began. A second `Hold` replaces the round, limit and reason, and the driver must check the sends
+    /// in flight again.
     Hold {
-        /// The fence, if it is one that is acknowledged.
+        /// The round to acknowledge, if any.
         round: Option<Round>,
-        /// How long to hold before the round is to be ended. `None`: until the record says otherwise, or the sends'
-        /// own deadlines.
+        /// The time after which the producer ends the round. With `None`, sends wait for a change of the
+        /// record or for their own deadlines.
         limit: Option<Duration>,
-        /// Why, in words for logs and errors.
+        /// The reason, for logs and errors.
         reason: String,
     },
-    /// Send to this cluster: first wait until nothing of the topic is in flight on another, then send what was held,
-    /// then let new sends pass.
+    /// Send to this cluster. Wait until no send to the topic is in flight elsewhere, then submit the held
+    /// sends, then admit new ones.
     Release {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// Make ready to send to this cluster: open it, fetch the topic's metadata, check the right to write. Then say
+    /// Connect to this cluster, fetch the topic's metadata and check the permission to write. Then call
     /// [`ProducerParticipant::warmed`].
     Warm {
-        /// The move.
+        /// The migration id.
         id: String,
-        /// Its target.
+        /// The target cluster.
         cluster: ClusterName,
     },
-    /// Say [`ProducerParticipant::left`] as soon as nothing of the topic is in flight on this cluster, and new sends go
-    /// elsewhere.
+    /// Call [`ProducerParticipant::left`] once new sends go elsewhere and none is in flight on this cluster.
     ReportLeft {
-        /// The round to say it of.
+        /// The round to report.
         round: Round,
         /// The cluster.
         cluster: ClusterName,
     },
-    /// The source is dead: take back what is not acknowledged there and send it to `to`, in order, before anything else.
-    /// What `from` still reports of it counts for nothing. Comes before the [`ProducerEffect::Release`] of `to`.
+    /// The source is dead. Resend its unacknowledged records to `to`, in order and before any others, and
+    /// ignore later delivery reports from `from`. Precedes the [`ProducerEffect::Release`] of `to`.
     TakeBack {
         /// The dead cluster.
         from: ClusterName,
-        /// Where it goes.
+        /// The target cluster.
         to: ClusterName,
     },
-    /// What the registration says has changed: write [`ProducerParticipant::data`] of the current session there. Repeat until
-    /// it stands or is replaced.
+    /// Write [`ProducerParticipant::data`] of the current session to the registration. Retry until the write
+    /// succeeds or is superseded.
     Acknowledge,
-    /// Commit this, then say [`ProducerParticipant::wrote`].
+    /// Commit this write, and then call [`ProducerParticipant::wrote`].
     Write(Write),
-    /// Read the view again and adopt it.
+    /// Read the view again and pass it to [`ProducerParticipant::adopt`].
     ReadAgain,
 }
 
-/// One producer's part in the moves of one topic: one for each topic that a client sends to, over all profiles.
+/// A producer's state machine for the migrations of one topic. All profiles of a client share it.
 ///
-/// | the driver says | when |
+/// | the driver calls | when |
 /// |---|---|
-/// | [`adopt`](Self::adopt) | a view was read, see the module's rules; also the first, and unchanged ones |
-/// | [`warmed`](Self::warmed) | the target is open |
-/// | [`quiet`](Self::quiet) | it holds and nothing is in flight |
-/// | [`left`](Self::left) | nothing is in flight on the cluster that was to be left |
-/// | [`hold_limit_over`](Self::hold_limit_over) | the limit of a [`Hold`](ProducerEffect::Hold) has passed |
-/// | [`oldest_in_flight`](Self::oldest_in_flight) | from time to time while a move runs: the age of the oldest send |
-/// | [`wrote`](Self::wrote) | a write has ended |
+/// | [`adopt`](Self::adopt) | it has read a view, even an unchanged one |
+/// | [`warmed`](Self::warmed) | it has connected to the target |
+/// | [`quiet`](Self::quiet) | it holds new sends and none is in flight |
+/// | [`left`](Self::left) | no send is in flight on the source |
+/// | [`hold_limit_over`](Self::hold_limit_over) | the limit of a [`Hold`](ProducerEffect::Hold) has elapsed |
+/// | [`oldest_in_flight`](Self::oldest_in_flight) | periodically during a migration |
+/// | [`wrote`](Self::wrote) | a write has finished |
 ///
-/// Each answers effects. Before the first view nothing may be sent. Losing the session changes nothing by itself: the
-/// route stays as it is, and [`data`](Self::data) of the next session acknowledges nothing until a view was read
-/// under it.
+/// Each call returns effects. The driver must not send before the first view. The route survives a session
+/// loss, but [`data`](Self::data) acknowledges nothing in the new session until a view has been read in it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ProducerParticipant {
     topic: TopicName,
     delivery_timeout_ms: u64,
     view: Option<TopicView>,
-    /// What the driver was told last.
+    /// The last routing instruction to the driver.
     told: Option<Told>,
-    /// The move whose target the driver was told to open, and whether it is open.
+    /// The migration whose target the driver is connecting to, and whether it has connected.
     warm: Option<(String, bool)>,
-    /// The fence in which nothing is in flight: true as long as it holds.
+    /// The round in which no send is in flight. Valid for as long as the hold lasts.
     quiet: Option<Round>,
-    /// The round in which the source has been left.
+    /// The round in which the producer has left the source.
     left: Option<Round>,
-    /// The round whose limit has passed.
+    /// The round whose hold limit has elapsed.
     over: Option<Round>,
-    /// The move whose dead source the driver was told to take sends back from.
+    /// The forced migration for which [`ProducerEffect::TakeBack`] was issued.
     took_back: Option<String>,
     acked: Option<Acked>,
     max_acked: Vec<i64>,
@@ -112,7 +112,7 @@ enum Told {
     Release(ClusterName),
 }
 
-/// What stands in the registration, and of which session.
+/// The acknowledgement in the registration of one session.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Acked {
     session: u64,
@@ -121,7 +121,7 @@ struct Acked {
 }
 
 impl ProducerParticipant {
-    /// The part of a producer whose sends take at most `delivery_timeout`.
+    /// Creates the state machine for a producer whose sends take at most `delivery_timeout`.
     pub fn new(topic: TopicName, delivery_timeout: Duration) -> Self {
         Self {
             topic,
@@ -139,7 +139,7 @@ impl ProducerParticipant {
         }
     }
 
-    /// A view was read.
+    /// Applies a view that the driver has read.
     pub fn adopt(&mut self, view: TopicView) -> Vec<ProducerEffect> {
         self.view = Some(view);
         let mut effects = Vec::new();
@@ -150,7 +150,7 @@ impl ProducerParticipant {
         effects
     }
 
-    /// The target of move `id` is open and may be written to.
+    /// Reports that the target of migration `id` is connected and writable.
     pub fn warmed(&mut self, id: &str) -> Vec<ProducerEffect> {
         if let Some((warming, done)) = &mut self.warm {
             *done |= warming == id;
@@ -158,8 +158,10 @@ impl ProducerParticipant {
         self.settle()
     }
 
-    /// New sends are held as told for `round`, and nothing of the topic is in flight. `max_acked`: for each partition of
-    /// the source the offset after the highest that was acknowledged to this producer, as far as it sent there; 0: none.
+    /// Reports that new sends are held for `round` and none is in flight.
+    ///
+    /// `max_acked` has, for each source partition, the offset after this producer's last acknowledged record,
+    /// or 0.
     pub fn quiet(&mut self, round: &Round, max_acked: &[i64]) -> Vec<ProducerEffect> {
         if matches!(&self.told, Some(Told::Hold { round: Some(told), .. }) if told == round) {
             self.quiet = Some(round.clone());
@@ -168,8 +170,8 @@ impl ProducerParticipant {
         self.settle()
     }
 
-    /// New sends go to another cluster than the one that was to be left in `round`, and nothing is in flight there.
-    /// `max_acked` as in [`quiet`](Self::quiet).
+    /// Reports that new sends go to the target and none is in flight on the source. `max_acked` is as in
+    /// [`quiet`](Self::quiet).
     pub fn left(&mut self, round: &Round, max_acked: &[i64]) -> Vec<ProducerEffect> {
         if self.record().is_some_and(|record| Round::of(&record.value) == *round) {
             self.left = Some(round.clone());
@@ -178,7 +180,8 @@ impl ProducerParticipant {
         self.settle()
     }
 
-    /// The limit of holding for `round` has passed: the round is ended for everybody, and sends go on at the source.
+    /// Reports that the hold limit has elapsed. This ends `round` for all producers, which resume on the
+    /// source.
     pub fn hold_limit_over(&mut self, round: &Round) -> Vec<ProducerEffect> {
         self.over = Some(round.clone());
         let mut effects = Vec::new();
@@ -186,18 +189,19 @@ impl ProducerParticipant {
         effects
     }
 
-    /// The age of the oldest send in flight, 0 if there is none. A coordinator does not begin a fence while it is large.
+    /// Reports the age of the oldest send in flight, or zero. The coordinator does not pause producers while
+    /// it is high.
     pub fn oldest_in_flight(&mut self, age: Duration) -> Vec<ProducerEffect> {
         self.oldest_in_flight_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         self.settle()
     }
 
-    /// A write has ended, however.
+    /// Reports that a write has finished, with any outcome.
     pub fn wrote(&mut self, _outcome: Written) -> Vec<ProducerEffect> {
         vec![ProducerEffect::ReadAgain]
     }
 
-    /// What the registration of `session` has to say now.
+    /// Returns the registration data for `session`.
     pub fn data(&self, session: u64) -> RegistrationData {
         let acked = self.acked.as_ref().filter(|acked| acked.session == session);
         RegistrationData {
@@ -211,17 +215,17 @@ impl ProducerParticipant {
         }
     }
 
-    /// Where sends go now; `None` before the first view.
+    /// Returns the current route, or `None` before the first view.
     pub fn current_route(&self) -> Option<ProducerRoute> {
         self.view.as_ref().map(route_of)
     }
 
-    /// What was acknowledged last, of whatever session; for status.
+    /// Returns the latest acknowledgement of any session, for status output.
     pub fn acknowledged(&self) -> Option<&Ack> {
         self.acked.as_ref().map(|acked| &acked.ack)
     }
 
-    /// The round that is held for, if holding has a limit.
+    /// Returns the round of the current hold if the hold has a limit.
     #[cfg(all(test, not(loom)))]
     pub(crate) fn holds_for(&self) -> Option<Round> {
         match &self.told {
@@ -230,7 +234,7 @@ impl ProducerParticipant {
         }
     }
 
-    /// The cluster of the topic's node as it was seen.
+    /// Returns the cluster in the topic's entry, as last read.
     #[cfg(all(test, not(loom)))]
     pub(crate) fn seen_cluster(&self) -> Option<ClusterName> {
         self.view.as_ref().map(|view| view.cluster.clone())
@@ -250,19 +254,20 @@ impl ProducerParticipant {
         self.max_acked = max_acked.to_vec();
     }
 
-    /// Tells the driver where sends go, if it does not know.
+    /// Emits the effects of a route change.
     fn route(&mut self, effects: &mut Vec<ProducerEffect>) {
         let Some(view) = &self.view else { return };
         let told = match route_of(view) {
             ProducerRoute::To(cluster) => Told::Release(cluster),
             ProducerRoute::Hold { reason } => hold_of(view, reason),
         };
-        // Also where sends go to the target already: what is on its way to a source that dies after the flip.
+        // Checked even if the route is unchanged: the source can die after the cutover with sends still in
+        // flight.
         effects.extend(self.take_back(&told));
         if self.told.as_ref() == Some(&told) {
             return;
         }
-        // What was quiet may not be so any more: the driver looks again when it is told to hold again.
+        // A new round needs a new report that nothing is in flight.
         self.quiet = self.quiet.take().filter(|round| told.is_in(round));
         effects.push(match told.clone() {
             Told::Release(cluster) => ProducerEffect::Release { cluster },
@@ -301,7 +306,7 @@ impl ProducerParticipant {
         }
     }
 
-    /// Acknowledges what is so under the session of the view, if it does not stand there yet.
+    /// Emits [`ProducerEffect::Acknowledge`] if the acknowledgement for the view's session has changed.
     fn acknowledge(&mut self, effects: &mut Vec<ProducerEffect>) {
         let Some((session, ack)) = self.due_ack() else { return };
         let slow = self.is_slow();
@@ -327,7 +332,7 @@ impl ProducerParticipant {
         is_so.then(|| (session, Ack::of(record, phase)))
     }
 
-    /// Whether sends take so long that a fence would likely run into its limit.
+    /// Returns `true` if sends are so slow that a pause would probably exceed the hold limit.
     fn is_slow(&self) -> bool {
         let limit =
             self.record().map_or(Record::DEFAULT_HOLD_LIMIT_MS, |record| record.value.hold_limit_ms());
@@ -360,9 +365,9 @@ fn hold_of(view: &TopicView, reason: String) -> Told {
     Told::Hold { round, limit: limit.map(|record| Duration::from_millis(record.hold_limit_ms())), reason }
 }
 
-/// The write by which a fence ends without a flip: everybody resumes on the source, and the next fence counts up.
+/// Returns the write that abandons a cutover attempt. Producers resume on the source.
 pub(super) fn end_of_round(topic: &TopicName, record: &Versioned<Record>) -> Write {
     let data = Record { phase: Phase::Prepare, ..record.value.clone() }.encode();
     let set = WriteOp::Set { path: path::migration(topic), data, version: record.version };
-    Write { purpose: format!("end round {} of move {}", record.value.round, record.value.id), ops: vec![set] }
+    Write { purpose: format!("end round {} of migration {}", record.value.round, record.value.id), ops: vec![set] }
 }

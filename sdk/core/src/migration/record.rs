@@ -1,4 +1,4 @@
-//! The record of a topic's present or last move: the node `/zms/migration/<topic>`, R for short.
+//! The migration record, stored at `/zms/migration/<topic>`.
 
 use std::collections::BTreeMap;
 
@@ -55,98 +55,99 @@ const KNOWN: &[&str] = &[
     "history",
 ];
 
-/// The record of a topic's present or last move.
+/// The state of a topic's current or latest migration.
 ///
-/// It is never deleted once it exists, so that its version only grows and no write meant for one move can take effect
-/// on another. Clients that only follow it read it by [`parse`](Self::parse) and ask where things go by
-/// [`producer_route`](super::producer_route) and [`member_plan`](super::member_plan).
+/// The znode is never deleted, so its version only grows and a write for one migration cannot affect another.
+/// Clients derive their routes from it with [`producer_route`](super::producer_route) and
+/// [`member_plan`](super::member_plan).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Record {
-    /// The move's id, a [`StartTag`]; empty if the record names none.
+    /// The migration id, which is a [`StartTag`]. Empty if the record has none.
     pub id: String,
-    /// How far it is.
+    /// The phase.
     pub phase: Phase,
-    /// What it promises.
+    /// The ordering guarantee.
     pub mode: Mode,
-    /// Counts fences within the move.
+    /// The number of cutover attempts.
     pub round: u64,
-    /// The cluster that the topic leaves.
+    /// The source cluster.
     pub from: Option<ClusterName>,
-    /// The cluster that it goes to.
+    /// The target cluster.
     pub to: Option<ClusterName>,
-    /// Kafka's own id of `from`, if known.
+    /// The source's Kafka cluster id, if known.
     pub from_kafka_id: Option<String>,
-    /// Kafka's own id of `to`, if known.
+    /// The target's Kafka cluster id, if known.
     pub to_kafka_id: Option<String>,
-    /// The version of the topic's node that the move goes by: as read when the move was created, and one more after
-    /// the flip. Another version means that somebody else wrote the topic.
+    /// The expected version of the topic's entry, incremented by the cutover. Any other version indicates an
+    /// external write.
     pub topic_version: i32,
     /// In [`Phase::Closing`], the cluster that is being closed.
     pub tail: Option<ClusterName>,
-    /// What is closed for writes at the brokers.
+    /// The clusters that are closed for writes.
     pub closed: ClosedCluster,
-    /// `to` was closed when the move was created: the topic comes back to a cluster that it has left before.
+    /// The target was closed when the migration started, because the topic has left it before.
     pub was_closed: bool,
-    /// The operator accepts that Java producers send without acknowledging anything.
+    /// The operator has accepted clients that do not acknowledge, such as Java producers.
     pub legacy: bool,
-    /// How long a producer holds sends in one fence at most, in milliseconds; 0: as this version does by default.
+    /// The longest pause of producers in one cutover attempt, in milliseconds. 0 selects the default.
     pub hold_limit_ms: u64,
-    /// Who coordinates, for people.
+    /// The coordinator's display name.
     pub coordinator: String,
-    /// When the move was created, in milliseconds since the Unix epoch by the coordinator's clock; for people.
+    /// The start time in milliseconds since the Unix epoch, by the coordinator's clock. For display only.
     pub started_at_ms: u64,
-    /// In [`Phase::Closing`]: the nodes of the topic and its groups were written once more, as they are.
+    /// In [`Phase::Closing`], the entries of the topic and its groups have been rewritten to notify Java
+    /// clients.
     pub touched: bool,
-    /// Moves of this topic that have ended, oldest first, at most [`MAX_PAST`](Self::MAX_PAST). Their offsets stand in
+    /// The last [`MAX_PAST`](Self::MAX_PAST) finished migrations, oldest first. Their offsets are in
     /// [`History`](super::History).
     pub past: Vec<FinishedMigration>,
     /// Fields that this version does not know.
     pub others: OtherFields,
 }
 
-/// What is closed for writes at the brokers.
+/// The clusters on which the topic is closed for writes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ClosedCluster {
-    /// `from` is, and its brokers have confirmed it.
+    /// The source's brokers have confirmed that it is closed.
     pub from: bool,
-    /// `to` is, and its brokers have confirmed it.
+    /// The target's brokers have confirmed that it is closed.
     pub to: bool,
-    /// The topic's `max.message.bytes` before it was closed, for each cluster that a move of this topic has closed and
-    /// none has opened again; `None`: not set for the topic, the cluster's default held.
+    /// The topic's previous `max.message.bytes` on each cluster that a migration has closed and none has
+    /// reopened. `None` if the cluster's default applied.
     pub previous: BTreeMap<ClusterName, Option<String>>,
 }
 
-/// A move that has ended.
+/// A finished migration in [`Record::past`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct FinishedMigration {
-    /// Its id.
+    /// The migration id.
     pub id: String,
-    /// How it ended.
+    /// The outcome.
     pub outcome: PastOutcome,
-    /// When, in milliseconds since the Unix epoch by the coordinator's clock.
+    /// The end time in milliseconds since the Unix epoch, by the coordinator's clock.
     pub ended_at_ms: u64,
 }
 
-/// How a move ended.
+/// The outcome of a finished migration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum PastOutcome {
-    /// The topic moved.
+    /// The topic was migrated.
     Moved,
-    /// The topic stayed. Positions that carry this move's tag count as none.
+    /// The topic stayed on the source. Committed offsets with this migration's tag are ignored.
     Aborted,
 }
 
 impl Record {
-    /// The most moves remembered in the record.
+    /// The maximum length of [`past`](Self::past).
     pub const MAX_PAST: usize = 12;
-    /// The hold limit when the record states none, in milliseconds.
+    /// The default hold limit in milliseconds.
     pub const DEFAULT_HOLD_LIMIT_MS: u64 = 10_000;
 
-    /// Reads the record's data; `None` if it is empty: created and not yet filled.
+    /// Parses the znode's data. Returns `None` if the znode was created but not yet filled.
     ///
     /// # Errors
-    /// [`MetaError`] if it is no record at all: too large, not JSON, or a field of the wrong type. An unknown schema,
-    /// phase or mode is not an error.
+    /// Returns a [`MetaError`] if the data is too large, is not JSON, or has a field of the wrong type. An
+    /// unknown schema, phase or mode is not an error.
     pub fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
         let Some(document) = Document::parse(path, data)? else { return Ok(None) };
         document.require_json()?;
@@ -156,9 +157,9 @@ impl Record {
         }
     }
 
-    /// The data to write, with every field that is not known here. Less than 2 KiB, but for unknown fields.
+    /// Encodes the znode's data, including unknown fields. The known fields take less than 2 KiB.
     ///
-    /// A record with an unknown phase or schema is never written by the machines here.
+    /// The state machines never write a record with an unknown phase or schema.
     pub fn encode(&self) -> Bytes {
         let cluster = |name: &Option<ClusterName>| name.as_ref().map(ClusterName::to_string);
         let previous = self
@@ -190,23 +191,23 @@ impl Record {
             .finish(&self.others)
     }
 
-    /// Whether a move is running, or may be.
+    /// Returns `true` unless the phase is `idle`. An unknown phase counts as running.
     pub fn is_running(&self) -> bool {
         self.phase != Phase::Idle
     }
 
-    /// How long a producer holds sends in one fence at most, in milliseconds.
+    /// Returns the effective hold limit in milliseconds.
     pub fn hold_limit_ms(&self) -> u64 {
         if self.hold_limit_ms == 0 { Self::DEFAULT_HOLD_LIMIT_MS } else { self.hold_limit_ms }
     }
 
-    /// The tag that positions fixed by this move carry; `None` if its id is none.
+    /// Returns the tag for this migration's start offsets, or `None` if its id is not a valid tag.
     pub fn tag(&self) -> Option<StartTag> {
         StartTag::new(self.id.clone()).ok()
     }
 
-    /// The cluster that stays open in [`Phase::Closing`]: the one of `from` and `to` that is not `tail`. `None` in a
-    /// record that does not say, or names a `tail` that is neither.
+    /// Returns the cluster that stays open in [`Phase::Closing`], or `None` if `tail` is neither the source
+    /// nor the target.
     pub fn kept(&self) -> Option<&ClusterName> {
         let (from, to, tail) = (self.from.as_ref()?, self.to.as_ref()?, self.tail.as_ref()?);
         if tail == from {
@@ -218,12 +219,12 @@ impl Record {
         }
     }
 
-    /// Whether the move `id` of this topic is known to have been aborted. Commits that carry its tag count as none.
+    /// Returns `true` if migration `id` is known to have been aborted.
     pub fn was_aborted(&self, id: &str) -> bool {
         self.past.iter().any(|past| past.id == id && past.outcome == PastOutcome::Aborted)
     }
 
-    /// The known moves of this topic that were aborted.
+    /// Returns the ids of the known aborted migrations.
     pub fn aborted(&self) -> Vec<String> {
         let aborted = self.past.iter().filter(|past| past.outcome == PastOutcome::Aborted);
         aborted.map(|past| past.id.clone()).collect()
@@ -231,7 +232,7 @@ impl Record {
 
     fn read(document: &Document) -> Result<Self, MetaError> {
         let phase = document.text(&PHASE)?;
-        let cluster = |key| document.parsed(key, "a cluster's name", |text| ClusterName::new(text).ok());
+        let cluster = |key| document.parsed(key, "a cluster name", |text| ClusterName::new(text).ok());
         Ok(Self {
             id: document.text(&ID)?.unwrap_or_default(),
             phase: Phase::from_text(&phase.ok_or_else(|| document.missing(&PHASE, "a phase such as idle"))?),
@@ -242,7 +243,7 @@ impl Record {
             from_kafka_id: document.text(&FROM_KAFKA_ID)?,
             to_kafka_id: document.text(&TO_KAFKA_ID)?,
             topic_version: i32::try_from(document.number(&TOPIC_VERSION)?)
-                .map_err(|_| document.wrong("topicVersion", "a node's version"))?,
+                .map_err(|_| document.wrong("topicVersion", "a znode version"))?,
             tail: cluster(&TAIL)?,
             closed: ClosedCluster::read(document),
             was_closed: document.flag(&WAS_CLOSED)?,
@@ -256,13 +257,13 @@ impl Record {
         })
     }
 
-    /// A record whose other fields may mean anything.
+    /// Returns a placeholder, since no field of an unknown schema can be trusted.
     fn of_unknown_schema(schema: u64) -> Self {
         let what = format!("schema {schema}");
         Self { phase: Phase::Unknown(what.clone()), mode: Mode::Unknown(what), ..Self::empty() }
     }
 
-    /// A record of no move.
+    /// Returns the record of a topic that was never migrated.
     pub(super) fn empty() -> Self {
         Self {
             id: String::new(),
@@ -289,7 +290,7 @@ impl Record {
 }
 
 impl ClosedCluster {
-    /// Nothing here decides where traffic goes, so what makes no sense counts as absent.
+    /// Treats invalid values as absent, since routing does not depend on them.
     fn read(document: &Document) -> Self {
         let value = document.value("closed");
         let flag = |name| value.and_then(|value| value.get(name)?.as_bool()).unwrap_or_default();
@@ -320,7 +321,7 @@ impl FinishedMigration {
         Some(Self { id: value.get("id")?.as_str()?.to_owned(), outcome, ended_at_ms })
     }
 
-    /// Entries of a form that is not known here are passed over.
+    /// Skips entries of unknown form.
     fn read_all(document: &Document) -> Vec<Self> {
         let entries = document.value("history").and_then(Value::as_array);
         entries.into_iter().flatten().filter_map(Self::read).collect()
@@ -336,7 +337,7 @@ mod tests {
     const PATH: &str = "/zms/migration/orders";
 
     #[test]
-    fn a_record_is_read_with_what_followers_need() {
+    fn parses_the_fields_that_clients_need() {
         let data = br#"{"schema":1,"id":"m7","phase":"closing","mode":"strict","round":3,"from":"a","to":"b",
             "tail":"a","closed":{"from":true},"history":[1]}"#;
         let record = Record::parse(PATH, data).unwrap().unwrap();
@@ -356,14 +357,14 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_record_and_an_empty_node_run_no_move() {
+    fn an_idle_record_and_an_empty_znode_are_not_running() {
         let record = Record::parse(PATH, br#"{"schema":1,"phase":"idle"}"#).unwrap().unwrap();
         assert!(!record.is_running());
         assert_eq!(Record::parse(PATH, b""), Ok(None));
     }
 
     #[test]
-    fn an_unknown_phase_or_schema_is_a_value() {
+    fn an_unknown_phase_or_schema_is_not_an_error() {
         let record = Record::parse(PATH, br#"{"schema":1,"phase":"warp"}"#).unwrap().unwrap();
         assert_eq!(record.phase, Phase::Unknown("phase \"warp\"".to_owned()));
         let record = Record::parse(PATH, br#"{"schema":2,"phase":{"new":"shape"}}"#).unwrap().unwrap();
@@ -372,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_record_is_an_error_with_the_field() {
+    fn a_parse_error_names_the_field() {
         assert!(matches!(Record::parse(PATH, b"phase=idle"), Err(MetaError::Syntax { .. })));
         let error = Record::parse(PATH, br#"{"schema":1}"#).unwrap_err().to_string();
         assert!(error.contains("phase") && error.contains(PATH), "{error}");

@@ -1,7 +1,7 @@
-//! Names and data of the znodes by which live clients are seen, in ZMS's form.
+//! The ephemeral znodes by which clients register under their topic or group.
 //!
-//! A client registers as an ephemeral child of its topic or group. The name is ZMS's, so that its console lists ours
-//! beside its own; the data is ours, and ZMS's clients have none.
+//! The name has ZMS's format, so that ZMS's console lists these clients beside its own. The data is specific
+//! to this SDK; ZMS's clients write none.
 
 use std::fmt;
 
@@ -10,11 +10,11 @@ use crate::{
     migration::{Ack, PROTO},
 };
 
-/// Between the parts of a name.
+/// Separates the parts of a name.
 const SEPARATOR: &str = "||";
-/// Random numbers of names are below this.
+/// The exclusive upper bound of a name's random number.
 const NUMBERS: u64 = 100_000;
-/// Data above this is not read: what a client says about itself is small.
+/// Larger data is ignored.
 const MAX_DATA: usize = 64 * 1024;
 
 /// The name of a client's node: `<ip>||<instance>||<sdk version>||<local date-time>||<number>`.
@@ -30,19 +30,19 @@ const MAX_DATA: usize = 64 * 1024;
 pub struct RegistrationName {
     /// The client's address.
     pub ip: String,
-    /// What the client calls itself; not unique.
+    /// The client's instance name, which need not be unique.
     pub instance: String,
-    /// The version of its SDK.
+    /// The client's SDK version.
     pub version: String,
-    /// When it started, as it wrote it: an ISO date-time of its own clock and zone.
+    /// The client's start time, as an ISO 8601 date-time in its own time zone.
     pub started_at: String,
-    /// Tells clients with equal parts before it apart; none in a foreign name that has no number there.
+    /// A random number that makes the name unique. `None` if a foreign name has no number there.
     pub number: Option<u32>,
 }
 
 impl RegistrationName {
-    /// The name of a client that starts at `started_at`, with any random number as `random`. Characters that a path or
-    /// the form of the name cannot hold become `_`.
+    /// Creates a name, taking its number from `random`. Characters that are invalid in a path or a name
+    /// become `_`.
     pub fn new(ip: &str, instance: &str, version: &str, started_at: StartedAt, random: u64) -> Self {
         Self {
             ip: clean(ip),
@@ -53,8 +53,7 @@ impl RegistrationName {
         }
     }
 
-    /// Reads any child's name. Parts that are missing are empty; of too many, those in the middle belong to the
-    /// instance.
+    /// Parses any child name. Missing parts are empty, and surplus parts are attributed to the instance.
     pub fn parse(name: &str) -> Self {
         let parts: Vec<&str> = name.split(SEPARATOR).collect();
         let part = |at: usize| parts.get(at).copied().unwrap_or_default();
@@ -87,14 +86,15 @@ fn clean(part: &str) -> String {
     part.chars().map(|c| if is_bad(c) { '_' } else { c }).collect()
 }
 
-/// A date-time for a name; shown as `2026-01-31T23:59:59.999`.
+/// The start time in a [`RegistrationName`], formatted as `2026-01-31T23:59:59.999`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StartedAt {
     ms: i64,
 }
 
 impl StartedAt {
-    /// A moment in milliseconds since the Unix epoch. A name shows local time: add the zone's offset where it is known.
+    /// Creates a time from milliseconds since the Unix epoch. Names show local time, so add the zone's offset
+    /// if it is known.
     pub fn from_unix_ms(ms: i64) -> Self {
         Self { ms }
     }
@@ -124,41 +124,41 @@ fn civil(day: i64) -> (i64, i64, i64) {
     (year, month, of_year - (153 * from_march + 2) / 5 + 1)
 }
 
-/// What a client's node says about it: JSON, for clients of this SDK only.
+/// The JSON data of an SDK client's registration.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct RegistrationData {
-    /// The protocol of moves that the client speaks; 0: none, it only follows.
+    /// The client's migration protocol version. With 0, it follows migrations but does not acknowledge them.
     pub proto: u32,
-    /// What it does with the topic.
+    /// The client's role.
     pub role: Role,
-    /// Of a member: it handles every message by itself and keeps positions of its own, also when the group's entry does
-    /// not say `broadcast`.
+    /// The consumer receives every record and keeps its own offsets, even if the group's entry is not
+    /// `broadcast`.
     pub broadcast: bool,
-    /// What it acknowledges of a move.
+    /// The client's acknowledgement.
     pub ack: Option<Ack>,
-    /// With a producer's acknowledgement: for each partition of the source the offset after the highest one that was
-    /// acknowledged to it; 0: none. Covers what is acknowledged and not yet visible to readers (`acks=1`).
+    /// For each source partition, the offset after the producer's last acknowledged record, or 0. Accompanies
+    /// `ack`, and covers records sent with `acks=1` that consumers cannot see yet.
     pub max_acked: Vec<i64>,
-    /// How long a send of the client takes at most, in milliseconds; 0: not stated.
+    /// The producer's delivery timeout in milliseconds, or 0 if unknown.
     pub delivery_timeout_ms: u64,
-    /// The age of the client's oldest send in flight, in milliseconds, when the node was written; 0: none.
+    /// The age in milliseconds of the oldest send in flight when the znode was written, or 0.
     pub oldest_in_flight_ms: u64,
 }
 
-/// What a registered client does.
+/// The role of a registered client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Role {
-    /// It sends.
+    /// A producer.
     Producer,
-    /// It is a member of the group.
+    /// A consumer in the group.
     Member,
-    /// Something that this version does not know.
+    /// A role that this version does not know.
     Other,
 }
 
 impl RegistrationData {
-    /// That of a client which only follows moves, and acknowledges nothing.
+    /// Creates the data of a client that follows migrations without acknowledging them.
     pub fn new(role: Role) -> Self {
         Self {
             proto: 0,
@@ -171,7 +171,7 @@ impl RegistrationData {
         }
     }
 
-    /// The node's data. What there is nothing to say of is left out.
+    /// Encodes the znode's data, omitting empty fields.
     ///
     /// ```
     /// use zms_core::migration::registration::{RegistrationData, Role};
@@ -209,9 +209,8 @@ impl RegistrationData {
         Value::Object(fields).to_string()
     }
 
-    /// Reads a node's data; unknown fields are ignored. `None` for a client that is not of this SDK: it has no data, or
-    /// data that makes no sense. An acknowledgement that this version cannot read, also because the offsets beside it
-    /// make no sense, counts as none.
+    /// Parses a znode's data, ignoring unknown fields. Returns `None` if it is empty or invalid, which
+    /// indicates a client of another SDK. An acknowledgement is dropped if it or its offsets are unreadable.
     pub fn parse(data: &[u8]) -> Option<Self> {
         if data.len() > MAX_DATA {
             return None;
@@ -239,12 +238,12 @@ impl RegistrationData {
         })
     }
 
-    /// Whether the client takes part in moves: it acknowledges.
+    /// Returns `true` if the client supports the migration protocol.
     pub fn takes_part(&self) -> bool {
         self.proto >= PROTO
     }
 
-    /// Whether a send in flight for so long means that a fence with this limit would likely end without a flip.
+    /// Returns `true` if a send of this age makes it likely that a pause would exceed the hold limit.
     pub fn is_slow(oldest_in_flight_ms: u64, hold_limit_ms: u64) -> bool {
         oldest_in_flight_ms > hold_limit_ms / 2
     }
@@ -258,7 +257,7 @@ mod tests {
     use crate::migration::{AckPhase, Round};
 
     #[test]
-    fn date_times_are_those_of_the_calendar() {
+    fn formats_calendar_dates() {
         for (ms, expected) in [
             (0, "1970-01-01T00:00:00.000"),
             (-1, "1969-12-31T23:59:59.999"),
@@ -273,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_zms_are_read() {
+    fn parses_names_of_java_clients() {
         let name = RegistrationName::parse("10.1.1.1||billing||1.1.2||2021-03-04T05:06:07.890||42");
         assert_eq!(name.ip, "10.1.1.1");
         assert_eq!(name.instance, "billing");
@@ -283,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_names_are_read_as_far_as_they_go() {
+    fn parses_incomplete_and_foreign_names() {
         let name = RegistrationName::parse("10.1.1.1||billing||1.1.2");
         assert_eq!((&name.ip[..], &name.instance[..], &name.version[..]), ("10.1.1.1", "billing", "1.1.2"));
         assert_eq!((&name.started_at[..], name.number), ("", None));
@@ -297,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn data_of_later_versions_is_understood_and_nonsense_is_not() {
+    fn accepts_data_of_later_versions_and_rejects_invalid_data() {
         let parse = |text: &str| RegistrationData::parse(text.as_bytes());
         let later = r#"{"role":"member","ack":{"id":"x","round":3,"phase":"warp"},"proto":2}"#;
         let expected = RegistrationData { proto: 2, ..RegistrationData::new(Role::Member) };
@@ -318,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_says_that_it_handles_every_message() {
+    fn the_broadcast_flag_round_trips() {
         let data = RegistrationData { broadcast: true, ..RegistrationData::new(Role::Member) };
         assert_eq!(data.to_json(), r#"{"proto":0,"role":"member","broadcast":true}"#);
         assert_eq!(RegistrationData::parse(data.to_json().as_bytes()), Some(data));
@@ -327,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_client_acknowledges_is_read_as_it_was_written() {
+    fn an_acknowledgement_round_trips() {
         let round = Round { id: "m7".to_owned(), round: 3 };
         let data = RegistrationData {
             proto: 1,
@@ -347,7 +346,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_name_is_one_path_segment_and_reads_as_it_was_made(
+        fn a_name_is_one_path_segment_and_round_trips(
             ip in any::<String>(), instance in any::<String>(), ms in -1i64 << 40..1 << 45, random in any::<u64>(),
         ) {
             let name = RegistrationName::new(&ip, &instance, "0.1.0", StartedAt::from_unix_ms(ms), random);
@@ -359,7 +358,7 @@ mod tests {
         }
 
         #[test]
-        fn any_name_and_any_data_is_read_without_a_panic(
+        fn parsing_arbitrary_input_never_panics(
             name in any::<String>(), parts in "(a|[|]|[|][|]){0,12}", data in any::<Vec<u8>>(),
         ) {
             RegistrationName::parse(&name);

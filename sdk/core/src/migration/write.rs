@@ -1,53 +1,52 @@
-//! Writes to the registry, as the machines of a move ask for them.
+//! The registry transactions that the migration state machines request.
 
 use std::fmt;
 
 use bytes::Bytes;
 
-/// Some writes that all take effect together, or none: one multi.
+/// An atomic registry transaction, which maps to one `ZooKeeper` multi.
 ///
-/// Every change that a move makes to the registry, by whomever, is one of these and was produced by a machine here.
-/// The driver translates it one to one and says to the machine how it ended, as [`Written`]. It never repeats one by
-/// itself: a write that failed or whose outcome is unknown means *forget everything and read again*.
+/// The driver commits it and reports the outcome as [`Written`]. It never retries one: after a failure or an
+/// unknown outcome it reads the state again.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Write {
-    /// What it does, for logs: `fence round 3`.
+    /// A description for logs, such as `pause producers, round 3`.
     pub purpose: String,
-    /// The parts. Never empty, and at least one states the version of the topic's record.
+    /// The operations. At least one of them checks the version of the migration record.
     pub ops: Vec<WriteOp>,
 }
 
-/// One part of a [`Write`].
+/// One operation of a [`Write`].
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum WriteOp {
-    /// The node must stand at this version.
+    /// Requires that a znode has this version.
     Check {
-        /// Its path.
+        /// The znode's path.
         path: String,
-        /// The version expected.
+        /// The expected version.
         version: i32,
     },
-    /// Creates a persistent node that must not exist.
+    /// Creates a persistent znode, which must not exist.
     Create {
-        /// Its path. The parent exists already, or is created by an earlier part, except for `/zms/migration` itself,
-        /// which the driver creates when it is missing.
+        /// The znode's path. The parent must exist or be created by an earlier operation, except
+        /// `/zms/migration`, which the driver creates if needed.
         path: String,
-        /// Its data.
+        /// The data.
         data: Bytes,
     },
-    /// Replaces a node's data.
+    /// Replaces a znode's data.
     Set {
-        /// Its path.
+        /// The znode's path.
         path: String,
-        /// Its new data.
+        /// The new data.
         data: Bytes,
-        /// The version expected.
+        /// The expected version.
         version: i32,
     },
 }
 
 impl WriteOp {
-    /// The node that it is about.
+    /// Returns the znode's path.
     pub fn path(&self) -> &str {
         match self {
             Self::Check { path, .. } | Self::Create { path, .. } | Self::Set { path, .. } => path,
@@ -56,7 +55,7 @@ impl WriteOp {
 }
 
 impl fmt::Debug for WriteOp {
-    /// Without the data: a careless registry may hold a secret in plain text.
+    /// Omits the data, which may contain a plaintext secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Check { path, version } => write!(f, "check {path} at {version}"),
@@ -66,18 +65,18 @@ impl fmt::Debug for WriteOp {
     }
 }
 
-/// How a [`Write`] ended.
+/// The outcome of a [`Write`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Written {
-    /// All of it took effect.
+    /// The write was committed.
     Done,
-    /// None of it did: a version was another one, a node existed or was missing.
+    /// The write had no effect, because of a version conflict or an existing or missing znode.
     Refused,
-    /// It may have taken effect or not.
+    /// The write may or may not have been committed.
     Unknown,
 }
 
-/// A node's content with the version that it was read at.
+/// A znode's content and the version at which it was read.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Versioned<T> {
     /// The content.
@@ -87,7 +86,7 @@ pub struct Versioned<T> {
 }
 
 impl<T> Versioned<T> {
-    /// A content read at a version.
+    /// Pairs a value with its version.
     pub fn new(value: T, version: i32) -> Self {
         Self { value, version }
     }

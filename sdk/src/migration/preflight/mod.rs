@@ -139,7 +139,7 @@ pub(super) async fn run(
         preflight.push(check, options);
     }
     if !context.is_inspectable().await {
-        // Not a warning of the survey, where it would appear for every migration of a sandbox.
+        // Not among the plan's warnings, where it would appear for every migration in a sandbox.
         let detail = "this engine does not report groups, writers, rights or replicas";
         preflight.checks.push(Check::unknown(
             plan::OTHERS,

@@ -8,7 +8,7 @@ use zms_core::{
 };
 
 use super::{
-    CoordinatorConfig, MIN_IN_SYNC, REPLICATION, SETTINGS, cleans_up_by,
+    TopicSettings, MIN_IN_SYNC, REPLICATION, SETTINGS, cleans_up_by,
     defaults::is_significant,
     definition::{
         CLUSTER_BOUND, COMPACTION, PRESERVED, TIMESTAMP_BOUNDS, TIMESTAMP_DIFFERENCE, Validate,
@@ -34,7 +34,7 @@ pub(in crate::migration) enum MinInSyncRule {
 
 impl MinInSyncRule {
     /// Infers the rule from the settings that a topic or a broker has. Those of Kafka 3.6 and 3.7 do not differ.
-    pub(in crate::migration) fn of(settings: &CoordinatorConfig) -> Self {
+    pub(in crate::migration) fn of(settings: &TopicSettings) -> Self {
         if settings.contains_key(SINCE_KAFKA_3_8) {
             Self::Capped
         } else if settings.keys().any(|name| name.ends_with(TIMESTAMP_BOUNDS[0])) {
@@ -55,7 +55,7 @@ impl MinInSyncRule {
     }
 }
 
-pub(in crate::migration) fn min_in_sync(settings: &CoordinatorConfig) -> i32 {
+pub(in crate::migration) fn min_in_sync(settings: &TopicSettings) -> i32 {
     number(settings, MIN_IN_SYNC).and_then(|count| i32::try_from(count).ok()).unwrap_or(1)
 }
 

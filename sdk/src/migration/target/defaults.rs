@@ -1,6 +1,6 @@
 //! The settings that a new topic inherits from a cluster's brokers.
 
-use super::{CoordinatorConfig, MinInSyncRule, number};
+use super::{TopicSettings, MinInSyncRule, number};
 use crate::engine::{BrokerSettings, EngineError};
 
 /// Topic settings that affect clients or durability, each with the broker setting that provides its default.
@@ -24,7 +24,7 @@ const SYNONYMS: [(&str, &str); 14] = [
 /// A cluster's defaults for topics.
 pub(super) struct TopicDefaults {
     /// The defaults on which the brokers agree, under their topic-level names.
-    pub(super) settings: CoordinatorConfig,
+    pub(super) settings: TopicSettings,
     pub(super) rule: MinInSyncRule,
     /// Why there are none.
     pub(super) error: Option<String>,
@@ -33,7 +33,7 @@ pub(super) struct TopicDefaults {
 impl TopicDefaults {
     pub(super) fn new(brokers: &Result<Vec<BrokerSettings>, EngineError>) -> Self {
         let unknown = |error| Self {
-            settings: CoordinatorConfig::new(),
+            settings: TopicSettings::new(),
             rule: MinInSyncRule::Unknown,
             error: Some(error),
         };
@@ -55,7 +55,7 @@ pub(super) fn is_significant(name: &str) -> bool {
     name == "retention.ms" || SYNONYMS.iter().any(|(setting, _)| *setting == name)
 }
 
-fn inherited(broker: &CoordinatorConfig) -> CoordinatorConfig {
+fn inherited(broker: &TopicSettings) -> TopicSettings {
     let retention =
         [("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)]
             .into_iter()

@@ -2,7 +2,7 @@
 
 use zms_core::{metadata::name::ClusterName, migration::Check};
 
-use super::{CoordinatorConfig, SETTINGS, TOPIC, cleans_up_by, number};
+use super::{TopicSettings, SETTINGS, TOPIC, cleans_up_by, number};
 use crate::engine::{EngineError, FailureKind, NewTopic, migration::TopicConfig};
 
 /// Settings that keep their effective value even if the source inherits it. The target must accept them.
@@ -33,7 +33,7 @@ pub(super) const TIMESTAMP_BOUNDS: [&str; 2] =
 pub(super) type Validate<'a> = &'a dyn Fn(&NewTopic) -> Result<(), EngineError>;
 
 /// Returns the source's own settings, and the preserved ones that the target's defaults would or might change.
-pub(super) fn overrides(source: &TopicConfig, defaults: &CoordinatorConfig) -> CoordinatorConfig {
+pub(super) fn overrides(source: &TopicConfig, defaults: &TopicSettings) -> TopicSettings {
     let is_compacted = cleans_up_by(&source.settings, "compact");
     let mut settings = source.settings.clone();
     settings.retain(|name, value| {
@@ -56,7 +56,7 @@ impl Definition {
     /// Reduces `topic` to the settings that the target accepts. `source` holds the source's effective settings.
     pub(super) fn negotiate(
         topic: NewTopic,
-        source: &CoordinatorConfig,
+        source: &TopicSettings,
         validate: Validate<'_>,
     ) -> Result<Self, EngineError> {
         let mut definition = Self { topic, omitted: Vec::new() };
@@ -67,14 +67,14 @@ impl Definition {
                     .push((format!("{name}={value}"), "it names brokers of the source".to_owned()));
             }
         }
-        if definition.try_add(CoordinatorConfig::new(), validate)?.is_ok() {
+        if definition.try_add(TopicSettings::new(), validate)?.is_ok() {
             return Ok(definition);
         }
         // Brokers name one invalid setting at most, in words that vary by version, so each is tried separately.
         let is_required = |name: &str| {
             PRESERVED.contains(&name) || (cleans_up_by(source, "compact") && COMPACTION[..2].contains(&name))
         };
-        let (required, optional): (CoordinatorConfig, CoordinatorConfig) =
+        let (required, optional): (TopicSettings, TopicSettings) =
             std::mem::take(&mut definition.topic.settings)
                 .into_iter()
                 .partition(|(name, _)| is_required(name));
@@ -97,7 +97,7 @@ impl Definition {
     /// Adds settings if the target accepts them. The inner error is its rejection; the outer one leaves that open.
     fn try_add(
         &mut self,
-        settings: CoordinatorConfig,
+        settings: TopicSettings,
         validate: Validate<'_>,
     ) -> Result<Result<(), EngineError>, EngineError> {
         let mut topic = self.topic.clone();
@@ -113,7 +113,7 @@ impl Definition {
     }
 
     /// Predicts the configuration of the created topic.
-    pub(super) fn config(&self, source: &TopicConfig, defaults: &CoordinatorConfig) -> TopicConfig {
+    pub(super) fn config(&self, source: &TopicConfig, defaults: &TopicSettings) -> TopicConfig {
         TopicConfig {
             replication: self.topic.replication.unwrap_or(source.replication),
             settings: defaults.clone().into_iter().chain(self.topic.settings.clone()).collect(),
@@ -139,7 +139,7 @@ impl Definition {
 }
 
 /// Translates a setting for another Kafka version, so that the target accepts every timestamp that the source accepts.
-fn renamed(name: &str, source: &CoordinatorConfig) -> CoordinatorConfig {
+fn renamed(name: &str, source: &TopicSettings) -> TopicSettings {
     let bounds =
         TIMESTAMP_BOUNDS.into_iter().filter_map(|bound| Some((bound, timestamp_bound(source, bound)?)));
     if name == TIMESTAMP_DIFFERENCE {
@@ -148,16 +148,16 @@ fn renamed(name: &str, source: &CoordinatorConfig) -> CoordinatorConfig {
         let widest = bounds.map(|(_, ms)| ms).max();
         widest.map(|ms| (TIMESTAMP_DIFFERENCE.to_owned(), ms.to_string())).into_iter().collect()
     } else {
-        CoordinatorConfig::new()
+        TopicSettings::new()
     }
 }
 
 /// Returns the effective value of one of [`TIMESTAMP_BOUNDS`] on any Kafka version.
-pub(super) fn timestamp_bound(settings: &CoordinatorConfig, bound: &str) -> Option<i64> {
+pub(super) fn timestamp_bound(settings: &TopicSettings, bound: &str) -> Option<i64> {
     let value = number(settings, bound);
     value.filter(|ms| *ms != i64::MAX).or_else(|| number(settings, TIMESTAMP_DIFFERENCE)).or(value)
 }
 
-fn list(settings: &CoordinatorConfig) -> String {
+fn list(settings: &TopicSettings) -> String {
     settings.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(", ")
 }

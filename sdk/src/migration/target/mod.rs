@@ -33,7 +33,7 @@ const MIN_IN_SYNC: &str = "min.insync.replicas";
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Topic settings by name.
-type CoordinatorConfig = BTreeMap<String, String>;
+type TopicSettings = BTreeMap<String, String>;
 
 /// The target of a migration that has not cut over.
 pub(super) struct TargetTopic<'a> {
@@ -234,7 +234,7 @@ fn remove_fence(
     config: &mut TopicConfig,
     record: Option<&Record>,
     cluster: &ClusterName,
-    defaults: &CoordinatorConfig,
+    defaults: &TopicSettings,
 ) {
     let saved = record.and_then(|record| record.write_fence(cluster)?.config);
     let (limit, compression) = match saved {
@@ -255,11 +255,11 @@ fn remove_fence(
     }
 }
 
-fn number(settings: &CoordinatorConfig, name: &str) -> Option<i64> {
+fn number(settings: &TopicSettings, name: &str) -> Option<i64> {
     settings.get(name)?.trim().parse().ok()
 }
 
 /// Whether `cleanup.policy` includes `policy`.
-fn cleans_up_by(settings: &CoordinatorConfig, policy: &str) -> bool {
+fn cleans_up_by(settings: &TopicSettings, policy: &str) -> bool {
     settings.get("cleanup.policy").is_some_and(|list| list.split(',').any(|item| item.trim() == policy))
 }

@@ -3,7 +3,7 @@ use zms_core::migration::Risk;
 use super::*;
 use crate::engine::BrokerSettings;
 
-fn settings(text: &str) -> CoordinatorConfig {
+fn settings(text: &str) -> TopicSettings {
     text.split_whitespace()
         .map(|pair| pair.split_once('=').unwrap())
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
@@ -91,12 +91,12 @@ fn fence_settings_are_replaced_by_the_saved_ones_or_count_as_unknown() {
     let record =
         Record::parse("/r", br#"{"schema":1,"phase":"idle","closed":{"prev":{"b":"7000"}}}"#).unwrap();
     let mut closed = config(1, "max.message.bytes=0 compression.type=lz4", "");
-    remove_fence(&mut closed, record.as_ref(), &cluster(), &CoordinatorConfig::new());
+    remove_fence(&mut closed, record.as_ref(), &cluster(), &TopicSettings::new());
     assert_eq!(closed, config(1, "max.message.bytes=7000 compression.type=lz4", ""));
 
     let mut fenced = config(1, "max.message.bytes=78 compression.type=gzip", "");
-    remove_fence(&mut fenced, None, &cluster(), &CoordinatorConfig::new());
-    assert_eq!(definition::overrides(&fenced, &CoordinatorConfig::new()), CoordinatorConfig::new());
+    remove_fence(&mut fenced, None, &cluster(), &TopicSettings::new());
+    assert_eq!(definition::overrides(&fenced, &TopicSettings::new()), TopicSettings::new());
     let checks = Comparison { source: &closed, target: &fenced, cluster: &cluster() }.settings();
     assert_eq!(checks[0].status, CheckStatus::Unknown);
 }

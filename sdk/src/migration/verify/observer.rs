@@ -17,7 +17,7 @@ use super::{
 };
 use crate::migration::Shared;
 
-/// Keeps its observations in the groups' parts, where they survive the coordinator.
+/// Keeps its observations in the group records, where they survive the coordinator.
 #[derive(Default)]
 pub(in crate::migration) struct ConsumerObserver {
     /// The groups for which the source has reported no members.
@@ -45,7 +45,7 @@ impl ConsumerObserver {
         }
     }
 
-    /// Writes new observations to the registry and to `world`. The next call repeats a write that failed.
+    /// Writes new observations to the registry and to `observed`. The next call repeats a write that failed.
     pub(super) async fn update(&mut self, shared: &Shared, topic: &TopicName, world: &mut ObservedState) {
         let Some(migration) = Migration::new(shared, topic, world) else { return };
         let groups: Vec<_> =

@@ -1,42 +1,42 @@
-//! Who may use a topic on two clusters, by their ACLs.
+//! Compares the ACLs of a topic on two clusters.
 
 use std::{collections::BTreeSet, fmt};
 
 use super::{BrokerQuery, BrokerResponse, ObservedState, Warning};
 use crate::metadata::name::ClusterName;
 
-/// Who may read and write a topic on a cluster.
+/// The access control that a cluster applies to a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum TopicAccess {
-    /// Everybody: its brokers check nobody.
+    /// The brokers have no authorizer, so every client has access.
     Unchecked,
-    /// Whom these ACLs let, and super users, whom no cluster names.
+    /// These ACLs apply. Super users have access too, but brokers do not report them.
     Acls(Vec<Acl>),
-    /// Nobody can tell: this kind of cluster has no answer.
+    /// This kind of cluster cannot report its access control.
     Untold,
 }
 
-/// An ACL that concerns a topic, whether it names the topic, a prefix of it, or all topics.
+/// An ACL that matches a topic by name, prefix or wildcard.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Acl {
-    /// What it is about.
+    /// The principal, host and operation.
     pub right: AclGrant,
-    /// It allows this; else it denies it, whatever others allow.
+    /// `true` for `ALLOW`. A `DENY` takes precedence over every `ALLOW`.
     pub allows: bool,
 }
 
-/// Somebody's right at a topic.
+/// The permission of a principal to perform an operation on a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct AclGrant {
-    /// Who, as Kafka writes it: `User:billing`; `User:*` is everybody.
+    /// The principal in Kafka's notation, such as `User:billing`. `User:*` matches all.
     pub principal: String,
-    /// The address that he comes from; `*` is any.
+    /// The client's address. `*` matches all.
     pub host: String,
-    /// What he does.
+    /// The operation.
     pub operation: AclOperation,
 }
 
-/// What services do with a topic.
+/// A topic operation that services need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum AclOperation {
     /// Kafka's `READ`.
@@ -49,7 +49,7 @@ const EVERYBODY: &str = "User:*";
 const ANYWHERE: &str = "*";
 
 impl AclGrant {
-    /// Returns `true` if `other` includes this right.
+    /// Returns `true` if `other` includes this grant.
     pub fn is_part_of(&self, other: &Self) -> bool {
         self.operation == other.operation
             && (other.principal == EVERYBODY || other.principal == self.principal)
@@ -76,7 +76,7 @@ impl fmt::Display for AclGrant {
     }
 }
 
-/// Rights that the source gives and the target does not, the widest of each.
+/// Returns the grants that the source has and the target lacks, except those that a wider one includes.
 fn lost(source: &[Acl], target: &[Acl]) -> Vec<AclGrant> {
     let named: BTreeSet<&AclGrant> = source.iter().chain(target).map(|acl| &acl.right).collect();
     let lost: Vec<&AclGrant> =
@@ -85,13 +85,14 @@ fn lost(source: &[Acl], target: &[Acl]) -> Vec<AclGrant> {
     lost.iter().filter(is_widest).map(|right| (*right).clone()).collect()
 }
 
-/// The questions by which [`ObservedState::warnings_of_access`] goes.
+/// Returns the queries that [`ObservedState::access_warnings`] needs.
 pub(super) fn facts_of_access(from: &ClusterName, to: &ClusterName) -> [BrokerQuery; 2] {
     [from, to].map(|cluster| BrokerQuery::Access { cluster: cluster.clone() })
 }
 
 impl ObservedState {
-    /// Who may use the topic on `from` and not on `to`; `None` as long as not both were asked.
+    /// Returns warnings about principals that lose access on `to`, or `None` until both clusters have been
+    /// queried.
     pub(super) fn warnings_of_access(&self, from: &ClusterName, to: &ClusterName) -> Option<Vec<Warning>> {
         let [source, target] = facts_of_access(from, to).map(|fact| self.facts.get(&fact));
         let (source, target) = (source?, target?);
@@ -129,7 +130,7 @@ impl ObservedState {
 mod tests {
     use super::*;
 
-    /// `+User:a@* write`: allowed; with `-` denied.
+    /// Parses `+User:a@* write`, where `+` allows and `-` denies.
     fn acl(text: &str) -> Acl {
         let (sign, right) = text.split_at(1);
         let (who, what) = right.split_once(' ').unwrap();
@@ -145,14 +146,14 @@ mod tests {
     }
 
     #[test]
-    fn who_has_the_same_right_or_a_wider_one_loses_nothing() {
+    fn an_equal_or_wider_grant_is_not_reported() {
         let source = ["+User:a@10.0.0.1 write", "+User:b@* read"];
         assert_eq!(lost_between(&source, &source), [""; 0]);
         assert_eq!(lost_between(&source, &["+User:*@* write", "+User:*@* read"]), [""; 0]);
     }
 
     #[test]
-    fn who_has_none_a_narrower_one_or_another_is_named() {
+    fn a_missing_narrower_or_different_grant_is_reported() {
         let source = ["+User:a@* write", "+User:b@* read"];
         let lost = ["User:a may write from any host", "User:b may read from any host"];
         assert_eq!(lost_between(&source, &[]), lost);
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_denial_counts_more_than_what_is_allowed() {
+    fn deny_takes_precedence_over_allow() {
         let all = ["+User:*@* write"];
         let all_but_one = ["+User:*@* write", "-User:a@* write"];
         assert_eq!(lost_between(&all, &all_but_one), ["User:a may write from any host"]);
@@ -169,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_among_others_that_lose_it_is_not_named_again() {
+    fn only_the_widest_lost_grant_is_reported() {
         let source = ["+User:*@* read", "+User:a@* read", "+User:a@10.0.0.1 read"];
         assert_eq!(lost_between(&source, &[]), ["User:* may read from any host"]);
     }
@@ -183,13 +184,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_said_where_the_target_checks_nobody() {
+    fn a_target_without_an_authorizer_causes_no_warning() {
         let refused = || BrokerResponse::Unreadable("refused".to_owned());
         let acls = || BrokerResponse::Access(TopicAccess::Acls(vec![acl("+User:a@* write")]));
         for source in [BrokerResponse::Access(TopicAccess::Unchecked), refused(), acls()] {
             assert_eq!(warnings(source, BrokerResponse::Access(TopicAccess::Unchecked)), [""; 0]);
         }
-        assert_eq!(warnings(acls(), refused()), ["who may use the topic on cluster b is not known: refused"]);
+        assert_eq!(warnings(acls(), refused()), ["cannot read the topic's ACLs on cluster b: refused"]);
         assert_eq!(warnings(BrokerResponse::Access(TopicAccess::Unchecked), acls()).len(), 1);
     }
 }

@@ -22,7 +22,8 @@ const TOUCHED_UP_TO: &str = "touchedUpTo";
 /// Estimated bytes of an operation besides its path and data.
 const OVERHEAD: usize = 48;
 
-/// The size limit of writes. `ZooKeeper` does not tell its `jute.maxbuffer`, so it is lowered after each rejected write.
+/// The size limit of writes. `ZooKeeper` does not report its `jute.maxbuffer`, so each rejected write lowers
+/// the limit.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct WriteLimit {
     pub(super) batch: usize,
@@ -131,7 +132,7 @@ impl StepContext<'_> {
         self.with_record(&record, batch)
     }
 
-    /// The write ends with two operations per group: its node and its part.
+    /// The write ends with two operations per group: its entry and its group record.
     fn forced_batch(&self, mut ops: Vec<WriteOp>) -> Vec<WriteOp> {
         let Some(first) = ops.iter().position(is_group_node) else { return ops };
         let groups = self.write_limit.fitting(size(&ops[..first]), &ops[first..]) / 2;

@@ -1,4 +1,4 @@
-//! From idle to init: whether a move can begin, and the write by which it does.
+//! The transition from `idle` to `init`: validates a migration request and writes the first record.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::{
     stats::statistics::is_internal,
 };
 
-/// A move that is to begin, and what was read.
+/// The inputs of a step before the migration has started.
 pub(super) struct Beginning<'a> {
     pub(super) copy: super::copy::CopySettings,
     pub(super) topic: &'a TopicName,
@@ -29,7 +29,7 @@ pub(super) struct Beginning<'a> {
     pub(super) now: Now,
     pub(super) world: &'a ObservedState,
     pub(super) wanted: &'a MigrationRequest,
-    /// How long this coordinator has waited since it first looked.
+    /// The time since this coordinator's first step.
     pub(super) rested: Duration,
 }
 
@@ -65,7 +65,7 @@ impl Beginning<'_> {
         Ok(Step::Commit(self.write(node, was_closed, fence.as_ref())))
     }
 
-    /// The dry run of the same.
+    /// Evaluates the conditions of [`step`](Self::step) without writing.
     pub(super) fn survey(&self) -> MigrationPlan {
         let Some(node) = &self.world.topic else {
             return MigrationPlan { refusals: vec![Blocker::NoTopic], ..MigrationPlan::default() };
@@ -90,14 +90,13 @@ impl Beginning<'_> {
         self.wanted.mode == Mode::Forced
     }
 
-    /// What has to be asked. Of a dead source nothing.
+    /// Returns the broker queries that validation needs. A dead source is not queried.
     fn facts(&self, from: &ClusterName) -> Vec<BrokerQuery> {
         let about = |cluster: &ClusterName| {
             let cluster = cluster.clone();
             [BrokerQuery::Identity { cluster: cluster.clone() }, BrokerQuery::Topic { cluster }]
         };
         let mut facts: Vec<BrokerQuery> = about(&self.wanted.to).into();
-        // Of a topic that is yet to be created there is nothing more to be asked.
         if self.topic_on(&self.wanted.to).is_some() {
             facts.push(BrokerQuery::Writes { cluster: self.wanted.to.clone() });
         }
@@ -113,7 +112,7 @@ impl Beginning<'_> {
         if *from == self.wanted.to {
             found.push(Blocker::AlreadyThere { cluster: from.clone() });
         }
-        // Nobody can know of all of its producers.
+        // Producers of internal topics do not register, so they cannot be paused.
         if self.wanted.mode == Mode::Ordered && is_internal(self.topic.as_str()) {
             found.push(Blocker::NotRegistered);
         }
@@ -165,7 +164,7 @@ impl Beginning<'_> {
             (None, _) if found.is_empty() && !self.is_forced() => {
                 found.push(Blocker::NoSuchTopic { cluster: from.clone() });
             }
-            // Nobody says with how many partitions.
+            // Without the source, the partition count for a new topic is unknown.
             (None, None) if found.is_empty() => found.push(Blocker::NoSuchTopic { cluster: to.clone() }),
             _ => {}
         }
@@ -193,8 +192,8 @@ impl Beginning<'_> {
         }
     }
 
-    /// How much of the rest after the last move is left, by the clock of whoever ended it and by the own wait; the
-    /// sooner counts, since clocks may differ.
+    /// Returns the remaining cooldown after the last migration. Clocks may differ, so it ends when either the
+    /// stored end time or this coordinator's own wait says so.
     fn rest_left(&self) -> Option<Duration> {
         let last = self.world.current()?.value.past.last()?;
         let ago = Duration::from_millis(self.now.unix_ms.saturating_sub(last.ended_at_ms));
@@ -297,7 +296,7 @@ impl Beginning<'_> {
         let record = self.with_fence_plan(record, fence);
         let record = record.with_history_copy(self.copy.initial());
         let mut ops = vec![put(path::migration(self.topic), &self.world.record, record.encode())];
-        // Somebody may have moved the topic, or one of its groups, since they were read.
+        // The topic or one of its groups may have changed cluster since it was read.
         if !super::without(super::Safeguard::CheckedBeginning) {
             ops.push(WriteOp::Check { path: path::topic(self.topic), version: node.version });
             let groups = self.world.groups.iter();
@@ -306,13 +305,13 @@ impl Beginning<'_> {
                     .map(|(group, node)| WriteOp::Check { path: path::group(group), version: node.version }),
             );
         }
-        Write { purpose: format!("begin move {} of {}", record.id, self.topic), ops }
+        Write { purpose: format!("start migration {} of {}", record.id, self.topic), ops }
     }
 }
 
 impl ObservedState {
-    /// What clients may run into that go from one cluster to the other, by the topic's settings and ACLs there; `None` as
-    /// long as not both were asked.
+    /// Returns the differences in topic configuration and ACLs that may affect clients after a change from
+    /// `from` to `to`, or `None` until both clusters have been queried.
     pub fn warnings_between(&self, from: &ClusterName, to: &ClusterName) -> Option<Vec<Warning>> {
         let topic =
             |cluster: &ClusterName| match self.facts.get(&BrokerQuery::Topic { cluster: cluster.clone() })? {
@@ -325,7 +324,7 @@ impl ObservedState {
     }
 }
 
-/// Settings that a message sent to the target may run into.
+/// Returns the differences in partition count and configuration.
 fn differences(source: &TopicFacts, target: &TopicFacts) -> Vec<Warning> {
     let mut found = Vec::new();
     if target.partitions > source.partitions {
@@ -333,7 +332,7 @@ fn differences(source: &TopicFacts, target: &TopicFacts) -> Vec<Warning> {
     }
     for (name, from) in &source.settings {
         let to = target.settings.get(name).map_or("", String::as_str);
-        // A closed target's limit is not its own.
+        // The size limit of a fenced target belongs to the fence.
         if to != from && !(name == ConfigFence::LIMIT && ConfigFence::matches(Some(to), Some("gzip"))) {
             found.push(Warning::SettingDiffers { name: name.clone(), from: from.clone(), to: to.to_owned() });
         }

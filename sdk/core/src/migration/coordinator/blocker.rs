@@ -1,4 +1,4 @@
-//! What stands in a move's way, by name: an operator reads it at three in the morning.
+//! The blockers and warnings that a migration reports to the operator.
 
 use std::{fmt, time::Duration};
 
@@ -8,92 +8,94 @@ use crate::{
     migration::Check,
 };
 
-/// Something that a move waits for, or that refuses it. Each says what, where and how much; [`fmt::Display`] says it
-/// in a sentence with what to do.
+/// A condition that prevents a migration from starting or advancing.
+///
+/// The [`fmt::Display`] text is meant for operators, and includes the remedy where there is one.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum Blocker {
-    // Refusals: nothing begins.
-    /// Another move of the topic is running.
-    #[error("another migration of this topic ({id}) is in phase {phase}, and has to end first")]
+    // Conditions that prevent the start.
+    /// Another migration of the topic is in progress.
+    #[error("another migration of this topic ({id}) is in phase {phase} and must end first")]
     AnotherMove {
-        /// Its id.
+        /// The other migration's id.
         id: String,
-        /// Its phase.
+        /// The other migration's phase.
         phase: String,
     },
-    /// The topic has no node.
+    /// The topic is not in the registry.
     #[error("the topic is not in the registry")]
     NoTopic,
-    /// The topic is there already.
-    #[error("the topic is on cluster {cluster} already")]
+    /// The topic is already on the target.
+    #[error("the topic is already on cluster {cluster}")]
     AlreadyThere {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// Both names mean the same Kafka cluster.
+    /// The source and the target are names for the same Kafka cluster.
     #[error(
         "clusters {from} and {to} are the same Kafka cluster, {kafka_id}; change the names in the registry instead"
     )]
     SameCluster {
-        /// One name.
+        /// The source.
         from: ClusterName,
-        /// The other.
+        /// The target.
         to: ClusterName,
-        /// Kafka's id.
+        /// The Kafka cluster id.
         kafka_id: String,
     },
-    /// A name means another Kafka cluster than when the move was created.
+    /// A cluster name refers to a different Kafka cluster than when the migration started.
     #[error("cluster {cluster} is Kafka cluster {found}; when the migration started it was {stated}")]
     AnotherKafka {
-        /// The name.
+        /// The cluster name.
         cluster: ClusterName,
-        /// The id in the record.
+        /// The cluster id in the migration record.
         stated: String,
-        /// The id found.
+        /// The cluster id that the brokers report.
         found: String,
     },
-    /// A bound group is on another cluster than the topic.
-    #[error("group {group} is on cluster {cluster}, the topic on {topic_on}; all have to be on one")]
+    /// A group of the topic is on a different cluster than the topic.
+    #[error("group {group} is on cluster {cluster} but the topic is on {topic_on}; they must be on the same cluster")]
     GroupElsewhere {
         /// The group.
         group: GroupName,
-        /// Its cluster.
+        /// The group's cluster.
         cluster: ClusterName,
-        /// The topic's.
+        /// The topic's cluster.
         topic_on: ClusterName,
     },
-    /// The topic's producers do not register, so that nobody can know that all of them hold.
-    #[error("producers of this topic do not register, so that order cannot be promised; choose another mode")]
+    /// The topic's producers do not register, so the coordinator cannot confirm that all of them are paused.
+    #[error("producers of this topic do not register, so order cannot be guaranteed; choose another mode")]
     NotRegistered,
-    /// Gray release is on.
-    #[error("{path} has gray release on; end it first")]
+    /// A gray release is active.
+    #[error("{path} has an active gray release; end it first")]
     Gated {
-        /// The node.
+        /// The path of the topic or group.
         path: String,
     },
-    /// A client is registered that takes no part in moves.
+    /// A registered client does not support migrations.
     #[error(
         "{client} at {path} does not take part in migrations: update it, or choose strict mode or --legacy"
     )]
     Legacy {
-        /// The node that it is registered at.
+        /// The path of the topic or group.
         path: String,
-        /// Its own node's name.
+        /// The client's registration name.
         client: String,
     },
-    /// Some members of a group handle every message, and others share them.
+    /// A group has both broadcast consumers and consumers that share partitions.
     #[error(
-        "group {group}: {handles_all} handles every message, as its code says, while {shares} shares them with others; \
-         give one of them a group of its own, or make it a broadcast group (zmsctl group set {} --broadcast)",
+        "group {group}: {handles_all} is a broadcast consumer, while {shares} shares partitions with \
+         others; give one of them its own group, or make this a broadcast group (zmsctl group set {} \
+         --broadcast)",
         crate::metadata::name::shell_quoted(group)
     )]
     MixedGroup {
         /// The group.
         group: GroupName,
-        /// The node of a member that handles every message.
+        /// The registration name of a broadcast consumer.
         handles_all: String,
-        /// The node of one that does not.
+        /// The registration name of a consumer that shares partitions.
         shares: String,
     },
     /// The topic does not exist on a cluster.
@@ -109,44 +111,45 @@ pub enum Blocker {
     FewerPartitions {
         /// The source.
         from: ClusterName,
-        /// Its partitions.
+        /// The source's partition count.
         from_count: usize,
         /// The target.
         to: ClusterName,
-        /// Its partitions.
+        /// The target's partition count.
         to_count: usize,
     },
-    /// The last move ended just now.
-    #[error("the last migration ended just now; another can begin in {} s", left.as_secs().max(1))]
+    /// The cooldown after the last migration has not elapsed.
+    #[error("the last migration has just ended; the next can start in {} s", left.as_secs().max(1))]
     TooSoon {
-        /// How long to wait.
+        /// The remaining time.
         left: Duration,
     },
-    /// A node cannot be understood.
-    #[error("{path} cannot be understood: {reason}")]
+    /// A znode cannot be parsed.
+    #[error("cannot parse {path}: {reason}")]
     Unreadable {
-        /// The node.
+        /// The znode's path.
         path: String,
-        /// Why.
+        /// The parse error.
         reason: String,
     },
-    /// The record is from a newer version.
-    #[error("the topic's record has {what}; a newer version may understand it")]
+    /// A newer version wrote the migration record.
+    #[error("the migration record has an unknown {what}; a newer version may support it")]
     NotUnderstood {
-        /// The phase or schema found.
+        /// The unknown phase or schema.
         what: String,
     },
-    /// The record lacks what a move in its phase must have.
-    #[error("the topic's record is in phase {phase}, but lacks {what}")]
+    /// The migration record lacks data that its phase requires.
+    #[error("the migration record is in phase {phase}, but lacks {what}")]
     Incomplete {
         /// The phase.
         phase: String,
-        /// What it lacks.
+        /// The missing data.
         what: &'static str,
     },
-    /// The task is not possible in this phase.
+    /// The migration has passed the cutover and cannot be aborted.
     #[error(
-        "the migration is in phase {phase}: it cannot be aborted any more; migrate the topic back once it has ended"
+        "the migration is in phase {phase} and can no longer be aborted; migrate the topic back once \
+         it has ended"
     )]
     TooLate {
         /// The phase.
@@ -169,32 +172,32 @@ pub enum Blocker {
         cluster: ClusterName,
     },
 
-    // Waits.
+    // Conditions that a running migration waits for.
     /// A strict cutover is being rolled back.
     #[error("rolling the cutover back: waiting {} for broker requests in flight", short(*left))]
     RollingBack {
-        /// How long to wait.
+        /// The remaining time.
         left: Duration,
     },
-    /// Brokers did not answer.
-    #[error("cluster {}: no answer about {}: {reason}", fact.cluster(), asked(fact))]
+    /// A broker query failed.
+    #[error("cluster {}: cannot read {}: {reason}", fact.cluster(), asked(fact))]
     NoAnswer {
-        /// What was asked.
+        /// The query.
         fact: BrokerQuery,
-        /// What happened.
+        /// The failure.
         reason: String,
     },
-    /// A broker did not do what it was asked.
+    /// A broker action failed.
     #[error("cluster {cluster}: {what} failed: {reason}")]
     Failed {
-        /// Where.
+        /// The cluster.
         cluster: ClusterName,
-        /// What was asked.
+        /// A description of the action.
         what: String,
-        /// What happened.
+        /// The failure.
         reason: String,
     },
-    /// A group has members on the target that are none of this move.
+    /// A group has members on the target that did not join for this migration.
     #[error(
         "group {group} has {count} live members on {cluster}, of which {expected} belong to the migration: {names}"
     )]
@@ -203,57 +206,57 @@ pub enum Blocker {
         group: GroupName,
         /// The target.
         cluster: ClusterName,
-        /// Members there.
+        /// The number of members on the target.
         count: usize,
-        /// Members that have joined for the move.
+        /// The number of members that joined for the migration.
         expected: usize,
-        /// Who they are.
+        /// The members' names.
         names: String,
     },
-    /// A producer has not got ready for the target.
+    /// A producer has not connected to the target yet.
     #[error("producer {client} is not ready for the target yet")]
     ProducerNotReady {
-        /// The producer's node.
+        /// The producer's registration name.
         client: String,
     },
-    /// A member has not joined the target.
+    /// A consumer has not joined the target yet.
     #[error("consumer {client} of group {group} has not joined the target yet")]
     MemberNotReady {
         /// The group.
         group: GroupName,
-        /// The member's node.
+        /// The consumer's registration name.
         client: String,
     },
-    /// A producer's sends take long.
+    /// A producer's sends are too slow to finish within the hold limit.
     #[error(
         "producer {client} has a send in flight for {}; the cutover would exceed the hold limit of {}",
         short(*age), short(*limit)
     )]
     SlowProducer {
-        /// The producer's node.
+        /// The producer's registration name.
         client: String,
-        /// Age of its oldest send.
+        /// The age of its oldest send in flight.
         age: Duration,
         /// The hold limit.
         limit: Duration,
     },
-    /// The last fence ended without a flip.
+    /// The last cutover attempt failed, and the next one is delayed.
     #[error("cutover attempt {failed} did not complete; retrying in {}", short(*left))]
     BackOff {
-        /// How many.
+        /// The number of failed attempts.
         failed: u32,
-        /// How long to wait.
+        /// The remaining time.
         left: Duration,
     },
-    /// A producer does not hold yet.
+    /// A producer has not paused yet.
     #[error("producer {client} still has sends in flight (cutover attempt {round})")]
     ProducerNotQuiet {
-        /// The producer's node.
+        /// The producer's registration name.
         client: String,
-        /// The fence.
+        /// The cutover attempt.
         round: u64,
     },
-    /// A partition of the source grows although everybody holds.
+    /// A source partition grows although all registered producers are paused.
     #[error(
         "cluster {cluster}, partition {partition}: the end offset went from {was} to {is} although every registered producer \
          is paused; an unregistered producer is writing to it"
@@ -263,28 +266,28 @@ pub enum Blocker {
         cluster: ClusterName,
         /// The partition.
         partition: usize,
-        /// The end before.
+        /// The previous log end offset.
         was: i64,
-        /// The end now.
+        /// The current log end offset.
         is: i64,
     },
-    /// The ends have not stood still for long enough yet.
+    /// The log end offsets have not been stable for long enough.
     #[error("cluster {cluster}: the end offsets must stay unchanged for another {}", short(*left))]
     EndsYoung {
         /// The cluster.
         cluster: ClusterName,
-        /// How long to wait.
+        /// The remaining time.
         left: Duration,
     },
     /// A producer has not left the source.
     #[error("producer {client} still has sends in flight on the source (cutover attempt {round})")]
     ProducerNotLeft {
-        /// The producer's node.
+        /// The producer's registration name.
         client: String,
-        /// The round.
+        /// The cutover attempt.
         round: u64,
     },
-    /// The topic cannot be closed or opened.
+    /// A change of the write fence has not reached every partition leader.
     #[error("cluster {cluster}: the topic is not {wanted} yet at every leader")]
     NotYet {
         /// The cluster.
@@ -297,7 +300,7 @@ pub enum Blocker {
     NoFence {
         /// The source.
         cluster: ClusterName,
-        /// The missing version, right or authorizer.
+        /// The missing version, permission or authorizer.
         reason: String,
     },
     /// A write fence was not removed.
@@ -311,7 +314,7 @@ pub enum Blocker {
     /// A Java producer still has its registration from before the cutover.
     #[error("Java producer {client} has not left cluster {cluster} yet")]
     JavaProducerNotLeft {
-        /// The producer's node.
+        /// The producer's registration name.
         client: String,
         /// The source.
         cluster: ClusterName,
@@ -324,17 +327,17 @@ pub enum Blocker {
         /// The partition.
         partition: usize,
     },
-    /// An open transaction.
+    /// A partition has an open transaction.
     #[error("cluster {cluster}, partition {partition}: waiting for an open transaction at offset {stable}")]
     OpenTransaction {
         /// The cluster.
         cluster: ClusterName,
         /// The partition.
         partition: usize,
-        /// Where it begins.
+        /// The last stable offset.
         stable: i64,
     },
-    /// A group has not handled a partition up to its mark.
+    /// A group has not consumed a partition up to its cutover offset.
     #[error("group {group} has {} in partition {partition} on {cluster}{}", unread(*position, *mark),
         if *suspended { "; the group is suspended" } else { "" })]
     GroupBehind {
@@ -344,9 +347,9 @@ pub enum Blocker {
         cluster: ClusterName,
         /// The partition.
         partition: usize,
-        /// Its position.
+        /// The committed offset.
         position: Option<i64>,
-        /// Where it has to get to.
+        /// The offset that the group must reach.
         mark: i64,
         /// The group is suspended.
         suspended: bool,
@@ -364,15 +367,15 @@ pub enum Blocker {
         /// The group may have consumers on the cluster, so it can still catch up.
         has_members: bool,
     },
-    /// A group has handled the source, and its members have yet to move it.
-    #[error("group {group} has handled the source and is about to go to {cluster}")]
+    /// A group has consumed the source, and its consumers have yet to switch it to the target.
+    #[error("group {group} has consumed the source and is about to switch to {cluster}")]
     GroupAboutToMove {
         /// The group.
         group: GroupName,
         /// The target.
         cluster: ClusterName,
     },
-    /// The positions of a group without members of this SDK cannot be committed on the target.
+    /// The coordinator cannot commit a group's start offsets, because the group has members on the target.
     #[error(
         "group {group} has {count} live members on {cluster}, so its start offsets cannot be committed: {names}"
     )]
@@ -381,27 +384,27 @@ pub enum Blocker {
         group: GroupName,
         /// The target.
         cluster: ClusterName,
-        /// Members there.
+        /// The number of members on the target.
         count: usize,
-        /// Who they are.
+        /// The members' names.
         names: String,
     },
-    /// A broadcast member has not handled a cluster up to its marks.
+    /// A broadcast consumer has not reached the cutover offsets.
     #[error(
         "consumer {client} of broadcast group {group} has not reached the cutover offsets on {cluster} yet"
     )]
     BroadcastBehind {
         /// The group.
         group: GroupName,
-        /// The member's node.
+        /// The consumer's registration name.
         client: String,
         /// The cluster.
         cluster: ClusterName,
     },
-    /// The cluster left behind is kept in closing for a while.
+    /// The coordinator is watching the old cluster for late records.
     #[error("checking the old cluster for late messages for another {}", short(*left))]
     Linger {
-        /// How long.
+        /// The remaining time.
         left: Duration,
     },
     /// The topic has migrated, but the target does not accept writes yet, or a consumer has not joined it.
@@ -410,16 +413,16 @@ pub enum Blocker {
         /// The failed check's finding.
         reason: String,
     },
-    /// Somebody else wrote a node that the move depends on.
+    /// An entry that the migration depends on was changed externally.
     #[error(
         "{path} was changed outside the migration: it says {found}, the migration needs {needed}; correct it manually"
     )]
     Conflict {
-        /// The node.
+        /// The entry's path.
         path: String,
-        /// The cluster found there, or what else is wrong.
+        /// The current value.
         found: String,
-        /// What has to stand there.
+        /// The required value.
         needed: String,
     },
     /// The history copy has not caught up with the source.
@@ -458,7 +461,7 @@ pub enum Blocker {
     },
 }
 
-/// `0.2 s`, `35 s`: nobody reads more of it.
+/// Formats a duration coarsely, such as `0.2 s` or `35 s`.
 fn short(duration: Duration) -> String {
     if duration < Duration::from_secs(1) {
         format!("{:.1} s", duration.as_secs_f32())
@@ -480,11 +483,11 @@ fn unread(committed: Option<i64>, cutover: i64) -> String {
 
 pub(super) fn asked(fact: &BrokerQuery) -> String {
     match fact {
-        BrokerQuery::Identity { .. } => "its id".to_owned(),
-        BrokerQuery::Topic { .. } => "the topic".to_owned(),
-        BrokerQuery::Access { .. } => "who may use the topic".to_owned(),
+        BrokerQuery::Identity { .. } => "the cluster id".to_owned(),
+        BrokerQuery::Topic { .. } => "the topic's metadata".to_owned(),
+        BrokerQuery::Access { .. } => "the topic's ACLs".to_owned(),
         BrokerQuery::Ends { .. } => "the end offsets".to_owned(),
-        BrokerQuery::Writes { .. } => "whether the topic is closed".to_owned(),
+        BrokerQuery::Writes { .. } => "the topic's write fence".to_owned(),
         BrokerQuery::Committed { group, .. } => format!("the committed offsets of group {group}"),
         BrokerQuery::Members { group, .. } => format!("the members of group {group}"),
         BrokerQuery::Remainder { partition, from, to, .. } => {
@@ -493,84 +496,84 @@ pub(super) fn asked(fact: &BrokerQuery) -> String {
     }
 }
 
-/// What an operator should know before a move.
+/// A consequence of a migration that the operator should know about.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Warning {
-    /// The topic is compacted: old keys stay behind.
+    /// The topic is compacted, and the latest records of inactive keys stay on the source.
     Compacted,
     /// A strict migration released producers onto the target without confirmation that the source was closed.
     Downgraded,
-    /// A setting differs.
+    /// A topic configuration property differs between the clusters.
     SettingDiffers {
-        /// Its name.
+        /// The property.
         name: String,
-        /// On the source.
+        /// The value on the source.
         from: String,
-        /// On the target.
+        /// The value on the target.
         to: String,
     },
-    /// Somebody may read or write the topic on the source, by its ACLs, and not on the target.
+    /// A principal has access to the topic on the source but not on the target.
     AccessLost {
-        /// What he may there.
+        /// The missing grant.
         right: AclGrant,
     },
-    /// The target checks who uses the topic, and the source does not.
+    /// The target enforces ACLs and the source does not.
     AccessChecked {
         /// The target.
         cluster: ClusterName,
     },
-    /// A cluster does not say who may use the topic.
+    /// A cluster's ACLs could not be read.
     UnknownAccess {
         /// The cluster.
         cluster: ClusterName,
-        /// Why.
+        /// The failure.
         reason: String,
     },
-    /// The target has more partitions: keys change partitions, and the topic cannot go back.
+    /// The target has more partitions. Keys map to different partitions, and the topic cannot migrate back.
     MorePartitions {
-        /// On the source.
+        /// The source's partition count.
         from: usize,
-        /// On the target.
+        /// The target's partition count.
         to: usize,
     },
     /// The topic does not exist on the target and will be created.
     WillBeCreated {
         /// The target.
         cluster: ClusterName,
-        /// With so many partitions.
+        /// The partition count.
         partitions: usize,
     },
-    /// A client acknowledges nothing; it has to be right by itself.
+    /// A client does not support migrations, so the order of its records is not guaranteed.
     LegacyClient {
-        /// The node that it is registered at.
+        /// The path of the topic or group.
         path: String,
-        /// Its own node's name.
+        /// The client's registration name.
         client: String,
     },
-    /// Nobody is registered at a group: it moves only once the source is closed, and if it has handled all of it.
+    /// A group has no SDK consumer. It switches only after the source is closed and fully consumed.
     NobodyAtGroup {
         /// The group.
         group: GroupName,
     },
-    /// The target was left by an earlier move and is closed; it will be opened.
+    /// An earlier migration closed the topic on the target. It will be reopened.
     WillBeOpened {
         /// The target.
         cluster: ClusterName,
     },
-    /// Kafka's id of a cluster is not known, so that nothing tells if another cluster stands at its address.
+    /// The Kafka cluster id is unknown, so a change of the cluster behind its address would go unnoticed.
     UnknownIdentity {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// A group is suspended: it handles nothing until it is resumed, and the move waits for it.
+    /// A group is suspended. The migration waits until it is resumed and has caught up.
     Suspended {
         /// The group.
         group: GroupName,
     },
-    /// The last move ended just now: this one waits before it begins.
+    /// The migration waits for the cooldown after the last one.
     WillRest {
-        /// How long.
+        /// The remaining time.
         left: Duration,
     },
     /// A preflight check warns, or could not read a fact.
@@ -603,11 +606,12 @@ impl fmt::Display for Warning {
                 "the source does not restrict access to the topic, but {cluster} enforces ACLs"
             ),
             Self::UnknownAccess { cluster, reason } => {
-                write!(f, "who may use the topic on cluster {cluster} is not known: {reason}")
+                write!(f, "cannot read the topic's ACLs on cluster {cluster}: {reason}")
             }
             Self::MorePartitions { from, to } => write!(
                 f,
-                "{from} partitions on the source, {to} on the target: keys change partitions, and the topic cannot go back"
+                "{from} partitions on the source, {to} on the target: keys change partitions, and the \
+                 topic cannot migrate back"
             ),
             Self::WillBeCreated { cluster, partitions } => {
                 write!(f, "the topic will be created on {cluster} with {partitions} partitions")
@@ -617,13 +621,14 @@ impl fmt::Display for Warning {
             }
             Self::NobodyAtGroup { group } => write!(
                 f,
-                "group {group} has no member of this SDK: it moves once the source is closed and it has handled all of it"
+                "group {group} has no SDK consumer: it switches once the source is closed and fully \
+                 consumed"
             ),
             Self::WillBeOpened { cluster } => write!(f, "the topic is closed on {cluster} and will be opened"),
             Self::UnknownIdentity { cluster } => write!(f, "the Kafka id of cluster {cluster} is not known"),
             Self::Suspended { group } => write!(f, "group {group} is suspended: the migration will wait for it"),
             Self::WillRest { left } => {
-                write!(f, "the last migration ended just now: this one will wait for {} before it begins", short(*left))
+                write!(f, "the last migration has just ended: this one will wait {} before it starts", short(*left))
             }
         }
     }

@@ -1,4 +1,7 @@
-//! Closes a cluster for writes, and reopens it. The record holds the data to undo a fence before any broker is changed.
+//! Fences a cluster at its brokers, so that it rejects writes to the topic, and reopens it.
+//!
+//! The data to undo a fence is stored in the migration record before any broker is changed. Pausing
+//! producers, which is the phase named `fence`, is in `pause_producers.rs`.
 
 use std::time::Duration;
 
@@ -66,7 +69,8 @@ impl StepContext<'_> {
         }
     }
 
-    /// A batch that meets the config fence is retried until the flush times out, and new sends fail for all that time.
+    /// Gives Java producers time to flush. A batch that the config fence rejects is retried until the flush
+    /// times out, and new sends fail for all that time.
     fn await_java_flush(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<()> {
         let (record, now) = (self.move_(), self.now.monotonic);
         let grace = FLUSH_GRACE.min(self.settings.linger);
@@ -105,7 +109,7 @@ impl StepContext<'_> {
         if plan.cutover.is_some() || current.java_producers.is_empty() {
             return if obstacles.is_empty() { Ok(()) } else { Err(Step::Wait(obstacles)) };
         }
-        // A Java client can miss a change for good. Writing the same data again notifies it.
+        // A Java client can miss a watch event permanently. Writing the same data again notifies it.
         let node = self.topic_node()?;
         let notify =
             WriteOp::Set { path: path::topic(self.topic), data: node.value.encode(), version: node.version };

@@ -1,4 +1,4 @@
-//! Chooses a migration's write fence from what the cluster permits.
+//! Chooses a migration's write fence from those that the cluster permits.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::{
 pub struct FenceQuery {
     /// The cluster.
     pub cluster: ClusterName,
-    /// Whether the ACL fence is of interest.
+    /// Whether to evaluate the ACL fence too.
     pub includes_acl: bool,
     /// The fence was validated when it was chosen. Only the values that it replaces are needed.
     pub is_chosen: bool,
@@ -40,7 +40,7 @@ impl FenceQuery {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct FenceResponse {
-    /// The brokers' part.
+    /// The fences that the brokers permit.
     pub support: FenceSupport,
     /// The earliest known change at or after the cutover. Needed only while Java producers are registered.
     pub topic_changed: ChangeId,
@@ -55,7 +55,8 @@ impl FenceResponse {
     }
 }
 
-/// The coordinator's inputs for the write fence. A response is valid for as long as the world that it was read with.
+/// The coordinator's inputs for the write fence. A response expires with the
+/// [`ObservedState`](super::ObservedState) that it accompanies.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct FenceInputs {
     pub(super) is_enabled: bool,
@@ -83,7 +84,7 @@ impl FenceInputs {
         self.ask(FenceQuery { is_chosen: true, ..FenceQuery::of(cluster, Some(kind)) })
     }
 
-    /// `None` if the driver or the engine offers no choice of fence.
+    /// Returns `None` if the driver or the engine offers no choice of fence.
     fn ask(&mut self, query: FenceQuery) -> Decision<Option<FenceResponse>> {
         if !self.is_enabled {
             return Ok(None);
@@ -163,8 +164,9 @@ impl Beginning<'_> {
 impl StepContext<'_> {
     /// Returns the fence chosen for `cluster`, or `None` if the engine offers no choice.
     ///
-    /// A forced migration, one started by version 0.1.0 and an aborted way back choose only now. After `prepare` they can no
-    /// longer be refused, so they use the default if the requested fence is unavailable.
+    /// A forced migration, one started by version 0.1.0 and an aborted migration back to an old cluster
+    /// choose only now. After `prepare` they can no longer be refused, so they use the default if the
+    /// requested fence is unavailable.
     pub(super) fn chosen_fence(
         &self,
         cluster: &ClusterName,

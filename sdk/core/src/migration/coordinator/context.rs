@@ -1,4 +1,4 @@
-//! A running move as a coordinator sees it at one moment.
+//! The inputs of one coordinator step, and the helpers that all phases share.
 
 use std::borrow::Borrow;
 
@@ -19,10 +19,10 @@ use crate::{
     },
 };
 
-/// A step, or one that has to come before it.
+/// A result whose error is a prerequisite step, such as a broker query, so that `?` returns it early.
 pub(super) type Decision<T = Step> = Result<T, Step>;
 
-/// A running move at one moment: what was read, and who looks at it.
+/// The inputs of one step of a running migration.
 #[derive(Clone, Copy)]
 pub(super) struct StepContext<'a> {
     pub(super) copy: super::copy::CopySettings,
@@ -39,20 +39,21 @@ pub(super) struct StepContext<'a> {
     pub(super) to: &'a ClusterName,
 }
 
-/// Waits for one thing.
+/// Returns a step that waits for a single blocker.
 pub(super) fn wait(obstacle: Blocker) -> Step {
     Step::Wait(vec![obstacle])
 }
 
 impl ObservedState {
-    /// Has brokers asked all of this that they have not been.
+    /// Requests those of the queries that have no response yet.
     pub(super) fn ask(&self, facts: Vec<BrokerQuery>) -> Decision<()> {
         let missing: Vec<BrokerQuery> =
             facts.into_iter().filter(|fact| !self.facts.contains_key(fact)).collect();
         if missing.is_empty() { Ok(()) } else { Err(Step::Look(missing)) }
     }
 
-    /// What brokers have said; a step that asks, or waits for an answer, if they have not.
+    /// Returns the response to a query. Fails with a step that sends the query, or that waits if the query
+    /// failed.
     pub(super) fn answer(&self, fact: BrokerQuery) -> Decision<&BrokerResponse> {
         match self.facts.get(&fact) {
             None => Err(Step::Look(vec![fact])),
@@ -110,22 +111,22 @@ impl ObservedState {
         }
     }
 
-    /// Registered members of a group.
+    /// Returns the registered consumers of a group.
     pub(super) fn members_of(&self, group: &GroupName) -> impl Iterator<Item = (&String, &Client)> {
         self.members.get(group).into_iter().flatten()
     }
 
-    /// Registered members of a group that take part in moves.
+    /// Returns the registered consumers of a group that support migrations.
     pub(super) fn parties_of(&self, group: &GroupName) -> impl Iterator<Item = (&String, &RegistrationData)> {
         self.members_of(group).filter_map(|(name, client)| Some((name, party(client)?)))
     }
 
-    /// Registered producers that take part in moves.
+    /// Returns the registered producers that support migrations.
     pub(super) fn parties(&self) -> impl Iterator<Item = (&String, &RegistrationData)> {
         self.producers.iter().filter_map(|(name, client)| Some((name, party(client)?)))
     }
 
-    /// Registered clients that take no part in moves: the node, and their own node's name.
+    /// Returns the entry path and registration name of each client that does not support migrations.
     pub(super) fn legacy_clients(&self, topic: &TopicName) -> Vec<(String, String)> {
         let of = |path: String, clients: &std::collections::BTreeMap<String, Client>| {
             let legacy = clients.iter().filter(|(_, client)| party(client).is_none());
@@ -137,7 +138,7 @@ impl ObservedState {
         found
     }
 
-    /// Groups of which some members handle every message, and others share them: their part in a move is not the same.
+    /// Finds groups that mix broadcast and ordinary consumers, which migrate differently.
     pub(super) fn mixed_groups(&self) -> Vec<Blocker> {
         let groups = self.groups.iter().filter(|(_, node)| !node.value.broadcast);
         let mixed = groups.filter_map(|(group, _)| {
@@ -157,7 +158,7 @@ impl ObservedState {
     }
 }
 
-/// Whether it says of itself that it handles every message.
+/// Returns `true` if the client has registered as a broadcast consumer.
 pub(super) fn is_broadcast(client: &Client) -> bool {
     client.as_ref().is_some_and(|data| data.broadcast)
 }
@@ -166,12 +167,12 @@ fn party(client: &Client) -> Option<&RegistrationData> {
     client.as_ref().filter(|data| data.takes_part())
 }
 
-/// An answer to another question: the driver's mistake.
+/// Reports a driver bug: the response has the wrong variant.
 fn misfit(fact: BrokerQuery) -> Step {
-    wait(Blocker::NoAnswer { fact, reason: "the answer belongs to another question".to_owned() })
+    wait(Blocker::NoAnswer { fact, reason: "the response does not match the query".to_owned() })
 }
 
-/// Writes a node, whether it exists or not.
+/// Returns the operation that creates or overwrites a znode.
 pub(super) fn put<T>(path: String, found: &NodeState<T>, data: bytes::Bytes) -> WriteOp {
     match found.version() {
         None => WriteOp::Create { path, data },
@@ -188,13 +189,13 @@ impl<'a> StepContext<'a> {
         Round::of(self.move_())
     }
 
-    /// The marks, if they are of this move.
+    /// Returns the cutover offsets if they belong to this migration.
     pub(super) fn marks(&self) -> Option<&'a CutoverOffsets> {
         let marks = self.world.marks.content().map(|marks| &marks.value);
         marks.filter(|marks| marks.id == self.move_().id)
     }
 
-    /// A group's part, if it is of this move.
+    /// Returns a group's record if it belongs to this migration.
     pub(super) fn part(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
         let part = self.world.parts.get(group).and_then(NodeState::content);
         part.filter(|part| part.value.belongs_to(&self.move_().id))
@@ -204,7 +205,7 @@ impl<'a> StepContext<'a> {
         self.world.topic.as_ref().ok_or_else(|| wait(Blocker::NoTopic))
     }
 
-    /// A commit of the record as it will be, with all that belongs to it.
+    /// Returns a step that writes `record` and `others` in one transaction.
     pub(super) fn commit(&self, purpose: String, record: impl Borrow<Record>, others: Vec<WriteOp>) -> Step {
         let path = path::migration(self.topic);
         let set = WriteOp::Set { path, data: record.borrow().encode(), version: self.record.version };
@@ -212,10 +213,10 @@ impl<'a> StepContext<'a> {
     }
 
     pub(super) fn purpose(&self, what: &str) -> String {
-        format!("{what}, move {} of {}", self.move_().id, self.topic)
+        format!("{what}, migration {} of {}", self.move_().id, self.topic)
     }
 
-    /// The record in another phase.
+    /// Returns a copy of the record with another phase.
     pub(super) fn in_phase(&self, phase: Phase) -> Record {
         Record { phase, ..self.move_().clone() }
     }
@@ -239,7 +240,7 @@ impl<'a> StepContext<'a> {
         put(path, self.world.parts.get(group).unwrap_or(&NodeState::Missing), part.encode())
     }
 
-    /// Sets the topic's node to the target.
+    /// Returns the operation that points the topic's entry at the target.
     pub(super) fn set_topic(&self) -> Decision<WriteOp> {
         let node = self.topic_node()?;
         let mut meta = node.value.clone();
@@ -247,7 +248,7 @@ impl<'a> StepContext<'a> {
         Ok(WriteOp::Set { path: path::topic(self.topic), data: meta.encode(), version: node.version })
     }
 
-    /// An action at a broker; a wait first, if it was tried just now and failed.
+    /// Returns a step that performs `action`, or that waits once if the action has just failed.
     pub(super) fn act(&self, action: BrokerAction, memory: &mut Memory) -> Step {
         match memory.take_failure(&action) {
             Some(reason) => {
@@ -257,7 +258,8 @@ impl<'a> StepContext<'a> {
         }
     }
 
-    /// Somebody else wrote the topic's node. Only before the flip: from then on it is the cluster there that counts.
+    /// Detects an external change of the topic's entry. Valid only before the cutover; afterwards only the
+    /// entry's cluster matters.
     pub(super) fn foreign_topic(&self) -> Option<Blocker> {
         let path = path::topic(self.topic);
         let needed = format!("cluster {} at version {}", self.from, self.move_().topic_version);
@@ -278,7 +280,7 @@ impl<'a> StepContext<'a> {
             && !super::without(super::Safeguard::TolerateRewrite)
     }
 
-    /// Nodes of groups that say another cluster than any of `allowed`.
+    /// Returns a conflict for each group whose cluster is not in `allowed`.
     pub(super) fn foreign_groups(&self, allowed: &[&ClusterName]) -> Vec<Blocker> {
         let foreign = self.world.groups.iter().filter(|(_, node)| !allowed.contains(&&node.value.cluster));
         let conflict = |(group, node): (&GroupName, &Versioned<GroupMeta>)| Blocker::Conflict {
@@ -292,13 +294,13 @@ impl<'a> StepContext<'a> {
         foreign.map(conflict).collect()
     }
 
-    /// Whether the group has live members that take part in moves and keep the group's positions.
+    /// Returns `true` if the group has consumers that support migrations and commit the group's offsets.
     pub(super) fn has_parties(&self, group: &GroupName) -> bool {
         !self.is_broadcast(group) && self.world.parties_of(group).any(|(_, data)| !data.broadcast)
     }
 
-    /// Whether each member handles every message and keeps positions of its own: the registry says so of the group, or all
-    /// that are registered say so of themselves. While nobody is, it is what it was when the move took the group in.
+    /// Returns `true` if the group's entry or all of its registered consumers declare broadcast. A group
+    /// without consumers keeps the kind in its group record.
     pub(super) fn is_broadcast(&self, group: &GroupName) -> bool {
         let mut members = self.world.members_of(group).peekable();
         if self.world.groups.get(group).is_some_and(|node| node.value.broadcast) {
@@ -310,7 +312,7 @@ impl<'a> StepContext<'a> {
         }
     }
 
-    /// The group's position, with what the move has noted in place of a commit that is missing or counts as none.
+    /// Returns the group's committed offset. The group record substitutes for a missing or invalid commit.
     pub(super) fn position(
         &self,
         group: &GroupName,
@@ -326,7 +328,7 @@ impl<'a> StepContext<'a> {
         Ok(commit.or_else(|| part.and_then(|part| part.from_at.get(partition).copied().flatten())))
     }
 
-    /// A commit with the tag of a move that was aborted counts as none.
+    /// Returns `false` for a start offset that an aborted migration committed.
     pub(super) fn is_valid(&self, commit: &Commit) -> bool {
         commit.tag.as_ref().is_none_or(|tag| !self.move_().was_aborted(tag.as_str()))
     }

@@ -1,4 +1,5 @@
-//! The source is dead: everybody goes to the target at once, and what the source still holds is handled when it is back.
+//! Forced mode: all clients switch to the target at once, and the source's backlog is consumed when it
+//! returns.
 
 use super::{
     Step,
@@ -9,7 +10,7 @@ use super::{
 use crate::migration::{GroupRecord, GroupState, Mode, Phase, Record, WriteOp};
 
 impl StepContext<'_> {
-    /// Whether the source counts as dead: by the move's own mode, or because an operator says so.
+    /// Returns `true` if the migration's mode or the operator's override declares the source dead.
     pub(super) fn is_forced(&self) -> bool {
         self.move_().mode == Mode::Forced || self.permits.source_is_dead
     }
@@ -18,14 +19,15 @@ impl StepContext<'_> {
         if !self.groups_without_part().is_empty() {
             return self.adopt_late_groups();
         }
-        // In strict mode a target that was closed is still so.
+        // Strict mode has not reopened a closed target yet.
         if self.move_().was_closed && self.move_().phase.is_before_the_flip() {
             self.reopen_target(memory)?.map_or(Ok(()), Err)?;
         }
         let staying: Vec<Mover<'_>> =
             self.movers().filter(|group| group.node.value.cluster != *self.to).collect();
         for group in staying.iter().filter(|group| !self.without_offsets.contains(group.name)) {
-            // Members of this SDK commit their start themselves; so may others that are there already.
+            // SDK consumers commit their own start offsets, and so may other members that have joined the
+            // target.
             if !self.has_parties(group.name) && self.world.live_members(self.to, group.name)?.count == 0 {
                 self.starts_committed(*group, memory)?;
             }
@@ -39,7 +41,7 @@ impl StepContext<'_> {
         for group in staying {
             others.extend(self.goes_at_once(group));
         }
-        Ok(self.commit(self.purpose("give the source up"), self.given_up()?, others))
+        Ok(self.commit(self.purpose("abandon the source"), self.given_up()?, others))
     }
 
     fn given_up(&self) -> Decision<Record> {
@@ -90,7 +92,8 @@ impl StepContext<'_> {
         Some(self.commit(purpose, self.move_(), vec![self.put_part(group.name, &part)]))
     }
 
-    /// Without this the move ends at once, and what the source holds is forgotten.
+    /// Ends a forced migration without consuming the source. Active only when the model disables
+    /// [`Safeguard::ForcedTail`].
     pub(super) fn forget_the_source(&self) -> Option<Step> {
         let forgets = super::without(super::Safeguard::ForcedTail)
             && self.move_().mode == Mode::Forced

@@ -1,4 +1,4 @@
-//! Drain: groups handle the source up to its marks, and go to the target.
+//! Phase `drain`: each group consumes the source up to the cutover offsets and then switches to the target.
 
 use super::{
     Blocker, Step,
@@ -10,7 +10,7 @@ use crate::{
     migration::{AckPhase, GroupRecord, GroupState, Phase, Versioned},
 };
 
-/// A group of the move, with its node and its part.
+/// A group that takes part in the migration, with its entry and its group record.
 #[derive(Clone, Copy)]
 pub(super) struct Mover<'a> {
     pub(super) name: &'a GroupName,
@@ -56,14 +56,14 @@ impl<'a> StepContext<'a> {
         Some(Blocker::Conflict { path, found, needed: format!("cluster {needed}") })
     }
 
-    /// The groups that have a part in this move and still a node.
+    /// Returns the groups that have a group record in this migration and are still in the registry.
     pub(super) fn movers(&self) -> impl Iterator<Item = Mover<'a>> {
         let scene = *self;
         let groups = self.world.groups.iter();
         groups.filter_map(move |(name, node)| Some(Mover { name, node, part: scene.part(name)? }))
     }
 
-    /// A step towards the group's move; else what it waits for.
+    /// Returns the next step towards switching the group, or fails with its blockers.
     fn move_group(&self, group: Mover<'_>, memory: &mut Memory) -> Decision {
         if self.permits.skip.contains(group.name) {
             self.starts_committed(group, memory)?;
@@ -73,11 +73,11 @@ impl<'a> StepContext<'a> {
         if self.is_broadcast(group.name) {
             return self.group_goes(group, GroupState::Moved);
         }
-        // Without marks everything would count as handled.
+        // Without cutover offsets, every record would count as consumed.
         let marks = self.marks().filter(|marks| !marks.drain_to.is_empty());
         let Some(marks) = marks else {
             let phase = self.move_().phase.to_string();
-            return Err(wait(Blocker::Incomplete { phase, what: "its marks" }));
+            return Err(wait(Blocker::Incomplete { phase, what: "the cutover offsets" }));
         };
         // While the driver's standby member is in the group, no other coordinator can commit these offsets.
         if self.world.is_java_group(group.name) {
@@ -121,7 +121,7 @@ impl<'a> StepContext<'a> {
         Blocker::GroupAboutToMove { group: group.name.clone(), cluster: self.to.clone() }
     }
 
-    /// Members of this SDK commit their start on the target themselves.
+    /// Waits for SDK consumers, which commit their own start offsets on the target.
     fn members_have_started(&self, group: Mover<'_>) -> Decision<()> {
         if self.has_starts(group)? { Ok(()) } else { Err(Step::Wait(vec![self.about_to_move(group)])) }
     }

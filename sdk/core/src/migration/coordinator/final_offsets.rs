@@ -16,7 +16,7 @@ impl StepContext<'_> {
     ///
     /// An unfenced cluster accepts later records, as an ACL fence does from super users. The offsets are then stored again.
     pub(super) fn final_end(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
-        // Java producers follow the entry, so they would meet the fence.
+        // Java producers follow the entry, so the fence would reject them.
         if cluster == self.from
             && let Some(conflict) = self.topic_elsewhere(self.to)
         {
@@ -63,7 +63,7 @@ impl StepContext<'_> {
             final_to: ends,
             ..self.marks().cloned().unwrap_or_default()
         };
-        let purpose = self.purpose(&format!("note the final end of {cluster}"));
+        let purpose = self.purpose(&format!("store the final offsets of {cluster}"));
         Ok(Some(self.commit(purpose, record, vec![self.put_marks(&marks)])))
     }
 

@@ -1,4 +1,7 @@
-//! Closing: the cluster left behind is closed at its brokers and handled to its final end. Then idle.
+//! Phase `closing` and the end of a migration, by completion or abort.
+//!
+//! The old cluster is fenced at its brokers, every group consumes it up to its final offsets, and the record
+//! returns to `idle`.
 
 use super::{
     Blocker, Step,
@@ -19,7 +22,7 @@ impl StepContext<'_> {
         let seen = memory.in_closing(&self.move_().id, self.now.monotonic);
         let (Some(tail), Some(kept)) = (self.move_().tail.as_ref(), self.move_().kept()) else {
             let phase = self.move_().phase.to_string();
-            return Ok(wait(Blocker::Incomplete { phase, what: "which cluster is left behind" }));
+            return Ok(wait(Blocker::Incomplete { phase, what: "the cluster to close" }));
         };
         if !self.permits.accept_stragglers {
             if tail == self.from
@@ -45,7 +48,7 @@ impl StepContext<'_> {
         let mut obstacles = self.world.unreadable_nodes();
         obstacles.extend(self.foreign_groups(&[kept]));
         obstacles.extend(self.topic_elsewhere(kept));
-        // Late messages are all that it stays watched for.
+        // The linger only serves to catch late records.
         let left = self.settings.linger.saturating_sub(seen);
         if !left.is_zero() && !self.permits.accept_stragglers {
             obstacles.push(Blocker::Linger { left });
@@ -59,7 +62,7 @@ impl StepContext<'_> {
         self.end(if tail == self.from { PastOutcome::Moved } else { PastOutcome::Aborted })
     }
 
-    /// Every group has handled the cluster left behind to its final end, but for those that were skipped.
+    /// Succeeds once every group that was not skipped has consumed the old cluster up to its final offsets.
     fn all_handled(&self, tail: &ClusterName) -> Decision<()> {
         let marks = self.marks().map(|marks| marks.final_to.clone()).unwrap_or_default();
         let (mut behind, mut looks) = (Vec::new(), Vec::new());
@@ -81,7 +84,7 @@ impl StepContext<'_> {
         if behind.is_empty() { Ok(()) } else { Err(Step::Wait(behind)) }
     }
 
-    /// A group that was bound to the source after everybody had gone.
+    /// Switches a group that was created on the source after the others had left.
     fn late_group_goes(&self, kept: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
         if kept != self.to {
             return Ok(None);
@@ -107,8 +110,8 @@ impl StepContext<'_> {
         write.map(Step::Commit).ok_or_else(|| Step::Wait(Vec::new()))
     }
 
-    /// Writes the nodes of the topic and its groups as they are: ZMS's Java clients can lose the notice of a change for
-    /// good, and this is another one. Equal data means nothing to those that have it.
+    /// Rewrites the entries of the topic and its groups unchanged. ZMS's Java clients can miss a watch event
+    /// permanently, and this triggers another one. Clients that are up to date ignore equal data.
     fn touch(&self) -> Decision {
         let node = self.topic_node()?;
         let mut others = vec![WriteOp::Set {
@@ -122,10 +125,10 @@ impl StepContext<'_> {
             version: node.version,
         }));
         let record = Record { touched: true, ..self.move_().clone() };
-        Ok(self.commit(self.purpose("tell everybody once more"), record, others))
+        Ok(self.commit(self.purpose("notify all clients again"), record, others))
     }
 
-    /// The move ends; the marks of one that moved the topic go to the history.
+    /// Ends the migration. The offsets of a completed one are appended to the history.
     pub(super) fn end(&self, outcome: PastOutcome) -> Decision {
         let record = self.ended(outcome);
         let mut others = vec![self.check_topic()?];
@@ -147,7 +150,7 @@ impl StepContext<'_> {
         Ok(self.commit(self.purpose("end"), record, others))
     }
 
-    /// The idle record of a move that ended so.
+    /// Returns the idle record that follows `outcome`.
     pub(super) fn ended(&self, outcome: PastOutcome) -> Record {
         let mut record = self.in_phase(Phase::Idle);
         record.tail = None;
@@ -157,8 +160,8 @@ impl StepContext<'_> {
         record
     }
 
-    /// The topic stays. If the target may have been opened, somebody may have written there: then it is closed and
-    /// handled to its end first.
+    /// Aborts the migration. A target that may have been reopened may also have received records, so it is
+    /// closed and consumed first.
     pub(super) fn abort(&self) -> Decision {
         if self.may_have_opened()? && !super::without(super::Safeguard::CloseAfterAbort) {
             let mut record = self.in_phase(Phase::Closing);
@@ -169,7 +172,7 @@ impl StepContext<'_> {
     }
 
     pub(super) fn may_have_opened(&self) -> Decision<bool> {
-        // Nobody opens it before the start positions stand.
+        // No coordinator reopens the target before the start offsets are stored.
         if !self.move_().was_closed || self.marks().is_none() {
             return Ok(false);
         }

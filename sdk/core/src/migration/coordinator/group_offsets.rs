@@ -1,4 +1,4 @@
-//! What groups have handled, and where they begin.
+//! Checks the progress of groups on the source, and commits their start offsets on the target.
 
 use super::{
     Blocker, BrokerAction, BrokerQuery, Step,
@@ -12,10 +12,12 @@ use crate::{
 };
 
 impl StepContext<'_> {
-    /// Whether the group has handled the cluster up to these marks; else what it waits for, by partition.
+    /// Succeeds if the group has consumed `cluster` up to `offsets`, and otherwise waits for the lagging
+    /// partitions.
     ///
-    /// Members of this SDK commit the marks themselves, whatever gaps the log has. Nobody does for a group without them:
-    /// there, what lies between its position and the mark is looked at.
+    /// SDK consumers commit the cutover offsets themselves, even across gaps in the log. For other groups,
+    /// the range between the committed offset and the cutover offset is read to see whether it holds a
+    /// record.
     pub(super) fn handled(&self, group: &GroupName, cluster: &ClusterName, marks: &[i64]) -> Decision<()> {
         let mut behind = Vec::new();
         let mut looks = Vec::new();
@@ -52,7 +54,8 @@ impl StepContext<'_> {
         if behind.is_empty() { Ok(()) } else { Err(Step::Wait(behind)) }
     }
 
-    /// Whether the obstacles from [`handled`](Self::handled) show an unread record, and not just ranges that cannot be read.
+    /// Returns `true` if the blockers from [`await_consumed`](Self::await_consumed) prove an unread record,
+    /// rather than an unreadable range.
     pub(super) fn confirms_backlog(&self, obstacles: &[Blocker]) -> bool {
         obstacles.iter().any(|obstacle| match obstacle {
             Blocker::GroupBehind { group, cluster, partition, position, mark, .. } => {
@@ -75,7 +78,7 @@ impl StepContext<'_> {
         }
     }
 
-    /// Whether nothing is left between a position and a mark.
+    /// Returns `true` if there is no record between the committed offset and the cutover offset.
     fn is_past(
         &self,
         group: &GroupName,
@@ -114,8 +117,8 @@ impl StepContext<'_> {
         }
     }
 
-    /// Every registered member that handles all messages has said so. Of a broadcast group that is each; one that takes no
-    /// part in moves cannot: it has to go, or the group to be skipped.
+    /// Succeeds once every broadcast consumer of the group has acknowledged `phase`. One that does not
+    /// support migrations never does: it must be stopped, or the group skipped.
     pub(super) fn all_broadcast(&self, group: &GroupName, phase: AckPhase) -> Decision<()> {
         let record = self.move_();
         let cluster = if phase == AckPhase::Closing { record.tail.as_ref() } else { record.from.as_ref() };
@@ -137,7 +140,7 @@ impl StepContext<'_> {
         if behind.is_empty() { Ok(()) } else { Err(Step::Wait(behind)) }
     }
 
-    /// Whether the group has a commit at or above its start in every partition of the target.
+    /// Returns `true` if the group has committed at least its start offset in every partition of the target.
     pub(super) fn has_starts(&self, group: Mover<'_>) -> Decision<bool> {
         if self.without_offsets.contains(group.name) {
             return Ok(true);
@@ -149,8 +152,8 @@ impl StepContext<'_> {
         Ok(covers(&valid.collect::<Vec<_>>(), &group.part.value.start_at))
     }
 
-    /// A group without members of this SDK has a commit in every partition of the target before it goes there: a Java
-    /// client without one begins at the very beginning.
+    /// Commits the start offsets of a group without SDK consumers. This precedes its switch, because a Java
+    /// consumer without a committed offset reads from the log start.
     pub(super) fn starts_committed(&self, group: Mover<'_>, memory: &mut Memory) -> Decision<()> {
         if self.is_broadcast(group.name) || self.has_starts(group)? {
             return Ok(());

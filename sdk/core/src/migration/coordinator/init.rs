@@ -1,7 +1,8 @@
-//! Init: the start positions on the target are fixed, and the target is opened if it was closed.
+//! Phase `init`: stores each group's start offsets on the target, and then reopens the target if it was
+//! closed.
 //!
-//! In this order. As long as a target that was left before is closed, nothing can be written above the positions that
-//! are read; and since the parts stand before it is opened, an abort can tell whether it may have been.
+//! The order matters. While the target is closed, no record can appear above the offsets being read. And
+//! because the offsets are stored first, an abort can tell whether the target may have been reopened.
 
 use std::collections::BTreeSet;
 
@@ -35,8 +36,8 @@ impl<'a> StepContext<'a> {
         self.prepare_begins(record)
     }
 
-    /// A target that was closed is opened as late as the mode allows: in strict mode with the cut, since whoever cannot
-    /// be reached might otherwise write there before the source has ended.
+    /// Strict mode reopens the target only in `cut`. An unreachable producer could otherwise write there
+    /// while the source still accepts writes.
     fn may_open_now(&self) -> bool {
         self.move_().mode != Mode::Strict || super::without(super::Safeguard::LateOpening)
     }
@@ -46,7 +47,7 @@ impl<'a> StepContext<'a> {
         self.act(BrokerAction::Open { cluster: self.to.clone(), previous }, memory)
     }
 
-    /// The record once the target is open.
+    /// Removes the target's fence from `record`.
     pub(super) fn as_opened(&self, mut record: Record) -> Record {
         record.forget_fence(self.to);
         record
@@ -56,7 +57,7 @@ impl<'a> StepContext<'a> {
         Ok(self.commit(self.purpose("prepare"), record, vec![self.check_topic()?]))
     }
 
-    /// Groups that are on the source and have no part in this move yet.
+    /// Returns the groups on the source that have no group record in this migration yet.
     pub(super) fn groups_without_part(&self) -> Vec<&'a GroupName> {
         let groups = self.world.groups.iter();
         let missing =
@@ -81,7 +82,7 @@ impl<'a> StepContext<'a> {
                 CutoverOffsets { id: self.move_().id.clone(), base_start, ..CutoverOffsets::default() };
             others.push(self.put_marks(&marks));
         }
-        Ok(self.commit(self.purpose("fix start positions"), self.move_(), others))
+        Ok(self.commit(self.purpose("store start offsets"), self.move_(), others))
     }
 
     fn facts_of_starts(&self, groups: &[&GroupName]) -> Vec<BrokerQuery> {
@@ -97,7 +98,7 @@ impl<'a> StepContext<'a> {
         facts
     }
 
-    /// Before anybody was told to join the target, nobody is a member there.
+    /// No consumer has been told to join the target yet, so every member there is foreign.
     fn busy_on_target(&self, groups: &[&GroupName]) -> Decision<Vec<Blocker>> {
         let mut found = Vec::new();
         for group in groups {
@@ -132,7 +133,7 @@ impl<'a> StepContext<'a> {
         ))
     }
 
-    /// The part of a group that is on the source, with what it has committed there, as far as brokers say.
+    /// Creates the group record, including the group's committed offsets on the source if they were read.
     pub(super) fn new_part(&self, group: &GroupName, start_at: Vec<i64>) -> GroupRecord {
         let from_at = self.world.committed(self.from, group).map(|commits| {
             let offset = |commit: &Option<super::Commit>| commit.as_ref().map(|commit| commit.offset);
@@ -159,7 +160,7 @@ impl<'a> StepContext<'a> {
         }
     }
 
-    /// Live members on the target that are more than those which this move has told to join.
+    /// Finds groups that have more members on the target than this migration has told to join.
     pub(super) fn foreign_members(&self) -> Decision<Vec<Blocker>> {
         let mut found = Vec::new();
         for group in self.world.groups.keys() {
@@ -179,8 +180,8 @@ impl<'a> StepContext<'a> {
     }
 }
 
-/// A position that the log does not reach any more, or not yet since it is another log by the same name, is none: then
-/// everything that is there is handled.
+/// Resets an offset that is out of range to the log start. Retention may have passed it, or the topic may
+/// have been recreated.
 fn within(offset: i64, ends: &PartitionEnds) -> i64 {
     if offset < ends.start || offset > ends.high { ends.start } else { offset }
 }

@@ -1,41 +1,40 @@
-//! What a coordinator remembers: since when something has been so. Losing it costs time, and nothing else.
+//! The coordinator's volatile state, mostly timers. Losing it only delays the migration.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use super::{Blocker, BrokerAction, java_groups::Stall, recovery::Recovery};
 use crate::{metadata::name::GroupName, migration::Round};
 
-/// What the purpose of a reading of a final end begins with.
+/// The prefix of the key under which final offsets are watched.
 pub(super) const FINAL_END: &str = "final end of";
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct Memory {
-    /// The move that is being seen through.
+    /// The migration that the coordinator is running.
     pub(super) id: Option<String>,
     pub(super) copy: super::copy::CopyMemory,
-    /// The fence that goes on, and since when it has been seen.
+    /// The current cutover attempt, and when it was first observed.
     fence: Option<(Round, Duration)>,
     pub(super) fence_inputs: super::broker_fence_choice::FenceInputs,
-    /// The ends that stand still, and since when.
     ends: Option<Still>,
-    /// Fences of this move that have ended without a flip, and when the next may begin.
+    /// The number of failed cutover attempts, and the earliest time of the next one.
     failed_fences: u32,
     next_fence: Option<Duration>,
-    /// The move that is in closing, and since when it has been seen.
+    /// The migration in `closing`, and when that was first observed.
     closing: Option<(String, Duration)>,
-    /// The action at a broker that has failed last, and why.
+    /// The last failed broker action, and its error.
     failed: Option<(BrokerAction, String)>,
-    /// When this coordinator began to wait for the rest after the last move.
+    /// The start of the wait for the cooldown after the last migration.
     resting: Option<Duration>,
-    /// When no Java producer was registered on the source any more.
+    /// When the last Java producer was observed to have left the source.
     pub(super) java_producers_left: Option<Duration>,
     pub(super) stalls: BTreeMap<GroupName, Stall>,
-    /// Why it had the move abort by itself.
+    /// The reason why the coordinator aborted the migration on its own.
     pub(super) conflict: Option<Blocker>,
     pub(super) recovery: Recovery,
 }
 
-/// Ends of partitions, read for some purpose, that have not changed since.
+/// Log end offsets that have been unchanged since a given time.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Still {
     purpose: String,
@@ -43,19 +42,19 @@ struct Still {
     since: Duration,
 }
 
-/// What reading ends once more has shown.
+/// The result of comparing log end offsets with the previous reading.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Reading {
-    /// They have stood still for long enough, over two readings at least.
+    /// The offsets have been unchanged for long enough, over at least two readings.
     Still,
-    /// Not long enough yet.
+    /// The offsets must stay unchanged for longer.
     Young { left: Duration },
-    /// A partition has changed since the last reading: its number, its end then, and now.
+    /// A partition's offset has changed.
     Moved { partition: usize, was: i64, is: i64 },
 }
 
 impl Memory {
-    /// Since when the round has been seen.
+    /// Returns when `round` was first observed.
     pub(super) fn fence_since(&mut self, round: &Round, now: Duration) -> Duration {
         match &self.fence {
             Some((seen, since)) if seen == round => *since,
@@ -66,7 +65,7 @@ impl Memory {
         }
     }
 
-    /// A fence is over: the first time that this is noticed it counts, and puts the next one off.
+    /// Counts a failed cutover attempt, once, and schedules the next one.
     pub(super) fn fence_is_over(&mut self, back_off: Duration, now: Duration) {
         if self.fence.take().is_some() {
             let factor = 1_u32.checked_shl(self.failed_fences.min(5)).unwrap_or(1);
@@ -75,13 +74,13 @@ impl Memory {
         }
     }
 
-    /// How many fences have failed, and how long the next has to wait, if it has to.
+    /// Returns the number of failed attempts and the remaining backoff, if any remains.
     pub(super) fn back_off(&self, now: Duration) -> Option<(u32, Duration)> {
         let left = self.next_fence?.checked_sub(now).filter(|left| !left.is_zero())?;
         Some((self.failed_fences, left))
     }
 
-    /// Ends were read for a purpose, which have to stand still for `long`.
+    /// Records a reading of log end offsets that must stay unchanged for `period`.
     pub(super) fn ends_read(
         &mut self,
         purpose: String,
@@ -102,18 +101,18 @@ impl Memory {
         reading
     }
 
-    /// The end offsets that were last read for this purpose.
+    /// Returns the log end offsets that were last read for `purpose`.
     pub(super) fn ends_of(&self, purpose: &str) -> Option<&[i64]> {
         self.ends.as_ref().filter(|still| still.purpose == purpose).map(|still| still.ends.as_slice())
     }
 
-    /// Since when a final end has stood still.
+    /// Returns since when the final offsets have been unchanged.
     #[cfg(all(test, not(loom)))]
     pub(super) fn final_end_since(&self) -> Option<Duration> {
         self.ends.as_ref().filter(|still| still.purpose.starts_with(FINAL_END)).map(|still| still.since)
     }
 
-    /// For how long closing has been seen.
+    /// Returns the time since `closing` was first observed.
     pub(super) fn in_closing(&mut self, id: &str, now: Duration) -> Duration {
         match &self.closing {
             Some((seen, since)) if seen == id => now.saturating_sub(*since),
@@ -135,8 +134,8 @@ impl Memory {
         self.failed = outcome.err().map(|reason| (action.clone(), reason));
     }
 
-    /// Why this action failed, if it was the last and did: once, so that it is tried again the time after. A refused
-    /// action is not tried again.
+    /// Takes the error of `action` if it has just failed, so that the next step retries it. A refused action
+    /// keeps its error and is not retried.
     pub(super) fn take_failure(&mut self, action: &BrokerAction) -> Option<String> {
         if let Some(reason) = self.recovery.refusal_of(action) {
             return Some(reason.clone());
@@ -145,12 +144,12 @@ impl Memory {
         (failed == *action).then_some(reason)
     }
 
-    /// For how long this coordinator has waited for the rest after the last move.
+    /// Returns how long this coordinator has waited for the cooldown.
     pub(super) fn rested(&mut self, now: Duration) -> Duration {
         now.saturating_sub(*self.resting.get_or_insert(now))
     }
 
-    /// Another move than before is seen through: what was so for that one says nothing.
+    /// Resets the state if `id` is a different migration than before.
     pub(super) fn begin(&mut self, id: &str) {
         if self.id.as_deref() != Some(id) {
             let fence_inputs = std::mem::take(&mut self.fence_inputs);

@@ -1,4 +1,16 @@
-//! Whoever runs a move.
+//! The coordinator, which decides each step of a migration.
+//!
+//! | phase | file |
+//! |---|---|
+//! | `idle` to `init` | `begin.rs` |
+//! | `init` | `init.rs` |
+//! | `prepare` | `prepare.rs`, `copy/` |
+//! | `fence`, `cut`, `settle` | `pause_producers.rs` |
+//! | `drain` | `drain.rs`, `java_groups.rs` |
+//! | `closing` | `finish.rs`, `final_offsets.rs` |
+//!
+//! `broker_fence.rs` closes a cluster for writes, in `cut`, `drain` or `closing`. `recovery.rs` wraps every
+//! step and releases paused producers if it cannot succeed.
 
 mod access;
 mod batches;
@@ -57,19 +69,22 @@ use crate::metadata::{
     path,
 };
 
-/// Decides what a move needs next, from what was read. Has nothing resident, and remembers nothing but for how long
-/// something has been so: a coordinator may be killed at any moment, and any other one, or several at once, go on.
+/// Decides the next step of a migration from the observed state.
 ///
-/// The driver's loop:
+/// All durable state is in the registry. A coordinator may be killed at any time and another one resumes the
+/// migration. Several can run concurrently.
 ///
-/// 1. read a [`ObservedState`] (see there for the order),
-/// 2. [`step`](Self::step); on [`Step::Look`] ask the brokers, put the answers into the same world, and do this again,
-/// 3. do what the step says; after a write say [`wrote`](Self::wrote), after an action at a broker
-///    [`acted`](Self::acted); report a permanent failure with [`refused`](Self::refused) or
-///    [`write_rejected`](Self::write_rejected) as well,
-/// 4. after [`Step::Done`] or [`Step::Refused`] stop; else begin anew with 1.
+/// The driver runs this loop:
 ///
-/// [`survey`](Self::survey) is the dry run: the same conditions, nothing written.
+/// 1. Read an [`ObservedState`], in the order documented there.
+/// 2. Call [`step`](Self::step). On [`Step::Look`], query the brokers, add the responses to the same state,
+///    and call it again.
+/// 3. Execute the step. Report a write with [`wrote`](Self::wrote) and a broker action with
+///    [`acted`](Self::acted). Also report a permanent failure with [`refused`](Self::refused) or
+///    [`write_rejected`](Self::write_rejected).
+/// 4. Stop after [`Step::Done`] or [`Step::Refused`]. Otherwise repeat from 1.
+///
+/// [`survey`](Self::survey) evaluates the same conditions as a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Coordinator {
     topic: TopicName,
@@ -84,7 +99,7 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// A coordinator for `topic`.
+    /// Creates a coordinator for `topic`.
     pub fn new(topic: TopicName, task: Task, settings: CoordinatorConfig) -> Self {
         Self {
             topic,
@@ -99,7 +114,7 @@ impl Coordinator {
         }
     }
 
-    /// The same with permits. They can also be given while a move runs: by a coordinator of one's own, with
+    /// Sets the operator's overrides. To apply them to a running migration, start another coordinator with
     /// [`Task::Resume`].
     #[must_use]
     pub fn with(mut self, permits: SafetyOverrides) -> Self {
@@ -124,7 +139,7 @@ impl Coordinator {
         &self.permits
     }
 
-    /// What to do next, by what was read. `now` must not go back.
+    /// Returns the next step. `now` must not go backwards between calls.
     pub fn step(&mut self, now: Now, world: &ObservedState) -> Step {
         let step = self.decide(now, world);
         self.memory.fence_inputs.step_ended(&step);
@@ -142,7 +157,7 @@ impl Coordinator {
         }
     }
 
-    /// What a move would meet, for a dry run of a [`Task::Move`]. `now` as in [`step`](Self::step).
+    /// Returns the dry run of a [`Task::Move`]. `now` is as in [`step`](Self::step).
     pub fn survey(&self, now: Now, world: &ObservedState) -> MigrationPlan {
         let Task::Move(wanted) = &self.task else { return MigrationPlan::default() };
         let running = world.current().filter(|record| record.value.is_running());
@@ -152,14 +167,14 @@ impl Coordinator {
         self.beginning(wanted, now, world, std::time::Duration::ZERO).survey()
     }
 
-    /// A write has ended. However it has: the next world shows what came of it.
+    /// Reports the outcome of a [`Step::Commit`].
     pub fn wrote(&mut self, outcome: Written) {
         self.memory.copy.write_ended(outcome);
         self.memory.write_ended();
     }
 
-    /// An action at a broker has ended; an error in words. An action that was not done because the record had changed
-    /// counts as done: the next world shows that it was not.
+    /// Reports the outcome of a [`Step::Broker`]. Report an action that was skipped because the record had
+    /// changed as `Ok`; the next observed state shows that it had no effect.
     pub fn acted(&mut self, action: &BrokerAction, outcome: Result<(), String>) {
         self.memory.action_ended(action, outcome);
     }
@@ -189,7 +204,7 @@ impl Coordinator {
         self.memory.recovery.timeout_since()
     }
 
-    /// Since when it has seen a final end stand still.
+    /// Returns since when the final offsets have been unchanged.
     #[cfg(all(test, not(loom)))]
     pub(crate) fn final_end_since(&self) -> Option<std::time::Duration> {
         self.memory.final_end_since()
@@ -241,7 +256,7 @@ impl Coordinator {
         Step::Refused(vec![Blocker::Stopped(Box::new(StoppedMigration::before_start(&self.topic, refusals)))])
     }
 
-    /// How the move ended that this coordinator was about, if it has.
+    /// Returns the outcome of this coordinator's migration if it has ended.
     fn ending(&self, world: &ObservedState) -> Option<TaskOutcome> {
         let record = &world.current()?.value;
         let wanted = match &self.task {
@@ -272,7 +287,7 @@ impl Coordinator {
         }
         let (Some(from), Some(to)) = (&move_.from, &move_.to) else {
             let phase = move_.phase.to_string();
-            return Step::Refused(vec![Blocker::Incomplete { phase, what: "its clusters" }]);
+            return Step::Refused(vec![Blocker::Incomplete { phase, what: "the source or the target" }]);
         };
         let unreadable = self.unreadable_parts(world);
         if !unreadable.is_empty() {
@@ -285,7 +300,7 @@ impl Coordinator {
         step.unwrap_or_else(|early| early)
     }
 
-    /// Nodes of the move itself: what they say must not be taken for nothing.
+    /// Returns the unreadable children of the record, which must not be mistaken for absent ones.
     fn unreadable_parts(&self, world: &ObservedState) -> Vec<Blocker> {
         let below = format!("{}/", path::migration(&self.topic));
         let nodes = world.unreadable_nodes().into_iter();

@@ -1,4 +1,4 @@
-//! What a coordinator has read.
+//! The state that a coordinator reads from the registry and the brokers.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +12,20 @@ use crate::{
     migration::{CutoverOffsets, GroupRecord, History, Record, Versioned, registration::RegistrationData},
 };
 
-/// What stands at a path.
+/// The state of a znode.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub enum NodeState<T> {
-    /// No node.
+    /// The znode does not exist.
     #[default]
     Missing,
-    /// A node without data, at this version.
+    /// The znode has no data, and this version.
     Empty(i32),
-    /// A node with content.
+    /// The znode has content.
     There(Versioned<T>),
 }
 
 impl<T> NodeState<T> {
-    /// The content with its version.
+    /// Returns the content and its version.
     pub fn content(&self) -> Option<&Versioned<T>> {
         match self {
             Self::There(content) => Some(content),
@@ -33,7 +33,7 @@ impl<T> NodeState<T> {
         }
     }
 
-    /// The node's version, if there is a node.
+    /// Returns the version if the znode exists.
     pub fn version(&self) -> Option<i32> {
         match self {
             Self::Missing => None,
@@ -43,104 +43,106 @@ impl<T> NodeState<T> {
     }
 }
 
-/// Everything that a coordinator has read for its next step. Read in the order of the fields, each completely before
-/// the next: what a step concludes rests on it. It is used up by the first step that is not [`Step::Look`](super::Step):
-/// then read anew, from the record on.
+/// The input of a coordinator step.
 ///
-/// The registry's part is always complete. What brokers say is read only as far as a step asks for it, and is looked up
-/// by the question.
+/// The driver must read the fields in declaration order, finishing each before it starts the next, because
+/// the coordinator's conclusions depend on that order. Any step other than [`Step::Look`](super::Step)
+/// consumes the state, and the driver reads it again from the record on.
+///
+/// The registry fields are always complete. Brokers are queried only on request.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ObservedState {
-    /// The topic's record.
+    /// The migration record.
     pub record: NodeState<Record>,
-    /// `R/offsets`.
+    /// `<record>/offsets`.
     pub marks: NodeState<CutoverOffsets>,
-    /// `R/history`.
+    /// `<record>/history`.
     pub history: NodeState<History>,
-    /// `R/g-<group>` of all groups that have one.
+    /// `<record>/g-<group>` for every group that has one.
     pub parts: BTreeMap<GroupName, NodeState<GroupRecord>>,
-    /// The topic's node.
+    /// The topic's entry.
     pub topic: Option<Versioned<TopicMeta>>,
-    /// The nodes of all groups bound to the topic.
+    /// The entries of the topic's groups.
     pub groups: BTreeMap<GroupName, Versioned<GroupMeta>>,
-    /// Nodes of the registry that could not be understood and matter, with the reason: R and what is below it, the topic's
-    /// node, and *every* group's node that cannot be read, since it may be bound to the topic.
+    /// The parse error of each relevant znode that is unreadable, by path. This covers the record, its
+    /// children, the topic's entry and *every* group entry, since an unreadable group may belong to the
+    /// topic.
     pub unreadable: BTreeMap<String, String>,
-    /// Clients registered at the topic, by the names of their nodes. Listed after all of the above was read.
+    /// The topic's registered producers, by registration name.
     pub producers: BTreeMap<String, Client>,
-    /// Clients registered at each of the groups, by the names of their nodes. Listed after all of the above was read.
+    /// Each group's registered consumers, by registration name.
     pub members: BTreeMap<GroupName, BTreeMap<String, Client>>,
-    /// What brokers have said, after all of the above was read.
+    /// The brokers' responses.
     pub facts: BTreeMap<BrokerQuery, BrokerResponse>,
 }
 
-/// A registered client: what it says, or nothing if it is not of this SDK.
+/// A client's registration data, or `None` if the client does not use this SDK.
 pub type Client = Option<RegistrationData>;
 
 impl ObservedState {
-    /// The record, if there is one.
+    /// Returns the migration record, if there is one.
     pub fn current(&self) -> Option<&Versioned<Record>> {
         self.record.content()
     }
 }
 
-/// A question to a cluster's brokers.
+/// A query to a cluster's brokers.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum BrokerQuery {
-    /// Kafka's own id of the cluster.
+    /// The Kafka cluster id.
     Identity {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// The topic's partitions and settings.
+    /// The topic's partitions and configuration.
     Topic {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// Who may read and write the topic.
+    /// The topic's ACLs.
     Access {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// The ends of all partitions, as each leader says, read uncommitted: not the last stable offset.
+    /// The offsets of every partition, from its leader. The log end is read with `read_uncommitted`.
     Ends {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// Whether the topic is closed for writes, as *each leader* has confirmed.
+    /// Whether the topic is closed for writes, as confirmed by *every* leader.
     Writes {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// The positions that a group has committed for the topic.
+    /// A group's committed offsets for the topic.
     Committed {
         /// The cluster.
         cluster: ClusterName,
         /// The group.
         group: GroupName,
     },
-    /// Who is a live member of a group.
+    /// A group's live members.
     Members {
         /// The cluster.
         cluster: ClusterName,
         /// The group.
         group: GroupName,
     },
-    /// Whether partitions hold any message at or above `from` and below `to`, found out by reading without a group.
+    /// Whether a range of offsets holds a record. The range is read without joining a group.
     Remainder {
         /// The cluster.
         cluster: ClusterName,
         /// The partition.
         partition: usize,
-        /// The first offset looked at.
+        /// The start of the range, inclusive.
         from: i64,
-        /// The first offset not looked at.
+        /// The end of the range, exclusive.
         to: i64,
     },
 }
 
 impl BrokerQuery {
-    /// The cluster asked.
+    /// Returns the cluster to query.
     pub fn cluster(&self) -> &ClusterName {
         match self {
             Self::Identity { cluster }
@@ -155,45 +157,45 @@ impl BrokerQuery {
     }
 }
 
-/// What brokers have said to a question.
+/// The response to a [`BrokerQuery`] of the same name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum BrokerResponse {
-    /// To [`BrokerQuery::Identity`].
+    /// The Kafka cluster id.
     Identity(String),
-    /// To [`BrokerQuery::Topic`]; `None`: it does not exist.
+    /// The topic, or `None` if it does not exist.
     Topic(Option<TopicFacts>),
-    /// To [`BrokerQuery::Access`].
+    /// The topic's access control.
     Access(TopicAccess),
-    /// To [`BrokerQuery::Ends`], for each partition.
+    /// The offsets of each partition.
     Ends(Vec<PartitionEnds>),
-    /// To [`BrokerQuery::Writes`].
+    /// The state of the write fence.
     Writes(WriteState),
-    /// To [`BrokerQuery::Committed`], for each partition.
+    /// The committed offset of each partition.
     Committed(Vec<Option<Commit>>),
-    /// To [`BrokerQuery::Members`].
+    /// The group's members.
     Members(GroupMembers),
-    /// To [`BrokerQuery::Remainder`]: whether there is a message.
+    /// Whether the range holds a record.
     Remainder(bool),
-    /// Nobody answered, or not everybody who had to, or with an error. In words, for people.
+    /// The query failed on at least one broker. The text is for display.
     Unreadable(String),
 }
 
-/// A topic on a cluster.
+/// A topic's metadata on one cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct TopicFacts {
-    /// How many partitions it has.
+    /// The partition count.
     pub partitions: usize,
-    /// Partitions that have no leader now.
+    /// The partitions that have no leader.
     pub leaderless: Vec<usize>,
-    /// Its effective settings, as far as a move compares them: `max.message.bytes`, `min.insync.replicas`,
-    /// `retention.ms`, `retention.bytes`, `cleanup.policy`, `message.timestamp.type`.
+    /// The effective values of `max.message.bytes`, `min.insync.replicas`, `retention.ms`, `retention.bytes`,
+    /// `cleanup.policy` and `message.timestamp.type`.
     pub settings: BTreeMap<String, String>,
 }
 
-/// The ends of a partition.
+/// The offsets that bound a partition's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct PartitionEnds {
-    /// The first offset that there is.
+    /// The log start offset.
     pub start: i64,
     /// The high watermark (exclusive).
     pub high: i64,
@@ -201,33 +203,33 @@ pub struct PartitionEnds {
     pub stable: i64,
 }
 
-/// Whether a topic can be written to.
+/// Whether a topic accepts writes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum WriteState {
-    /// Yes.
+    /// The topic accepts writes.
     Open {
-        /// The topic's own `max.message.bytes`; `None`: not set for the topic.
+        /// The topic's `max.message.bytes` override, if it has one.
         previous: Option<String>,
     },
-    /// No: every leader enforces the write fence.
+    /// Every leader enforces the write fence.
     Closed,
     /// The leaders differ, or only part of the fence is in place.
     Changing,
 }
 
-/// A position that a group has committed.
+/// A group's committed offset in one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Commit {
-    /// The position.
+    /// The offset.
     pub offset: i64,
-    /// The move that fixed it as a start, if its metadata says so.
+    /// The migration that committed it as a start offset, according to the commit metadata.
     pub tag: Option<StartTag>,
 }
 
 /// A group's live members on a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct GroupMembers {
-    /// Their number. A member with a static id that died counts until its session there has ended.
+    /// The member count. A dead static member counts until its session expires.
     pub count: usize,
     /// Their names, as `<client.id> at <host>`. The coordinator recognises unregistered Java consumers by the client id.
     pub names: Vec<String>,

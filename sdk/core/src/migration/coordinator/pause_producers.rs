@@ -1,4 +1,8 @@
-//! Fence, cut and settle: nobody sends to the source any more, its marks are read, and the topic goes to the target.
+//! Phases `fence`, `cut` and `settle`: producers stop sending to the source, the cutover offsets are read,
+//! and the topic switches to the target.
+//!
+//! The phase named `fence` pauses producers through their acknowledgements. The fence at the brokers is in
+//! `broker_fence.rs`.
 
 use std::time::Duration;
 
@@ -17,9 +21,9 @@ impl StepContext<'_> {
         match self.passed_fence(memory) {
             Ok(step) => Ok(step),
             Err(step) if !memory.recovery.blocking(&step).is_empty() => Err(step),
-            // Whatever it still waits for: nobody is held for longer than the limit.
+            // Producers are never paused for longer than the hold limit, whatever the blocker.
             Err(Step::Wait(_)) if is_over => Ok(self.end_round()),
-            // Without the ends there is no flip. Somebody else may be able to read them, but not for this coordinator.
+            // These blockers will not clear while producers are paused.
             Err(Step::Wait(obstacles)) if obstacles.iter().any(ends_the_round) => Ok(self.end_round()),
             Err(early) => Err(early),
         }
@@ -57,15 +61,16 @@ impl StepContext<'_> {
                 vec![self.check_topic()?],
             ));
         }
-        // Producers that hold nothing back were accepted: as long as they send, the source never rests.
+        // The operator has accepted producers that do not pause, so the log end offsets may never be stable.
         let accepts_writers = self.move_().legacy || self.move_().accepts(Risk::StrandedProducers);
         let ends = if accepts_writers { self.ends_now()? } else { self.source_at_rest("fence", memory)? };
         self.copy_remainder(&ends, memory)?;
-        self.flip(self.purpose("go to the target"), self.in_phase(Phase::Drain), &ends)
+        self.flip(self.purpose("cut over"), self.in_phase(Phase::Drain), &ends)
     }
 
-    /// Every registered producer has acknowledged this round. Those that are gone have lost their session, or had
-    /// nothing in flight; those that came since the round began have read that it had.
+    /// Succeeds once every registered producer has acknowledged this round. A producer that has deregistered
+    /// had nothing in flight or lost its session. One that registered during the round has read the phase
+    /// before its first send.
     fn all_acknowledge(&self, phase: AckPhase) -> Decision<()> {
         let round = self.move_().round;
         let late = self.world.parties().filter(|(_, data)| !self.has_acknowledged(data, phase));
@@ -75,7 +80,8 @@ impl StepContext<'_> {
                 _ => Blocker::ProducerNotQuiet { client: client.clone(), round },
             })
             .collect();
-        // One that came since everybody was ready holds nothing back: the order would be lost without anybody's leave.
+        // A legacy client that registered after `prepare` does not pause, and the operator has not accepted
+        // that.
         if self.move_().mode == Mode::Ordered && !self.move_().legacy {
             let clients = self.world.legacy_clients(self.topic).into_iter();
             obstacles.extend(clients.map(|(path, client)| Blocker::Legacy { path, client }));
@@ -95,8 +101,8 @@ impl StepContext<'_> {
         Ok(self.world.ends(self.from)?.iter().map(|ends| ends.high).collect())
     }
 
-    /// The source's ends, once they have stood still over two readings: whoever writes there without being registered is
-    /// found out by this, if he is quick enough.
+    /// Returns the source's log end offsets once they are unchanged over two readings. This detects an
+    /// unregistered producer if it sends often enough.
     fn source_at_rest(&self, what: &str, memory: &mut Memory) -> Decision<Vec<i64>> {
         let purpose = format!("{what} {} {}", self.move_().id, self.move_().round);
         let since_closed = memory.ends_of(&purpose).filter(|_| self.move_().phase == Phase::Cut);
@@ -110,11 +116,11 @@ impl StepContext<'_> {
         }
     }
 
-    /// Strict mode. Producers are paused and cannot end the round themselves: close the source, open the target, read the
-    /// source's ends, flip.
+    /// Strict mode: closes the source, opens the target, reads the cutover offsets and cuts over. Producers
+    /// are paused and cannot end the round themselves.
     pub(super) fn cut(&self, memory: &mut Memory) -> Decision {
         let node = self.topic_node()?;
-        // Written by somebody else, who still means one of the two: nobody is kept waiting for that.
+        // An external write that still names the source or the target is no reason to keep producers paused.
         if let Some(conflict) = self.foreign_topic()
             && ![self.from, self.to].contains(&&node.value.cluster)
         {
@@ -133,10 +139,11 @@ impl StepContext<'_> {
         }
         let ends = self.source_at_rest("cut", memory)?;
         self.copy_remainder(&ends, memory)?;
-        self.flip(self.purpose("go to the target"), record, &ends)
+        self.flip(self.purpose("cut over"), record, &ends)
     }
 
-    /// Fast mode: the topic is on the target; its marks are the source's ends once every producer has left.
+    /// Fast mode: the topic has already switched. Reads the cutover offsets once every producer has left the
+    /// source.
     pub(super) fn settle(&self) -> Decision {
         self.all_acknowledge(AckPhase::Settle)?;
         let ends = self.ends_now()?;
@@ -144,7 +151,7 @@ impl StepContext<'_> {
         Ok(self.commit(self.purpose("drain"), self.in_phase(Phase::Drain), vec![marks]))
     }
 
-    /// The flip: the marks, the topic's node, and groups that came just now, all in one.
+    /// Writes the cutover offsets, the topic's entry and the records of late groups in one transaction.
     pub(super) fn flip(&self, purpose: String, record: Record, ends: &[i64]) -> Decision {
         let record = Record { topic_version: self.topic_node()?.version + 1, ..record };
         let mut others = self.put_cutover_offsets(self.with_drain_to(ends)?)?;
@@ -153,13 +160,13 @@ impl StepContext<'_> {
         Ok(self.commit(purpose, record, others))
     }
 
-    /// The marks with the source's ends, at least as far as producers say that they were acknowledged: with `acks=1` that
-    /// can be above what is visible yet.
+    /// Returns the cutover offsets: `ends`, raised to the offsets that producers report as acknowledged. With
+    /// `acks=1` those can exceed the high watermark.
     pub(super) fn with_drain_to(&self, ends: &[i64]) -> Decision<CutoverOffsets> {
         let Some(marks) = self.marks() else {
             return Err(wait(Blocker::Incomplete {
                 phase: self.move_().phase.to_string(),
-                what: "its marks",
+                what: "the cutover offsets",
             }));
         };
         let mut drain_to = ends.to_vec();
@@ -177,7 +184,8 @@ impl StepContext<'_> {
     }
 }
 
-/// Obstacles on which a fence ends at once: they will not go away while everybody is held.
+/// Returns `true` for a blocker that ends the cutover attempt at once, because it cannot clear during the
+/// pause.
 pub(super) fn ends_the_round(obstacle: &Blocker) -> bool {
     matches!(
         obstacle,

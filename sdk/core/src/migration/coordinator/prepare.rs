@@ -1,4 +1,4 @@
-//! Prepare: clients make ready for the target. Then the fence, or in fast mode the flip.
+//! Phase `prepare`: waits until all clients are ready for the target, and then starts a cutover attempt.
 
 use std::time::Duration;
 
@@ -44,26 +44,26 @@ impl StepContext<'_> {
             return self.fast_flip(Record { round, ..self.in_phase(Phase::Settle) });
         }
         let record = Record { round, ..self.in_phase(Phase::Fence) };
-        Ok(self.commit(self.purpose(&format!("fence round {round}")), record, vec![self.check_topic()?]))
+        Ok(self.commit(self.purpose(&format!("pause producers, round {round}")), record, vec![self.check_topic()?]))
     }
 
     fn fast_flip(&self, record: Record) -> Decision {
         if super::without(super::Safeguard::Settling) {
             let ends: Vec<i64> = self.world.ends(self.from)?.iter().map(|ends| ends.high).collect();
             let record = Record { phase: Phase::Drain, ..record };
-            return self.flip(self.purpose("go to the target without settling"), record, &ends);
+            return self.flip(self.purpose("cut over without settling"), record, &ends);
         }
         let record = Record { topic_version: self.topic_node()?.version + 1, ..record };
-        Ok(self.commit(self.purpose("go to the target"), record, vec![self.set_topic()?]))
+        Ok(self.commit(self.purpose("cut over"), record, vec![self.set_topic()?]))
     }
 
-    /// Groups that were bound after the start positions were fixed begin at the base start.
+    /// Adds the groups that were created after `init`. They start at the base offsets.
     pub(super) fn adopt_late_groups(&self) -> Decision {
         let parts = self.late_parts()?;
         let mut others: Vec<WriteOp> =
             if self.move_().phase.is_before_the_flip() { vec![self.check_topic()?] } else { Vec::new() };
         others.extend(parts);
-        Ok(self.commit(self.purpose("take in groups that came later"), self.move_(), others))
+        Ok(self.commit(self.purpose("add late groups"), self.move_(), others))
     }
 
     pub(super) fn late_parts(&self) -> Decision<Vec<WriteOp>> {
@@ -73,13 +73,13 @@ impl StepContext<'_> {
         }
         let Some(marks) = self.marks() else {
             let phase = self.move_().phase.to_string();
-            return Err(wait(Blocker::Incomplete { phase, what: "its marks" }));
+            return Err(wait(Blocker::Incomplete { phase, what: "the cutover offsets" }));
         };
         let part = |group| -> GroupRecord { self.new_part(group, marks.base_start.clone()) };
         Ok(groups.into_iter().map(|group| self.put_part(group, &part(group))).collect())
     }
 
-    /// Clients that are not ready, all by name.
+    /// Returns a blocker for each client that is not ready.
     fn unready(&self) -> Vec<Blocker> {
         let id = &self.move_().id;
         let is_ready = |data: &RegistrationData| data.ack.as_ref().is_some_and(|ack| ack.is_ready(id));
@@ -112,7 +112,7 @@ impl StepContext<'_> {
         found
     }
 
-    /// What has to be in order before anybody is held.
+    /// Returns the queries that must succeed before producers are paused.
     fn facts_before_the_flip(&self) -> Vec<BrokerQuery> {
         let mut facts = vec![
             BrokerQuery::Writes { cluster: self.to.clone() },
@@ -122,7 +122,7 @@ impl StepContext<'_> {
             facts.push(BrokerQuery::Identity { cluster: cluster.clone() });
             facts.push(BrokerQuery::Topic { cluster: cluster.clone() });
         }
-        // Shown, and no reason to wait: it may be about somebody who is long gone.
+        // ACL differences only cause warnings, since the principal may no longer be in use.
         facts.extend(facts_of_access(self.from, self.to));
         let groups = self.world.groups.keys().cloned();
         facts.extend(groups.map(|group| BrokerQuery::Members { cluster: self.to.clone(), group }));
@@ -138,7 +138,7 @@ impl StepContext<'_> {
         found.extend(self.too_few_partitions()?);
         self.world.ends(self.from)?;
         let opens_later = self.move_().mode == Mode::Strict && self.move_().was_closed;
-        // Asked in any case: a target that does not answer now could not be opened once the source is closed.
+        // Always queried: an unreachable target could not be reopened once the source is closed.
         let is_fit = match self.world.writes(self.to)? {
             WriteState::Open { .. } => true,
             WriteState::Closed => opens_later,
@@ -173,7 +173,7 @@ impl StepContext<'_> {
         Ok((to_count < from_count).then_some(Blocker::FewerPartitions { from, from_count, to, to_count }))
     }
 
-    /// The partitions with a transaction that is neither committed nor aborted.
+    /// Returns a blocker for each partition with an open transaction.
     pub(super) fn open_transactions(&self, cluster: &ClusterName) -> Decision<Vec<Blocker>> {
         let open = self.world.ends(cluster)?.iter().enumerate().filter(|(_, ends)| ends.stable < ends.high);
         Ok(open

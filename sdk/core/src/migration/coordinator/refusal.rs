@@ -66,7 +66,7 @@ impl Refusal {
         matches!(&self.request, Request::Action(refused) if refused == action).then_some(&self.reason)
     }
 
-    /// Returns the refusal to report if the obstacle cannot clear while this request is refused.
+    /// Returns the refusal to report if the blocker cannot clear while this request is refused.
     pub(super) fn blocking(&self, obstacle: &Blocker) -> Option<Self> {
         let Blocker::BacklogUnchecked { group, cluster, reason, has_members: false } = obstacle else {
             return self.causes(obstacle).then(|| self.clone());

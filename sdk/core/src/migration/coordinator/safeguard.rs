@@ -1,10 +1,10 @@
-//! Parts of the protocol that tests can take away one at a time, to see that the model notices.
+//! Protocol rules that tests disable one at a time, to confirm that the model checker detects their absence.
 
-/// A part of the protocol without which something goes wrong.
+/// A rule that the protocol needs for correctness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[cfg_attr(
     not(all(test, not(loom))),
-    expect(dead_code, reason = "some are taken away in the model's world, not here")
+    expect(dead_code, reason = "only the model refers to some of the rules")
 )]
 pub(crate) enum Safeguard {
     /// The remainder of the history is copied before the cutover.
@@ -19,37 +19,37 @@ pub(crate) enum Safeguard {
     KeptRecord,
     /// An acknowledgement names the round.
     AckOfRound,
-    /// The move fixes where groups begin on the target.
+    /// The coordinator stores the groups' start offsets on the target.
     FixedStart,
-    /// A group begins at its own earlier position on the target.
+    /// A group starts at its own earlier offset on the target.
     OwnStart,
-    /// No fence before every member has joined the target.
+    /// Producers are not paused until every consumer has joined the target.
     ReadyMembers,
-    /// The coordinator moves groups too.
+    /// The coordinator switches groups too.
     CoordinatorMoves,
     /// The coordinator commits as a member of the group.
     MemberCommit,
-    /// The cluster left behind is closed at its brokers.
+    /// The old cluster is fenced at its brokers.
     Closing,
-    /// The record is read before the node, and both are adopted at once.
+    /// The record is read before the entry, and both are applied atomically.
     ReadingOrder,
-    /// A move begins only if nobody has written the topic and its groups since they were read.
+    /// A migration starts only if the entries of the topic and its groups are unchanged since they were read.
     CheckedBeginning,
-    /// Marks cover what producers say was acknowledged.
+    /// The cutover offsets cover the offsets that producers report as acknowledged.
     AckedOffsets,
-    /// Fast mode: marks are read after every producer has left.
+    /// Fast mode reads the cutover offsets after every producer has left the source.
     Settling,
-    /// A group moves only while the record is as it was read.
+    /// A group switches only if the record is unchanged since it was read.
     CheckedGroupMove,
     /// An abort after the target was opened closes it again.
     CloseAfterAbort,
-    /// A client leaves the registry with nothing in flight.
+    /// A client deregisters only with nothing in flight.
     LeavingLast,
-    /// After a forced move the source is handled when it is back.
+    /// After a forced migration, the source is consumed when it returns.
     ForcedTail,
-    /// A group without members moves once the source is closed.
+    /// A group without SDK consumers switches only after the source is closed.
     FinalEndBeforeMove,
-    /// The final end has stood still.
+    /// The final offsets must be stable for the replica lag.
     StillFinalEnd,
     /// The final end offsets of an unfenced cluster are read again before the migration ends.
     FinalEndReadAgain,
@@ -71,7 +71,7 @@ pub(crate) enum Safeguard {
     GroupStaysWithTopic,
     /// A rewrite of the topic's entry that keeps its cluster is no conflict.
     TolerateRewrite,
-    /// Strict mode opens the target with the cut.
+    /// Strict mode reopens the target only in `cut`.
     LateOpening,
     /// A coordinator stops with a remedy when a request is refused.
     StopOnRefusal,
@@ -89,7 +89,7 @@ pub(crate) enum Safeguard {
     FinalCopyTimeout,
 }
 
-/// Whether this part is taken away: never, outside of tests.
+/// Returns `true` if a test has disabled the rule, which never happens in this build.
 #[cfg(not(all(test, not(loom))))]
 pub(crate) const fn without(_fix: Safeguard) -> bool {
     false
@@ -100,13 +100,13 @@ thread_local! {
     static WITHOUT: std::cell::Cell<Option<Safeguard>> = const { std::cell::Cell::new(None) };
 }
 
-/// Whether this part is taken away on this thread.
+/// Returns `true` if the rule is disabled on this thread.
 #[cfg(all(test, not(loom)))]
 pub(crate) fn without(fix: Safeguard) -> bool {
     WITHOUT.get() == Some(fix)
 }
 
-/// Takes a part away on this thread, or none.
+/// Disables a rule on this thread. `None` enables all rules.
 #[cfg(all(test, not(loom)))]
 pub(crate) fn take_away(fix: Option<Safeguard>) {
     WITHOUT.set(fix);

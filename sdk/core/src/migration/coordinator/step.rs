@@ -1,4 +1,4 @@
-//! What a coordinator asks for.
+//! The coordinator's tasks, configuration and steps.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -9,80 +9,83 @@ use crate::{
     migration::{Mode, Write},
 };
 
-/// What a coordinator wants to be done next.
+/// An instruction from the coordinator to its driver.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Step {
-    /// Ask the brokers this, put the answers into the same world, and ask for a step again. What nobody answers is
-    /// put there as [`BrokerResponse::Unreadable`](super::BrokerResponse::Unreadable).
+    /// Send these queries, add the responses to the same observed state, and request the next step. Add a
+    /// failed query as [`BrokerResponse::Unreadable`](super::BrokerResponse::Unreadable).
     Look(Vec<BrokerQuery>),
-    /// Commit this and say [`Coordinator::wrote`](super::Coordinator::wrote). Then read the world anew.
+    /// Commit this write, call [`Coordinator::wrote`](super::Coordinator::wrote), and read the state again.
     Commit(Write),
-    /// Do this at a broker and say [`Coordinator::acted`](super::Coordinator::acted). Then read the world anew.
+    /// Perform a broker action, call [`Coordinator::acted`](super::Coordinator::acted), and read the state
+    /// again.
     ///
-    /// Right before, read the record again: unless it stands at `record_version` (`None`: does not exist), do nothing.
-    /// The request has a limit of [`BrokerAction::LIMIT`], and is not repeated. Brokers have no compare-and-set; this is
-    /// what stands in its place.
+    /// Brokers have no compare-and-set. As a substitute, read the record immediately before the request, and
+    /// skip the action if its version is not `record_version`. The request times out after
+    /// [`BrokerAction::LIMIT`] and is not retried.
     Broker {
-        /// What.
+        /// The action.
         action: BrokerAction,
-        /// The version of R that it was decided on.
+        /// The record version that the decision is based on, or `None` if there was no record.
         record_version: Option<i32>,
     },
-    /// Nothing can be done until something changes: look again after a moment, or when a watched node changes. Show
-    /// the obstacles to the operator.
+    /// Show these blockers to the operator, and read the state again after a short delay or a watch event.
     Wait(Vec<Blocker>),
     /// The task is done.
     Done(TaskOutcome),
-    /// The task cannot be begun, or its state cannot be understood, or it has [stopped](Obstacle::Stopped). All reasons found.
+    /// The task cannot start, its state is unreadable, or it has [stopped](Blocker::Stopped). Lists every
+    /// reason found.
     Refused(Vec<Blocker>),
 }
 
-/// Something to do at a cluster's brokers.
+/// A request that changes a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum BrokerAction {
-    /// Create the topic. An existing one is fine.
+    /// Create the topic. Succeeds if it exists.
     CreateTopic {
-        /// Where.
+        /// The cluster.
         cluster: ClusterName,
-        /// With so many partitions.
+        /// The partition count.
         partitions: usize,
-        /// With these settings of the topic on the other cluster.
+        /// The topic's configuration on the source.
         settings: BTreeMap<String, String>,
     },
     /// Close the topic for writes with its [recorded fence](crate::migration::Record::write_fence), or else the engine's own.
     Close {
-        /// Where.
+        /// The cluster.
         cluster: ClusterName,
     },
-    /// Remove the recorded fence. Without one, set `max.message.bytes` back to `previous`; `None`: to the cluster's default.
+    /// Remove the recorded fence. Without one, restore `max.message.bytes` to `previous`.
     Open {
-        /// Where.
+        /// The cluster.
         cluster: ClusterName,
-        /// The setting before it was closed.
+        /// The value before the topic was closed, or `None` for the cluster's default.
         previous: Option<String>,
     },
-    /// Join the group as a member, and commit these positions in that generation, where the group has no position, a lower
-    /// one, or one that an aborted move has fixed. Fails, and changes nothing, when the group has other members: a plain
-    /// commit could rewind one that works.
+    /// Join the group and commit `offsets` in that generation, wherever the committed offset is missing,
+    /// lower, or from an aborted migration.
+    ///
+    /// Fails without effect if the group has other members, because a plain commit could rewind an active
+    /// consumer.
     CommitAsMember {
-        /// Where.
+        /// The cluster.
         cluster: ClusterName,
         /// The group.
         group: GroupName,
-        /// For each partition.
+        /// The offset of each partition.
         offsets: Vec<i64>,
-        /// The tag that the commits carry in their metadata.
+        /// The tag for the commit metadata.
         tag: Option<StartTag>,
-        /// Ids of moves that were aborted: positions with their tags count as none.
+        /// The ids of aborted migrations. Offsets with these tags count as missing.
         aborted: Vec<String>,
     },
 }
 
 impl BrokerAction {
-    /// The longest that a request may be under way.
+    /// The request timeout.
     pub const LIMIT: Duration = Duration::from_secs(10);
 
-    /// The cluster that has to do it.
+    /// Returns the cluster that performs the action.
     pub fn cluster(&self) -> &ClusterName {
         match self {
             Self::CreateTopic { cluster, .. }
@@ -93,62 +96,62 @@ impl BrokerAction {
     }
 }
 
-/// What a coordinator is there for.
+/// The goal of a coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Task {
-    /// Begin a move, unless it has begun, and see it through.
+    /// Start a migration, unless it has already started, and complete it.
     Move(MigrationRequest),
-    /// See whatever move is running through.
+    /// Complete the migration that is in progress.
     Resume,
-    /// Have the running move end with the topic where it is. Possible before the flip only.
+    /// Abort the migration that is in progress. Only possible before the cutover.
     Abort,
 }
 
-/// A move to begin.
+/// The parameters of a new migration.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct MigrationRequest {
-    /// Its id: new, random, and a [`StartTag`].
+    /// A new, random migration id.
     pub id: StartTag,
-    /// Where to.
+    /// The target cluster.
     pub to: ClusterName,
-    /// What it promises.
+    /// The ordering guarantee.
     pub mode: Mode,
-    /// Accept that clients are registered which acknowledge nothing.
+    /// Accept registered clients that do not support migrations.
     pub legacy: bool,
-    /// How long a producer holds sends in one fence at most.
+    /// The longest time that producers are paused in one cutover attempt.
     pub hold_limit: Duration,
 }
 
-/// What an operator allows on top. None of it is needed where everything is in order.
+/// Safety checks that an operator waives. A healthy migration needs none.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct SafetyOverrides {
-    /// The source is dead for good or for long: give up what orders and counts on it. Groups move at once; what the
-    /// source still holds is handled when it is back.
+    /// Treat the source as dead, and give up ordering. Groups switch at once and consume the source's backlog
+    /// if it returns.
     pub source_is_dead: bool,
-    /// End the move although the cluster left behind cannot be closed, or is not handled to its final end: messages of
-    /// clients that nobody can reach may stay there.
+    /// End the migration even if the old cluster cannot be closed or has not been fully consumed. Records
+    /// from unreachable producers may stay there unread.
     pub accept_stragglers: bool,
-    /// Groups that go to the target without having handled the source up to its marks.
+    /// Groups that switch to the target without reaching the cutover offsets.
     pub skip: Vec<GroupName>,
 }
 
-/// How long a coordinator waits, each by its own clock.
+/// A coordinator's name and waiting times. Each coordinator measures them with its own clock.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct CoordinatorConfig {
-    /// Who it is, for people: goes into the record.
+    /// A display name, which is stored in the migration record.
     pub name: String,
-    /// The source's ends have to stand still for so long in a fence. 100 ms by default.
+    /// How long the source's log end offsets must be stable while producers are paused. Defaults to 100 ms.
     pub quiet: Duration,
-    /// A closed topic's ends have to stand still for so long before they count as final: the brokers'
-    /// `replica.lag.time.max.ms` and a margin. 35 s by default.
+    /// How long a closed topic's log end offsets must be stable to count as final. Use the brokers'
+    /// `replica.lag.time.max.ms` plus a margin. Defaults to 35 s.
     pub lag: Duration,
-    /// A cluster left behind stays in closing for at least so long. 30 s by default.
+    /// The minimum duration of phase `closing`. Defaults to 30 s.
     pub linger: Duration,
-    /// No move begins before so much time has passed since the last one ended. 60 s by default: longer than a broker
-    /// request of that one's coordinator can be under way.
+    /// The cooldown between two migrations of a topic. It must outlast any broker request of the previous
+    /// coordinator. Defaults to 60 s.
     pub rest: Duration,
-    /// How long to wait after the first fence that ended without a flip; doubled after each further one, up to 32 times.
-    /// 5 s by default.
+    /// The delay after the first failed cutover attempt. It doubles with each failure, up to 32 times this
+    /// value. Defaults to 5 s.
     pub back_off: Duration,
 }
 
@@ -165,43 +168,44 @@ impl Default for CoordinatorConfig {
     }
 }
 
-/// What time it is.
+/// The current time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Now {
-    /// Since any fixed moment, by the own monotonic clock. All waiting goes by this.
+    /// The monotonic time since an arbitrary origin. All timeouts use it.
     pub monotonic: Duration,
-    /// Milliseconds since the Unix epoch; goes into the record, and decides how long ago the last move ended.
+    /// Milliseconds since the Unix epoch, for the record's timestamps and the cooldown.
     pub unix_ms: u64,
 }
 
-/// How a task ended.
+/// The result of a coordinator's task.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum TaskOutcome {
-    /// The topic moved.
+    /// The topic was migrated.
     Moved {
-        /// The move.
+        /// The migration id.
         id: String,
-        /// The cluster that it is on.
+        /// The topic's new cluster.
         to: ClusterName,
     },
-    /// The topic stays.
+    /// The migration was aborted, and the topic stays on the source.
     Aborted {
-        /// The move.
+        /// The migration id.
         id: String,
-        /// Because somebody else changed the topic or one of its groups meanwhile; else because an operator said so.
+        /// The cause, such as an external change of the topic's entry. `None` if an operator aborted it.
         conflict: Option<Blocker>,
     },
-    /// There is nothing to do: no move is running.
+    /// No migration is in progress.
     NothingToDo,
 }
 
-/// What a move would meet, for a dry run.
+/// The result of a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct MigrationPlan {
-    /// What is still to be asked of the brokers; put the answers into the world and survey again.
+    /// Broker queries that are still needed. Add their responses to the observed state and repeat the dry
+    /// run.
     pub look: Vec<BrokerQuery>,
-    /// Why it cannot begin.
+    /// The reasons why the migration cannot start.
     pub refusals: Vec<Blocker>,
-    /// What the operator should know before.
+    /// The consequences that the operator should know about.
     pub warnings: Vec<Warning>,
 }

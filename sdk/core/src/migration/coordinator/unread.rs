@@ -20,9 +20,9 @@ use crate::{
 pub(super) type TimeOffsets = BTreeMap<(i64, usize), i64>;
 
 impl Coordinator {
-    /// Returns the timestamps to look up on the source together with `facts`, for
-    /// [`found_time_offsets`](Self::found_time_offsets). Without the lookup, a group that starts at a timestamp has to
-    /// consume from the log start.
+    /// Returns the timestamps to look up on the source together with `queries`, for
+    /// [`found_time_offsets`](Self::found_time_offsets). Without the lookup, a group that starts at a
+    /// timestamp has to consume from the log start.
     pub fn timestamps_to_look_up(world: &ObservedState, facts: &[BrokerQuery]) -> BTreeSet<i64> {
         let Some(source) = source(world) else { return BTreeSet::new() };
         if !facts
@@ -38,8 +38,8 @@ impl Coordinator {
         timestamps.collect()
     }
 
-    /// Records each partition's first offset at or after a timestamp; `None` if it has no such record. The lookup must
-    /// follow the reading of the end offsets in `world`.
+    /// Records each partition's first offset at or after a timestamp; `None` if it has no such record. The
+    /// lookup must follow the reading of the end offsets in `observed`.
     pub fn found_time_offsets(
         &mut self,
         world: &ObservedState,

@@ -106,7 +106,7 @@ impl StepContext<'_> {
             return self.abandon_copy(copy, memory).map(Some);
         }
         match (memory.copy.copier.clone(), &self.move_().phase) {
-            // A superseded copier takes the records of its successor for foreign ones.
+            // A superseded copier mistakes the records of its successor for those of another producer.
             (Copier::Failed(_), _) if !Self::owns_copy(copy, memory) => {
                 memory.copy.copier = Copier::Closed;
                 self.copy_step(memory)
@@ -208,7 +208,7 @@ impl StepContext<'_> {
         Ok(Step::Wait(obstacles))
     }
 
-    /// Returns the next step of `prepare`, or its obstacles.
+    /// Returns the next step of `prepare`, or its blockers.
     fn cutover_attempt(&self, memory: &mut Memory) -> Decision<Result<Step, Vec<Blocker>>> {
         match self.require_no_open_transaction().and_then(|()| self.prepare(memory)) {
             Ok(Step::Wait(found)) | Err(Step::Wait(found)) => Ok(Err(found)),

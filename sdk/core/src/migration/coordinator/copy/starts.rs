@@ -8,7 +8,7 @@ use crate::migration::coordinator::context::{Decision, StepContext, wait};
 use crate::migration::{CopyOrder, CutoverOffsets, GroupRecord, HistoryCopy, Mode, Record, WriteOp};
 
 impl StepContext<'_> {
-    /// Returns the writes of `marks` and, after a history copy, of the start offsets.
+    /// Returns the writes of the cutover offsets and, after a history copy, of the start offsets.
     pub(in super::super) fn put_cutover_offsets(&self, mut marks: CutoverOffsets) -> Decision<Vec<WriteOp>> {
         if self.move_().is_copying() && !without(Safeguard::StartAfterCopy) {
             marks.base_start = self.world.ends(self.to)?.iter().map(|ends| ends.high).collect();
