@@ -1,12 +1,9 @@
 //! Broker clients for the clusters of all migrations in a process.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::Instant,
@@ -25,6 +22,7 @@ use super::refusals::query_failed;
 use crate::{
     engine::{
         EngineError, Engines, FailureKind,
+        inspect::{BrokerGroup, Inspector},
         migration::{CopyError, HistoryCopier, MigrationClient, MigrationEngine},
         standby::StandbyMember,
     },
@@ -111,9 +109,7 @@ impl Clusters {
         let (asked, of) = (fact.clone(), topic.clone());
         let _permit = self.questions.acquire().await;
         let age = if matches!(fact, BrokerQuery::Identity { .. }) { LIFETIME } else { Duration::MAX };
-        let answer = self
-            .call((fact.cluster(), age), move |client| Ok(fence.answer(client, &of, &asked, ANSWER_LIMIT)));
-        answer.await.map_err(|reason| EngineError { kind: FailureKind::Other, reason })?
+        self.call(fact.cluster(), age, move |client| fence.answer(client, &of, &asked, ANSWER_LIMIT)).await
     }
 
     /// Runs a blocking query against a cluster. The closure receives the client and the request timeout.
@@ -123,8 +119,28 @@ impl Clusters {
         query: impl FnOnce(&dyn MigrationClient, Duration) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, EngineError> {
         let _permit = self.questions.acquire().await;
-        let result = self.call((cluster, Duration::MAX), move |client| Ok(query(client, ANSWER_LIMIT))).await;
-        result.map_err(|reason| EngineError { kind: FailureKind::Other, reason })?
+        self.call(cluster, Duration::MAX, move |client| query(client, ANSWER_LIMIT)).await
+    }
+
+    /// Runs a blocking query against a cluster's [`Inspector`].
+    pub(super) async fn inspect<T: Send + 'static>(
+        &self,
+        cluster: &ClusterName,
+        query: impl FnOnce(&dyn Inspector, Duration) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        let unsupported = || EngineError {
+            kind: FailureKind::Unsuited,
+            reason: "the engine does not report it".to_owned(),
+        };
+        self.query(cluster, move |client, timeout| {
+            query(client.inspector().ok_or_else(unsupported)?, timeout)
+        })
+        .await
+    }
+
+    pub(super) async fn group(&self, cluster: &ClusterName, name: &str) -> Result<BrokerGroup, EngineError> {
+        let name = name.to_owned();
+        self.inspect(cluster, move |brokers, timeout| brokers.group(&name, timeout)).await
     }
 
     /// Waits for a permit to perform a broker action.
@@ -135,13 +151,14 @@ impl Clusters {
     /// Runs a blocking call on a client that is at most `max_age` old.
     async fn call<T: Send + 'static>(
         &self,
-        (cluster, age): (&ClusterName, Duration),
-        call: impl FnOnce(&dyn MigrationClient) -> Result<T, String> + Send + 'static,
-    ) -> Result<T, String> {
-        let spec = self.spec(cluster).await?;
-        let client = self.client(spec, age)?;
-        let called = tokio::task::spawn_blocking(move || call(&*client)).await;
-        called.unwrap_or_else(|error| Err(format!("the request was interrupted: {error}")))
+        cluster: &ClusterName,
+        max_age: Duration,
+        call: impl FnOnce(&dyn MigrationClient) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        let failed = |reason| EngineError { kind: FailureKind::Other, reason };
+        let client = self.spec(cluster).await.and_then(|spec| self.client(spec, max_age)).map_err(failed)?;
+        let result = tokio::task::spawn_blocking(move || call(&*client)).await;
+        result.map_err(|error| failed(format!("the request was interrupted: {error}")))?
     }
 
     pub(super) async fn copier(
@@ -180,7 +197,7 @@ impl Clusters {
 
     /// Returns the cached client, or creates one without waiting for a connection.
     fn client(&self, spec: ClusterSpec, age: Duration) -> Result<Arc<dyn MigrationClient>, String> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         let fits = |known: &&Known| known.spec.same_client(&spec) && known.since.elapsed() <= age;
         if let Some(known) = known.get(&spec.name).filter(fits) {
             return Ok(Arc::clone(&known.client));
@@ -205,19 +222,18 @@ impl Turn<'_> {
         cluster: &ClusterName,
         topic: TopicName,
         group: GroupName,
-    ) -> Result<Option<Box<dyn StandbyMember>>, String> {
-        let join = move |client: &dyn MigrationClient| {
-            client.join_standby(&topic, &group, BrokerAction::LIMIT).map_err(|error| error.reason)
-        };
-        self.clusters.call((cluster, Duration::MAX), join).await
+    ) -> Result<Option<Box<dyn StandbyMember>>, EngineError> {
+        let join =
+            move |client: &dyn MigrationClient| client.join_standby(&topic, &group, BrokerAction::LIMIT);
+        self.clusters.call(cluster, Duration::MAX, join).await
     }
 
     /// Performs the action.
     pub(super) async fn act(self, topic: &TopicName, action: BrokerAction) -> Result<(), EngineError> {
         let (topic, cluster) = (topic.clone(), action.cluster().clone());
         let fence = self.clusters.recorded_fence(&topic, &cluster).await?;
-        let act = move |client: &dyn MigrationClient| Ok(fence.carry_out(client, &topic, &action));
-        let result = self.clusters.call((&cluster, Duration::MAX), act).await;
-        result.map_err(|reason| EngineError { kind: FailureKind::Other, reason })?
+        self.clusters
+            .call(&cluster, Duration::MAX, move |client| fence.carry_out(client, &topic, &action))
+            .await
     }
 }

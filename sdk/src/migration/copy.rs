@@ -1,12 +1,8 @@
 //! Executes a coordinator's copy orders, within the memory and rate limits that all migrations of a program share.
 
-use std::{
-    num::NonZeroU64,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    thread,
-    time::Duration,
-};
+use std::{num::NonZeroU64, sync::Arc, thread, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     time::{Instant, sleep, timeout},
@@ -19,7 +15,7 @@ use zms_core::{
     },
 };
 
-use super::Shared;
+use super::shared::Shared;
 use crate::engine::migration::HistoryCopier;
 
 /// The number of topics in their bulk copy at a time. Each has its own clients and buffers.
@@ -50,18 +46,14 @@ impl CopyLimits {
 
     /// Waits for the rate limit. Returns `false` if that takes longer than one slice.
     async fn throttle(&self) -> bool {
-        let delay = self.next_transaction().saturating_duration_since(Instant::now());
+        let delay = self.next_transaction.lock().saturating_duration_since(Instant::now());
         sleep(delay.min(SLICE)).await;
         delay <= SLICE
     }
 
     fn charge(&self, bytes: u64, rate: NonZeroU64, started: Instant) {
-        let mut next = self.next_transaction();
+        let mut next = self.next_transaction.lock();
         *next = started.max(*next) + Duration::from_micros(bytes.saturating_mul(1_000_000) / rate);
-    }
-
-    fn next_transaction(&self) -> MutexGuard<'_, Instant> {
-        self.next_transaction.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -96,7 +88,7 @@ impl CopyDriver {
         step: &Step,
     ) -> bool {
         let order = coordinator.take_copy_order();
-        let Some(record) = world.current().map(|record| &record.value) else { return false };
+        let Some(record) = world.migration() else { return false };
         if ends_with_abort(step) && record.history_copy().is_some_and(|copy| copy.epoch > 0) {
             self.fence(record).await;
         }

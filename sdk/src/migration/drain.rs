@@ -1,11 +1,12 @@
 //! Migrates all topics of a cluster to another cluster.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures_util::{
     StreamExt, TryStreamExt,
     stream::{self, FuturesUnordered},
 };
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::{
     sync::{Semaphore, watch},
@@ -120,13 +121,13 @@ impl ClusterDrain {
         let preflights = Arc::<Preflights>::default();
         let results = Arc::clone(&preflights);
         let task =
-            tokio::spawn(async move { drain(&moves, &from, (&options.each, &own), &told, &results).await });
+            tokio::spawn(async move { drain(&moves, &from, &options.each, &own, &told, &results).await });
         Self { turns, progress, preflights, task }
     }
 
     /// Returns the preflight results of the topics that were checked since the last call.
     pub fn take_preflights(&self) -> Vec<(TopicName, Preflight)> {
-        std::mem::take(&mut self.preflights.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.preflights.lock())
     }
 
     /// Stops starting topics, which stay [`TopicState::Waiting`]. The drain ends when the running migrations
@@ -161,7 +162,8 @@ impl Drop for ClusterDrain {
 async fn drain(
     moves: &Migrator,
     from: &ClusterName,
-    (each, turns): (&MigrationOptions, &Semaphore),
+    each: &MigrationOptions,
+    turns: &Semaphore,
     progress: &watch::Sender<DrainProgress>,
     preflights: &Preflights,
 ) -> Result<(), MigrationError> {
@@ -182,7 +184,7 @@ async fn drain(
                 Todo::Nothing { error: reason, .. } => return tell(TopicState::Failed(reason)),
             };
             if let Some(preflight) = run.checked().await {
-                preflights.lock().unwrap_or_else(PoisonError::into_inner).push((topic, preflight));
+                preflights.lock().push((topic, preflight));
             }
             let state = match follow(run, turn, &tell).await {
                 Ok(report) => TopicState::Ended(Box::new(report)),

@@ -13,7 +13,7 @@ use zms_core::{
     metadata::{name::TopicName, path},
     migration::{
         Blocker, BrokerAction, Coordinator, FenceKind, NodeState, ObservedState, Phase, Record, Step, Task,
-        Warning, Write, WriteOp,
+        Warning, Write,
     },
 };
 
@@ -153,11 +153,11 @@ impl Driver {
                 Step::Broker { action, record_version } => self.act(action, record_version).await?,
                 Step::Wait(obstacles) => self.wait(&world, &obstacles).await,
                 Step::Done(ending) => {
-                    let report = MigrationReport::new(&self.topic, ending, &world)
-                        .followed(std::mem::take(&mut self.following));
+                    let report = MigrationReport::new(&self.topic, ending, &world);
                     return Ok(MigrationReport {
                         longest_hold: self.holds.longest(report.rounds),
                         took: begun.elapsed(),
+                        followed: self.following.delays(),
                         ..report
                     });
                 }
@@ -173,7 +173,7 @@ impl Driver {
             let reader = Reader::new(&self.shared.registry, &self.shared.groups, Some(&self.wake));
             match reader.read(&self.topic).await {
                 Ok(mut world) => {
-                    self.note_fence(world.current().map(|record| &record.value));
+                    self.note_fence(world.migration());
                     self.following.see(&world);
                     self.standbys.expire(&world);
                     if is_draining(&world) && self.join_java_groups(&world).await {
@@ -204,14 +204,14 @@ impl Driver {
         write: Write,
         options: Option<&MigrationOptions>,
     ) -> Result<(), MigrationError> {
-        let after = self.record_after(&write);
+        let after = write.stored_record(&self.topic);
         if after.as_ref().is_some_and(|after| matches!(after.phase, Phase::Fence | Phase::Settle)) {
             if self.join_java_groups(world).await {
                 return Ok(());
             }
             self.recheck_target(world).await?;
         }
-        if after.is_some_and(|after| begins_fence(world.current().map(|record| &record.value), &after)) {
+        if after.is_some_and(|after| begins_fence(world.migration(), &after)) {
             if self.fence.is_none() && !self.may_hold_now().await {
                 return Ok(());
             }
@@ -261,14 +261,6 @@ impl Driver {
             None => Arc::clone(&self.shared.fences).acquire_owned().await.ok(),
         };
         is_now
-    }
-
-    fn record_after(&self, write: &Write) -> Option<Record> {
-        let record = path::migration(&self.topic);
-        write.ops.iter().find_map(|op| match op {
-            WriteOp::Set { path, data, .. } if *path == record => Record::parse(path, data).ok().flatten(),
-            _ => None,
-        })
     }
 
     async fn recheck_target(&self, world: &ObservedState) -> Result<(), MigrationError> {
@@ -344,7 +336,7 @@ impl Driver {
 
     fn tell(&mut self, world: &ObservedState, step: &Step, of_copy: &[Warning]) {
         // Only some steps query the brokers for these, so they are kept for later progress updates.
-        if let Some(warnings) = warnings(world, world.current().map(|record| &record.value)) {
+        if let Some(warnings) = warnings(world, world.migration()) {
             self.warnings = warnings;
         }
         let mut progress = MigrationProgress::new(&self.topic, world, step);

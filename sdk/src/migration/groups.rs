@@ -8,10 +8,11 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 use zms_core::metadata::{
     GroupMeta,
     name::{GroupName, TopicName},
@@ -133,11 +134,7 @@ struct Changed(Mutex<HashSet<String>>);
 
 impl Changed {
     fn take(&self) -> Taken<'_> {
-        Taken { names: std::mem::take(&mut self.lock()), from: self }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashSet<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        Taken { names: std::mem::take(&mut self.0.lock()), from: self }
     }
 }
 
@@ -156,7 +153,7 @@ impl Taken<'_> {
 
 impl Drop for Taken<'_> {
     fn drop(&mut self) {
-        self.from.lock().extend(self.names.drain());
+        self.from.0.lock().extend(self.names.drain());
     }
 }
 
@@ -164,7 +161,7 @@ impl ChangeListener for Changed {
     fn changed(&self, path: &str) {
         let name = path.strip_prefix(path::GROUPS).and_then(|name| name.strip_prefix('/'));
         if let Some(name) = name.filter(|name| !name.contains('/')) {
-            self.lock().insert(name.to_owned());
+            self.0.lock().insert(name.to_owned());
         }
     }
 }

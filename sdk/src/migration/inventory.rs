@@ -16,10 +16,14 @@ use zms_core::{
     migration::{Check, HistoryCopy, PastOutcome},
 };
 
-use super::{MigrationError, Migrator, clusters::Clusters};
+use super::{
+    MigrationError, Migrator,
+    clusters::Clusters,
+    text::{first_few, unreadable},
+};
 use crate::engine::{
-    EngineError, FailureKind,
-    inspect::{BrokerGroup, Committer, Inspector},
+    FailureKind,
+    inspect::{BrokerGroup, Committer},
 };
 
 const CONCURRENT_REQUESTS: usize = 16;
@@ -81,29 +85,6 @@ impl ScanCache {
         let scan = Arc::new(GroupScan::read(clusters, cluster).await);
         *cached = Some((cluster.clone(), Instant::now(), Arc::clone(&scan)));
         scan
-    }
-}
-
-impl Clusters {
-    /// Runs a blocking query against a cluster's [`Inspector`].
-    pub(super) async fn inspect<T: Send + 'static>(
-        &self,
-        cluster: &ClusterName,
-        query: impl FnOnce(&dyn Inspector, Duration) -> Result<T, EngineError> + Send + 'static,
-    ) -> Result<T, EngineError> {
-        let unsupported = || EngineError {
-            kind: FailureKind::Unsuited,
-            reason: "the engine does not report it".to_owned(),
-        };
-        self.query(cluster, move |client, timeout| {
-            query(client.inspector().ok_or_else(unsupported)?, timeout)
-        })
-        .await
-    }
-
-    pub(super) async fn group(&self, cluster: &ClusterName, name: &str) -> Result<BrokerGroup, EngineError> {
-        let name = name.to_owned();
-        self.inspect(cluster, move |brokers, timeout| brokers.group(&name, timeout)).await
     }
 }
 
@@ -271,27 +252,6 @@ pub(super) fn owners(name: &str) -> impl Iterator<Item = &str> {
     name.match_indices('.').map(|(at, _)| &name[..at])
 }
 
-/// The result of a check whose query failed.
-pub(super) fn unreadable(
-    name: &'static str,
-    subject: &str,
-    cluster: &ClusterName,
-    error: &dyn std::fmt::Display,
-) -> Check {
-    let detail = format!("cannot read {subject} on {cluster}: {error}");
-    Check::unknown(name, detail, format!("zmsctl doctor --cluster {cluster}"))
-}
-
 fn grant_describe(resources: &str, cluster: &ClusterName) -> String {
     format!("grant Describe on all {resources} (*) on {cluster}")
-}
-
-/// Joins the first five items, and counts the rest.
-pub(super) fn first_few(items: impl IntoIterator<Item = impl ToString>) -> String {
-    let mut items = items.into_iter();
-    let first = items.by_ref().take(5).map(|item| item.to_string()).collect::<Vec<_>>().join(", ");
-    match items.count() {
-        0 => first,
-        rest => format!("{first} and {rest} more"),
-    }
 }

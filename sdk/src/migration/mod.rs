@@ -82,6 +82,7 @@ mod standby;
 mod target;
 #[cfg(test)]
 mod tests;
+mod text;
 mod verify;
 mod wake;
 mod write_fence;

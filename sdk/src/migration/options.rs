@@ -1,9 +1,6 @@
 //! The options of a new migration.
 
-use std::{
-    hash::{BuildHasher, Hasher, RandomState},
-    time::Duration,
-};
+use std::time::Duration;
 
 use zms_core::{
     consumer::commit_metadata::StartTag,
@@ -100,9 +97,8 @@ impl MigrationOptions {
 
     /// Returns a request with a new random id.
     pub(super) fn to_move(&self) -> MigrationRequest {
-        let number = RandomState::new().build_hasher().finish();
         MigrationRequest {
-            id: StartTag::new(format!("m{number:016x}")).expect("letters and digits"),
+            id: StartTag::new(format!("m{:016x}", fastrand::u64(..))).expect("letters and digits"),
             to: self.to.clone(),
             mode: self.mode.clone(),
             legacy: self.accepts_legacy,

@@ -146,7 +146,7 @@ impl MigrationProgress {
 
     /// Describes the observed state, and the blockers of `step`.
     pub(super) fn new(topic: &TopicName, world: &ObservedState, step: &Step) -> Self {
-        let record = world.current().map(|record| &record.value);
+        let record = world.migration();
         let waits_for = match step {
             Step::Wait(obstacles) | Step::Refused(obstacles) => obstacles.clone(),
             _ => Vec::new(),

@@ -72,7 +72,7 @@ impl Migrator {
         cluster: &ClusterName,
         world: &ObservedState,
     ) -> Result<Option<ReopenOutcome>, MigrationError> {
-        let record = world.current().map(|record| &record.value);
+        let record = world.migration();
         if let Some(record) = record.filter(|record| relies_on_fence(record, cluster)) {
             return Err(refused(Blocker::AnotherMove {
                 id: record.id.clone(),

@@ -8,7 +8,7 @@ use zms_core::{
     migration::{self, CutoverOffsets, GroupState, ObservedState, Record},
 };
 
-use super::{group_timer::Following, json};
+use super::json;
 
 /// The result of a run. Counts cover the whole migration, and durations only the part that this run observed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl MigrationReport {
     }
 
     pub(super) fn new(topic: &TopicName, ending: migration::TaskOutcome, world: &ObservedState) -> Self {
-        let record = world.current().map(|record| &record.value);
+        let record = world.migration();
         let marks = world.marks.content().map(|marks| &marks.value);
         let marks = marks.filter(|marks| record.is_some_and(|record| record.id == marks.id));
         Self {
@@ -90,13 +90,6 @@ impl MigrationReport {
                 migration::TaskOutcome::NothingToDo => MigrationOutcome::NothingToDo,
             },
         }
-    }
-}
-
-impl MigrationReport {
-    pub(super) fn followed(self, seen: Following) -> Self {
-        let followed = seen.groups.into_iter().map(|(group, after)| GroupCutover { group, after });
-        Self { followed: followed.collect(), ..self }
     }
 }
 

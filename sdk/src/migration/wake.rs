@@ -1,11 +1,8 @@
 //! Wakes a driver when a znode that it has read changes.
 
-use std::{
-    collections::HashSet,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashSet, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::registry::port::ChangeListener;
@@ -20,18 +17,18 @@ pub(super) struct Wake {
 impl Wake {
     /// Adds a path before its watch is set. Paths are never removed, because an earlier watch may still fire.
     pub(super) fn watches(&self, path: &str) {
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner).insert(path.to_owned());
+        self.watched.lock().insert(path.to_owned());
     }
 
     /// Waits up to `timeout` for a change since the last wait.
-    pub(super) async fn wait(&self, limit: Duration) {
-        let _ = tokio::time::timeout(limit, self.changed.notified()).await;
+    pub(super) async fn wait(&self, timeout: Duration) {
+        let _ = tokio::time::timeout(timeout, self.changed.notified()).await;
     }
 }
 
 impl ChangeListener for Wake {
     fn changed(&self, path: &str) {
-        if self.watched.lock().unwrap_or_else(PoisonError::into_inner).contains(path) {
+        if self.watched.lock().contains(path) {
             self.changed.notify_one();
         }
     }

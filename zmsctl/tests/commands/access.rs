@@ -73,7 +73,7 @@ fn who_may_use_a_topic_here_and_not_there_is_named_before_it_moves() {
     // Who may not ask is told so, and nothing speaks against the move.
     operator.add_cluster_as("ops", "shy", new);
     let shy = operator.run(&["topic", "migrate", &topic, "--to", "shy", "--plan"]).expect(0);
-    assert!(shy.stdout.contains("who may use the topic on cluster shy is not known: "), "{shy:?}");
+    assert!(shy.stdout.contains("cannot read the topic's ACLs on cluster shy: "), "{shy:?}");
 
     let moving = ["topic", "migrate", &topic, "--to", "new", "--replica-lag", "1s", "--linger", "1s"];
     let moved = operator.run(&moving).expect(0);

@@ -79,7 +79,10 @@ fn a_plan_says_what_speaks_against_a_move_and_what_to_do() {
     assert_eq!(refused["refusals"][0]["remedy"], format!("zmsctl topic set {name} --no-gate"));
     assert!(refused["refusals"][1]["reason"].as_str().unwrap().contains("2 partitions on b and 3 on a"));
     let same = end(operator.migrate(&name, &[])).expect(5);
-    assert!(same.stderr.contains("has gray release on") && same.stderr.contains("--no-gate"), "{same:?}");
+    assert!(
+        same.stderr.contains("has an active gray release") && same.stderr.contains("--no-gate"),
+        "{same:?}"
+    );
     operator.run(&["topic", "migrate", &name, "--to", "nowhere"]).expect(3);
     operator.run(&["topic", "migrate", "nothing", "--to", "b", "--plan"]).expect(3);
 }
@@ -138,7 +141,7 @@ fn a_move_that_was_left_is_seen_through_by_another_command() {
     let running = operator.json(&["migrate", "status", "-o", "json"]);
     assert_eq!(running[0]["topic"], name);
     let late = operator.run(&["migrate", "abort", &name]).expect(5);
-    assert!(late.stderr.contains("cannot be aborted any more"), "{late:?}");
+    assert!(late.stderr.contains("can no longer be aborted"), "{late:?}");
     operator.run(&["migrate", "skip-group", &name, "misspelt"]).expect(3);
     let skip = [&["migrate", "skip-group", &name, &name, "-o", "json"], &QUICK[..]].concat();
     assert_eq!(operator.json(&skip)["skipped"], serde_json::json!([name]));

@@ -48,14 +48,6 @@ impl Write {
         }
         self
     }
-
-    fn stored_record(&self, topic: &TopicName) -> Option<Record> {
-        let path = path::migration(topic);
-        self.ops.iter().filter(|op| op.path() == path).find_map(|op| match op {
-            WriteOp::Create { data, .. } | WriteOp::Set { data, .. } => Record::parse(&path, data).ok()?,
-            WriteOp::Check { .. } => None,
-        })
-    }
 }
 
 /// Parses an active guard as a group record that belongs to no migration.

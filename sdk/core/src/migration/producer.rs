@@ -165,7 +165,7 @@ impl ProducerParticipant {
     pub fn quiet(&mut self, round: &Round, max_acked: &[i64]) -> Vec<ProducerEffect> {
         if matches!(&self.told, Some(Told::Hold { round: Some(told), .. }) if told == round) {
             self.quiet = Some(round.clone());
-            self.note_acked(max_acked);
+            self.max_acked = max_acked.to_vec();
         }
         self.settle()
     }
@@ -175,7 +175,7 @@ impl ProducerParticipant {
     pub fn left(&mut self, round: &Round, max_acked: &[i64]) -> Vec<ProducerEffect> {
         if self.record().is_some_and(|record| Round::of(&record.value) == *round) {
             self.left = Some(round.clone());
-            self.note_acked(max_acked);
+            self.max_acked = max_acked.to_vec();
         }
         self.settle()
     }
@@ -248,10 +248,6 @@ impl ProducerParticipant {
         let mut effects = Vec::new();
         self.acknowledge(&mut effects);
         effects
-    }
-
-    fn note_acked(&mut self, max_acked: &[i64]) {
-        self.max_acked = max_acked.to_vec();
     }
 
     /// Emits the effects of a route change.
@@ -369,5 +365,8 @@ fn hold_of(view: &TopicView, reason: String) -> Told {
 pub(super) fn end_of_round(topic: &TopicName, record: &Versioned<Record>) -> Write {
     let data = Record { phase: Phase::Prepare, ..record.value.clone() }.encode();
     let set = WriteOp::Set { path: path::migration(topic), data, version: record.version };
-    Write { purpose: format!("end round {} of migration {}", record.value.round, record.value.id), ops: vec![set] }
+    Write {
+        purpose: format!("end round {} of migration {}", record.value.round, record.value.id),
+        ops: vec![set],
+    }
 }

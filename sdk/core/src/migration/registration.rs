@@ -5,6 +5,8 @@
 
 use std::fmt;
 
+use jiff::{Timestamp, tz::Offset};
+
 use crate::{
     metadata::json_tree::{Map, Value, parse_object},
     migration::{Ack, PROTO},
@@ -102,26 +104,13 @@ impl StartedAt {
 
 impl fmt::Display for StartedAt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const DAY: i64 = 24 * 60 * 60 * 1000;
-        let (year, month, day) = civil(self.ms.div_euclid(DAY));
-        let ms = self.ms.rem_euclid(DAY);
-        let (seconds, millis) = (ms / 1000, ms % 1000);
-        let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-        write!(f, "{year:04}-{month:02}-{day:02}T{hours:02}:{minutes:02}:{seconds:02}.{millis:03}")
+        let time = Timestamp::from_millisecond(self.ms).unwrap_or(if self.ms < 0 {
+            Timestamp::MIN
+        } else {
+            Timestamp::MAX
+        });
+        write!(f, "{:.3}", Offset::UTC.to_datetime(time))
     }
-}
-
-/// Year, month and day of a day since 1970-01-01. Years are counted from March, so that the leap day is the last of its
-/// year, in cycles of 400 years.
-fn civil(day: i64) -> (i64, i64, i64) {
-    let day = day + 719_468; // since 0000-03-01
-    let (cycle, of_cycle) = (day.div_euclid(146_097), day.rem_euclid(146_097));
-    let year_of_cycle = (of_cycle - of_cycle / 1460 + of_cycle / 36_524 - of_cycle / 146_096) / 365;
-    let of_year = of_cycle - (365 * year_of_cycle + year_of_cycle / 4 - year_of_cycle / 100);
-    let from_march = (5 * of_year + 2) / 153;
-    let month = if from_march < 10 { from_march + 3 } else { from_march - 9 };
-    let year = cycle * 400 + year_of_cycle + i64::from(month <= 2);
-    (year, month, of_year - (153 * from_march + 2) / 5 + 1)
 }
 
 /// The JSON data of an SDK client's registration.

@@ -4,6 +4,9 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use super::record::Record;
+use crate::metadata::{name::TopicName, path};
+
 /// An atomic registry transaction, which maps to one `ZooKeeper` multi.
 ///
 /// The driver commits it and reports the outcome as [`Written`]. It never retries one: after a failure or an
@@ -14,6 +17,17 @@ pub struct Write {
     pub purpose: String,
     /// The operations. At least one of them checks the version of the migration record.
     pub ops: Vec<WriteOp>,
+}
+
+impl Write {
+    /// Returns the migration record of `topic` that this write stores, if it stores one.
+    pub fn stored_record(&self, topic: &TopicName) -> Option<Record> {
+        let path = path::migration(topic);
+        self.ops.iter().filter(|op| op.path() == path).find_map(|op| match op {
+            WriteOp::Create { data, .. } | WriteOp::Set { data, .. } => Record::parse(&path, data).ok()?,
+            WriteOp::Check { .. } => None,
+        })
+    }
 }
 
 /// One operation of a [`Write`].

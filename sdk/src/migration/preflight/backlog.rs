@@ -12,7 +12,7 @@ use zms_core::{
 use super::Context;
 use crate::{
     engine::inspect::Committer,
-    migration::inventory::{owners, unreadable},
+    migration::{inventory::owners, text::unreadable},
 };
 
 const NAME: &str = "backlog";

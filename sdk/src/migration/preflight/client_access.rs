@@ -13,7 +13,7 @@ use zms_core::{
 };
 
 use super::Context;
-use crate::{engine::inspect::ReadAccess, migration::inventory::first_few};
+use crate::{engine::inspect::ReadAccess, migration::text::first_few};
 
 pub(super) const NAME: &str = "client-access";
 /// A group that only a wildcard ACL matches.
@@ -98,7 +98,7 @@ impl Target<'_> {
             |operation| granted(acls, operation).iter().any(|it| [principal, "User:*"].contains(it));
         let everywhere =
             AclGrant { principal: principal.clone(), host: "*".to_owned(), operation: AclOperation::Write };
-        if is_granted(AclOperation::Write) && !is_denied(acls, &everywhere) {
+        if is_granted(AclOperation::Write) && !everywhere.is_denied_by(acls) {
             return Some(true);
         }
         // A super user needs no ACL, and neither does anyone under `allow.everyone.if.no.acl.found`. Both pass this probe.
@@ -220,12 +220,8 @@ fn by_acls(acls: Option<&[Acl]>, operation: AclOperation, has_clients: bool) -> 
 
 /// Returns the principals that an ACL allows the operation from at least one host.
 fn granted(acls: &[Acl], operation: AclOperation) -> std::collections::BTreeSet<&str> {
-    let allowed = acls.iter().filter(|acl| acl.right.operation == operation && !is_denied(acls, &acl.right));
+    let allowed = acls.iter().filter(|acl| acl.right.operation == operation && !acl.right.is_denied_by(acls));
     allowed.map(|acl| acl.right.principal.as_str()).collect()
-}
-
-fn is_denied(acls: &[Acl], right: &AclGrant) -> bool {
-    acls.iter().any(|acl| !acl.allows && right.is_part_of(&acl.right))
 }
 
 #[cfg(test)]

@@ -9,7 +9,10 @@ use zms_core::migration::{Check, Risk};
 use super::{Context, context::RECENT, members};
 use crate::{
     engine::inspect::{BrokerGroup, Committer, GroupOffset},
-    migration::inventory::{first_few, owners, unreadable},
+    migration::{
+        inventory::owners,
+        text::{first_few, unreadable},
+    },
 };
 
 pub(super) const NAME: &str = "consumers";

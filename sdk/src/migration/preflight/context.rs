@@ -59,10 +59,7 @@ impl Context<'_> {
 
     /// Returns the topic's description on `cluster`, or `None` if it does not exist there or was not read.
     pub(super) fn topic_on(&self, cluster: &ClusterName) -> Option<&TopicFacts> {
-        match self.world.facts.get(&BrokerQuery::Topic { cluster: cluster.clone() })? {
-            BrokerResponse::Topic(facts) => facts.as_ref(),
-            _ => None,
-        }
+        self.world.known_topic(cluster)
     }
 
     /// Returns `true` if the group's entry, or each of its registrations, says that every instance handles every record.

@@ -10,7 +10,10 @@ use zms_core::{
 };
 
 use super::Context;
-use crate::{engine::migration::BrokerVersion, migration::write_fence::java_producers};
+use crate::{
+    engine::migration::BrokerVersion,
+    migration::{text::doctor, write_fence::java_producers},
+};
 
 const VERSIONS: &str = "broker-versions";
 const FENCE: &str = "write-fence";
@@ -51,7 +54,7 @@ async fn version(context: &Context<'_>, cluster: &ClusterName) -> Option<Check> 
         Err(error) => Check::unknown(
             VERSIONS,
             format!("cannot read the Kafka version of cluster {cluster}: {error}"),
-            format!("zmsctl doctor --cluster {cluster}"),
+            doctor(cluster),
         ),
     })
 }
@@ -113,7 +116,7 @@ async fn support(
     };
     support.map_err(|error| {
         let detail = format!("cannot check the write fence on {cluster}: {error}");
-        Check::block(FENCE, detail, format!("zmsctl doctor --cluster {cluster}"))
+        Check::block(FENCE, detail, doctor(cluster))
     })
 }
 
@@ -189,7 +192,7 @@ fn chosen(context: &Context<'_>, support: &FenceSupport, fence: &WriteFence) -> 
 /// Checks that a fenced target can be reopened.
 async fn target_fence(context: &Context<'_>) -> Option<Check> {
     let Context { topic, target, .. } = context;
-    let record = context.world.current().map(|record| &record.value);
+    let record = context.world.migration();
     let recorded = record.and_then(|record| record.write_fence(target));
     let limit = context.topic_on(target).and_then(|facts| facts.settings.get(ConfigFence::LIMIT));
     // A fence's ACLs outlive a deleted topic.

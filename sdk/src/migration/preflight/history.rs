@@ -11,7 +11,10 @@ use zms_core::{
 };
 
 use super::{Context, rights::missing};
-use crate::{engine::inspect::ReadAccess, migration::copy::on_thread};
+use crate::{
+    engine::inspect::ReadAccess,
+    migration::{copy::on_thread, text::doctor},
+};
 
 const NAME: &str = "history";
 /// A slow copy rate, in records per second. It decides whether tombstones may expire during the copy.
@@ -77,7 +80,7 @@ async fn without_copy(context: &Context<'_>) -> Check {
 }
 
 async fn aborted_copy(context: &Context<'_>) -> Option<Check> {
-    let last = &context.world.current()?.value;
+    let last = context.world.migration()?;
     last.history_copy().filter(|_| last.was_aborted(&last.id) && last.to.as_ref() == Some(context.target))?;
     context.topic_on(context.target)?;
     retained(context, context.target).await.ok().filter(|count| *count > 0)?;
@@ -245,10 +248,6 @@ async fn delete_target(context: &Context<'_>) -> String {
         "{advice}: kafka-topics.sh --bootstrap-server '{}' --delete --topic '{pattern}'",
         cluster.bootstrap.replace('\'', "")
     )
-}
-
-fn doctor(cluster: &ClusterName) -> String {
-    format!("zmsctl doctor --cluster {cluster}")
 }
 
 fn records(count: u64) -> String {

@@ -9,7 +9,10 @@ use super::Context;
 use crate::{
     admin::membership::{absent_consumers, describe},
     engine::{EngineError, GroupMember, inspect::ReadAccess},
-    migration::{inventory::first_few, write_fence::java_producers},
+    migration::{
+        text::{doctor, first_few},
+        write_fence::java_producers,
+    },
 };
 
 const PRODUCERS: &str = "java-producers";
@@ -102,7 +105,7 @@ async fn consumers(context: &Context<'_>, group: &GroupName) -> Check {
         Err(error) => Check::unknown(
             GROUPS,
             format!("{slow}: the replication on {source} cannot be checked: {error}"),
-            format!("zmsctl doctor --cluster {source}"),
+            doctor(source),
         ),
     }
 }

@@ -34,7 +34,7 @@ pub(in crate::migration) async fn recheck_java_entries(
     topic: &TopicName,
     world: &ObservedState,
 ) -> Result<(), MigrationError> {
-    let Some(record) = world.current().map(|record| &record.value) else { return Ok(()) };
+    let Some(record) = world.migration() else { return Ok(()) };
     let (Phase::Prepare, Some(target)) = (&record.phase, &record.to) else { return Ok(()) };
     // Version 0.1.0 has no flags for accepting a risk.
     let is_unaccepted = |risk| record.had_preflight() && !record.accepts(risk);

@@ -18,7 +18,7 @@ use crate::{
         FailureKind,
         inspect::{BrokerGroup, BrokerMember, Committer},
     },
-    migration::inventory::{first_few, unreadable},
+    migration::text::{first_few, member_name, unreadable},
 };
 
 /// Longer than the default `session.timeout.ms`, after which the brokers remove a member that was killed.
@@ -146,7 +146,7 @@ fn is_library_default(client_id: &str) -> bool {
 }
 
 pub(super) fn label(member: &BrokerMember) -> String {
-    format!("{} at {}", member.client_id, member.host.trim_start_matches('/'))
+    member_name(&member.client_id, &member.host)
 }
 
 #[cfg(test)]

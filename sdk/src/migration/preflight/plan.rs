@@ -6,6 +6,7 @@ use zms_core::{
 };
 
 use super::{client_access, rights};
+use crate::migration::text::doctor;
 
 pub(super) const OTHERS: &str = "other-checks";
 const REGISTRY: &str = "registry";
@@ -74,7 +75,7 @@ fn from_refusal(topic: &TopicName, refusal: &Blocker) -> Check {
         Blocker::AlreadyThere { .. } | Blocker::SameCluster { .. } => {
             (CLUSTERS, "choose another target: zmsctl cluster list".to_owned())
         }
-        Blocker::NoAnswer { fact, .. } => (CLUSTERS, format!("zmsctl doctor --cluster {}", fact.cluster())),
+        Blocker::NoAnswer { fact, .. } => (CLUSTERS, doctor(fact.cluster())),
         Blocker::NoSuchTopic { .. } => (CLUSTERS, "create the topic there".to_owned()),
         Blocker::FewerPartitions { .. } => ("target-topic", "add partitions on the target".to_owned()),
         Blocker::NotRegistered => (CLIENTS, "add --mode fast".to_owned()),
@@ -112,9 +113,7 @@ fn from_warning(warning: &Warning) -> Check {
             let remedy = format!("grant Describe and DescribeConfigs on the cluster resource of {cluster}");
             Check::unknown(client_access::NAME, detail, remedy)
         }
-        Warning::UnknownIdentity { cluster } => {
-            Check::unknown(CLUSTERS, detail, format!("zmsctl doctor --cluster {cluster}"))
-        }
+        Warning::UnknownIdentity { cluster } => Check::unknown(CLUSTERS, detail, doctor(cluster)),
         Warning::LegacyClient { .. } => Check::warn(CLIENTS, detail, "update the client, if order matters"),
         Warning::NobodyAtGroup { .. } => {
             Check::warn(CLIENTS, detail, "make sure that its consumers run if it has unread messages")

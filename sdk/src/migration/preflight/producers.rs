@@ -10,7 +10,7 @@ use zms_core::{
 };
 
 use super::{Context, context::RECENT};
-use crate::migration::inventory::unreadable;
+use crate::migration::text::unreadable;
 
 const NAME: &str = "producers";
 /// A producer that has been silent for this long may have exited, so it only causes a warning.

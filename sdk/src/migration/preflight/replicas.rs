@@ -8,7 +8,7 @@ use zms_core::{
 use super::Context;
 use crate::{
     engine::inspect::Replicas,
-    migration::inventory::{first_few, unreadable},
+    migration::text::{first_few, unreadable},
 };
 
 const NAME: &str = "replicas";

@@ -9,7 +9,7 @@ use zms_core::{
 use super::Context;
 use crate::{
     engine::{FailureKind, inspect::ReadAccess},
-    migration::inventory::unreadable,
+    migration::text::unreadable,
 };
 
 const NAME: &str = "rights";
@@ -121,7 +121,7 @@ fn coordinator_commits(context: &Context<'_>, group: &GroupName) -> bool {
 
 async fn has_start_offsets(context: &Context<'_>, group: &GroupName) -> bool {
     let query = BrokerQuery::Committed { cluster: context.target.clone(), group: group.clone() };
-    let record = context.world.current().map(|record| &record.value);
+    let record = context.world.migration();
     let is_valid = |commit: &Commit| {
         !commit.tag.as_ref().zip(record).is_some_and(|(tag, record)| record.was_aborted(tag.as_str()))
     };

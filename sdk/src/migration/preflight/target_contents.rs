@@ -7,7 +7,7 @@ use zms_core::{
 };
 
 use super::{Context, members, transactions::open_partitions};
-use crate::migration::inventory::{first_few, unreadable};
+use crate::migration::text::{first_few, unreadable};
 
 const NAME: &str = "target-contents";
 

@@ -10,7 +10,7 @@ use zms_core::{
 use super::{Context, context::RECENT};
 use crate::{
     engine::FailureKind,
-    migration::inventory::{first_few, unreadable},
+    migration::text::{first_few, unreadable},
 };
 
 const NAME: &str = "transactions";

@@ -8,7 +8,7 @@ use zms_core::{
 };
 
 use super::{
-    TopicSettings, MIN_IN_SYNC, REPLICATION, SETTINGS, cleans_up_by,
+    MIN_IN_SYNC, REPLICATION, SETTINGS, TopicSettings, cleans_up_by,
     defaults::is_significant,
     definition::{
         CLUSTER_BOUND, COMPACTION, PRESERVED, TIMESTAMP_BOUNDS, TIMESTAMP_DIFFERENCE, Validate,

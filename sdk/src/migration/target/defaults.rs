@@ -1,6 +1,6 @@
 //! The settings that a new topic inherits from a cluster's brokers.
 
-use super::{TopicSettings, MinInSyncRule, number};
+use super::{MinInSyncRule, TopicSettings, number};
 use crate::engine::{BrokerSettings, EngineError};
 
 /// Topic settings that affect clients or durability, each with the broker setting that provides its default.
@@ -32,11 +32,8 @@ pub(super) struct TopicDefaults {
 
 impl TopicDefaults {
     pub(super) fn new(brokers: &Result<Vec<BrokerSettings>, EngineError>) -> Self {
-        let unknown = |error| Self {
-            settings: TopicSettings::new(),
-            rule: MinInSyncRule::Unknown,
-            error: Some(error),
-        };
+        let unknown =
+            |error| Self { settings: TopicSettings::new(), rule: MinInSyncRule::Unknown, error: Some(error) };
         let (first, others) = match brokers.as_deref() {
             Ok([first, others @ ..]) => (first, others),
             Ok([]) => return unknown("no broker reports its settings".to_owned()),

@@ -2,7 +2,7 @@
 
 use zms_core::{metadata::name::ClusterName, migration::Check};
 
-use super::{TopicSettings, SETTINGS, TOPIC, cleans_up_by, number};
+use super::{SETTINGS, TOPIC, TopicSettings, cleans_up_by, number};
 use crate::engine::{EngineError, FailureKind, NewTopic, migration::TopicConfig};
 
 /// Settings that keep their effective value even if the source inherits it. The target must accept them.

@@ -23,7 +23,7 @@ pub(super) use self::{
     compare::{MinInSyncRule, min_in_sync},
     recheck::recheck,
 };
-use super::{MigrationError, MigrationOptions, clusters::Clusters};
+use super::{MigrationError, MigrationOptions, clusters::Clusters, text::doctor};
 use crate::engine::{EngineError, FailureKind, NewTopic, migration::TopicConfig};
 
 const TOPIC: &str = "target-topic";
@@ -180,7 +180,7 @@ impl TargetTopic<'_> {
         let mut config = config.await.map_err(|error| {
             let remedy = match error.kind {
                 FailureKind::Denied => format!("grant DescribeConfigs on topic {} on {cluster}", self.topic),
-                _ => format!("zmsctl doctor --cluster {cluster}"),
+                _ => doctor(cluster),
             };
             Check::block(
                 SETTINGS,
@@ -189,7 +189,7 @@ impl TargetTopic<'_> {
             )
         })?;
         if let Some(config) = config.as_mut().filter(|config| is_fence_config(&config.settings)) {
-            let record = self.world.current().map(|record| &record.value);
+            let record = self.world.migration();
             remove_fence(config, record, cluster, &self.defaults(cluster).await.settings);
         }
         Ok(config)
@@ -208,7 +208,7 @@ impl TargetTopic<'_> {
             FailureKind::Denied => {
                 format!("grant Create on topic {topic} on {target}, or have the topic created there")
             }
-            FailureKind::Unreachable => format!("zmsctl doctor --cluster {target}"),
+            FailureKind::Unreachable => doctor(target),
             _ => format!(
                 "create it first, adding the --replication and --config that {target} permits: zmsctl topic create {topic} --cluster {target} --partitions {partitions}"
             ),

@@ -14,7 +14,7 @@ pub(in crate::migration) async fn recheck(
     topic: &TopicName,
     world: &ObservedState,
 ) -> Result<(), MigrationError> {
-    let Some(record) = world.current().map(|record| &record.value) else { return Ok(()) };
+    let Some(record) = world.migration() else { return Ok(()) };
     let (Some(source), Some(target)) = (&record.from, &record.to) else { return Ok(()) };
     if record.phase != Phase::Prepare || record.mode == Mode::Forced || !record.had_preflight() {
         return Ok(());

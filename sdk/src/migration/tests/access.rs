@@ -1,4 +1,4 @@
-//! What is another on the two clusters: who may use the topic, and the topic itself.
+//! Differences in ACLs and partitions between the two clusters.
 
 use zms_core::migration::{Acl, AclGrant, AclOperation};
 
@@ -10,7 +10,7 @@ fn allowed(principal: &str, operation: AclOperation) -> Acl {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_clients_may_run_into_is_named_before_the_move_and_before_senders_go_over() {
+async fn differences_are_reported_in_the_plan_and_before_the_cutover() {
     let estate = Estate::new().await;
     let orders = topic("orders");
     let source = [allowed("User:web", AclOperation::Write), allowed("User:billing", AclOperation::Read)];

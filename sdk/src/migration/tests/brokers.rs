@@ -1,14 +1,15 @@
-//! Clusters in memory, as far as a move sees them.
+//! In-memory clusters that support the requests of a migration.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use zms_core::{
     metadata::{
         ClusterSpec,
@@ -35,13 +36,13 @@ pub(super) struct Brokers {
 /// A topic on a cluster.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Topic {
-    /// The offset that the next message of each partition gets.
+    /// The log end offset of each partition.
     pub(super) ends: Vec<i64>,
     pub(super) is_closed: bool,
     pub(super) is_down: bool,
     pub(super) commits: BTreeMap<GroupName, Vec<Option<Commit>>>,
     pub(super) acls: Vec<Acl>,
-    /// Members that no move knows of.
+    /// Group members without a registration.
     pub(super) members: BTreeSet<(GroupName, String)>,
 }
 
@@ -51,7 +52,7 @@ impl Brokers {
         self.lock().insert((cluster.clone(), topic.clone()), added);
     }
 
-    /// A topic as it is; `None` when the cluster has none of this name.
+    /// Returns a copy of the topic, if it exists.
     pub(super) fn topic(&self, cluster: &ClusterName, topic: &TopicName) -> Option<Topic> {
         self.lock().get(&(cluster.clone(), topic.clone())).cloned()
     }
@@ -60,13 +61,13 @@ impl Brokers {
         change(self.lock().get_mut(&(cluster.clone(), topic.clone())).expect("the topic is there"));
     }
 
-    /// Clients so far.
+    /// Returns the number of clients opened so far.
     pub(super) fn opened(&self) -> usize {
         self.opened.load(Relaxed)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<(ClusterName, TopicName), Topic>> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+        self.topics.lock()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Clients of a topic that answer as the protocol says.
+//! Minimal clients that follow the migration protocol.
 
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ use zms_core::{
 use super::brokers::Brokers;
 use crate::registry::{MemoryRegistry, port::Registry};
 
-/// How often a client looks at the record.
+/// How often a client reads the record.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Registers a producer that acknowledges whatever it is asked, until it is dropped.
+/// Runs a producer that acknowledges every phase, until it is dropped.
 pub(super) fn producer(registry: &MemoryRegistry, topic: &TopicName, name: &str) -> Client {
     let (registry, topic) = (registry.connect(), topic.clone());
     let path = format!("{}/{name}", path::topic(&topic));
@@ -39,7 +39,7 @@ pub(super) fn producer(registry: &MemoryRegistry, topic: &TopicName, name: &str)
     }))
 }
 
-/// Registers a member that handles everything at once, until it is dropped.
+/// Runs a consumer that consumes everything instantly, until it is dropped.
 pub(super) fn member(
     registry: &MemoryRegistry,
     brokers: &Brokers,
@@ -80,7 +80,7 @@ async fn say(registry: &MemoryRegistry, path: &str, role: Role, ack: Option<Ack>
     registry.register(path, data.to_json().into()).await.unwrap();
 }
 
-/// Commits the starts on the target, and on the source whatever there is to handle.
+/// Commits the start offsets on the target, and the cutover or final offsets on the source.
 async fn handle(
     registry: &MemoryRegistry,
     brokers: &Brokers,

@@ -1,9 +1,9 @@
-//! Emptying a cluster.
+//! Cluster drains.
 
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_is_emptied_though_one_of_its_topics_cannot_go() {
+async fn a_drain_continues_past_a_refused_topic() {
     let estate = Estate::new().await;
     estate.billing_handles_all();
     for number in 0..20 {
@@ -27,7 +27,7 @@ async fn a_cluster_is_emptied_though_one_of_its_topics_cannot_go() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_plan_says_of_each_topic_what_emptying_the_cluster_would_do() {
+async fn the_plan_of_a_drain_predicts_each_topic() {
     let estate = Estate::new().await;
     let moves = estate.moves();
     estate.add("back", &[0]).await;

@@ -1,4 +1,4 @@
-//! A registry's client whose program is killed at one of its writes, or whose transactions have a size limit.
+//! A registry client whose process is killed at one of its writes, or whose transactions have a size limit.
 
 use std::sync::{
     Weak,
@@ -13,7 +13,7 @@ use crate::registry::{
     port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session},
 };
 
-/// The last write neither takes effect nor returns.
+/// The fatal write neither takes effect nor returns.
 #[derive(Debug)]
 pub(super) struct Mortal {
     inner: MemoryRegistry,
@@ -23,7 +23,7 @@ pub(super) struct Mortal {
 }
 
 impl Mortal {
-    /// Dies at the write after so many.
+    /// Dies at the first write after `writes` successful ones.
     pub(super) fn after(writes: usize, registry: &MemoryRegistry) -> Self {
         Self {
             inner: registry.connect(),

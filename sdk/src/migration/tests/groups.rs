@@ -1,4 +1,4 @@
-//! What is known of groups follows the registry.
+//! The cache of group bindings.
 
 use super::*;
 use crate::{
@@ -16,7 +16,7 @@ async fn bound(groups: &Groups) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn groups_that_come_change_and_go_are_seen_also_after_a_lost_connection() {
+async fn the_cache_follows_changes_across_a_reconnection() {
     let estate = Estate::new().await;
     estate.add("refunds", &[0]).await;
     let own = estate.registry.connect();

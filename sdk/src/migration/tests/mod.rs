@@ -1,5 +1,4 @@
-//! Moves from their beginning to their end, on a registry and clusters in memory. Time is the runtime's: what waits for
-//! half a minute takes no time.
+//! Complete migrations against an in-memory registry and clusters, on tokio's paused clock.
 
 mod access;
 mod admin;
@@ -45,8 +44,8 @@ fn to_b() -> MigrationOptions {
     MigrationOptions::to(cluster("b"))
 }
 
-/// Clusters a and b; topic `orders` on a with two partitions of 10 and 0 messages; group `billing` bound to it, without
-/// members.
+/// Clusters `a` and `b`, the topic `orders` on `a` with 10 and 0 records in its two partitions, and its group
+/// `billing` without consumers.
 struct Estate {
     registry: MemoryRegistry,
     brokers: Brokers,
@@ -75,13 +74,13 @@ impl Estate {
         Admin::new(self.registry.shared())
     }
 
-    /// What another operator's program has.
+    /// Returns a migrator with its own registry session, as in a separate process.
     fn moves(&self) -> Migrator {
         let registry = self.registry.connect().shared();
         Migrator::on(registry, Arc::new(self.brokers.clone()), CoordinatorConfig::default())
     }
 
-    /// The topic and its group are on a cluster, and the other one takes nothing.
+    /// Asserts that the topic and its group are on cluster `name`, and that `left` is closed.
     async fn assert_on(&self, name: &str, left: &str) {
         assert_eq!(self.admin().topic(&topic("orders")).await.unwrap().cluster, cluster(name));
         assert_eq!(self.admin().group(&group("billing")).await.unwrap().cluster, cluster(name));
@@ -89,7 +88,7 @@ impl Estate {
         assert!(self.brokers.topic(&cluster(left), &topic("orders")).unwrap().is_closed);
     }
 
-    /// `billing` has handled all that was on the source.
+    /// Commits the source's log end offsets for `billing`.
     fn billing_handles_all(&self) {
         self.brokers.change(&cluster("a"), &topic("orders"), |topic| {
             let commits =
@@ -100,7 +99,7 @@ impl Estate {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_moves_with_its_clients_and_what_was_left_is_closed() {
+async fn a_topic_migrates_with_its_clients_and_the_source_is_closed() {
     let estate = Estate::new().await;
     let _clients = (
         producer(&estate.registry, &topic("orders"), "p1"),
@@ -122,7 +121,7 @@ async fn a_topic_moves_with_its_clients_and_what_was_left_is_closed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_plan_names_what_stands_in_the_way_and_writes_nothing() {
+async fn a_plan_lists_the_blockers_and_writes_nothing() {
     let estate = Estate::new().await;
     let moves = estate.moves();
     let plan = moves.plan(&topic("orders"), &to_b()).await.unwrap();
@@ -142,7 +141,7 @@ async fn a_plan_names_what_stands_in_the_way_and_writes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_whose_members_do_not_all_share_its_messages_is_named_with_what_to_do() {
+async fn a_mixed_group_is_refused_with_a_remedy() {
     let estate = Estate::new().await;
     let members = [
         ("one", r#"{"proto":1,"role":"member"}"#),
@@ -165,7 +164,7 @@ async fn a_group_whose_members_do_not_all_share_its_messages_is_named_with_what_
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_keeps_a_move_waiting_is_named_and_it_can_be_aborted_until_the_topic_has_gone() {
+async fn an_unready_producer_is_named_and_the_migration_can_be_aborted() {
     let estate = Estate::new().await;
     let silent = r#"{"proto":1,"role":"producer"}"#;
     let registry = &estate.registry;
@@ -198,7 +197,7 @@ async fn who_keeps_a_move_waiting_is_named_and_it_can_be_aborted_until_the_topic
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_without_members_is_waited_for_unless_it_is_skipped() {
+async fn a_group_without_consumers_is_awaited_unless_skipped() {
     let estate = Estate::new().await;
     let mut run = estate.moves().start(&topic("orders"), to_b());
     let behind = loop {
@@ -219,7 +218,7 @@ async fn a_group_without_members_is_waited_for_unless_it_is_skipped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn producers_that_nobody_can_hold_keep_no_move_from_ending_where_they_are_accepted() {
+async fn accepted_legacy_producers_do_not_stall_the_migration() {
     for wanted in [to_b().mode(Mode::Strict), to_b().accept_legacy()] {
         let estate = Estate::new().await;
         let register = crate::registry::port::Registry::register(
@@ -247,7 +246,7 @@ async fn producers_that_nobody_can_hold_keep_no_move_from_ending_where_they_are_
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_read_of_a_move_is_not_taken_for_nothing() {
+async fn unreadable_or_missing_cutover_offsets_block_the_migration() {
     let estate = Estate::new().await;
     let mut run = estate.moves().start(&topic("orders"), to_b());
     while run.changed().await.expect("it waits for billing").phase != Phase::Drain {}
@@ -255,7 +254,7 @@ async fn what_cannot_be_read_of_a_move_is_not_taken_for_nothing() {
     let registry: SharedRegistry = estate.registry.shared();
     let path = "/zms/migration/orders/offsets";
     let marks = registry.read(path).await.unwrap().unwrap();
-    for (damage, words) in [("what?", "cannot be understood"), ("", "lacks its marks")] {
+    for (damage, words) in [("what?", "cannot parse"), ("", "lacks the cutover offsets")] {
         let version = registry.read(path).await.unwrap().unwrap().version;
         registry.set(path, damage.into(), version).await.unwrap();
         let status = estate.moves().status(&topic("orders")).await.unwrap().unwrap();
@@ -269,7 +268,7 @@ async fn what_cannot_be_read_of_a_move_is_not_taken_for_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_run_that_is_stopped_tells_how_the_move_stands_by_then() {
+async fn stop_returns_the_stored_phase() {
     let estate = Estate::new().await;
     let orders = topic("orders");
     let early = estate.moves().start(&orders, to_b()).stop().await.unwrap();
@@ -282,7 +281,7 @@ async fn a_run_that_is_stopped_tells_how_the_move_stands_by_then() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_move_ends_at_once_when_late_messages_are_given_up() {
+async fn accepting_stragglers_skips_the_linger() {
     let estate = Estate::new().await;
     estate.billing_handles_all();
     let mut run = estate.moves().start(&topic("orders"), to_b());

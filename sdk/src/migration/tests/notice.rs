@@ -1,4 +1,4 @@
-//! What moves notice while they run: other credentials, and records that nobody can read.
+//! Changes that a running migration must notice, such as new credentials and unreadable entries.
 
 use zms_core::migration::{BrokerQuery, Phase};
 
@@ -29,11 +29,11 @@ async fn a_changed_password_file_replaces_the_client() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_that_cannot_be_read_hides_no_other_move() {
+async fn an_unreadable_record_hides_no_other_migration() {
     let estate = Estate::new().await;
     estate.add("refunds", &[1]).await;
     let broken = "/zms/migration/refunds";
-    // The estate's edits have made it, or not.
+    // Adding the topic may already have created the znode.
     if let Some(node) = estate.registry.read(broken).await.unwrap() {
         estate.registry.set(broken, "{".into(), node.version).await.unwrap();
     } else {
@@ -56,7 +56,7 @@ async fn a_record_that_cannot_be_read_hides_no_other_move() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_of_several_topics_stands_in_the_way_of_those_only() {
+async fn a_group_of_several_topics_blocks_only_those_topics() {
     let estate = Estate::new().await;
     estate.billing_handles_all();
     for name in ["x", "orders2"] {
@@ -74,7 +74,7 @@ async fn a_group_of_several_topics_stands_in_the_way_of_those_only() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_an_aborted_move_has_fixed_holds_up_no_later_one() {
+async fn start_offsets_of_an_aborted_migration_do_not_stall_the_next() {
     let estate = Estate::new().await;
     estate.billing_handles_all();
     estate.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
@@ -88,11 +88,11 @@ async fn what_an_aborted_move_has_fixed_holds_up_no_later_one() {
     estate.registry.set("/zms/migration/orders", record.into(), node.version).await.unwrap();
     let ended = estate.moves().start(&topic("orders"), to_b());
     let ended = tokio::time::timeout(std::time::Duration::from_secs(3600), ended.end()).await;
-    assert_eq!(ended.expect("it goes on for ever").unwrap().ending, MigrationOutcome::Moved(cluster("b")));
+    assert_eq!(ended.expect("the migration ends").unwrap().ending, MigrationOutcome::Moved(cluster("b")));
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_order_is_not_given_up_for_a_java_producer_that_comes_while_others_hold() {
+async fn a_java_producer_that_registers_during_the_pause_blocks_the_cutover() {
     let estate = Estate::new().await;
     estate.billing_handles_all();
     let _producer = producer(&estate.registry, &topic("orders"), "p1");

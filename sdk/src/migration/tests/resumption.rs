@@ -1,10 +1,10 @@
-//! Whoever runs a move may be killed at any moment, and need not be alone.
+//! Killed and concurrent coordinators.
 
 use super::*;
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: ./dev test full"]
-async fn a_move_whose_run_is_killed_at_any_write_is_seen_through_by_another() {
+async fn a_run_killed_at_any_write_can_be_resumed() {
     for mode in [Mode::Ordered, Mode::Strict, Mode::Fast] {
         let mut writes = 0;
         while is_killed_after(writes, &mode).await {
@@ -14,7 +14,7 @@ async fn a_move_whose_run_is_killed_at_any_write_is_seen_through_by_another() {
     }
 }
 
-/// Has a run end after so many writes and another one go on; `false` when the first one got to the end.
+/// Kills a run after `writes` writes and resumes the migration. Returns `false` if the first run finished.
 async fn is_killed_after(writes: usize, mode: &Mode) -> bool {
     let estate = Estate::new().await;
     estate.billing_handles_all();
@@ -43,7 +43,7 @@ async fn is_killed_after(writes: usize, mode: &Mode) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_runs_at_once_do_what_one_does() {
+async fn two_concurrent_runs_complete_one_migration() {
     let estate = Estate::new().await;
     estate.billing_handles_all();
     let _producer = producer(&estate.registry, &topic("orders"), "p1");
@@ -58,7 +58,7 @@ async fn two_runs_at_once_do_what_one_does() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_run_outlasts_a_registry_that_is_away() {
+async fn a_run_survives_a_registry_outage() {
     let estate = Estate::new().await;
     estate.billing_handles_all();
     let registry = estate.registry.connect();

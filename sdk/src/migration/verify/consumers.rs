@@ -23,6 +23,7 @@ use crate::{
         membership::{describe, java_address},
     },
     engine::{EngineError, FailureKind, GroupMember},
+    migration::text::{doctor, member_name},
 };
 
 pub(super) const NAME: &str = "consumers";
@@ -150,8 +151,7 @@ impl<'a> Group<'a> {
         };
         let Some(is_stalled) = self.is_stalled(members).await else {
             let detail = format!("the committed offsets of group {group} on {target} cannot be read");
-            return Check::block(NAME, detail, format!("zmsctl doctor --cluster {target}"))
-                .unless_accepted(Risk::StrandedConsumers);
+            return Check::block(NAME, detail, doctor(target)).unless_accepted(Risk::StrandedConsumers);
         };
         let problem = if members.iter().all(|member| member.partitions.is_empty()) {
             "none is assigned a partition of the topic"
@@ -311,7 +311,7 @@ impl<'a> Group<'a> {
     fn unreadable(&self, cluster: &ClusterName, error: &EngineError, is_required: bool) -> Check {
         let remedy = match error.kind {
             FailureKind::Denied => format!("grant Describe on group {} on {cluster}", self.name),
-            _ => format!("zmsctl doctor --cluster {cluster}"),
+            _ => doctor(cluster),
         };
         let check = if is_required { Check::block } else { Check::unknown };
         check(
@@ -327,7 +327,7 @@ pub(super) fn describe_registration(node: &str) -> String {
 }
 
 pub(super) fn describe_member(member: &GroupMember) -> String {
-    format!("{} at {}", member.client_id, member.host.trim_start_matches('/'))
+    member_name(&member.client_id, &member.host)
 }
 
 fn list<'a>(members: impl Iterator<Item = &'a GroupMember>) -> String {

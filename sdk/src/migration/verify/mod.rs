@@ -244,7 +244,7 @@ struct Migration<'a> {
 
 impl<'a> Migration<'a> {
     fn new(shared: &'a Shared, topic: &'a TopicName, world: &'a ObservedState) -> Option<Self> {
-        let record = &world.current()?.value;
+        let record = world.migration()?;
         Some(Self {
             shared,
             topic,

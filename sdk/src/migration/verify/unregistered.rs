@@ -5,7 +5,7 @@ use std::time::Duration;
 use zms_core::migration::{Check, Risk};
 
 use super::{Migration, consumers::NAME};
-use crate::migration::inventory::first_few;
+use crate::migration::text::{first_few, member_name};
 
 const MAX_SCAN_AGE: Duration = Duration::from_secs(5);
 
@@ -19,9 +19,7 @@ pub(super) async fn checks(migration: &Migration<'_>) -> Vec<Check> {
         scan.groups.iter().filter(|(name, _)| world.groups.keys().all(|group| group.as_str() != *name));
     let stranded = unregistered.filter_map(|(name, group)| {
         let members = group.members_on(topic.as_str()).into_iter();
-        let names = first_few(
-            members.map(|member| format!("{} at {}", member.client_id, member.host.trim_start_matches('/'))),
-        );
+        let names = first_few(members.map(|member| member_name(&member.client_id, &member.host)));
         let detail = format!("the unregistered group {name} still has members on {source}: {names}");
         let check =
             Check::block(NAME, detail, format!("restart {names} with the bootstrap servers of {target}"));

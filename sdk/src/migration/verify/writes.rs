@@ -9,8 +9,8 @@ use super::Migration;
 use crate::{
     engine::EngineError,
     migration::{
-        inventory::first_few,
         target::{MinInSyncRule, min_in_sync},
+        text::first_few,
     },
 };
 
@@ -96,12 +96,13 @@ async fn access(migration: &Migration<'_>) -> Check {
     });
     let everyone =
         AclGrant { principal: "User:*".to_owned(), host: "*".to_owned(), operation: AclOperation::Write };
-    let writers =
-        acls.iter().filter(|acl| acl.right.operation == AclOperation::Write && !denies(&acls, &acl.right));
+    let writers = acls
+        .iter()
+        .filter(|acl| acl.right.operation == AclOperation::Write && !acl.right.is_denied_by(&acls));
     let writers = first_few(writers.map(|acl| &acl.right.principal));
     match shared.await {
         Ok(Some((principal, true))) => Check::pass(ACCESS, format!("{principal} has Write on {target}")),
-        _ if denies(&acls, &everyone) => denied("every user"),
+        _ if everyone.is_denied_by(&acls) => denied("every user"),
         Ok(Some((principal, false))) if has_producers => denied(&principal),
         _ if !writers.is_empty() => Check::pass(ACCESS, format!("Write on {target} is allowed to {writers}")),
         Ok(_) if has_producers && !acls.is_empty() => denied("all but super users"),
@@ -111,8 +112,4 @@ async fn access(migration: &Migration<'_>) -> Check {
             "confirm that the producers' sends succeed",
         ),
     }
-}
-
-fn denies(acls: &[Acl], right: &AclGrant) -> bool {
-    acls.iter().any(|acl| !acl.allows && right.is_part_of(&acl.right))
 }

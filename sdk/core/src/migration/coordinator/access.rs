@@ -56,9 +56,13 @@ impl AclGrant {
             && (other.host == ANYWHERE || other.host == self.host)
     }
 
+    /// Returns `true` if one of `acls` denies this grant.
+    pub fn is_denied_by(&self, acls: &[Acl]) -> bool {
+        acls.iter().any(|acl| !acl.allows && self.is_part_of(&acl.right))
+    }
+
     fn is_given_by(&self, acls: &[Acl]) -> bool {
-        let mut about = acls.iter().filter(|acl| self.is_part_of(&acl.right)).peekable();
-        about.peek().is_some() && about.all(|acl| acl.allows)
+        acls.iter().any(|acl| self.is_part_of(&acl.right)) && !self.is_denied_by(acls)
     }
 }
 

@@ -95,17 +95,13 @@ impl StepContext<'_> {
         self.write_limit.trim(self.topic, write)
     }
 
-    fn first_batch(&self, Write { purpose, ops }: Write) -> Write {
+    fn first_batch(&self, write: Write) -> Write {
+        let record = write.stored_record(self.topic);
+        let Write { purpose, ops } = write;
         let groups = self.groups_without_part().into_iter();
         let new_parts: BTreeSet<_> = groups.map(|group| path::migration_group(self.topic, group)).collect();
         let parts: Vec<_> = ops.iter().filter(|op| new_parts.contains(op.path())).cloned().collect();
-        let record_path = path::migration(self.topic);
-        let record = ops.iter().find_map(|op| match op {
-            WriteOp::Set { path, data, .. } if *path == record_path => {
-                Record::parse(path, data).ok().flatten()
-            }
-            _ => None,
-        });
+
         let ops = match record {
             _ if !parts.is_empty() => self.with_record(self.move_(), self.prefix(parts)),
             Some(record) if record.touched && !self.move_().touched => self.touch_batch(ops),

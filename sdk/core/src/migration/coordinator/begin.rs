@@ -50,7 +50,7 @@ impl Beginning<'_> {
             return Ok(wait(Blocker::TooSoon { left }));
         }
         let fence = self.plan_fence(from, memory)?;
-        if self.topic_on(&self.wanted.to).is_none() {
+        if self.world.known_topic(&self.wanted.to).is_none() {
             return Ok(self.create_topic(from, memory));
         }
         let was_closed = match self.world.writes(&self.wanted.to)? {
@@ -97,7 +97,7 @@ impl Beginning<'_> {
             [BrokerQuery::Identity { cluster: cluster.clone() }, BrokerQuery::Topic { cluster }]
         };
         let mut facts: Vec<BrokerQuery> = about(&self.wanted.to).into();
-        if self.topic_on(&self.wanted.to).is_some() {
+        if self.world.known_topic(&self.wanted.to).is_some() {
             facts.push(BrokerQuery::Writes { cluster: self.wanted.to.clone() });
         }
         if !self.is_forced() {
@@ -151,7 +151,7 @@ impl Beginning<'_> {
             let (from, to) = (from.clone(), to.clone());
             found.push(Blocker::SameCluster { from, to, kafka_id: one.to_owned() });
         }
-        let (source, target) = (self.topic_on(from), self.topic_on(to));
+        let (source, target) = (self.world.known_topic(from), self.world.known_topic(to));
         match (source, target) {
             (Some(source), Some(target)) if target.partitions < source.partitions => {
                 found.push(Blocker::FewerPartitions {
@@ -185,13 +185,6 @@ impl Beginning<'_> {
         }
     }
 
-    fn topic_on(&self, cluster: &ClusterName) -> Option<&TopicFacts> {
-        match self.world.facts.get(&BrokerQuery::Topic { cluster: cluster.clone() })? {
-            BrokerResponse::Topic(facts) => facts.as_ref(),
-            _ => None,
-        }
-    }
-
     /// Returns the remaining cooldown after the last migration. Clocks may differ, so it ends when either the
     /// stored end time or this coordinator's own wait says so.
     fn rest_left(&self) -> Option<Duration> {
@@ -202,7 +195,7 @@ impl Beginning<'_> {
     }
 
     fn create_topic(&self, from: &ClusterName, memory: &mut Memory) -> Step {
-        let source = self.topic_on(from).cloned().unwrap_or_default();
+        let source = self.world.known_topic(from).cloned().unwrap_or_default();
         let action = BrokerAction::CreateTopic {
             cluster: self.wanted.to.clone(),
             partitions: source.partitions,
@@ -244,7 +237,7 @@ impl Beginning<'_> {
             .filter(|cluster| self.identity(cluster).is_none());
         let mut found: Vec<_> =
             unknown.map(|cluster| Warning::UnknownIdentity { cluster: cluster.clone() }).collect();
-        let source = self.topic_on(from);
+        let source = self.world.known_topic(from);
         let is_compact = |facts: &TopicFacts| {
             facts.settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
         };
@@ -253,7 +246,7 @@ impl Beginning<'_> {
                 .filter(|facts| is_compact(facts) && self.copy.initial().is_none())
                 .map(|_| Warning::Compacted),
         );
-        match (source, self.topic_on(to)) {
+        match (source, self.world.known_topic(to)) {
             (Some(source), Some(target)) => found.extend(differences(source, target)),
             (Some(source), None) => {
                 let (cluster, partitions) = (to.clone(), source.partitions);
@@ -313,13 +306,9 @@ impl ObservedState {
     /// Returns the differences in topic configuration and ACLs that may affect clients after a change from
     /// `from` to `to`, or `None` until both clusters have been queried.
     pub fn warnings_between(&self, from: &ClusterName, to: &ClusterName) -> Option<Vec<Warning>> {
-        let topic =
-            |cluster: &ClusterName| match self.facts.get(&BrokerQuery::Topic { cluster: cluster.clone() })? {
-                BrokerResponse::Topic(facts) => facts.as_ref(),
-                _ => None,
-            };
         let mut found = self.warnings_of_access(from, to)?;
-        found.extend(topic(from).zip(topic(to)).into_iter().flat_map(|(from, to)| differences(from, to)));
+        let topics = self.known_topic(from).zip(self.known_topic(to));
+        found.extend(topics.into_iter().flat_map(|(from, to)| differences(from, to)));
         Some(found)
     }
 }

@@ -55,7 +55,9 @@ pub enum Blocker {
         found: String,
     },
     /// A group of the topic is on a different cluster than the topic.
-    #[error("group {group} is on cluster {cluster} but the topic is on {topic_on}; they must be on the same cluster")]
+    #[error(
+        "group {group} is on cluster {cluster} but the topic is on {topic_on}; they must be on the same cluster"
+    )]
     GroupElsewhere {
         /// The group.
         group: GroupName,

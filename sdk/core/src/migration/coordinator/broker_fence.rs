@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{
     Blocker, BrokerAction, FenceResponse, Safeguard, Step, WriteState,
-    context::{Decision, StepContext, wait},
+    context::{Decision, StepContext, wait, wait_for_all},
     memory::Memory,
     without,
 };
@@ -65,8 +65,14 @@ impl StepContext<'_> {
             WriteState::Changing if self.move_().write_fence(self.to).is_none() => {
                 Err(wait(Blocker::NotYet { cluster: self.to.clone(), wanted: "open" }))
             }
-            WriteState::Closed | WriteState::Changing => Ok(Some(self.open_target(memory))),
+            WriteState::Closed | WriteState::Changing => Ok(Some(self.open(self.to, memory))),
         }
+    }
+
+    /// Returns the step that removes the fence of `cluster`.
+    pub(super) fn open(&self, cluster: &ClusterName, memory: &mut Memory) -> Step {
+        let previous = self.move_().closed.previous.get(cluster).cloned().flatten();
+        self.act(BrokerAction::Open { cluster: cluster.clone(), previous }, memory)
     }
 
     /// Gives Java producers time to flush. A batch that the config fence rejects is retried until the flush
@@ -107,7 +113,7 @@ impl StepContext<'_> {
             })
             .collect();
         if plan.cutover.is_some() || current.java_producers.is_empty() {
-            return if obstacles.is_empty() { Ok(()) } else { Err(Step::Wait(obstacles)) };
+            return wait_for_all(obstacles);
         }
         // A Java client can miss a watch event permanently. Writing the same data again notifies it.
         let node = self.topic_node()?;

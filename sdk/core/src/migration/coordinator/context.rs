@@ -1,6 +1,6 @@
 //! The inputs of one coordinator step, and the helpers that all phases share.
 
-use std::borrow::Borrow;
+use std::{borrow::Borrow, time::Duration};
 
 use super::{
     Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, CoordinatorConfig, GroupMembers,
@@ -14,7 +14,7 @@ use crate::{
         path,
     },
     migration::{
-        CutoverOffsets, GroupKind, GroupRecord, Phase, Record, Round, Versioned, Write, WriteOp,
+        CutoverOffsets, GroupKind, GroupRecord, GroupState, Phase, Record, Round, Versioned, Write, WriteOp,
         registration::RegistrationData,
     },
 };
@@ -37,6 +37,19 @@ pub(super) struct StepContext<'a> {
     pub(super) record: &'a Versioned<Record>,
     pub(super) from: &'a ClusterName,
     pub(super) to: &'a ClusterName,
+}
+
+/// A group that takes part in the migration, with its entry and its group record.
+#[derive(Clone, Copy)]
+pub(super) struct Mover<'a> {
+    pub(super) name: &'a GroupName,
+    pub(super) node: &'a Versioned<GroupMeta>,
+    pub(super) part: &'a Versioned<GroupRecord>,
+}
+
+/// Fails with a step that waits for `blockers`, unless there are none.
+pub(super) fn wait_for_all(blockers: Vec<Blocker>) -> Decision<()> {
+    if blockers.is_empty() { Ok(()) } else { Err(Step::Wait(blockers)) }
 }
 
 /// Returns a step that waits for a single blocker.
@@ -216,6 +229,15 @@ impl<'a> StepContext<'a> {
         format!("{what}, migration {} of {}", self.move_().id, self.topic)
     }
 
+    /// Returns a step that waits because the record lacks `what`.
+    pub(super) fn incomplete(&self, what: &'static str) -> Step {
+        wait(Blocker::Incomplete { phase: self.move_().phase.to_string(), what })
+    }
+
+    pub(super) fn hold_limit(&self) -> Duration {
+        Duration::from_millis(self.move_().hold_limit_ms())
+    }
+
     /// Returns a copy of the record with another phase.
     pub(super) fn in_phase(&self, phase: Phase) -> Record {
         Record { phase, ..self.move_().clone() }
@@ -246,6 +268,34 @@ impl<'a> StepContext<'a> {
         let mut meta = node.value.clone();
         meta.cluster = self.to.clone();
         Ok(WriteOp::Set { path: path::topic(self.topic), data: meta.encode(), version: node.version })
+    }
+
+    /// Returns the operations that point a group at `cluster` and mark it as switched.
+    pub(super) fn set_group(&self, group: Mover<'_>, cluster: &ClusterName) -> [WriteOp; 2] {
+        let mut entry = group.node.value.clone();
+        entry.cluster = cluster.clone();
+        let part = GroupRecord { state: GroupState::Moved, ..group.part.value.clone() };
+        [
+            WriteOp::Set { path: path::group(group.name), data: entry.encode(), version: group.node.version },
+            self.put_part(group.name, &part),
+        ]
+    }
+
+    /// Returns the groups that have a group record in this migration and are still in the registry.
+    pub(super) fn movers(&self) -> impl Iterator<Item = Mover<'a>> {
+        let context = *self;
+        let groups = self.world.groups.iter();
+        groups.filter_map(move |(name, node)| Some(Mover { name, node, part: context.part(name)? }))
+    }
+
+    /// Returns a conflict unless the topic's entry names `needed`.
+    pub(super) fn topic_elsewhere(&self, needed: &ClusterName) -> Option<Blocker> {
+        let found = match &self.world.topic {
+            None => "nothing".to_owned(),
+            Some(node) if node.value.cluster == *needed => return None,
+            Some(node) => format!("cluster {}", node.value.cluster),
+        };
+        Some(Blocker::Conflict { path: path::topic(self.topic), found, needed: format!("cluster {needed}") })
     }
 
     /// Returns a step that performs `action`, or that waits once if the action has just failed.

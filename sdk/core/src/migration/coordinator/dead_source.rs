@@ -3,11 +3,10 @@
 
 use super::{
     Step,
-    context::{Decision, StepContext},
-    drain::Mover,
+    context::{Decision, Mover, StepContext},
     memory::Memory,
 };
-use crate::migration::{GroupRecord, GroupState, Mode, Phase, Record, WriteOp};
+use crate::migration::{GroupRecord, GroupState, Mode, Phase, Record};
 
 impl StepContext<'_> {
     /// Returns `true` if the migration's mode or the operator's override declares the source dead.
@@ -39,7 +38,7 @@ impl StepContext<'_> {
             self.await_topic_on_target()?;
         }
         for group in staying {
-            others.extend(self.goes_at_once(group));
+            others.extend(self.set_group(group, self.to));
         }
         Ok(self.commit(self.purpose("abandon the source"), self.given_up()?, others))
     }
@@ -51,17 +50,6 @@ impl StepContext<'_> {
             record.topic_version = self.topic_node()?.version + 1;
         }
         Ok(if self.move_().was_closed { self.as_opened(record) } else { record })
-    }
-
-    fn goes_at_once(&self, group: Mover<'_>) -> [WriteOp; 2] {
-        let mut meta = group.node.value.clone();
-        meta.cluster = self.to.clone();
-        let part = GroupRecord { state: GroupState::Moved, ..group.part.value.clone() };
-        let path = crate::metadata::path::group(group.name);
-        [
-            WriteOp::Set { path, data: meta.encode(), version: group.node.version },
-            self.put_part(group.name, &part),
-        ]
     }
 
     pub(super) fn is_forced_now(&self) -> bool {

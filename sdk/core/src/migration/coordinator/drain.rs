@@ -2,23 +2,15 @@
 
 use super::{
     Blocker, Step,
-    context::{Decision, StepContext, wait},
+    context::{Decision, Mover, StepContext},
     memory::Memory,
 };
-use crate::{
-    metadata::{GroupMeta, name::GroupName},
-    migration::{AckPhase, GroupRecord, GroupState, Phase, Versioned},
+use crate::migration::{
+    AckPhase, GroupState, Phase,
+    member::{GroupMoves, group_moves},
 };
 
-/// A group that takes part in the migration, with its entry and its group record.
-#[derive(Clone, Copy)]
-pub(super) struct Mover<'a> {
-    pub(super) name: &'a GroupName,
-    pub(super) node: &'a Versioned<GroupMeta>,
-    pub(super) part: &'a Versioned<GroupRecord>,
-}
-
-impl<'a> StepContext<'a> {
+impl StepContext<'_> {
     pub(super) fn drain(&self, memory: &mut Memory) -> Decision {
         if !self.groups_without_part().is_empty() {
             return self.adopt_late_groups();
@@ -46,23 +38,6 @@ impl<'a> StepContext<'a> {
         Ok(self.commit(self.purpose("closing"), record, vec![self.check_topic()?]))
     }
 
-    pub(super) fn topic_elsewhere(&self, needed: &crate::metadata::name::ClusterName) -> Option<Blocker> {
-        let found = match &self.world.topic {
-            None => "nothing".to_owned(),
-            Some(node) if node.value.cluster == *needed => return None,
-            Some(node) => format!("cluster {}", node.value.cluster),
-        };
-        let path = crate::metadata::path::topic(self.topic);
-        Some(Blocker::Conflict { path, found, needed: format!("cluster {needed}") })
-    }
-
-    /// Returns the groups that have a group record in this migration and are still in the registry.
-    pub(super) fn movers(&self) -> impl Iterator<Item = Mover<'a>> {
-        let scene = *self;
-        let groups = self.world.groups.iter();
-        groups.filter_map(move |(name, node)| Some(Mover { name, node, part: scene.part(name)? }))
-    }
-
     /// Returns the next step towards switching the group, or fails with its blockers.
     fn move_group(&self, group: Mover<'_>, memory: &mut Memory) -> Decision {
         if self.permits.skip.contains(group.name) {
@@ -75,10 +50,7 @@ impl<'a> StepContext<'a> {
         }
         // Without cutover offsets, every record would count as consumed.
         let marks = self.marks().filter(|marks| !marks.drain_to.is_empty());
-        let Some(marks) = marks else {
-            let phase = self.move_().phase.to_string();
-            return Err(wait(Blocker::Incomplete { phase, what: "the cutover offsets" }));
-        };
+        let marks = marks.ok_or_else(|| self.incomplete("the cutover offsets"))?;
         // While the driver's standby member is in the group, no other coordinator can commit these offsets.
         if self.world.is_java_group(group.name) {
             self.starts_committed(group, memory)?;
@@ -112,9 +84,13 @@ impl<'a> StepContext<'a> {
         if self.world.parties_of(group.name).next().is_none() {
             self.await_topic_on_target()?;
         }
-        let moves = crate::migration::member::GroupMoves { record: self.record, part: group.part, state };
-        let write = crate::migration::member::group_moves(group.name, group.node, moves);
-        write.map(Step::Commit).ok_or_else(|| Step::Wait(Vec::new()))
+        self.switch_write(group, state)
+    }
+
+    /// Returns the write that points the group at the target.
+    pub(super) fn switch_write(&self, group: Mover<'_>, state: GroupState) -> Decision {
+        let moves = GroupMoves { record: self.record, part: group.part, state };
+        group_moves(group.name, group.node, moves).map(Step::Commit).ok_or_else(|| Step::Wait(Vec::new()))
     }
 
     fn about_to_move(&self, group: Mover<'_>) -> Blocker {

@@ -30,6 +30,7 @@ impl StepContext<'_> {
             }
             return Ok(Some(step));
         }
+        // A transaction that was open when the fence was set can still commit.
         if kind.is_some() {
             self.await_transactions(cluster)?;
         }
@@ -48,7 +49,7 @@ impl StepContext<'_> {
         // A record acknowledged with `acks=1` becomes visible only when the followers have it or have fallen out of sync.
         if !without(Safeguard::StillFinalEnd) {
             let young = |left| Err(wait(Blocker::EndsYoung { cluster: cluster.clone(), left }));
-            match memory.ends_read(purpose, &ends, (self.now.monotonic, self.settings.lag)) {
+            match memory.ends_read(purpose, &ends, self.now.monotonic, self.settings.lag) {
                 Reading::Still => {}
                 Reading::Young { left } => return young(left),
                 Reading::Moved { partition, .. } if kind == Some(FenceKind::Unfenced) => {
@@ -99,11 +100,5 @@ impl StepContext<'_> {
         }
         self.world.ask(ranges.clone())?;
         Ok(ranges.into_iter().any(|range| self.world.has_remainder(range).unwrap_or(true)))
-    }
-
-    /// A transaction that was open when the fence was set can still commit.
-    fn await_transactions(&self, cluster: &ClusterName) -> Decision<()> {
-        let open = self.open_transactions(cluster)?;
-        if open.is_empty() { Ok(()) } else { Err(Step::Wait(open)) }
     }
 }

@@ -5,8 +5,7 @@
 
 use super::{
     Blocker, Step,
-    context::{Decision, StepContext, put, wait},
-    drain::Mover,
+    context::{Decision, Mover, StepContext, put, wait_for_all},
     memory::Memory,
 };
 use crate::{
@@ -21,8 +20,7 @@ impl StepContext<'_> {
     pub(super) fn closing(&self, memory: &mut Memory) -> Decision {
         let seen = memory.in_closing(&self.move_().id, self.now.monotonic);
         let (Some(tail), Some(kept)) = (self.move_().tail.as_ref(), self.move_().kept()) else {
-            let phase = self.move_().phase.to_string();
-            return Ok(wait(Blocker::Incomplete { phase, what: "the cluster to close" }));
+            return Ok(self.incomplete("the cluster to close"));
         };
         if !self.permits.accept_stragglers {
             if tail == self.from
@@ -69,7 +67,7 @@ impl StepContext<'_> {
         for group in self.movers().filter(|group| group.part.value.state != GroupState::Skipped) {
             let handled = match self.all_broadcast(group.name, AckPhase::Closing) {
                 Ok(()) if !self.is_broadcast(group.name) => self.handled(group.name, tail, &marks),
-                said => said,
+                result => result,
             };
             match handled {
                 Ok(()) => {}
@@ -81,7 +79,7 @@ impl StepContext<'_> {
         if !looks.is_empty() {
             return Err(Step::Look(looks));
         }
-        if behind.is_empty() { Ok(()) } else { Err(Step::Wait(behind)) }
+        wait_for_all(behind)
     }
 
     /// Switches a group that was created on the source after the others had left.
@@ -100,14 +98,8 @@ impl StepContext<'_> {
     }
 
     pub(super) fn goes_late(&self, group: Mover<'_>) -> Decision {
-        let state = if group.part.value.state == GroupState::Skipped {
-            GroupState::Skipped
-        } else {
-            GroupState::Moved
-        };
-        let moves = crate::migration::member::GroupMoves { record: self.record, part: group.part, state };
-        let write = crate::migration::member::group_moves(group.name, group.node, moves);
-        write.map(Step::Commit).ok_or_else(|| Step::Wait(Vec::new()))
+        let is_skipped = group.part.value.state == GroupState::Skipped;
+        self.switch_write(group, if is_skipped { GroupState::Skipped } else { GroupState::Moved })
     }
 
     /// Rewrites the entries of the topic and its groups unchanged. ZMS's Java clients can miss a watch event

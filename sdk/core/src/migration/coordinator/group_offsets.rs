@@ -2,8 +2,7 @@
 
 use super::{
     Blocker, BrokerAction, BrokerQuery, Step,
-    context::{Decision, StepContext, is_broadcast, wait},
-    drain::Mover,
+    context::{Decision, Mover, StepContext, is_broadcast, wait, wait_for_all},
     memory::Memory,
 };
 use crate::{
@@ -27,9 +26,18 @@ impl StepContext<'_> {
             if position.is_some_and(|position| position >= *mark) || *mark <= 0 {
                 continue;
             }
-            match self.is_past(group, cluster, (partition, position, *mark)) {
+            let suspended = self.world.groups.get(group).is_some_and(|node| node.value.suspend);
+            let lag = || Blocker::GroupBehind {
+                group: group.clone(),
+                cluster: cluster.clone(),
+                partition,
+                position,
+                mark: *mark,
+                suspended,
+            };
+            match self.is_past(group, cluster, partition, position, *mark) {
                 Ok(true) => {}
-                Ok(false) => behind.push(self.behind(group, cluster, (partition, position, *mark))),
+                Ok(false) => behind.push(lag()),
                 Err(Step::Look(facts)) => looks.extend(facts),
                 Err(Step::Wait(found)) => {
                     let [Blocker::NoAnswer { fact: BrokerQuery::Remainder { .. }, reason }] = &found[..]
@@ -37,7 +45,7 @@ impl StepContext<'_> {
                         return Err(Step::Wait(found));
                     };
                     read_error.get_or_insert_with(|| reason.clone());
-                    behind.push(self.behind(group, cluster, (partition, position, *mark)));
+                    behind.push(lag());
                 }
                 Err(step) => return Err(step),
             }
@@ -51,7 +59,7 @@ impl StepContext<'_> {
             let (group, cluster) = (group.clone(), cluster.clone());
             behind.insert(0, Blocker::BacklogUnchecked { group, cluster, reason, has_members });
         }
-        if behind.is_empty() { Ok(()) } else { Err(Step::Wait(behind)) }
+        wait_for_all(behind)
     }
 
     /// Returns `true` if the blockers from [`await_consumed`](Self::await_consumed) prove an unread record,
@@ -59,7 +67,7 @@ impl StepContext<'_> {
     pub(super) fn confirms_backlog(&self, obstacles: &[Blocker]) -> bool {
         obstacles.iter().any(|obstacle| match obstacle {
             Blocker::GroupBehind { group, cluster, partition, position, mark, .. } => {
-                matches!(self.is_past(group, cluster, (*partition, *position, *mark)), Ok(false))
+                matches!(self.is_past(group, cluster, *partition, *position, *mark), Ok(false))
             }
             _ => false,
         })
@@ -83,7 +91,9 @@ impl StepContext<'_> {
         &self,
         group: &GroupName,
         cluster: &ClusterName,
-        (partition, position, mark): (usize, Option<i64>, i64),
+        partition: usize,
+        position: Option<i64>,
+        mark: i64,
     ) -> Decision<bool> {
         if self.has_parties(group) {
             return Ok(false);
@@ -98,23 +108,6 @@ impl StepContext<'_> {
         }
         let fact = BrokerQuery::Remainder { cluster: cluster.clone(), partition, from, to: mark };
         Ok(!self.world.has_remainder(fact)?)
-    }
-
-    fn behind(
-        &self,
-        group: &GroupName,
-        cluster: &ClusterName,
-        (partition, position, mark): (usize, Option<i64>, i64),
-    ) -> Blocker {
-        let suspended = self.world.groups.get(group).is_some_and(|node| node.value.suspend);
-        Blocker::GroupBehind {
-            group: group.clone(),
-            cluster: cluster.clone(),
-            partition,
-            position,
-            mark,
-            suspended,
-        }
     }
 
     /// Succeeds once every broadcast consumer of the group has acknowledged `phase`. One that does not
@@ -137,7 +130,7 @@ impl StepContext<'_> {
                 cluster: cluster.clone(),
             })
             .collect();
-        if behind.is_empty() { Ok(()) } else { Err(Step::Wait(behind)) }
+        wait_for_all(behind)
     }
 
     /// Returns `true` if the group has committed at least its start offset in every partition of the target.

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Blocker, BrokerAction, BrokerQuery, PartitionEnds, Step,
+    Blocker, BrokerQuery, PartitionEnds, Step,
     context::{Decision, StepContext},
     memory::Memory,
 };
@@ -40,11 +40,6 @@ impl<'a> StepContext<'a> {
     /// while the source still accepts writes.
     fn may_open_now(&self) -> bool {
         self.move_().mode != Mode::Strict || super::without(super::Safeguard::LateOpening)
-    }
-
-    pub(super) fn open_target(&self, memory: &mut Memory) -> Step {
-        let previous = self.move_().closed.previous.get(self.to).cloned().flatten();
-        self.act(BrokerAction::Open { cluster: self.to.clone(), previous }, memory)
     }
 
     /// Removes the target's fence from `record`.

@@ -8,17 +8,13 @@ use std::{net::IpAddr, time::Duration};
 
 use super::{
     Blocker, BrokerQuery, Commit, Coordinator, ObservedState, Safeguard, Step,
-    context::{Decision, StepContext, wait},
-    drain::Mover,
+    context::{Decision, Mover, StepContext, wait},
     memory::Memory,
     without,
 };
 use crate::{
-    metadata::{
-        name::{ClusterName, GroupName},
-        path,
-    },
-    migration::{GroupKind, GroupRecord, GroupState, WriteOp},
+    metadata::name::{ClusterName, GroupName},
+    migration::{GroupKind, GroupState},
 };
 
 /// ZMS's producer deletes its registration, and then flushes for at most this long.
@@ -160,13 +156,7 @@ impl StepContext<'_> {
     }
 
     fn return_to_source(&self, group: Mover<'_>) -> Step {
-        let mut entry = group.node.value.clone();
-        entry.cluster = self.from.clone();
-        let part = GroupRecord { state: GroupState::Moved, ..group.part.value.clone() };
-        let writes = vec![
-            WriteOp::Set { path: path::group(group.name), data: entry.encode(), version: group.node.version },
-            self.put_part(group.name, &part),
-        ];
+        let writes = self.set_group(group, self.from).into();
         self.commit(
             self.purpose(&format!("return group {} for unread records", group.name)),
             self.move_(),

@@ -85,13 +85,14 @@ impl Memory {
         &mut self,
         purpose: String,
         ends: &[i64],
-        (now, long): (Duration, Duration),
+        now: Duration,
+        period: Duration,
     ) -> Reading {
         let reading = match self.ends.as_ref().filter(|before| before.purpose == purpose) {
-            None => Reading::Young { left: long },
+            None => Reading::Young { left: period },
             Some(before) => match first_difference(&before.ends, ends) {
                 Some((partition, was, is)) => Reading::Moved { partition, was, is },
-                None => match long.checked_sub(now.saturating_sub(before.since)) {
+                None => match period.checked_sub(now.saturating_sub(before.since)) {
                     None | Some(Duration::ZERO) => return Reading::Still,
                     Some(left) => return Reading::Young { left },
                 },

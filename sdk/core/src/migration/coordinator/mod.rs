@@ -65,7 +65,7 @@ use self::{
 };
 use super::{PastOutcome, Phase, Record, Versioned, Write, Written};
 use crate::metadata::{
-    name::{ClusterName, GroupName, TopicName},
+    name::{GroupName, TopicName},
     path,
 };
 
@@ -258,7 +258,7 @@ impl Coordinator {
 
     /// Returns the outcome of this coordinator's migration if it has ended.
     fn ending(&self, world: &ObservedState) -> Option<TaskOutcome> {
-        let record = &world.current()?.value;
+        let record = world.migration()?;
         let wanted = match &self.task {
             Task::Move(wanted) => Some(wanted.id.as_str()),
             Task::Resume | Task::Abort => self.memory.id.as_deref(),
@@ -278,24 +278,38 @@ impl Coordinator {
     }
 
     fn while_running(&mut self, now: Now, world: &ObservedState, record: &Versioned<Record>) -> Step {
-        let move_ = &record.value;
-        if let Phase::Unknown(what) = &move_.phase {
+        let migration = &record.value;
+        if let Phase::Unknown(what) = &migration.phase {
             return Step::Refused(vec![Blocker::NotUnderstood { what: what.clone() }]);
         }
-        if let Some(refusal) = self.is_about_another(move_) {
+        if let Some(refusal) = self.is_about_another(migration) {
             return Step::Refused(vec![refusal]);
         }
-        let (Some(from), Some(to)) = (&move_.from, &move_.to) else {
-            let phase = move_.phase.to_string();
+        let (Some(from), Some(to)) = (&migration.from, &migration.to) else {
+            let phase = migration.phase.to_string();
             return Step::Refused(vec![Blocker::Incomplete { phase, what: "the source or the target" }]);
         };
         let unreadable = self.unreadable_parts(world);
         if !unreadable.is_empty() {
             return Step::Wait(unreadable);
         }
-        self.memory.begin(&move_.id);
+        self.memory.begin(&migration.id);
         let mut memory = std::mem::take(&mut self.memory);
-        let step = self.scene(now, world, (record, from, to)).step_or_recover(&self.task, &mut memory);
+        let context = StepContext {
+            copy: self.copy,
+            topic: &self.topic,
+            settings: &self.settings,
+            permits: &self.permits,
+            without_offsets: &self.without_offsets,
+            write_limit: &self.write_limit,
+            time_offsets: &self.time_offsets,
+            now,
+            world,
+            record,
+            from,
+            to,
+        };
+        let step = context.step_or_recover(&self.task, &mut memory);
         self.memory = memory;
         step.unwrap_or_else(|early| early)
     }
@@ -316,30 +330,6 @@ impl Coordinator {
                 let own = self.memory.id.as_ref();
                 own.is_some_and(|id| *id != record.id).then(|| another_move(record))
             }
-        }
-    }
-
-    fn scene<'a>(
-        &'a self,
-        now: Now,
-        world: &'a ObservedState,
-        (record, from, to): (&'a Versioned<Record>, &'a ClusterName, &'a ClusterName),
-    ) -> StepContext<'a> {
-        let (topic, settings, permits) = (&self.topic, &self.settings, &self.permits);
-        let (without_offsets, write_limit) = (&self.without_offsets, &self.write_limit);
-        StepContext {
-            copy: self.copy,
-            topic,
-            settings,
-            permits,
-            without_offsets,
-            write_limit,
-            time_offsets: &self.time_offsets,
-            now,
-            world,
-            record,
-            from,
-            to,
         }
     }
 }

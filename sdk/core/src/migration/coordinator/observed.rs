@@ -84,6 +84,19 @@ impl ObservedState {
     pub fn current(&self) -> Option<&Versioned<Record>> {
         self.record.content()
     }
+
+    /// Returns the migration record without its version.
+    pub fn migration(&self) -> Option<&Record> {
+        self.current().map(|record| &record.value)
+    }
+
+    /// Returns the topic's metadata on `cluster`, or `None` if the topic does not exist there or was not read.
+    pub fn known_topic(&self, cluster: &ClusterName) -> Option<&TopicFacts> {
+        match self.facts.get(&BrokerQuery::Topic { cluster: cluster.clone() })? {
+            BrokerResponse::Topic(topic) => topic.as_ref(),
+            _ => None,
+        }
+    }
 }
 
 /// A query to a cluster's brokers.

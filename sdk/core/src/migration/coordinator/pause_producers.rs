@@ -4,20 +4,21 @@
 //! The phase named `fence` pauses producers through their acknowledgements. The fence at the brokers is in
 //! `broker_fence.rs`.
 
-use std::time::Duration;
-
 use super::{
     Blocker, BrokerQuery, Step,
-    context::{Decision, StepContext, wait},
+    context::{Decision, StepContext, wait, wait_for_all},
     memory::{Memory, Reading},
 };
-use crate::migration::{AckPhase, CutoverOffsets, Mode, Phase, Record, Risk, registration::RegistrationData};
+use crate::migration::{
+    AckPhase, CutoverOffsets, Mode, Phase, Record, Risk, producer::end_of_round,
+    registration::RegistrationData,
+};
 
 impl StepContext<'_> {
     pub(super) fn fence(&self, memory: &mut Memory) -> Decision {
         let since = memory.fence_since(&self.round(), self.now.monotonic);
-        let limit = Duration::from_millis(self.move_().hold_limit_ms());
-        let is_over = self.now.monotonic.saturating_sub(since) >= limit;
+
+        let is_over = self.now.monotonic.saturating_sub(since) >= self.hold_limit();
         match self.passed_fence(memory) {
             Ok(step) => Ok(step),
             Err(step) if !memory.recovery.blocking(&step).is_empty() => Err(step),
@@ -30,15 +31,11 @@ impl StepContext<'_> {
     }
 
     pub(super) fn end_round(&self) -> Step {
-        let write = crate::migration::producer::end_of_round(self.topic, self.record);
-        Step::Commit(write)
+        Step::Commit(end_of_round(self.topic, self.record))
     }
 
     fn passed_fence(&self, memory: &mut Memory) -> Decision {
-        let foreign = self.foreign_groups(&[self.from]);
-        if !foreign.is_empty() {
-            return Err(Step::Wait(foreign));
-        }
+        wait_for_all(self.foreign_groups(&[self.from]))?;
         self.all_acknowledge(AckPhase::Fence)?;
         let (from, to) = (self.from.clone(), self.to.clone());
         self.world.ask(vec![
@@ -51,10 +48,7 @@ impl StepContext<'_> {
         }
         self.copy_is_ready(memory)?;
         if self.move_().mode == Mode::Strict {
-            let open = self.open_transactions(self.from)?;
-            if !open.is_empty() {
-                return Err(Step::Wait(open));
-            }
+            self.await_transactions(self.from)?;
             return Ok(self.commit(
                 self.purpose("cut"),
                 self.in_phase(Phase::Cut),
@@ -82,11 +76,8 @@ impl StepContext<'_> {
             .collect();
         // A legacy client that registered after `prepare` does not pause, and the operator has not accepted
         // that.
-        if self.move_().mode == Mode::Ordered && !self.move_().legacy {
-            let clients = self.world.legacy_clients(self.topic).into_iter();
-            obstacles.extend(clients.map(|(path, client)| Blocker::Legacy { path, client }));
-        }
-        if obstacles.is_empty() { Ok(()) } else { Err(Step::Wait(obstacles)) }
+        obstacles.extend(self.unaccepted_legacy_clients());
+        wait_for_all(obstacles)
     }
 
     fn has_acknowledged(&self, data: &RegistrationData, phase: AckPhase) -> bool {
@@ -107,7 +98,7 @@ impl StepContext<'_> {
         let purpose = format!("{what} {} {}", self.move_().id, self.move_().round);
         let since_closed = memory.ends_of(&purpose).filter(|_| self.move_().phase == Phase::Cut);
         let ends = self.ends_without_markers(self.from, since_closed)?;
-        match memory.ends_read(purpose, &ends, (self.now.monotonic, self.settings.quiet)) {
+        match memory.ends_read(purpose, &ends, self.now.monotonic, self.settings.quiet) {
             Reading::Still => Ok(ends),
             Reading::Young { left } => Err(wait(Blocker::EndsYoung { cluster: self.from.clone(), left })),
             Reading::Moved { partition, was, is } => {
@@ -163,12 +154,7 @@ impl StepContext<'_> {
     /// Returns the cutover offsets: `ends`, raised to the offsets that producers report as acknowledged. With
     /// `acks=1` those can exceed the high watermark.
     pub(super) fn with_drain_to(&self, ends: &[i64]) -> Decision<CutoverOffsets> {
-        let Some(marks) = self.marks() else {
-            return Err(wait(Blocker::Incomplete {
-                phase: self.move_().phase.to_string(),
-                what: "the cutover offsets",
-            }));
-        };
+        let marks = self.marks().ok_or_else(|| self.incomplete("the cutover offsets"))?;
         let mut drain_to = ends.to_vec();
         let acked = self.world.parties().filter(|(_, data)| {
             let ack = data.ack.as_ref();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{
     Blocker, BrokerQuery, BrokerResponse, Step, WriteState,
     access::facts_of_access,
-    context::{Decision, StepContext, wait},
+    context::{Decision, StepContext, wait, wait_for_all},
     memory::Memory,
 };
 use crate::{
@@ -44,12 +44,16 @@ impl StepContext<'_> {
             return self.fast_flip(Record { round, ..self.in_phase(Phase::Settle) });
         }
         let record = Record { round, ..self.in_phase(Phase::Fence) };
-        Ok(self.commit(self.purpose(&format!("pause producers, round {round}")), record, vec![self.check_topic()?]))
+        Ok(self.commit(
+            self.purpose(&format!("pause producers, round {round}")),
+            record,
+            vec![self.check_topic()?],
+        ))
     }
 
     fn fast_flip(&self, record: Record) -> Decision {
         if super::without(super::Safeguard::Settling) {
-            let ends: Vec<i64> = self.world.ends(self.from)?.iter().map(|ends| ends.high).collect();
+            let ends = self.ends_now()?;
             let record = Record { phase: Phase::Drain, ..record };
             return self.flip(self.purpose("cut over without settling"), record, &ends);
         }
@@ -71,10 +75,7 @@ impl StepContext<'_> {
         if groups.is_empty() {
             return Ok(Vec::new());
         }
-        let Some(marks) = self.marks() else {
-            let phase = self.move_().phase.to_string();
-            return Err(wait(Blocker::Incomplete { phase, what: "the cutover offsets" }));
-        };
+        let marks = self.marks().ok_or_else(|| self.incomplete("the cutover offsets"))?;
         let part = |group| -> GroupRecord { self.new_part(group, marks.base_start.clone()) };
         Ok(groups.into_iter().map(|group| self.put_part(group, &part(group))).collect())
     }
@@ -91,7 +92,7 @@ impl StepContext<'_> {
                 found.push(Blocker::SlowProducer {
                     client: client.clone(),
                     age: Duration::from_millis(data.oldest_in_flight_ms),
-                    limit: Duration::from_millis(self.move_().hold_limit_ms()),
+                    limit: self.hold_limit(),
                 });
             }
         }
@@ -105,11 +106,16 @@ impl StepContext<'_> {
                 }),
             );
         }
-        if self.move_().mode == Mode::Ordered && !self.move_().legacy {
-            let clients = self.world.legacy_clients(self.topic).into_iter();
-            found.extend(clients.map(|(path, client)| Blocker::Legacy { path, client }));
-        }
+        found.extend(self.unaccepted_legacy_clients());
         found
+    }
+
+    pub(super) fn unaccepted_legacy_clients(&self) -> Vec<Blocker> {
+        if self.move_().mode != Mode::Ordered || self.move_().legacy {
+            return Vec::new();
+        }
+        let clients = self.world.legacy_clients(self.topic).into_iter();
+        clients.map(|(path, client)| Blocker::Legacy { path, client }).collect()
     }
 
     /// Returns the queries that must succeed before producers are paused.
@@ -173,8 +179,12 @@ impl StepContext<'_> {
         Ok((to_count < from_count).then_some(Blocker::FewerPartitions { from, from_count, to, to_count }))
     }
 
+    pub(super) fn await_transactions(&self, cluster: &ClusterName) -> Decision<()> {
+        wait_for_all(self.open_transactions(cluster)?)
+    }
+
     /// Returns a blocker for each partition with an open transaction.
-    pub(super) fn open_transactions(&self, cluster: &ClusterName) -> Decision<Vec<Blocker>> {
+    fn open_transactions(&self, cluster: &ClusterName) -> Decision<Vec<Blocker>> {
         let open = self.world.ends(cluster)?.iter().enumerate().filter(|(_, ends)| ends.stable < ends.high);
         Ok(open
             .map(|(partition, ends)| Blocker::OpenTransaction {

@@ -351,11 +351,6 @@ impl StepContext<'_> {
         }
     }
 
-    fn open(&self, cluster: &ClusterName, memory: &mut Memory) -> Step {
-        let previous = self.move_().closed.previous.get(cluster).cloned().flatten();
-        self.act(BrokerAction::Open { cluster: cluster.clone(), previous }, memory)
-    }
-
     /// Every coordinator saves the source's settings in the record before it closes the source.
     fn may_have_closed_source(&self) -> bool {
         self.move_().closed.previous.contains_key(self.from)
@@ -409,10 +404,6 @@ impl StepContext<'_> {
             .recovery
             .attempt_since()
             .map_or(Duration::ZERO, |since| self.now.monotonic.saturating_sub(since))
-    }
-
-    fn hold_limit(&self) -> Duration {
-        Duration::from_millis(self.move_().hold_limit_ms())
     }
 
     /// `CoordinatorConfig::rest` is the upper bound for any broker request.

@@ -1,5 +1,5 @@
-//! Whoever runs moves: each a [`Coordinator`] with a driver around it, which can stall before every step and be killed
-//! at any moment.
+//! Coordinator actors: a [`Coordinator`] and its driver, which can stall before every step and be killed at
+//! any time.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub(super) struct CoordinatorActor {
 enum Stage {
     #[default]
     Rests,
-    /// Has read the registry, and asks brokers.
+    /// Has read the registry, and is about to query the brokers.
     Looks(Box<(ObservedState, Vec<BrokerQuery>)>),
     Commits(Write),
     Copies(CopierStage),
@@ -63,7 +63,7 @@ impl Scenario {
     pub(super) fn chiefs_may(state: &State, out: &mut Vec<(usize, Does)>) {
         for (who, chief) in state.chiefs.iter().enumerate() {
             let mut may = |does: Does| out.push((who, does));
-            // Whatever it was doing: the operator stops it, and starts it again with this task.
+            // The operator can kill the coordinator in any stage and start one that aborts.
             let can_abort =
                 |phase: &Phase| matches!(phase, Phase::Init | Phase::Prepare | Phase::Fence | Phase::Cut);
             if state.budgets.aborts > 0
@@ -134,7 +134,7 @@ impl Scenario {
                     state.chiefs[who].stage = Stage::Commits(write);
                     return;
                 }
-                let written = self.commit_as_chief(state, &write);
+                let written = Self::commit_as_coordinator(state, &write);
                 state.chiefs[who].machine.as_mut().expect("a coordinator").wrote(written);
             }
             Does::Copies => {
@@ -306,7 +306,7 @@ impl Scenario {
         }
     }
 
-    /// The time by which followers have caught up passes only once they have.
+    /// Lets the replica lag elapse only once the followers have caught up.
     fn now(&self, state: &State, who: usize) -> Now {
         let machine = state.chiefs[who].machine.as_ref().expect("a coordinator");
         let caught_up = state.brokers.iter().all(|broker| broker.is_caught_up());
@@ -317,9 +317,8 @@ impl Scenario {
         Now { monotonic: monotonic.max(state.outage.clock), unix_ms: 0 }
     }
 
-    /// A write; without the rule that the record is kept, the one that ends a move deletes it.
-    fn commit_as_chief(&self, state: &mut State, write: &Write) -> Written {
-        let _ = self;
+    /// Commits a write. Without [`Safeguard::KeptRecord`], the last write of a migration deletes the record.
+    fn commit_as_coordinator(state: &mut State, write: &Write) -> Written {
         let written = state.commit(write);
         if without(Safeguard::KeptRecord) && state.record().is_some() && state.running().is_none() {
             state.nodes[RECORD] = None;
@@ -333,7 +332,7 @@ impl Scenario {
     fn answer(state: &State, fact: &BrokerQuery) -> BrokerResponse {
         let at = index(fact.cluster());
         if state.down && at == A {
-            return BrokerResponse::Unreadable("nobody there".to_owned());
+            return BrokerResponse::Unreadable("unreachable".to_owned());
         }
         let broker = &state.brokers[at];
         match fact {
@@ -374,13 +373,9 @@ impl Scenario {
     }
 
     fn act(&self, state: &mut State, action: &BrokerAction) -> Result<(), String> {
-        let (BrokerAction::CreateTopic { cluster, .. }
-        | BrokerAction::Close { cluster }
-        | BrokerAction::Open { cluster, .. }
-        | BrokerAction::CommitAsMember { cluster, .. }) = action;
-        let at = index(cluster);
+        let at = index(action.cluster());
         if state.down && at == A {
-            return Err("nobody there".to_owned());
+            return Err("unreachable".to_owned());
         }
         match action {
             BrokerAction::CreateTopic { .. } => {}
@@ -409,8 +404,8 @@ impl Scenario {
 }
 
 impl State {
-    /// Everything that the registry says, read at once: each write that follows from it takes effect only if the record
-    /// is still the same then, so that reading it piece by piece shows nothing more.
+    /// Reads the whole registry atomically. Every resulting write checks the record's version, so reading it
+    /// piecewise would add no behaviours.
     fn world(&self) -> ObservedState {
         let data = |registered: &Option<_>, java: bool| -> Option<Client> {
             if java { Some(None) } else { registered.clone().map(Some) }

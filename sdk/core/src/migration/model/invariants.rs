@@ -1,11 +1,11 @@
-//! What may never happen, told at the step at which it does.
+//! The safety invariants, each checked at the step that could violate it.
 
 use super::state::{A, B, State, index};
 use crate::migration::{
     AckPhase, FenceKind, GroupState, Mode, PastOutcome, Phase, Record, Safeguard, Write, WriteOp, without,
 };
 
-/// The steps between phases that there are, besides staying in one.
+/// Returns `true` if the protocol allows this change of phase.
 fn is_step(before: &Phase, after: &Phase, mode: &Mode) -> bool {
     use Phase::{Closing, Cut, Drain, Fence, Idle, Init, Prepare, Settle};
     let is_given_up = matches!((before, after), (Cut | Settle, Closing)) && *mode == Mode::Forced;
@@ -24,7 +24,7 @@ fn is_step(before: &Phase, after: &Phase, mode: &Mode) -> bool {
 }
 
 impl State {
-    /// Judges a write that took effect.
+    /// Checks a committed write.
     pub(super) fn judge_write(&mut self, before: &Self, write: &Write) {
         let record_path = crate::metadata::path::migration(&super::state::topic_name());
         let states_record = write.ops.iter().any(|op| op.path() == record_path);
@@ -88,7 +88,7 @@ impl State {
         }
     }
 
-    /// Start positions were fixed: nothing that waits to be handled may lie below.
+    /// No unconsumed record may lie below the start offsets.
     fn judge_starts(&mut self) {
         let (record, part) = (self.record().expect("running"), self.part().expect("just written"));
         let to = record.value.to.as_ref().map_or(B, index);
@@ -101,7 +101,7 @@ impl State {
         }
     }
 
-    /// Who holds a session holds sends, with nothing in flight, or has not read anything yet.
+    /// At the cutover, no producer with a session has sends in flight on the source.
     fn judge_flip(&mut self) {
         let record = self.record().expect("running");
         let from = record.value.from.as_ref().map_or(A, index);
@@ -145,7 +145,7 @@ impl State {
                 );
             }
         }
-        // Members of this SDK handle the cluster left behind also after the move, if only those that come later.
+        // SDK consumers keep reading the old cluster after the switch, even those that start later.
         let is_java = !self.members.is_empty() && self.members.iter().all(|member| member.java);
         let is_unfenced =
             record.value.chosen_fence(&super::state::cluster(from)) == Some(FenceKind::Unfenced);
@@ -154,7 +154,7 @@ impl State {
         }
     }
 
-    /// The move is over: whatever was left behind is closed, and nobody's message is forgotten there.
+    /// When a migration ends, the old cluster is closed and has no unconsumed record.
     fn judge_end(&mut self, was: &Record, is: &Record) {
         if self.topic_on() != self.group_on() {
             self.blame("the move ended with the topic and its group on different clusters");
@@ -184,7 +184,7 @@ impl State {
         }
     }
 
-    /// What holds in every state.
+    /// Checks the invariants of every state.
     pub(super) fn judge_always(&mut self) {
         let is_cut = self.is_in(&Phase::Cut);
         if self.brokers[self.topic_on()].closed && !is_cut {

@@ -92,7 +92,7 @@ fn one_migration() -> Budgets {
     Budgets { moves: 1, ..Budgets::default() }
 }
 
-/// Checks that the scenario holds, and that it can get stuck without `fix`.
+/// Checks that the scenario holds, and that it can get stuck without `safeguard`.
 fn ends_only_with(name: &str, fix: Safeguard, scenario: Scenario) {
     holds(name, scenario.clone());
     assert!(

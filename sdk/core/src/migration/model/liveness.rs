@@ -1,5 +1,5 @@
-//! Whether every story can still end well: from each state that is reached, some way without further faults has to lead to
-//! one in which all is handled and no move is running.
+//! The liveness check: from every reachable state, a path without further faults must lead to a state in
+//! which every record is consumed and no migration is running.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque, hash_map::Entry},
@@ -15,35 +15,35 @@ use super::{
     state::State,
 };
 
-/// Takes down the graph of states while a checker walks it.
+/// Records the state graph while the checker explores it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Recorder(Arc<Mutex<Graph>>);
 
-/// A state, by the order in which states were first seen.
+/// A state's index, in order of discovery.
 type Number = u32;
 
 #[derive(Debug, Default)]
 struct Graph {
-    /// The state whose steps are being taken.
+    /// The state being expanded.
     from: Number,
     numbers: HashMap<u64, Number, BuildHasherDefault<Quick>>,
-    /// Steps without a fault, from and to.
+    /// The transitions without a fault, as source and destination.
     steps: Vec<(Number, Number)>,
     ends: Vec<End>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// The story may end here.
+    /// The scenario may end here.
     Good,
-    /// Something has gone wrong, and no step is taken from here.
+    /// An invariant is violated, and the state is not expanded.
     Wrong,
     None,
 }
 
 impl Graph {
     fn number(&mut self, scenario: &Scenario, state: &State) -> Number {
-        let next = Number::try_from(self.ends.len()).expect("fewer states");
+        let next = Number::try_from(self.ends.len()).expect("fewer than 2^32 states");
         match self.numbers.entry(print(state)) {
             Entry::Occupied(known) => *known.get(),
             Entry::Vacant(entry) => {
@@ -57,9 +57,9 @@ impl Graph {
         }
     }
 
-    /// For each state whether a good end can be reached from it.
+    /// Returns, for each state, whether it can reach a good end.
     fn hopeful(&self) -> Vec<bool> {
-        // The steps to a state stand together, from `first[state]` on.
+        // The predecessors of a state are contiguous, starting at `first[state]`.
         let mut first = vec![0_usize; self.ends.len() + 1];
         for (_, to) in &self.steps {
             first[*to as usize + 1] += 1;
@@ -88,7 +88,7 @@ impl Graph {
 }
 
 impl Recorder {
-    /// The steps that follow are taken from here.
+    /// Sets the source of the transitions that follow.
     pub(super) fn at(&self, scenario: &Scenario, from: &State) {
         let mut graph = self.0.lock().unwrap();
         graph.from = graph.number(scenario, from);
@@ -102,7 +102,7 @@ impl Recorder {
         }
     }
 
-    /// How many states have no good end, and a way to one of those that are reached first.
+    /// Returns the number of states that cannot reach a good end, and a shortest path to one of them.
     pub(super) fn hopeless(&self, scenario: &Scenario) -> Option<(usize, Vec<String>)> {
         let hopeless = self.without_end();
         if hopeless.is_empty() {
@@ -124,7 +124,7 @@ impl Recorder {
     }
 }
 
-/// The shortest way from the beginning to one of these states, and how the state looks.
+/// Returns the shortest path from the initial state to one of `goals`, followed by that state.
 fn way_to(scenario: &Scenario, goals: &HashSet<u64>) -> Vec<String> {
     let mut seen = HashMap::new();
     let mut open: VecDeque<State> = scenario.init_states().into();

@@ -1,5 +1,5 @@
-//! The protocol in every order of events: the machines of this module, driven through their inputs and outputs against a
-//! small modelled world.
+//! Checks the protocol with stateright. The production state machines run against a small model of the
+//! registry and two clusters, and every interleaving of each scenario is explored.
 
 mod coordinators;
 mod copy;

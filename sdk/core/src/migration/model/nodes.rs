@@ -1,4 +1,4 @@
-//! The registry's nodes: bytes and versions, as the machines write them, read once each.
+//! The modelled znodes: their bytes, versions and parsed content.
 
 use std::{cell::RefCell, collections::HashMap, sync::Arc};
 
@@ -93,7 +93,7 @@ impl State {
         self.nodes[node].as_ref().map(|node| node.version)
     }
 
-    /// Writes a node. The same is written on many ways, and read only on the first.
+    /// Writes a znode. Many paths write the same data, so the parsed content is cached.
     pub(super) fn put(&mut self, node: usize, data: &Bytes, version: i32) {
         type Known = HashMap<(usize, i32, Bytes), Shared<Node>>;
         thread_local!(static KNOWN: RefCell<Known> = RefCell::default());

@@ -1,4 +1,5 @@
-//! Producers: each a [`ProducerParticipant`] with a driver around it, or a Java client that only follows the topic's node.
+//! Producer actors: a [`ProducerParticipant`] and its driver, or a Java client that only follows the topic's
+//! entry.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,10 +16,10 @@ use crate::migration::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Status {
     Off,
-    /// Registered; nothing read yet.
+    /// Registered, but has not read a view yet.
     Registered,
     Running,
-    /// The session is lost, and goes on with what it knows.
+    /// Has lost its session, and keeps its last route.
     Lost,
     Gone,
 }
@@ -27,9 +28,9 @@ pub(super) enum Status {
 pub(super) struct Send {
     pub(super) message: u8,
     pub(super) cluster: usize,
-    /// Where it was stored, once it is.
+    /// The offset, once the broker has appended it.
     pub(super) stored: Option<usize>,
-    /// Sent with a session that has not been lost since.
+    /// The producer has kept its session since the send.
     pub(super) bound: bool,
 }
 
@@ -40,15 +41,15 @@ pub(super) struct Producer {
     pub(super) part: ProducerParticipant,
     session: u64,
     pub(super) registered: Option<RegistrationData>,
-    /// The registration does not say yet what it has to.
+    /// The registration is out of date.
     is_silent: bool,
-    /// Versions of record and topic node that it has adopted.
+    /// The versions of the record and the topic's entry in its view.
     seen: (Option<i32>, Option<i32>),
-    /// A record that was read, while the node has yet to be.
+    /// A record that was read while the entry has not been yet.
     half_read: Option<RecordRead>,
-    /// Where sends go; `None`: they are held.
+    /// The current cluster, or `None` while sends are held.
     pub(super) route: Option<usize>,
-    /// The fence that it holds for and has not said to be quiet in.
+    /// The round in which it holds sends and has not yet reported that none is in flight.
     holding: Option<Round>,
     leaving: Option<(Round, usize)>,
     pub(super) pending: Option<Write>,
@@ -91,10 +92,11 @@ impl Producer {
         self.is_silent = false;
     }
 
-    /// Something was acknowledged to it on a cluster at or above these marks, and it has always held its session.
+    /// Returns `true` if the producer never lost its session, and has an acknowledged record at or above
+    /// `offsets`.
     pub(super) fn has_acked_above(&self, at: usize, marks: &[i64]) -> bool {
         let is_above = self.max_acked[at].iter().zip(marks).any(|(acked, mark)| acked > mark);
-        // A Java producer reports no offsets, and has no promise of order.
+        // A Java producer reports no offsets and has no ordering guarantee.
         !self.java && self.session == 1 && self.has_session() && is_above
     }
 }
@@ -103,18 +105,18 @@ impl Producer {
 pub(super) enum Does {
     /// Creates its session and registration.
     Registers,
-    /// Reads everything and adopts it.
+    /// Reads and applies a whole view.
     Reads,
-    /// Reads one half; the other comes later.
+    /// Reads one half of a view.
     ReadsHalf,
     Sends,
-    /// The broker stores a send, refuses it, or its acknowledgement arrives; by place in flight.
+    /// The broker appends, rejects or acknowledges the send with this index in flight.
     Stored(usize),
     Refused(usize),
     Acked(usize),
-    /// The answer is lost: the outcome is unknown, and the application sends again or not.
+    /// The response is lost, and the application may or may not send again.
     TimesOut(usize, bool),
-    /// Writes into its registration what it has to say.
+    /// Updates its registration.
     Acknowledges,
     SaysQuiet,
     SaysLeft,
@@ -130,10 +132,10 @@ impl Scenario {
             let mut may = |does: Does| out.push((who, does));
             match producer.status {
                 Status::Off | Status::Lost => may(Does::Registers),
-                Status::Registered => self.may_read(state, producer, &mut may),
+                Status::Registered => self.may_read(producer, &mut may),
                 Status::Running => {
                     if producer.seen != state.topic_seen() || producer.half_read.is_some() {
-                        self.may_read(state, producer, &mut may);
+                        self.may_read(producer, &mut may);
                     }
                     self.running_may(state, producer, &mut may);
                 }
@@ -146,8 +148,7 @@ impl Scenario {
         }
     }
 
-    fn may_read(&self, state: &State, producer: &Producer, may: &mut impl FnMut(Does)) {
-        let _ = state;
+    fn may_read(&self, producer: &Producer, may: &mut impl FnMut(Does)) {
         if producer.java || !self.reads_in_halves {
             may(Does::Reads);
         } else {
@@ -166,7 +167,11 @@ impl Scenario {
             may(Does::SaysLeft);
         }
         let waits = producer.route.is_none() && producer.next < self.messages;
-        if waits && state.budgets.limits > 0 && producer.pending.is_none() && self.is_limited(producer) {
+        if waits
+            && state.budgets.limits > 0
+            && producer.pending.is_none()
+            && producer.part.holds_for().is_some()
+        {
             may(Does::LimitIsOver);
         }
         if producer.is_silent {
@@ -183,14 +188,9 @@ impl Scenario {
         }
     }
 
-    fn is_limited(&self, producer: &Producer) -> bool {
-        let _ = self;
-        producer.part.holds_for().is_some()
-    }
-
     fn may_send(&self, producer: &Producer, may: &mut impl FnMut(Does)) {
         let Some(route) = producer.route else { return };
-        // What is in flight elsewhere is waited for.
+        // A producer waits for its sends to another cluster.
         let is_free = producer.flight.len() < self.in_flight
             && producer.flight.iter().all(|send| send.cluster == route);
         let stops = self.lost_stop && producer.status == Status::Lost && !producer.java;
@@ -224,7 +224,7 @@ impl Scenario {
         }
     }
 
-    /// `false`: nothing comes of it.
+    /// Returns `false` if the action is not possible.
     pub(super) fn producer_does(&self, state: &mut State, who: usize, does: &Does) -> bool {
         match does {
             Does::Registers => {
@@ -238,9 +238,9 @@ impl Scenario {
             Does::ReadsHalf => self.read_half(state, who),
             Does::Sends => self.send(state, who),
             Does::Stored(place) => self.store(state, who, *place),
-            Does::Refused(place) => self.refuse(state, who, *place),
+            Does::Refused(place) => Self::refuse(state, who, *place),
             Does::Acked(place) => self.acknowledge(state, who, *place),
-            Does::TimesOut(place, again) => return self.time_out(state, who, (*place, *again)),
+            Does::TimesOut(place, again) => return self.time_out(state, who, *place, *again),
             Does::SaysQuiet => {
                 let source = state.source();
                 let producer = &mut state.producers[who];
@@ -318,7 +318,7 @@ impl Scenario {
         self.producer_effects(state, who, effects);
     }
 
-    /// The record first, then the node, adopted together; or without that rule each adopted as it is read.
+    /// Reads the record and then the entry, and applies both together.
     fn read_half(&self, state: &mut State, who: usize) {
         if without(Safeguard::ReadingOrder) {
             return self.read_apart(state, who);
@@ -329,7 +329,7 @@ impl Scenario {
         }
     }
 
-    /// The node and the record by two readers that know nothing of one another.
+    /// Applies the record and the entry independently, as two separate watchers would.
     fn read_apart(&self, state: &mut State, who: usize) {
         let (record, version) = (state.record(), state.version(TOPIC));
         let producer = &mut state.producers[who];
@@ -365,7 +365,7 @@ impl Scenario {
                     producer.leaving = Some((round, index(&cluster)));
                 }
                 ProducerEffect::TakeBack { from, to } => {
-                    self.take_back(state, who, (index(&from), index(&to)));
+                    Self::take_back(state, who, index(&from), index(&to));
                 }
                 ProducerEffect::Acknowledge => {
                     producer.is_silent = producer.has_session();
@@ -376,14 +376,13 @@ impl Scenario {
                 ProducerEffect::Write(write) => {
                     producer.pending = (producer.status == Status::Running).then_some(write);
                 }
-                // Reading is always possible.
+                // The model can read at any time.
                 ProducerEffect::ReadAgain => {}
             }
         }
     }
 
-    fn take_back(&self, state: &mut State, who: usize, (from, to): (usize, usize)) {
-        let _ = self;
+    fn take_back(state: &mut State, who: usize, from: usize, to: usize) {
         for place in 0..state.producers[who].flight.len() {
             let send = &mut state.producers[who].flight[place];
             if send.cluster != from {
@@ -416,10 +415,10 @@ impl Scenario {
         let send = state.producers[who].flight[place].clone();
         let offset = self.append(state, send.message, send.cluster);
         state.producers[who].flight[place].stored = Some(offset);
-        self.judge_stored(state, (&send, offset));
+        self.judge_stored(state, &send, offset);
     }
 
-    fn judge_stored(&self, state: &mut State, (send, offset): (&Send, usize)) {
+    fn judge_stored(&self, state: &mut State, send: &Send, offset: usize) {
         let Some(record) = state.running() else { return };
         let is_source = record.value.from.as_ref().is_some_and(|from| index(from) == send.cluster);
         let is_bound = match record.value.mode {
@@ -441,13 +440,12 @@ impl Scenario {
         }
     }
 
-    fn refuse(&self, state: &mut State, who: usize, place: usize) {
+    fn refuse(state: &mut State, who: usize, place: usize) {
         let send = state.producers[who].flight.remove(place);
         state.forget(send.message);
         if state.topic_on() == send.cluster && !state.is_in(&Phase::Cut) {
             state.blame("a send to the topic's own cluster was refused");
         }
-        let _ = self;
     }
 
     fn acknowledge(&self, state: &mut State, who: usize, place: usize) {
@@ -471,7 +469,7 @@ impl Scenario {
         }
     }
 
-    fn time_out(&self, state: &mut State, who: usize, (place, again): (usize, bool)) -> bool {
+    fn time_out(&self, state: &mut State, who: usize, place: usize, again: bool) -> bool {
         let send = state.producers[who].flight[place].clone();
         if again && state.producers[who].next != send.message % self.messages + 1 {
             return false;
@@ -499,7 +497,7 @@ impl State {
         self.running().and_then(|record| record.value.from.as_ref().map(index)).unwrap_or(A)
     }
 
-    /// A send that may still arrive.
+    /// Adds a timed-out send that may still arrive.
     fn haunt(&mut self, message: u8, cluster: usize) {
         if self.ghosts.len() < 2 {
             self.ghosts.push((message, cluster));
@@ -507,7 +505,7 @@ impl State {
         }
     }
 
-    /// What never got there precedes nothing.
+    /// Removes the ordering constraints of a message that was not delivered.
     pub(super) fn forget(&mut self, message: u8) {
         for before in &mut self.before {
             *before &= !(1 << message);

@@ -1,4 +1,4 @@
-//! Stories to be told in every order of events: who takes part, and what may go wrong how often.
+//! A scenario: the actors, and the faults that may occur.
 
 use stateright::{Model, Property};
 
@@ -19,18 +19,18 @@ use crate::{
     migration::{Mode, Phase, Safeguard, take_away},
 };
 
-/// A set of producers or members, by number.
+/// A bit set of producers or consumers.
 pub(super) type Set = u8;
 
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each says whether something is part of the story")]
+#[expect(clippy::struct_excessive_bools, reason = "each enables one feature of the scenario")]
 pub(super) struct Scenario {
     pub(super) producers: usize,
-    /// Of these, some start later, some are Java clients, some start from the snapshot on disk.
+    /// The producers that start late, are Java clients, or start from their snapshot.
     pub(super) late_producers: Set,
     pub(super) java_producers: Set,
     pub(super) offline_producers: Set,
-    /// How many messages each sends.
+    /// The number of messages per producer.
     pub(super) messages: u8,
     pub(super) in_flight: usize,
     pub(super) keys: u8,
@@ -39,23 +39,23 @@ pub(super) struct Scenario {
     pub(super) java_members: Set,
     pub(super) chiefs: usize,
     pub(super) partitions: [usize; 2],
-    /// Entries that stand on each cluster before.
+    /// The number of existing records on each cluster.
     pub(super) old: [usize; 2],
-    /// The group's position on B from an earlier life.
+    /// The group's committed offset on B from an earlier stay.
     pub(super) old_commit: Option<i64>,
-    /// The source ends in an entry that nobody gets to see.
+    /// The source's log ends in an offset that consumers do not see.
     pub(super) gap: bool,
     pub(super) latest: bool,
     pub(super) budgets: Budgets,
-    /// The first move has come so far when the story begins.
+    /// The phase of the first migration in the initial state.
     pub(super) begins_in: Phase,
     pub(super) mode: Mode,
     /// The fence that the clusters permit; `None` for an engine that offers no choice.
     pub(super) fence: Option<crate::migration::FenceKind>,
     pub(super) copy: CopyScenario,
-    /// Cluster A is dead when the story begins, and until it comes back; the operator says so.
+    /// Cluster A is initially dead, and the operator declares that.
     pub(super) down: bool,
-    /// It does not come back after its last failure.
+    /// Cluster A does not return after its last failure.
     pub(super) for_good: bool,
     /// Replaces the console's switch before the cutover.
     pub(super) switch_back: Option<SwitchBack>,
@@ -65,16 +65,16 @@ pub(super) struct Scenario {
     /// A producer that has lost its session sends nothing new.
     pub(super) lost_stop: bool,
     pub(super) reads_in_halves: bool,
-    /// Producers write what they have to say into their registration some time later.
+    /// Producers update their registrations in a separate step.
     pub(super) acknowledges_later: bool,
     pub(super) members_read_in_halves: bool,
     pub(super) rebalances: bool,
-    /// What was handled is committed later.
+    /// Consumers commit in a separate step.
     pub(super) commits_later: bool,
     pub(super) checks_order: bool,
     pub(super) checks_twice: bool,
     pub(super) accepts_stragglers: bool,
-    /// Coordinators ask brokers later than they read the registry.
+    /// Coordinators query the brokers in a separate step.
     pub(super) looks_apart: bool,
     /// The brokers may start to refuse one of these sets of requests.
     pub(super) failing: Vec<Requests>,
@@ -86,13 +86,13 @@ pub(super) struct Scenario {
     /// The registry is `ZooKeeper` 3.4.
     pub(super) uses_placeholders: bool,
     pub(super) without: Option<Safeguard>,
-    /// Only this counts as wrong, by how it begins.
+    /// Only violations with this prefix count.
     pub(super) expects: Option<&'static str>,
     pub(super) recorder: Option<Recorder>,
 }
 
 impl Default for Scenario {
-    /// Two producers of one message each, one member, one coordinator, one fence whose limit may run out.
+    /// Two producers of one message each, one consumer, one coordinator and one migration.
     fn default() -> Self {
         Self {
             producers: 2,
@@ -143,21 +143,21 @@ impl Default for Scenario {
     }
 }
 
-/// One step of one of them.
+/// One step of an actor or of the environment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Producer(usize, producers::Does),
     Member(usize, members::Does),
     Chief(usize, coordinators::Does),
-    /// A send of unknown outcome arrives after all, or does not.
+    /// A timed-out send arrives after all, or is lost.
     GhostArrives(usize),
     GhostVanishes(usize),
-    /// A follower has caught up by one entry.
+    /// A follower replicates one record.
     Replicates(usize, usize),
     SourceReturns,
-    /// It dies in the middle of a move, and the operator goes on without it.
+    /// The source dies during a migration, and the operator continues without it.
     SourceDies,
-    /// Somebody else puts the topic and its group on the other cluster, blindly.
+    /// ZMS's console switches the topic and its group to the other cluster, without a version check.
     Console,
     /// The console points the topic at the source after the cutover, and the group at this cluster.
     SwitchBack(usize),
@@ -168,7 +168,7 @@ pub(super) enum Action {
 }
 
 impl Action {
-    /// What nobody wants to happen, and an operator's whim: not counted on for a good end.
+    /// Returns `true` for faults and optional operator actions, on which liveness must not depend.
     pub(super) fn is_fault(&self) -> bool {
         use producers::Does::{Leaves, LimitIsOver, LosesSession, TimesOut};
         match self {
@@ -215,7 +215,7 @@ impl Scenario {
         u8::try_from(self.producers).unwrap() * self.messages
     }
 
-    /// The messages that have to keep their order with this one.
+    /// Returns the messages that must stay in order with this one.
     pub(super) fn same_key(&self, message: u8) -> u8 {
         let is_same = |other: &u8| {
             let same_sender = other / self.messages == message / self.messages;
@@ -299,7 +299,7 @@ impl Scenario {
         }
     }
 
-    /// Without faults, and before anybody sends, by the first coordinator alone.
+    /// Advances to `begins_in` with the first coordinator alone, without faults or sends.
     fn lead_on(&self, mut state: State) -> State {
         if self.begins_in != Phase::Idle {
             self.chief_does(&mut state, 0, &coordinators::Does::Begins);
@@ -314,7 +314,7 @@ impl Scenario {
                 _ => false,
             };
             let mut steps = actions.into_iter().filter(leads);
-            state = steps.find_map(|action| self.next_state(&state, action)).expect("a way there");
+            state = steps.find_map(|action| self.next_state(&state, action)).expect("the phase is reachable");
         }
         state
     }
@@ -435,7 +435,7 @@ impl Model for Scenario {
 }
 
 impl Scenario {
-    /// The story has ended well here.
+    /// Returns `true` if the scenario may end in this state.
     pub(super) fn is_good(&self, state: &State) -> bool {
         state.is_at_rest(self.messages)
             || state.has_ended_without_backlog()

@@ -1,4 +1,4 @@
-//! Parts of a state. Most steps change one of them, so the others are shared between states, and each is hashed once.
+//! Copy-on-write components of a state. Most steps change only one, so the others are shared and hashed once.
 
 use std::{
     hash::{Hash, Hasher},
@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-/// A quick hash; the states are many and large.
+/// A fast hasher for the many large states.
 #[derive(Default)]
 pub(super) struct Quick(u64);
 
@@ -46,7 +46,7 @@ pub(super) fn print(value: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// A value that is copied when it is changed, and hashed when it was.
+/// A copy-on-write value with a cached hash.
 #[derive(Clone)]
 pub(super) struct Shared<T>(Arc<Printed<T>>);
 

@@ -1,4 +1,4 @@
-//! The modelled world: a registry with versions and sessions, two clusters, and everybody who takes part.
+//! The model's state: a registry with versions and sessions, two clusters, and the actors.
 
 use std::{hash::Hash, sync::Arc};
 
@@ -18,25 +18,25 @@ use crate::{
 pub(super) const A: usize = 0;
 pub(super) const B: usize = 1;
 
-/// An entry of a log that was there before the story begins, and was handled.
+/// A record that was consumed before the scenario begins.
 pub(super) const OLD: u8 = 64;
-/// An entry that no consumer gets to see: the marker of a transaction, say.
+/// An offset that consumers do not see, such as a transaction marker.
 pub(super) const GAP: u8 = 65;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Broker {
-    /// For each partition its entries: messages by number.
+    /// The message numbers in each partition.
     pub(super) logs: Vec<Vec<u8>>,
-    /// For each partition how many entries are visible.
+    /// The high watermark of each partition.
     pub(super) high: Vec<usize>,
     pub(super) closed: bool,
     pub(super) commits: Vec<Option<(i64, Option<StartTag>)>>,
     pub(super) owners: Vec<Option<usize>>,
-    /// The owner's position.
+    /// The fetch position of each partition's owner.
     pub(super) at: Vec<usize>,
 }
 
-/// How often things may still happen that nobody wants.
+/// The remaining number of migrations, and of each kind of fault.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Budgets {
     pub(super) moves: u8,
@@ -50,9 +50,9 @@ pub(super) struct Budgets {
     pub(super) leaves: u8,
     pub(super) stops: u8,
     pub(super) foreign: u8,
-    /// Of the topic's and the group's entry, with unchanged data.
+    /// Rewrites of the topic's and the group's entry with unchanged data.
     pub(super) rewrites: u8,
-    /// Of the source, in the middle of a move.
+    /// Failures of the source during a migration.
     pub(super) deaths: u8,
 }
 
@@ -63,29 +63,29 @@ pub(super) struct State {
     pub(super) producers: Vec<Shared<Producer>>,
     pub(super) members: Vec<Shared<Member>>,
     pub(super) chiefs: Vec<Shared<CoordinatorActor>>,
-    /// By message: acknowledged to its sender; handled; of unknown outcome.
+    /// Bit sets of the messages that were acknowledged, were consumed, or have an unknown outcome.
     pub(super) acked: u8,
     pub(super) handled: u8,
     pub(super) unknown: u8,
-    /// By message: those of the same key that precede it causally and are not handled yet.
+    /// For each message, the unconsumed messages with the same key that causally precede it.
     pub(super) before: [u8; 8],
     /// Sends that timed out and may still arrive: message and cluster.
     pub(super) ghosts: Vec<(u8, usize)>,
     pub(super) transactions: Shared<super::copy::Transactions>,
     pub(super) budgets: Budgets,
     pub(super) next_id: u8,
-    /// Cluster A cannot be reached by anybody.
+    /// Cluster A is unreachable.
     pub(super) down: bool,
-    /// A member has crashed: messages may be handled twice.
+    /// A consumer has crashed, so duplicates are allowed.
     pub(super) dirty: bool,
-    /// The operator accepts that messages may stay behind.
+    /// The operator accepts that messages may stay on the old cluster.
     pub(super) lenient: bool,
     pub(super) outage: super::refusals::Outage,
-    /// What has gone wrong with the last step.
+    /// The invariants that the last step violated.
     pub(super) wrong: Vec<&'static str>,
 }
 
-/// The record as a client has read it that has not read the topic's or group's node yet.
+/// The record as read by a client that has not read its entry yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct RecordRead(pub(super) Option<Arc<Versioned<Record>>>);
 
@@ -109,7 +109,7 @@ pub(super) fn group_name() -> GroupName {
 }
 
 impl State {
-    /// The record, if a move is running.
+    /// Returns the record if a migration is running.
     pub(super) fn running(&self) -> Option<Arc<Versioned<Record>>> {
         self.record().filter(|record| record.value.is_running())
     }
@@ -126,7 +126,7 @@ impl State {
         index(&self.group_node().expect("a group").value.cluster)
     }
 
-    /// Carries out a write, or not.
+    /// Commits a write if its versions match.
     pub(super) fn commit(&mut self, write: &Write) -> Written {
         let fits = write.ops.iter().all(|op| match op {
             WriteOp::Check { path, version } | WriteOp::Set { path, version, .. } => {
@@ -153,8 +153,8 @@ impl State {
         Written::Done
     }
 
-    /// No move has taken the topic from where it was when the story began. Later, on a cluster that was left and closed,
-    /// whoever moves it blindly gets what that gives.
+    /// Returns `true` if the topic has never cut over. A console switch after that targets a closed cluster,
+    /// for which the protocol guarantees nothing.
     pub(super) fn is_unmoved(&self) -> bool {
         let record = self.record();
         let has_moved = |record: &Record| record.past.iter().any(|past| past.outcome == PastOutcome::Moved);
@@ -164,13 +164,13 @@ impl State {
         })
     }
 
-    /// The operator begins again with what he knows now.
+    /// Kills the source. The operator restarts the coordinator with the matching override.
     pub(super) fn source_dies(&mut self) {
         self.down = true;
         *self.chiefs[0] = CoordinatorActor::default();
     }
 
-    /// A console of another kind moves the topic and its group.
+    /// Switches the topic and its group as ZMS's console does.
     pub(super) fn console(&mut self) {
         self.budgets.foreign -= 1;
         self.save_entries(1 - self.topic_on(), 1 - self.topic_on());
@@ -190,13 +190,13 @@ impl State {
         self.wrong.push(wrong);
     }
 
-    /// Handled on every cluster, and nothing under way.
+    /// Returns `true` if every message was sent and every acknowledged one consumed.
     pub(super) fn is_settled(&self, messages: u8) -> bool {
         let is_done = |producer: &Shared<Producer>| producer.flight.is_empty() && producer.next == messages;
         self.wrong.is_empty() && self.acked & !self.handled == 0 && self.producers.iter().all(is_done)
     }
 
-    /// It is dead, and all work on the other cluster goes on as if nothing were.
+    /// Returns `true` if the source is dead and all work on the target is complete.
     pub(super) fn goes_on_without_the_source(&self, messages: u8) -> bool {
         let is_done = |producer: &Shared<Producer>| producer.flight.is_empty() && producer.next == messages;
         let target = &self.brokers[B];
@@ -231,7 +231,7 @@ impl Broker {
         self.commits.iter().map(|commit| commit.as_ref().map(|(offset, _)| *offset)).collect()
     }
 
-    /// Whether there is anything that a consumer would get to see in between.
+    /// Returns `true` if the range holds a record that consumers see.
     pub(super) fn remains(&self, partition: usize, from: i64, to: i64) -> bool {
         let log = self.logs[partition].iter().enumerate();
         let mut between = log.filter(|(offset, _)| (from..to).contains(&i64::try_from(*offset).unwrap()));

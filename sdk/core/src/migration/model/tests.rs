@@ -8,14 +8,14 @@ use super::{
 };
 use crate::migration::{FenceKind, Mode, Phase, Safeguard};
 
-/// Tells a story in every order of events. Panics with the shortest one that goes wrong, or cannot end well.
+/// Explores every interleaving. Panics with a shortest trace that violates an invariant or gets stuck.
 pub(super) fn holds(name: &str, scenario: Scenario) {
     if let Some(hopeless) = tell(name, scenario, true) {
         panic!("{name}: {hopeless}");
     }
 }
 
-/// The same; how many states have no good end, and one of them, if there are any.
+/// Checks the invariants, and describes a stuck state if there is one.
 pub(super) fn tell(name: &str, scenario: Scenario, moves: bool) -> Option<String> {
     let recorder = Recorder::default();
     let scenario = Scenario { recorder: Some(recorder.clone()), ..scenario };
@@ -31,20 +31,23 @@ pub(super) fn tell(name: &str, scenario: Scenario, moves: bool) -> Option<String
     Some(format!("{count} states have no good end, such as after\n{}", way.join("\n")))
 }
 
-/// What went wrong, and how it came to that.
+/// Formats the violations and the trace that led to them.
 fn told(path: stateright::Path<State, Action>) -> String {
     let wrong = path.last_state().wrong.join("; ");
     let steps: Vec<String> = path.into_actions().iter().map(|action| format!("{action:?}")).collect();
     format!("{wrong} after\n{}", steps.join("\n"))
 }
 
-/// Takes a part of the protocol away, and expects that then this goes wrong.
+/// Disables a safeguard, and asserts that the expected violation becomes reachable.
 pub(super) fn fails(name: &str, (fix, expected): (Safeguard, &'static str), scenario: Scenario) {
     let scenario = Scenario { without: Some(fix), expects: Some(expected), ..scenario };
     let checker = scenario.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     println!("{name}: {} states, depth {}", checker.unique_state_count(), checker.max_depth());
     let path = checker.discovery("nothing goes wrong");
-    println!("{}", told(path.unwrap_or_else(|| panic!("{name}: it does not happen that {expected}"))));
+    println!(
+        "{}",
+        told(path.unwrap_or_else(|| panic!("{name}: the expected violation is unreachable: {expected}")))
+    );
 }
 
 fn budgets(moves: u8) -> Budgets {
@@ -60,17 +63,17 @@ fn two() -> Scenario {
     Scenario::default()
 }
 
-/// Nobody sends.
+/// One consumer and no producer.
 fn no_producer() -> Scenario {
     Scenario { producers: 0, ..Scenario::default() }
 }
 
-/// Nobody is a member, and whoever loses a session may do harm to order.
+/// One producer and no consumer.
 fn no_member() -> Scenario {
     Scenario { members: 0, ..one() }
 }
 
-/// The source dies in any phase, and comes back some time.
+/// The source dies in any phase, and returns later.
 fn dying(mode: Mode) -> Scenario {
     Scenario { mode, checks_order: false, budgets: Budgets { deaths: 1, ..budgets(1) }, ..one() }
 }
@@ -198,7 +201,7 @@ fn timeouts_are_a_dead_end_unless_cut_has_a_limit() {
     assert!(tell("a silent source", scenario, false).is_some());
 }
 
-// Larger ones: `./dev model`.
+// Larger scenarios, run by `./dev model`.
 stories! {
     #[ignore = "minutes"]
     two_producers = Scenario { budgets: Budgets { limits: 1, crashes: 1, ..budgets(1) }, ..two() };
@@ -321,30 +324,28 @@ mutations! {
 }
 
 #[test]
-fn a_group_of_java_members_is_stuck_unless_the_coordinator_moves_it() {
+fn a_java_group_is_stuck_unless_the_coordinator_switches_it() {
     let scenario = Scenario { java_members: 1, without: Some(Safeguard::CoordinatorMoves), ..one() };
     assert!(tell("a group of Java members", scenario, false).is_some());
 }
 
-/// The group's own node and its part in the move have versions of their own, which change with every move of it. So the
-/// check of the record beside them, which costs nothing, is not shown to be needed; that nothing else goes wrong without
-/// it is what can be shown.
+/// The group's entry and its group record have their own versions, which change with every switch. The
+/// additional check of the migration record costs nothing, but the model finds no violation without it.
 #[test]
-fn the_record_check_in_a_groups_move_is_not_shown_to_be_needed() {
+fn a_group_switch_is_safe_without_the_record_check() {
     holds(
         "group move",
         Scenario { budgets: budgets(2), without: Some(Safeguard::CheckedGroupMove), ..no_producer() },
     );
 }
 
-/// A producer that is gone from the list is simply not waited for. That everybody is listed once more before the flip
-/// comes with the second reading of the source's ends, and alone restores no order: one that lost its session and sends
-/// on is in neither list.
+/// The coordinator does not wait for a producer that has deregistered. Listing the producers again before the
+/// cutover cannot restore order: one that lost its session and keeps sending is in neither list.
 #[test]
 fn listing_again_does_not_restore_the_order_of_a_lost_session() {
     let scenario = Scenario { messages: 1, budgets: Budgets { losses: 1, ..budgets(1) }, ..two() };
     let checker = scenario.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
-    let path = checker.discovery("nothing goes wrong").expect("an order that is lost");
+    let path = checker.discovery("nothing goes wrong").expect("a reordering");
     assert_eq!(path.last_state().wrong, ["a message was handled before one that precedes it"]);
 }
 

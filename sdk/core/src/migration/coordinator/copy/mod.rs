@@ -3,7 +3,7 @@
 mod memory;
 mod starts;
 
-use std::{num::NonZeroU64, time::Duration};
+use std::num::NonZeroU64;
 
 pub(super) use self::memory::CopyMemory;
 use self::memory::{Copier, distance};
@@ -14,7 +14,8 @@ use super::{
     without,
 };
 use crate::migration::{
-    COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy, Mode, Phase, rollback::Rollback,
+    COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy, Mode, Phase,
+    registration::RegistrationData, rollback::Rollback,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -77,8 +78,7 @@ impl ObservedState {
         // Strict mode stops these producers at the broker.
         if *mode != Mode::Strict {
             for (name, client) in &self.producers {
-                if !client.as_ref().is_some_and(crate::migration::registration::RegistrationData::takes_part)
-                {
+                if !client.as_ref().is_some_and(RegistrationData::takes_part) {
                     found.push(format!("producer {name}"));
                 }
             }
@@ -126,7 +126,7 @@ impl StepContext<'_> {
         let offsets = self.own_copier(memory)?;
         let until = self.with_drain_to(ends)?.drain_to;
         if distance(&offsets.source, &until) > 0 && !without(Safeguard::CopyRemainder) {
-            self.require_no_open_transaction()?;
+            self.await_transactions(self.from)?;
             memory.copy.order_copy(until, true);
             return Err(wait(self.copy_progress(&offsets.source)?));
         }
@@ -194,7 +194,7 @@ impl StepContext<'_> {
         };
         let until: Vec<i64> = self.world.ends(self.from)?.iter().map(|ends| ends.stable).collect();
         let remainder = distance(&offsets.source, &until);
-        if !memory.copy.fits(remainder, Duration::from_millis(self.move_().hold_limit_ms())) {
+        if !memory.copy.fits(remainder, self.hold_limit()) {
             obstacles.insert(0, self.copy_progress(&offsets.source)?);
         } else if obstacles.is_empty() {
             match self.cutover_attempt(memory)? {
@@ -210,15 +210,10 @@ impl StepContext<'_> {
 
     /// Returns the next step of `prepare`, or its blockers.
     fn cutover_attempt(&self, memory: &mut Memory) -> Decision<Result<Step, Vec<Blocker>>> {
-        match self.require_no_open_transaction().and_then(|()| self.prepare(memory)) {
+        match self.await_transactions(self.from).and_then(|()| self.prepare(memory)) {
             Ok(Step::Wait(found)) | Err(Step::Wait(found)) => Ok(Err(found)),
             step => step.map(Ok),
         }
-    }
-
-    fn require_no_open_transaction(&self) -> Decision<()> {
-        let open = self.open_transactions(self.from)?;
-        if open.is_empty() { Ok(()) } else { Err(Step::Wait(open)) }
     }
 
     /// Returns the offsets of this coordinator's copier once it is open and no other copier can write.

@@ -1,0 +1,34 @@
+//! Wording that the preflight checks, the verification and the inventory share.
+
+use std::fmt::Display;
+
+use zms_core::{metadata::name::ClusterName, migration::Check};
+
+/// Returns the result of a check whose query failed.
+pub(super) fn unreadable(
+    name: &'static str,
+    subject: &str,
+    cluster: &ClusterName,
+    error: &dyn Display,
+) -> Check {
+    Check::unknown(name, format!("cannot read {subject} on {cluster}: {error}"), doctor(cluster))
+}
+
+/// Returns the command that diagnoses a cluster.
+pub(super) fn doctor(cluster: &ClusterName) -> String {
+    format!("zmsctl doctor --cluster {cluster}")
+}
+
+pub(super) fn member_name(client_id: &str, host: &str) -> String {
+    format!("{client_id} at {}", host.trim_start_matches('/'))
+}
+
+/// Joins the first five items, and counts the rest.
+pub(super) fn first_few(items: impl IntoIterator<Item = impl ToString>) -> String {
+    let mut items = items.into_iter();
+    let first = items.by_ref().take(5).map(|item| item.to_string()).collect::<Vec<_>>().join(", ");
+    match items.count() {
+        0 => first,
+        rest => format!("{first} and {rest} more"),
+    }
+}
