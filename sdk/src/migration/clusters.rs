@@ -32,15 +32,15 @@ use crate::{
 };
 
 /// The timeout of one broker query.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of concurrent queries. Each occupies a blocking thread.
-const QUESTIONS: usize = 48;
+const MAX_QUERIES: usize = 48;
 /// The maximum number of concurrent actions. They have a separate limit because joining a group takes
 /// seconds, and must not delay the queries that paused producers wait for.
-const ACTIONS: usize = 32;
+const MAX_ACTIONS: usize = 32;
 /// The maximum age of a client that is asked for the cluster id, which it caches when it connects. Other
 /// queries reuse a client of any age, so that paused producers never wait for a new connection.
-const LIFETIME: Duration = Duration::from_secs(60);
+const MAX_IDENTITY_AGE: Duration = Duration::from_secs(60);
 
 /// Caches a client for each cluster in the registry, and runs its blocking calls off the async threads.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub(super) struct Clusters {
     known: Mutex<HashMap<ClusterName, Known>>,
     secrets: Secrets,
     security: SecurityGuard,
-    questions: Semaphore,
+    query_permits: Semaphore,
     actions: Semaphore,
 }
 
@@ -69,8 +69,8 @@ impl Clusters {
             known: Mutex::default(),
             secrets: Secrets::default(),
             security: SecurityGuard::default(),
-            questions: Semaphore::new(QUESTIONS),
-            actions: Semaphore::new(ACTIONS),
+            query_permits: Semaphore::new(MAX_QUERIES),
+            actions: Semaphore::new(MAX_ACTIONS),
         }
     }
 
@@ -78,9 +78,9 @@ impl Clusters {
     pub(super) async fn ask(
         &self,
         topic: &TopicName,
-        facts: Vec<BrokerQuery>,
+        queries: Vec<BrokerQuery>,
     ) -> Vec<(BrokerQuery, BrokerResponse)> {
-        join_all(facts.into_iter().map(|fact| self.answer(topic, fact))).await
+        join_all(queries.into_iter().map(|query| self.answer(topic, query))).await
     }
 
     /// Like [`ask`](Self::ask), and reports the refused queries to the coordinator.
@@ -88,28 +88,37 @@ impl Clusters {
         &self,
         coordinator: &mut Coordinator,
         topic: &TopicName,
-        facts: Vec<BrokerQuery>,
+        queries: Vec<BrokerQuery>,
     ) -> Vec<(BrokerQuery, BrokerResponse)> {
-        let results = join_all(facts.iter().map(|fact| self.try_answer(topic, fact))).await;
-        let answers = facts.into_iter().zip(results).map(|(fact, result)| {
+        let results = join_all(queries.iter().map(|query| self.try_answer(topic, query))).await;
+        let answers = queries.into_iter().zip(results).map(|(query, result)| {
             let answer = result
-                .unwrap_or_else(|error| BrokerResponse::Unreadable(query_failed(coordinator, &fact, error)));
-            (fact, answer)
+                .unwrap_or_else(|error| BrokerResponse::Unreadable(query_failed(coordinator, &query, error)));
+            (query, answer)
         });
         answers.collect()
     }
 
-    pub(super) async fn answer(&self, topic: &TopicName, fact: BrokerQuery) -> (BrokerQuery, BrokerResponse) {
-        let answer = self.try_answer(topic, &fact).await;
-        (fact, answer.unwrap_or_else(|error| BrokerResponse::Unreadable(error.reason)))
+    pub(super) async fn answer(
+        &self,
+        topic: &TopicName,
+        query: BrokerQuery,
+    ) -> (BrokerQuery, BrokerResponse) {
+        let answer = self.try_answer(topic, &query).await;
+        (query, answer.unwrap_or_else(|error| BrokerResponse::Unreadable(error.reason)))
     }
 
-    async fn try_answer(&self, topic: &TopicName, fact: &BrokerQuery) -> Result<BrokerResponse, EngineError> {
-        let fence = self.fence_for_fact(topic, fact).await?;
-        let (asked, of) = (fact.clone(), topic.clone());
-        let _permit = self.questions.acquire().await;
-        let age = if matches!(fact, BrokerQuery::Identity { .. }) { LIFETIME } else { Duration::MAX };
-        self.call(fact.cluster(), age, move |client| fence.answer(client, &of, &asked, ANSWER_LIMIT)).await
+    async fn try_answer(
+        &self,
+        topic: &TopicName,
+        query: &BrokerQuery,
+    ) -> Result<BrokerResponse, EngineError> {
+        let fence = self.fence_for_query(topic, query).await?;
+        let (asked, of) = (query.clone(), topic.clone());
+        let _permit = self.query_permits.acquire().await;
+        let age =
+            if matches!(query, BrokerQuery::Identity { .. }) { MAX_IDENTITY_AGE } else { Duration::MAX };
+        self.call(query.cluster(), age, move |client| fence.answer(client, &of, &asked, QUERY_TIMEOUT)).await
     }
 
     /// Runs a blocking query against a cluster. The closure receives the client and the request timeout.
@@ -118,8 +127,8 @@ impl Clusters {
         cluster: &ClusterName,
         query: impl FnOnce(&dyn MigrationClient, Duration) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, EngineError> {
-        let _permit = self.questions.acquire().await;
-        self.call(cluster, Duration::MAX, move |client| query(client, ANSWER_LIMIT)).await
+        let _permit = self.query_permits.acquire().await;
+        self.call(cluster, Duration::MAX, move |client| query(client, QUERY_TIMEOUT)).await
     }
 
     /// Runs a blocking query against a cluster's [`Inspector`].
@@ -144,8 +153,8 @@ impl Clusters {
     }
 
     /// Waits for a permit to perform a broker action.
-    pub(super) async fn turn(&self) -> Turn<'_> {
-        Turn { clusters: self, _permit: self.actions.acquire().await.ok() }
+    pub(super) async fn turn(&self) -> ActionPermit<'_> {
+        ActionPermit { clusters: self, _permit: self.actions.acquire().await.ok() }
     }
 
     /// Runs a blocking call on a client that is at most `max_age` old.
@@ -211,12 +220,12 @@ impl Clusters {
 
 /// A permit to perform one broker action without further queueing, so that the caller can check its
 /// precondition immediately before.
-pub(super) struct Turn<'a> {
+pub(super) struct ActionPermit<'a> {
     clusters: &'a Clusters,
     _permit: Option<SemaphorePermit<'a>>,
 }
 
-impl Turn<'_> {
+impl ActionPermit<'_> {
     pub(super) async fn join_standby(
         self,
         cluster: &ClusterName,

@@ -84,20 +84,20 @@ impl CopyDriver {
     pub(super) async fn serve(
         &mut self,
         coordinator: &mut Coordinator,
-        world: &ObservedState,
+        observed: &ObservedState,
         step: &Step,
     ) -> bool {
         let order = coordinator.take_copy_order();
-        let Some(record) = world.migration() else { return false };
+        let Some(record) = observed.migration() else { return false };
         if ends_with_abort(step) && record.history_copy().is_some_and(|copy| copy.epoch > 0) {
             self.fence(record).await;
         }
         if !record.is_copying() {
             self.close();
         }
-        let Step::Wait(obstacles) = step else { return false };
+        let Step::Wait(blockers) = step else { return false };
         let is_needed = match &order {
-            Some(CopyOrder::Copy { .. }) => matches!(obstacles.first(), Some(Blocker::Copying { .. })),
+            Some(CopyOrder::Copy { .. }) => matches!(blockers.first(), Some(Blocker::Copying { .. })),
             order => order.is_some(),
         };
         let is_paused = matches!(record.phase, Phase::Fence | Phase::Cut);
@@ -230,7 +230,7 @@ impl Drop for CopyDriver {
 
 fn ends_with_abort(step: &Step) -> bool {
     match step {
-        Step::Refused(obstacles) => matches!(obstacles.last(), Some(Blocker::SourceUnconfirmed { .. })),
+        Step::Refused(blockers) => matches!(blockers.last(), Some(Blocker::SourceUnconfirmed { .. })),
         step => matches!(step, Step::Done(TaskOutcome::Aborted { .. })),
     }
 }

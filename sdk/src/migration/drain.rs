@@ -21,8 +21,14 @@ use zms_core::{
 };
 
 use super::{
-    MigrationError, MigrationHandle, MigrationOptions, MigrationProgress, MigrationReport, Migrator,
-    Preflight, json, preflight::Batch,
+    error::MigrationError,
+    handle::MigrationHandle,
+    json,
+    migrator::Migrator,
+    options::MigrationOptions,
+    preflight::{DrainCache, Preflight},
+    progress::MigrationProgress,
+    report::MigrationReport,
 };
 use crate::admin::{Admin, AdminError};
 
@@ -104,7 +110,7 @@ pub struct TopicPlan {
 #[must_use = "dropping the handle stops the drain"]
 pub struct ClusterDrain {
     /// Limits the concurrency. Closed once no more topics are to start.
-    turns: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     progress: watch::Receiver<DrainProgress>,
     preflights: Arc<Preflights>,
     task: JoinHandle<Result<(), MigrationError>>,
@@ -114,15 +120,17 @@ pub struct ClusterDrain {
 type Preflights = Mutex<Vec<(TopicName, Preflight)>>;
 
 impl ClusterDrain {
-    pub(super) fn begin(moves: Migrator, from: ClusterName, options: DrainOptions) -> Self {
-        let (told, progress) = watch::channel(DrainProgress::default());
-        let turns = Arc::new(Semaphore::new(options.concurrency));
-        let own = Arc::clone(&turns);
+    pub(super) fn begin(migrator: Migrator, from: ClusterName, options: DrainOptions) -> Self {
+        let (sender, progress) = watch::channel(DrainProgress::default());
+        let slots = Arc::new(Semaphore::new(options.concurrency));
+        let own = Arc::clone(&slots);
         let preflights = Arc::<Preflights>::default();
         let results = Arc::clone(&preflights);
         let task =
-            tokio::spawn(async move { drain(&moves, &from, &options.each, &own, &told, &results).await });
-        Self { turns, progress, preflights, task }
+            tokio::spawn(
+                async move { drain(&migrator, &from, &options.each, &own, &sender, &results).await },
+            );
+        Self { slots, progress, preflights, task }
     }
 
     /// Returns the preflight results of the topics that were checked since the last call.
@@ -133,7 +141,7 @@ impl ClusterDrain {
     /// Stops starting topics, which stay [`TopicState::Waiting`]. The drain ends when the running migrations
     /// have.
     pub fn begin_no_more(&self) {
-        self.turns.close();
+        self.slots.close();
     }
 
     /// Waits for the progress to change. Returns `None` once the drain has ended. Cancel safe.
@@ -160,55 +168,57 @@ impl Drop for ClusterDrain {
 }
 
 async fn drain(
-    moves: &Migrator,
+    migrator: &Migrator,
     from: &ClusterName,
     each: &MigrationOptions,
-    turns: &Semaphore,
+    slots: &Semaphore,
     progress: &watch::Sender<DrainProgress>,
     preflights: &Preflights,
 ) -> Result<(), MigrationError> {
-    let batch = &Arc::<Batch>::default();
-    let topics = topics_of(moves, from, each).await?;
-    let begin =
-        |(topic, _): &(TopicName, Todo)| TopicDrain { topic: topic.clone(), state: TopicState::Waiting };
+    let batch = &Arc::<DrainCache>::default();
+    let topics = topics_of(migrator, from, each).await?;
+    let begin = |(topic, _): &(TopicName, TopicAction)| TopicDrain {
+        topic: topic.clone(),
+        state: TopicState::Waiting,
+    };
     progress.send_replace(DrainProgress { topics: topics.iter().map(begin).collect() });
     let mut all: FuturesUnordered<_> = topics
         .into_iter()
         .enumerate()
-        .map(|(place, (topic, todo))| async move {
-            let tell = |state| progress.send_modify(|progress| progress.topics[place].state = state);
-            let Ok(turn) = turns.acquire().await else { return };
-            let mut run = match todo {
-                Todo::Move => moves.start_in(&topic, each.clone(), Arc::clone(batch)),
-                Todo::Resume(_) => moves.resume(&topic, SafetyOverrides::default()),
-                Todo::Nothing { error: reason, .. } => return tell(TopicState::Failed(reason)),
+        .map(|(place, (topic, action))| async move {
+            let publish = |state| progress.send_modify(|progress| progress.topics[place].state = state);
+            let Ok(slot) = slots.acquire().await else { return };
+            let mut run = match action {
+                TopicAction::Move => migrator.start_in(&topic, each.clone(), Arc::clone(batch)),
+                TopicAction::Resume(_) => migrator.resume(&topic, SafetyOverrides::default()),
+                TopicAction::Unreadable { error: reason, .. } => return publish(TopicState::Failed(reason)),
             };
             if let Some(preflight) = run.checked().await {
                 preflights.lock().push((topic, preflight));
             }
-            let state = match follow(run, turn, &tell).await {
+            let state = match follow(run, slot, &publish).await {
                 Ok(report) => TopicState::Ended(Box::new(report)),
                 Err(error) => TopicState::Failed(error),
             };
-            tell(state);
+            publish(state);
         })
         .collect();
     while all.next().await.is_some() {}
-    if turns.is_closed() { Ok(()) } else { add_unverified(moves, from, each, progress).await }
+    if slots.is_closed() { Ok(()) } else { add_unverified(migrator, from, each, progress).await }
 }
 
 /// Adds the topics that migrated before this drain and fail verification, so that repeating a drain does not hide them.
 async fn add_unverified(
-    moves: &Migrator,
+    migrator: &Migrator,
     from: &ClusterName,
     options: &MigrationOptions,
     progress: &watch::Sender<DrainProgress>,
 ) -> Result<(), MigrationError> {
-    let names = moves.shared.registry.children(path::MIGRATIONS).await?.unwrap_or_default();
+    let names = migrator.shared.registry.children(path::MIGRATIONS).await?.unwrap_or_default();
     let mut earlier: Vec<_> = names.iter().filter_map(|name| TopicName::new(name).ok()).collect();
     earlier.retain(|topic| progress.borrow().topics.iter().all(|listed| listed.topic != *topic));
     let verify = |topic: TopicName| async move {
-        if let Err(error) = moves.verify_earlier(&topic, from, options).await {
+        if let Err(error) = migrator.verify_earlier(&topic, from, options).await {
             progress.send_modify(|progress| {
                 progress.topics.push(TopicDrain { topic, state: TopicState::Failed(error) });
             });
@@ -220,16 +230,16 @@ async fn add_unverified(
 
 /// Returns the dry run of [`drain`].
 pub(super) async fn plan(
-    moves: &Migrator,
+    migrator: &Migrator,
     from: &ClusterName,
     each: &MigrationOptions,
 ) -> Result<Vec<(TopicPlan, Preflight)>, MigrationError> {
-    let batch = &Batch::default();
-    let plan = |(topic, todo)| async move {
-        let (resumes, preflight) = match todo {
-            Todo::Move => (None, moves.preflight_in(&topic, each, batch).await?),
-            Todo::Resume(progress) => (Some(progress), Preflight::default()),
-            Todo::Nothing { path, error } => {
+    let batch = &DrainCache::default();
+    let plan = |(topic, action)| async move {
+        let (resumes, preflight) = match action {
+            TopicAction::Move => (None, migrator.preflight_in(&topic, each, batch).await?),
+            TopicAction::Resume(progress) => (Some(progress), Preflight::default()),
+            TopicAction::Unreadable { path, error } => {
                 let refusal = Blocker::Unreadable { path, reason: error.to_string() };
                 let checks = vec![Check::block("registry", refusal.to_string(), "zmsctl doctor")];
                 (
@@ -244,33 +254,33 @@ pub(super) async fn plan(
         };
         Ok((TopicPlan { topic, resumes, survey: preflight.survey.clone() }, preflight))
     };
-    stream::iter(topics_of(moves, from, each).await?).map(plan).buffered(CONCURRENCY).try_collect().await
+    stream::iter(topics_of(migrator, from, each).await?).map(plan).buffered(CONCURRENCY).try_collect().await
 }
 
 /// Runs one migration to its end, and releases `permit` at the cutover.
 async fn follow<T>(
     mut run: MigrationHandle,
-    turn: T,
-    tell: &impl Fn(TopicState),
+    slot: T,
+    publish: &impl Fn(TopicState),
 ) -> Result<MigrationReport, MigrationError> {
-    let mut turn = Some(turn);
+    let mut slot = Some(slot);
     while let Some(progress) = run.changed().await {
         if matches!(progress.phase, Phase::Drain | Phase::Closing) {
-            turn = None;
+            slot = None;
         }
-        tell(TopicState::Moving(Box::new(progress)));
+        publish(TopicState::Moving(Box::new(progress)));
     }
-    drop(turn);
+    drop(slot);
     run.end().await
 }
 
 /// The action that a drain takes for a topic.
-enum Todo {
+enum TopicAction {
     Move,
     /// An earlier drain has started the migration.
     Resume(Box<MigrationProgress>),
     /// The topic may be on the cluster, but this znode is unreadable.
-    Nothing {
+    Unreadable {
         path: String,
         error: MigrationError,
     },
@@ -278,12 +288,12 @@ enum Todo {
 
 /// Returns the topics that are on the cluster or are migrating from it to the same target.
 async fn topics_of(
-    moves: &Migrator,
+    migrator: &Migrator,
     from: &ClusterName,
     each: &MigrationOptions,
-) -> Result<Vec<(TopicName, Todo)>, MigrationError> {
+) -> Result<Vec<(TopicName, TopicAction)>, MigrationError> {
     let topics =
-        Admin::new(Arc::clone(&moves.shared.registry)).topics().await.map_err(|error| match error {
+        Admin::new(Arc::clone(&migrator.shared.registry)).topics().await.map_err(|error| match error {
             AdminError::Registry(error) => MigrationError::Registry(error),
             error => MigrationError::BrokeOff(error.to_string()),
         })?;
@@ -296,25 +306,25 @@ async fn topics_of(
             tracing::warn!(topic = entry.name, "skipping a topic whose name no client can use");
             continue;
         };
-        let todo = match (moves.record(&topic).await, entry.meta) {
+        let action = match (migrator.record(&topic).await, entry.meta) {
             // The coordinator refuses it, and names the migration in progress.
             (Ok(Some(record)), _)
                 if leaves(&record.value) && record.value.history_copy().is_some() != each.copies_history =>
             {
-                Todo::Move
+                TopicAction::Move
             }
             (Ok(Some(record)), _) if leaves(&record.value) => {
-                Todo::Resume(Box::new(MigrationProgress::of(&topic, Some(&record.value))))
+                TopicAction::Resume(Box::new(MigrationProgress::of(&topic, Some(&record.value))))
             }
             (Err(MigrationError::Registry(error)), _) => return Err(error.into()),
-            (_, Err(error)) => Todo::Nothing { path: path::topic(&topic), error: error.into() },
+            (_, Err(error)) => TopicAction::Unreadable { path: path::topic(&topic), error: error.into() },
             (Err(error), Ok(Some(meta))) if meta.cluster == *from => {
-                Todo::Nothing { path: path::migration(&topic), error }
+                TopicAction::Unreadable { path: path::migration(&topic), error }
             }
-            (Ok(_), Ok(Some(meta))) if meta.cluster == *from => Todo::Move,
+            (Ok(_), Ok(Some(meta))) if meta.cluster == *from => TopicAction::Move,
             _ => continue,
         };
-        found.push((topic, todo));
+        found.push((topic, action));
     }
     Ok(found)
 }

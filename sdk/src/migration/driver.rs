@@ -18,18 +18,23 @@ use zms_core::{
 };
 
 use super::{
-    MigrationError, MigrationOptions, MigrationProgress, MigrationReport, Migrator, Shared, copy,
-    group_timer::Following,
-    pause_timer::HoldTimer,
-    preflight::{Gate, recheck_java_entries},
-    progress::{begins_fence, warnings},
+    copy,
+    error::MigrationError,
+    group_timer::GroupTimer,
+    migrator::Migrator,
+    options::MigrationOptions,
+    pause_timer::PauseTimer,
+    preflight::{PreflightGate, recheck_java_entries},
+    progress::{MigrationProgress, pauses_producers, warnings},
     queries::look_up,
     reader::Reader,
     refusals::action_ended,
+    report::MigrationReport,
+    shared::Shared,
     standby::{Standbys, waiting_java_groups},
     target,
     verify::ConsumerObserver,
-    wake::Wake,
+    wake::ChangeSignal,
 };
 use crate::registry::{
     port::{ChangeListener, RegistryError},
@@ -37,12 +42,12 @@ use crate::registry::{
 };
 
 /// The poll interval while producers wait for the coordinator. Brokers do not push changes.
-const WHILE_HELD: Duration = Duration::from_millis(50);
-const ELSE: Duration = Duration::from_secs(1);
+const PAUSED_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest sleep while only a timer is pending.
-const LONGEST: Duration = Duration::from_secs(5);
+const MAX_SLEEP: Duration = Duration::from_secs(5);
 /// The backoff per consecutive write conflict.
-const AFTER_REFUSAL: Duration = Duration::from_millis(20);
+const CONFLICT_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Runs one coordinator task for one topic.
 pub(super) struct Driver {
@@ -50,12 +55,12 @@ pub(super) struct Driver {
     topic: TopicName,
     coordinator: Coordinator,
     progress: watch::Sender<MigrationProgress>,
-    wake: Arc<Wake>,
-    gate: Option<Gate>,
+    wake: Arc<ChangeSignal>,
+    gate: Option<PreflightGate>,
     /// The permit to pause this topic's producers.
     fence: Option<OwnedSemaphorePermit>,
-    holds: HoldTimer,
-    following: Following,
+    pause_timer: PauseTimer,
+    group_timer: GroupTimer,
     consumers: ConsumerObserver,
     standbys: Standbys,
     /// When a Java group last finished or began waiting for its backlog, and whether it has one.
@@ -72,7 +77,7 @@ impl Driver {
         coordinator: Coordinator,
         progress: watch::Sender<MigrationProgress>,
     ) -> Self {
-        let wake = Arc::new(Wake::default());
+        let wake = Arc::new(ChangeSignal::default());
         shared.registry.listen(Arc::downgrade(&wake) as Weak<dyn ChangeListener>);
         Self {
             shared,
@@ -83,8 +88,8 @@ impl Driver {
             wake,
             gate: None,
             fence: None,
-            holds: HoldTimer::default(),
-            following: Following::default(),
+            pause_timer: PauseTimer::default(),
+            group_timer: GroupTimer::default(),
             warnings: Vec::new(),
             standbys: Standbys::default(),
             java_wait: None,
@@ -93,18 +98,21 @@ impl Driver {
     }
 
     /// Makes the run start with the preflight checks.
-    pub(super) fn gated(self, gate: Gate) -> Self {
+    pub(super) fn gated(self, gate: PreflightGate) -> Self {
         Self { gate: Some(gate), ..self }
     }
 
     /// Runs the task, then verifies the result unless the task is an abort.
-    pub(super) async fn run_verified(mut self, moves: Migrator) -> Result<MigrationReport, MigrationError> {
+    pub(super) async fn run_verified(
+        mut self,
+        migrator: Migrator,
+    ) -> Result<MigrationReport, MigrationError> {
         let (progress, is_abort) = (self.progress.clone(), self.is_abort());
         let report = self.run().await;
         std::mem::take(&mut self.standbys).leave().await;
         drop(self);
         let report = report?;
-        if is_abort { Ok(report) } else { moves.verified(report, &progress).await }
+        if is_abort { Ok(report) } else { migrator.verified(report, &progress).await }
     }
 
     fn is_abort(&self) -> bool {
@@ -114,56 +122,58 @@ impl Driver {
     /// Runs until the task is done or refused.
     async fn run(&mut self) -> Result<MigrationReport, MigrationError> {
         let begun = Instant::now();
-        let mut world = self.read().await?;
+        let mut observed = self.read().await?;
         let options = self.gate.as_ref().map(|gate| gate.options.clone());
         if let Some(gate) = self.gate.take() {
-            let fence = gate.check(&self.shared, &self.topic, &self.coordinator, world).await?;
+            let fence = gate.check(&self.shared, &self.topic, &self.coordinator, observed).await?;
             if fence == Some(FenceKind::Acl) {
                 self.coordinator = self.coordinator.clone().choosing_fence(fence);
             }
-            world = self.read().await?;
-        } else if world.current().is_some_and(|record| record.value.history_copy().is_some()) {
-            self.recheck_target(&world).await?;
+            observed = self.read().await?;
+        } else if observed.current().is_some_and(|record| record.value.history_copy().is_some()) {
+            self.recheck_target(&observed).await?;
         }
         let mut copier = copy::CopyDriver::new(Arc::clone(&self.shared), &self.topic);
         loop {
-            let step = self.coordinator.step(self.shared.now(), &world);
-            if let Step::Look(facts) = step {
-                look_up(&self.shared.clusters, &self.topic, facts, &mut self.coordinator, &mut world).await;
+            let step = self.coordinator.step(self.shared.now(), &observed);
+            if let Step::Look(queries) = step {
+                look_up(&self.shared.clusters, &self.topic, queries, &mut self.coordinator, &mut observed)
+                    .await;
                 continue;
             }
-            if target::create_for(&step, &self.shared.clusters, &self.topic, &world, options.as_ref()).await?
+            if target::create_for(&step, &self.shared.clusters, &self.topic, &observed, options.as_ref())
+                .await?
             {
-                world = self.read().await?;
+                observed = self.read().await?;
                 continue;
             }
             // A refusal is reported as the run's error.
             if !matches!(step, Step::Refused(_)) {
-                self.tell(&world, &step, &copier.warnings);
+                self.publish_progress(&observed, &step, &copier.warnings);
             }
-            if matches!(step, Step::Wait(_)) && !self.holds.is_paused() {
+            if matches!(step, Step::Wait(_)) && !self.pause_timer.is_paused() {
                 // A new blocker appeared after the permit was granted, so let another topic use it.
                 self.fence = None;
             }
-            let has_copied = copier.serve(&mut self.coordinator, &world, &step).await;
+            let has_copied = copier.serve(&mut self.coordinator, &observed, &step).await;
             match step {
                 Step::Wait(_) if has_copied => {}
                 Step::Look(_) => {}
-                Step::Commit(write) => self.write(&world, write, options.as_ref()).await?,
+                Step::Commit(write) => self.write(&observed, write, options.as_ref()).await?,
                 Step::Broker { action, record_version } => self.act(action, record_version).await?,
-                Step::Wait(obstacles) => self.wait(&world, &obstacles).await,
+                Step::Wait(blockers) => self.wait(&observed, &blockers).await,
                 Step::Done(ending) => {
-                    let report = MigrationReport::new(&self.topic, ending, &world);
+                    let report = MigrationReport::new(&self.topic, ending, &observed);
                     return Ok(MigrationReport {
-                        longest_hold: self.holds.longest(report.rounds),
+                        longest_hold: self.pause_timer.longest(report.rounds),
                         took: begun.elapsed(),
-                        followed: self.following.delays(),
+                        followed: self.group_timer.delays(),
                         ..report
                     });
                 }
-                Step::Refused(obstacles) => return Err(MigrationError::Refused(obstacles)),
+                Step::Refused(blockers) => return Err(MigrationError::Refused(blockers)),
             }
-            world = self.read().await?;
+            observed = self.read().await?;
         }
     }
 
@@ -172,57 +182,57 @@ impl Driver {
         loop {
             let reader = Reader::new(&self.shared.registry, &self.shared.groups, Some(&self.wake));
             match reader.read(&self.topic).await {
-                Ok(mut world) => {
-                    self.note_fence(world.migration());
-                    self.following.see(&world);
-                    self.standbys.expire(&world);
-                    if is_draining(&world) && self.join_java_groups(&world).await {
+                Ok(mut observed) => {
+                    self.observe_pause(observed.migration());
+                    self.group_timer.observe(&observed);
+                    self.standbys.expire(&observed);
+                    if is_draining(&observed) && self.join_java_groups(&observed).await {
                         continue;
                     }
                     if !self.is_abort() {
-                        self.consumers.observe(&self.shared, &self.topic, &mut world).await;
+                        self.consumers.observe(&self.shared, &self.topic, &mut observed).await;
                     }
-                    return Ok(world);
+                    return Ok(observed);
                 }
-                Err(error) => self.pass(error).await?,
+                Err(error) => self.retry_or_fail(error).await?,
             }
         }
     }
 
     /// Sleeps before a retry if the registry is unavailable. Returns any other error.
-    async fn pass(&mut self, error: RegistryError) -> Result<(), MigrationError> {
+    async fn retry_or_fail(&mut self, error: RegistryError) -> Result<(), MigrationError> {
         let RegistryError::Unavailable { .. } = &error else { return Err(error.into()) };
-        self.holds.interrupt();
+        self.pause_timer.interrupt();
         self.progress.send_modify(|progress| progress.trouble = Some(error.to_string()));
-        tokio::time::sleep(ELSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         Ok(())
     }
 
     async fn write(
         &mut self,
-        world: &ObservedState,
+        observed: &ObservedState,
         write: Write,
         options: Option<&MigrationOptions>,
     ) -> Result<(), MigrationError> {
         let after = write.stored_record(&self.topic);
         if after.as_ref().is_some_and(|after| matches!(after.phase, Phase::Fence | Phase::Settle)) {
-            if self.join_java_groups(world).await {
+            if self.join_java_groups(observed).await {
                 return Ok(());
             }
-            self.recheck_target(world).await?;
+            self.recheck_target(observed).await?;
         }
-        if after.is_some_and(|after| begins_fence(world.migration(), &after)) {
-            if self.fence.is_none() && !self.may_hold_now().await {
+        if after.is_some_and(|after| pauses_producers(observed.migration(), &after)) {
+            if self.fence.is_none() && !self.acquire_pause_permit().await {
                 return Ok(());
             }
-            self.holds.start();
+            self.pause_timer.start();
         }
-        if world.record == NodeState::Missing {
-            self.make_parent().await?;
+        if observed.record == NodeState::Missing {
+            self.create_parent().await?;
         }
         tracing::info!(topic = %self.topic, write = %write.purpose, "advancing the migration");
         // `write` stays unchanged: after a rejection, the coordinator compares its size with that of its next write.
-        let mut complete = write.clone().guarded(&self.topic, world);
+        let mut complete = write.clone().guarded(&self.topic, observed);
         if let Some(options) = options {
             complete = complete.accepting(&self.topic, |risk| options.accepts(risk));
         }
@@ -230,7 +240,7 @@ impl Driver {
         self.coordinator.wrote(written(&result));
         match result {
             Ok(()) => self.refusals = 0,
-            Err(error @ RegistryError::Unavailable { .. }) => self.pass(error).await?,
+            Err(error @ RegistryError::Unavailable { .. }) => self.retry_or_fail(error).await?,
             Err(RegistryError::Invalid { reason }) => self.coordinator.write_rejected(&write, reason),
             Err(error @ (RegistryError::Closed | RegistryError::Denied { .. })) => {
                 return Err(error.into());
@@ -238,52 +248,52 @@ impl Driver {
             Err(error) => {
                 tracing::debug!(topic = %self.topic, %error, "migration write conflicted; reading again");
                 self.refusals = (self.refusals + 1).min(50);
-                tokio::time::sleep(AFTER_REFUSAL * self.refusals).await;
+                tokio::time::sleep(CONFLICT_BACKOFF * self.refusals).await;
             }
         }
         Ok(())
     }
 
     /// Returns `true` if `observed` is outdated afterwards.
-    async fn join_java_groups(&mut self, world: &ObservedState) -> bool {
+    async fn join_java_groups(&mut self, observed: &ObservedState) -> bool {
         !self.is_abort()
             && !self.coordinator.permits().source_is_dead
-            && self.standbys.join(&self.shared.clusters, &self.topic, world).await
+            && self.standbys.join(&self.shared.clusters, &self.topic, observed).await
     }
 
     /// Acquires the permit to pause producers. Returns `false` if that took a wait, which outdates the
     /// observed state.
-    async fn may_hold_now(&mut self) -> bool {
-        let now = Arc::clone(&self.shared.fences).try_acquire_owned().ok();
+    async fn acquire_pause_permit(&mut self) -> bool {
+        let now = Arc::clone(&self.shared.pauses).try_acquire_owned().ok();
         let is_now = now.is_some();
         self.fence = match now {
             Some(permit) => Some(permit),
-            None => Arc::clone(&self.shared.fences).acquire_owned().await.ok(),
+            None => Arc::clone(&self.shared.pauses).acquire_owned().await.ok(),
         };
         is_now
     }
 
-    async fn recheck_target(&self, world: &ObservedState) -> Result<(), MigrationError> {
+    async fn recheck_target(&self, observed: &ObservedState) -> Result<(), MigrationError> {
         if self.is_abort() || self.coordinator.permits().source_is_dead {
             return Ok(());
         }
-        target::recheck(&self.shared.clusters, &self.topic, world).await?;
-        recheck_java_entries(&self.shared, &self.topic, world).await
+        target::recheck(&self.shared.clusters, &self.topic, observed).await?;
+        recheck_java_entries(&self.shared, &self.topic, observed).await
     }
 
     /// Times the pause, and releases its permit once producers have resumed.
-    fn note_fence(&mut self, record: Option<&Record>) {
+    fn observe_pause(&mut self, record: Option<&Record>) {
         let is_held = record.is_some_and(|record| matches!(record.phase, Phase::Fence | Phase::Cut));
-        if !is_held && self.holds.is_paused() {
+        if !is_held && self.pause_timer.is_paused() {
             self.fence = None;
         }
-        self.holds.observe(record.map_or(0, |record| record.round), is_held);
+        self.pause_timer.observe(record.map_or(0, |record| record.round), is_held);
     }
 
-    async fn make_parent(&mut self) -> Result<(), MigrationError> {
+    async fn create_parent(&mut self) -> Result<(), MigrationError> {
         match self.shared.registry.create(path::MIGRATIONS, bytes::Bytes::new()).await {
             Ok(()) | Err(RegistryError::Exists { .. }) => Ok(()),
-            Err(error) => self.pass(error).await,
+            Err(error) => self.retry_or_fail(error).await,
         }
     }
 
@@ -294,7 +304,7 @@ impl Driver {
         let is_unchanged =
             match is_current(&*shared.registry, path::migration(&self.topic), record_version).await {
                 Ok(is_unchanged) => is_unchanged,
-                Err(error) => return self.pass(error).await,
+                Err(error) => return self.retry_or_fail(error).await,
             };
         if !is_unchanged {
             self.coordinator.acted(&action, Ok(()));
@@ -310,58 +320,58 @@ impl Driver {
         Ok(())
     }
 
-    async fn wait(&mut self, world: &ObservedState, obstacles: &[Blocker]) {
-        let phase = world.current().map(|record| &record.value.phase);
+    async fn wait(&mut self, observed: &ObservedState, blockers: &[Blocker]) {
+        let phase = observed.current().map(|record| &record.value.phase);
         let poll = match phase {
-            Some(Phase::Fence | Phase::Cut | Phase::Settle) => WHILE_HELD,
-            _ => ELSE,
+            Some(Phase::Fence | Phase::Cut | Phase::Settle) => PAUSED_POLL_INTERVAL,
+            _ => POLL_INTERVAL,
         };
-        let times: Option<Vec<Duration>> = obstacles.iter().map(time_left).collect();
+        let times: Option<Vec<Duration>> = blockers.iter().map(time_left).collect();
         let limit = match times.and_then(|times| times.into_iter().max()) {
-            Some(left) => left.min(LONGEST),
+            Some(left) => left.min(MAX_SLEEP),
             None => poll,
         };
-        let limit = self.java_poll_interval(world, obstacles).map_or(limit, |interval| interval.min(limit));
+        let limit = self.java_poll_interval(observed, blockers).map_or(limit, |interval| interval.min(limit));
         self.wake.wait(limit).await;
     }
 
     /// A Java group receives nothing until the coordinator switches it. The interval grows while that takes long.
-    fn java_poll_interval(&mut self, world: &ObservedState, obstacles: &[Blocker]) -> Option<Duration> {
-        waiting_java_groups(world).next().filter(|_| is_draining(world))?;
-        let is_behind = obstacles.iter().any(|obstacle| matches!(obstacle, Blocker::GroupBehind { .. }));
+    fn java_poll_interval(&mut self, observed: &ObservedState, blockers: &[Blocker]) -> Option<Duration> {
+        waiting_java_groups(observed).next().filter(|_| is_draining(observed))?;
+        let is_behind = blockers.iter().any(|blocker| matches!(blocker, Blocker::GroupBehind { .. }));
         self.java_wait.take_if(|(_, was_behind)| *was_behind != is_behind);
         let (since, _) = self.java_wait.get_or_insert_with(|| (Instant::now(), is_behind));
-        Some((since.elapsed() / 30).clamp(WHILE_HELD, ELSE))
+        Some((since.elapsed() / 30).clamp(PAUSED_POLL_INTERVAL, POLL_INTERVAL))
     }
 
-    fn tell(&mut self, world: &ObservedState, step: &Step, of_copy: &[Warning]) {
+    fn publish_progress(&mut self, observed: &ObservedState, step: &Step, of_copy: &[Warning]) {
         // Only some steps query the brokers for these, so they are kept for later progress updates.
-        if let Some(warnings) = warnings(world, world.migration()) {
+        if let Some(warnings) = warnings(observed, observed.migration()) {
             self.warnings = warnings;
         }
-        let mut progress = MigrationProgress::new(&self.topic, world, step);
-        if let Task::Move(wanted) = self.coordinator.task()
+        let mut progress = MigrationProgress::new(&self.topic, observed, step);
+        if let Task::Move(request) = self.coordinator.task()
             && progress.phase == Phase::Idle
             && !matches!(step, Step::Done(_))
         {
-            progress = progress.before_start(wanted, world);
+            progress = progress.before_start(request, observed);
         }
         progress.warnings = [&self.warnings, of_copy].concat();
         self.progress.send_if_modified(|known| {
-            let is_news = *known != progress;
+            let has_changed = *known != progress;
             *known = progress;
-            is_news
+            has_changed
         });
     }
 }
 
-fn is_draining(world: &ObservedState) -> bool {
-    world.current().is_some_and(|record| record.value.phase == Phase::Drain)
+fn is_draining(observed: &ObservedState) -> bool {
+    observed.current().is_some_and(|record| record.value.phase == Phase::Drain)
 }
 
 /// Returns the remaining time of a blocker that clears by itself.
-fn time_left(obstacle: &Blocker) -> Option<Duration> {
-    match obstacle {
+fn time_left(blocker: &Blocker) -> Option<Duration> {
+    match blocker {
         Blocker::TooSoon { left }
         | Blocker::BackOff { left, .. }
         | Blocker::EndsYoung { left, .. }

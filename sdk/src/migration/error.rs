@@ -5,7 +5,7 @@ use zms_core::{
     migration::{Blocker, Check},
 };
 
-use super::MigrationReport;
+use super::report::MigrationReport;
 use crate::registry::port::RegistryError;
 
 /// An error from running or inspecting a migration.
@@ -14,7 +14,7 @@ use crate::registry::port::RegistryError;
 pub enum MigrationError {
     /// The migration cannot start or continue, with all reasons found. Nothing was written, unless the reason is
     /// [`Blocker::Stopped`] or [`Blocker::SourceUnconfirmed`].
-    #[error("{}", words(.0))]
+    #[error("{}", join(.0))]
     Refused(Vec<Blocker>),
     /// The registry is unavailable or refused a request. A started migration stays in its phase and can be
     /// resumed.
@@ -44,6 +44,6 @@ fn findings(failures: &[Check]) -> String {
     failures.iter().map(finding).collect::<Vec<_>>().join("; ")
 }
 
-fn words(obstacles: &[Blocker]) -> String {
-    obstacles.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+fn join(blockers: &[Blocker]) -> String {
+    blockers.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }

@@ -9,31 +9,32 @@ use super::report::GroupCutover;
 
 /// The switch delays of a topic's groups. A run that starts after the cutover measures none.
 #[derive(Debug, Default)]
-pub(super) struct Following {
-    was_before: bool,
-    topic_went: Option<Instant>,
+pub(super) struct GroupTimer {
+    saw_pre_cutover: bool,
+    cutover_at: Option<Instant>,
     groups: BTreeMap<GroupName, Duration>,
 }
 
-impl Following {
+impl GroupTimer {
     pub(super) fn delays(&self) -> Vec<GroupCutover> {
         self.groups.iter().map(|(group, &after)| GroupCutover { group: group.clone(), after }).collect()
     }
 
     /// Called with every reading of the registry.
-    pub(super) fn see(&mut self, world: &ObservedState) {
-        let Some(record) = world.migration().filter(|record| record.is_running()) else {
+    pub(super) fn observe(&mut self, observed: &ObservedState) {
+        let Some(record) = observed.migration().filter(|record| record.is_running()) else {
             return;
         };
         if record.phase.is_before_the_flip() {
-            self.was_before = true;
+            self.saw_pre_cutover = true;
             return;
         }
-        if !self.was_before {
+        if !self.saw_pre_cutover {
             return;
         }
-        let since = *self.topic_went.get_or_insert_with(Instant::now);
-        let there = world.groups.iter().filter(|(_, node)| Some(&node.value.cluster) == record.to.as_ref());
+        let since = *self.cutover_at.get_or_insert_with(Instant::now);
+        let there =
+            observed.groups.iter().filter(|(_, node)| Some(&node.value.cluster) == record.to.as_ref());
         for (group, _) in there {
             self.groups.entry(group.clone()).or_insert_with(|| since.elapsed());
         }

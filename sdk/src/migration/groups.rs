@@ -22,7 +22,7 @@ use zms_core::metadata::{
 use crate::registry::port::{ChangeListener, RegistryError, SharedRegistry};
 
 /// The maximum number of concurrent registry requests.
-const PIPELINED: usize = 64;
+const CONCURRENT_REQUESTS: usize = 64;
 
 /// The cached topic of every group in the registry.
 #[derive(Debug)]
@@ -91,15 +91,15 @@ impl Groups {
         let is_known = |name: &String| known.contains_key(name) && !changed.names.contains(name);
         let stale: Vec<String> = names.iter().filter(|name| !is_known(name)).cloned().collect();
         if stale.is_empty() && names.len() == known.len() {
-            changed.are_read();
+            changed.complete();
             return Ok(());
         }
         let read = stream::iter(stale).map(|name| async move {
             let binding = self.binding(&name).await?;
             Ok::<_, RegistryError>((name, binding))
         });
-        let read: Vec<_> = read.buffered(PIPELINED).try_collect().await?;
-        changed.are_read();
+        let read: Vec<_> = read.buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        changed.complete();
         let known = Arc::make_mut(known);
         for (name, binding) in read {
             match binding {
@@ -133,25 +133,25 @@ impl Groups {
 struct Changed(Mutex<HashSet<String>>);
 
 impl Changed {
-    fn take(&self) -> Taken<'_> {
-        Taken { names: std::mem::take(&mut self.0.lock()), from: self }
+    fn take(&self) -> PendingNames<'_> {
+        PendingNames { names: std::mem::take(&mut self.0.lock()), from: self }
     }
 }
 
 /// Changed groups that are being read. Their watches have fired, so they are put back if the read fails or is
 /// cancelled.
-struct Taken<'a> {
+struct PendingNames<'a> {
     names: HashSet<String>,
     from: &'a Changed,
 }
 
-impl Taken<'_> {
-    fn are_read(mut self) {
+impl PendingNames<'_> {
+    fn complete(mut self) {
         self.names.clear();
     }
 }
 
-impl Drop for Taken<'_> {
+impl Drop for PendingNames<'_> {
     fn drop(&mut self) {
         self.from.0.lock().extend(self.names.drain());
     }
@@ -177,7 +177,7 @@ mod tests {
         drop(changed.take());
         let taken = changed.take();
         assert!(taken.names.contains("billing"));
-        taken.are_read();
+        taken.complete();
         assert!(changed.take().names.is_empty());
     }
 }

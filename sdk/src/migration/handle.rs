@@ -3,7 +3,10 @@
 use tokio::{sync::watch, task::JoinHandle};
 use zms_core::metadata::name::TopicName;
 
-use super::{MigrationError, MigrationProgress, MigrationReport, Migrator, Preflight, driver::Driver};
+use super::{
+    driver::Driver, error::MigrationError, migrator::Migrator, preflight::Preflight,
+    progress::MigrationProgress, report::MigrationReport,
+};
 
 /// A handle to a migration that runs as a task on the current tokio runtime.
 ///
@@ -13,7 +16,7 @@ use super::{MigrationError, MigrationProgress, MigrationReport, Migrator, Prefli
 #[derive(Debug)]
 #[must_use = "dropping the handle stops the migration"]
 pub struct MigrationHandle {
-    moves: Migrator,
+    migrator: Migrator,
     topic: TopicName,
     progress: watch::Receiver<MigrationProgress>,
     preflight: Option<watch::Receiver<Option<Preflight>>>,
@@ -22,13 +25,13 @@ pub struct MigrationHandle {
 
 impl MigrationHandle {
     pub(super) fn begin(
-        moves: &Migrator,
+        migrator: &Migrator,
         topic: &TopicName,
         driver: impl FnOnce(watch::Sender<MigrationProgress>) -> Driver,
     ) -> Self {
-        let (told, progress) = watch::channel(MigrationProgress::of(topic, None));
-        let task = tokio::spawn(driver(told).run_verified(moves.clone()));
-        Self { moves: moves.clone(), topic: topic.clone(), progress, preflight: None, task }
+        let (sender, progress) = watch::channel(MigrationProgress::of(topic, None));
+        let task = tokio::spawn(driver(sender).run_verified(migrator.clone()));
+        Self { migrator: migrator.clone(), topic: topic.clone(), progress, preflight: None, task }
     }
 
     pub(super) fn with_preflight(mut self, results: watch::Receiver<Option<Preflight>>) -> Self {
@@ -77,7 +80,7 @@ impl MigrationHandle {
         self.task.abort();
         // Wait for the task, so that its last write is ordered before the read.
         let _ended = (&mut self.task).await;
-        let record = self.moves.record(&self.topic).await?;
+        let record = self.migrator.record(&self.topic).await?;
         Ok(MigrationProgress::of(&self.topic, record.as_ref().map(|record| &record.value)))
     }
 }

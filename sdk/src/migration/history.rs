@@ -22,13 +22,13 @@ pub struct PastMigration {
 }
 
 /// Joins the outcomes in the record with the clusters in the history.
-pub(super) fn moves(record: &Record, history: &History) -> Vec<PastMigration> {
+pub(super) fn past_migrations(record: &Record, history: &History) -> Vec<PastMigration> {
     let clusters = |id: &str| {
         let past = history.moves.iter().find(|past| past.id == id).map(|past| (&past.from, &past.to));
         let last = || record.from.as_ref().zip(record.to.as_ref()).filter(|_| record.id == id);
         past.or_else(last)
     };
-    let told = record.past.iter().map(|past| {
+    let finished = record.past.iter().map(|past| {
         let (from, to) = clusters(&past.id).unzip();
         PastMigration {
             id: past.id.clone(),
@@ -38,5 +38,5 @@ pub(super) fn moves(record: &Record, history: &History) -> Vec<PastMigration> {
             to: to.cloned(),
         }
     });
-    told.collect()
+    finished.collect()
 }

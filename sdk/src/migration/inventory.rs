@@ -17,8 +17,9 @@ use zms_core::{
 };
 
 use super::{
-    MigrationError, Migrator,
     clusters::Clusters,
+    error::MigrationError,
+    migrator::Migrator,
     text::{first_few, unreadable},
 };
 use crate::engine::{
@@ -148,8 +149,8 @@ impl GroupScan {
     }
 }
 
-pub(super) async fn read(moves: &Migrator, cluster: &ClusterName) -> Result<Inventory, MigrationError> {
-    let clusters = &moves.shared.clusters;
+pub(super) async fn read(migrator: &Migrator, cluster: &ClusterName) -> Result<Inventory, MigrationError> {
+    let clusters = &migrator.shared.clusters;
     let mut inventory = Inventory::default();
     let topics = match clusters.inspect(cluster, |brokers, timeout| brokers.topics(timeout)).await {
         Ok(topics) => topics,
@@ -164,8 +165,8 @@ pub(super) async fn read(moves: &Migrator, cluster: &ClusterName) -> Result<Inve
         inventory.unknown.push(Check::unknown("topics", detail, grant_describe("topics", cluster)));
     }
     let sources =
-        past_sources(moves, cluster, &topics.names & &children(moves, path::MIGRATIONS).await?).await?;
-    let mut unregistered = &topics.names - &entry_names(moves, path::TOPICS).await?;
+        past_sources(migrator, cluster, &topics.names & &children(migrator, path::MIGRATIONS).await?).await?;
+    let mut unregistered = &topics.names - &entry_names(migrator, path::TOPICS).await?;
     for source in &sources {
         unregistered.remove(source.as_str());
     }
@@ -173,7 +174,7 @@ pub(super) async fn read(moves: &Migrator, cluster: &ClusterName) -> Result<Inve
 
     let mut scan = GroupScan::default();
     let groups = scan.list(clusters, cluster).await;
-    let registered = entry_names(moves, path::GROUPS).await?;
+    let registered = entry_names(migrator, path::GROUPS).await?;
     let unregistered = &groups - &registered;
     // Describing a group takes three requests, so describe only those whose state affects the result.
     let has_owner = |name: &str| owners(name).any(|owner| registered.contains(owner));
@@ -198,13 +199,13 @@ pub(super) async fn read(moves: &Migrator, cluster: &ClusterName) -> Result<Inve
 
 /// Returns those of `topics` that a finished migration has taken from `cluster`, and that have not come back.
 async fn past_sources(
-    moves: &Migrator,
+    migrator: &Migrator,
     cluster: &ClusterName,
     topics: BTreeSet<String>,
 ) -> Result<Vec<TopicName>, MigrationError> {
     let check = |name: String| async move {
         let Ok(topic) = TopicName::new(&name) else { return Ok(None) };
-        match has_left(moves, &topic, cluster).await {
+        match has_left(migrator, &topic, cluster).await {
             Err(MigrationError::Unreadable(_)) => Ok(None),
             result => result.map(|has_left| has_left.then_some(topic)),
         }
@@ -214,37 +215,37 @@ async fn past_sources(
 }
 
 async fn has_left(
-    moves: &Migrator,
+    migrator: &Migrator,
     topic: &TopicName,
     cluster: &ClusterName,
 ) -> Result<bool, MigrationError> {
-    let history = moves.history(topic).await?;
+    let history = migrator.history(topic).await?;
     let mut completed = history.iter().filter(|past| past.outcome == PastOutcome::Moved);
     let last = completed.rfind(|past| [&past.from, &past.to].iter().any(|it| it.as_ref() == Some(cluster)));
     if last.is_none_or(|last| last.from.as_ref() != Some(cluster))
-        || moves.record(topic).await?.is_some_and(|record| record.value.is_running())
+        || migrator.record(topic).await?.is_some_and(|record| record.value.is_running())
     {
         return Ok(false);
     }
     // A manual switch may have brought the topic back.
     let path = path::topic(topic);
-    let Some(node) = moves.shared.registry.read(&path).await? else { return Ok(true) };
+    let Some(node) = migrator.shared.registry.read(&path).await? else { return Ok(true) };
     Ok(zms_core::metadata::TopicMeta::parse(&path, &node.data)?.is_none_or(|entry| entry.cluster != *cluster))
 }
 
 /// Returns the children of `parent` that have data. An empty node registers nothing.
-async fn entry_names(moves: &Migrator, parent: &str) -> Result<BTreeSet<String>, MigrationError> {
+async fn entry_names(migrator: &Migrator, parent: &str) -> Result<BTreeSet<String>, MigrationError> {
     let read = |name: String| async move {
-        let node = moves.shared.registry.read(&format!("{parent}/{name}")).await;
+        let node = migrator.shared.registry.read(&format!("{parent}/{name}")).await;
         node.map(|node| node.is_some_and(|node| !node.data.trim_ascii().is_empty()).then_some(name))
     };
-    let names = stream::iter(children(moves, parent).await?);
+    let names = stream::iter(children(migrator, parent).await?);
     let found: Vec<_> = names.map(read).buffered(CONCURRENT_REQUESTS).try_collect().await?;
     Ok(found.into_iter().flatten().collect())
 }
 
-async fn children(moves: &Migrator, parent: &str) -> Result<BTreeSet<String>, MigrationError> {
-    Ok(moves.shared.registry.children(parent).await?.into_iter().flatten().collect())
+async fn children(migrator: &Migrator, parent: &str) -> Result<BTreeSet<String>, MigrationError> {
+    Ok(migrator.shared.registry.children(parent).await?.into_iter().flatten().collect())
 }
 
 /// Returns every `<group>` for which `name` has the form `<group>.<instance id>`.

@@ -18,7 +18,7 @@ pub struct MigrationOptions {
     accepted_risks: Vec<Risk>,
     pub(super) copies_history: bool,
     hold_limit: Duration,
-    pub(super) permits: SafetyOverrides,
+    pub(super) overrides: SafetyOverrides,
 }
 
 impl MigrationOptions {
@@ -32,7 +32,7 @@ impl MigrationOptions {
             copies_history: false,
             accepted_risks: Vec::new(),
             hold_limit: Duration::from_millis(Record::DEFAULT_HOLD_LIMIT_MS),
-            permits: SafetyOverrides::default(),
+            overrides: SafetyOverrides::default(),
         }
     }
 
@@ -90,13 +90,13 @@ impl MigrationOptions {
 
     /// Waives safety checks from the start. By default none is waived.
     #[must_use]
-    pub fn permits(mut self, permits: SafetyOverrides) -> Self {
-        self.permits = permits;
+    pub fn permits(mut self, overrides: SafetyOverrides) -> Self {
+        self.overrides = overrides;
         self
     }
 
     /// Returns a request with a new random id.
-    pub(super) fn to_move(&self) -> MigrationRequest {
+    pub(super) fn to_request(&self) -> MigrationRequest {
         MigrationRequest {
             id: StartTag::new(format!("m{:016x}", fastrand::u64(..))).expect("letters and digits"),
             to: self.to.clone(),

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 /// The pauses that one run has observed from start to end.
 #[derive(Debug, Default)]
-pub(super) struct HoldTimer {
+pub(super) struct PauseTimer {
     /// The round of the last reading, and whether producers were paused. `None` after a registry outage.
     last: Option<(u64, bool)>,
     since: Option<Instant>,
@@ -14,7 +14,7 @@ pub(super) struct HoldTimer {
     longest: Duration,
 }
 
-impl HoldTimer {
+impl PauseTimer {
     /// Called just before this run writes the start of a pause.
     pub(super) fn start(&mut self) {
         self.since = Some(Instant::now());

@@ -138,36 +138,36 @@ pub struct CopyProgress {
 impl MigrationProgress {
     /// Returns the progress of the history copy while the migration waits for it.
     pub fn copy(&self) -> Option<CopyProgress> {
-        self.waits_for.iter().find_map(|obstacle| match *obstacle {
+        self.waits_for.iter().find_map(|blocker| match *blocker {
             Blocker::Copying { copied, total } => Some(CopyProgress { copied, total }),
             _ => None,
         })
     }
 
     /// Describes the observed state, and the blockers of `step`.
-    pub(super) fn new(topic: &TopicName, world: &ObservedState, step: &Step) -> Self {
-        let record = world.migration();
+    pub(super) fn new(topic: &TopicName, observed: &ObservedState, step: &Step) -> Self {
+        let record = observed.migration();
         let waits_for = match step {
-            Step::Wait(obstacles) | Step::Refused(obstacles) => obstacles.clone(),
+            Step::Wait(blockers) | Step::Refused(blockers) => blockers.clone(),
             _ => Vec::new(),
         };
         Self {
             waits_for,
-            warnings: warnings(world, record).unwrap_or_default(),
-            groups: groups(world, record),
-            clients: clients(world, record),
+            warnings: warnings(observed, record).unwrap_or_default(),
+            groups: groups(observed, record),
+            clients: clients(observed, record),
             ..Self::of(topic, record)
         }
     }
 
     /// Describes the requested migration in place of the previous one, which the record holds until this one starts.
-    pub(super) fn before_start(self, wanted: &MigrationRequest, world: &ObservedState) -> Self {
+    pub(super) fn before_start(self, request: &MigrationRequest, observed: &ObservedState) -> Self {
         Self {
-            mode: wanted.mode.clone(),
-            from: world.topic.as_ref().map(|entry| entry.value.cluster.clone()),
-            to: Some(wanted.to.clone()),
+            mode: request.mode.clone(),
+            from: observed.topic.as_ref().map(|entry| entry.value.cluster.clone()),
+            to: Some(request.to.clone()),
             waits_for: self.waits_for,
-            groups: groups(world, None),
+            groups: groups(observed, None),
             clients: self.clients,
             ..Self::of(&self.topic, None)
         }
@@ -196,63 +196,69 @@ impl MigrationProgress {
 }
 
 /// Returns the warnings of a running migration, or `None` if the brokers have not been queried.
-pub(super) fn warnings(world: &ObservedState, record: Option<&Record>) -> Option<Vec<Warning>> {
+pub(super) fn warnings(observed: &ObservedState, record: Option<&Record>) -> Option<Vec<Warning>> {
     let record = record.filter(|record| record.is_running())?;
     if record.is_downgraded() {
         return Some(vec![Warning::Downgraded]);
     }
-    world.warnings_between(record.from.as_ref()?, record.to.as_ref()?)
+    observed.warnings_between(record.from.as_ref()?, record.to.as_ref()?)
 }
 
-fn groups(world: &ObservedState, record: Option<&Record>) -> Vec<GroupProgress> {
+fn groups(observed: &ObservedState, record: Option<&Record>) -> Vec<GroupProgress> {
     let of = |(name, node): (&GroupName, &Versioned<zms_core::metadata::GroupMeta>)| GroupProgress {
         name: name.clone(),
         cluster: node.value.cluster.clone(),
-        behind: record.and_then(|record| behind(world, record, name)),
-        was_skipped: world.parts.get(name).and_then(migration::NodeState::content).is_some_and(|part| {
-            record.is_some_and(|record| record.id == part.value.id) && part.value.state == GroupState::Skipped
-        }),
+        behind: record.and_then(|record| behind(observed, record, name)),
+        was_skipped: observed.parts.get(name).and_then(migration::NodeState::content).is_some_and(
+            |group_record| {
+                record.is_some_and(|record| record.id == group_record.value.id)
+                    && group_record.value.state == GroupState::Skipped
+            },
+        ),
         is_suspended: node.value.suspend,
-        members: world.members.get(name).map_or(0, BTreeMap::len),
+        members: observed.members.get(name).map_or(0, BTreeMap::len),
     };
-    world.groups.iter().map(of).collect()
+    observed.groups.iter().map(of).collect()
 }
 
 /// Returns the group's lag on the old cluster, if its committed offsets were queried.
-fn behind(world: &ObservedState, record: &Record, group: &GroupName) -> Option<u64> {
-    let marks = world.marks.content().map(|marks| &marks.value).filter(|marks| marks.id == record.id)?;
-    let (cluster, marks) = match record.phase {
-        Phase::Drain => (record.from.as_ref()?, &marks.drain_to),
-        Phase::Closing => (record.tail.as_ref()?, &marks.final_to),
+fn behind(observed: &ObservedState, record: &Record, group: &GroupName) -> Option<u64> {
+    let offsets =
+        observed.marks.content().map(|offsets| &offsets.value).filter(|offsets| offsets.id == record.id)?;
+    let (cluster, offsets) = match record.phase {
+        Phase::Drain => (record.from.as_ref()?, &offsets.drain_to),
+        Phase::Closing => (record.tail.as_ref()?, &offsets.final_to),
         _ => return None,
     };
     let asked = BrokerQuery::Committed { cluster: cluster.clone(), group: group.clone() };
-    let migration::BrokerResponse::Committed(commits) = world.facts.get(&asked)? else { return None };
-    let left = marks.iter().enumerate().map(|(partition, mark)| {
+    let migration::BrokerResponse::Committed(commits) = observed.facts.get(&asked)? else { return None };
+    let left = offsets.iter().enumerate().map(|(partition, mark)| {
         let position = commits.get(partition).and_then(Option::as_ref).map_or(0, |commit| commit.offset);
         u64::try_from(mark - position).unwrap_or_default()
     });
     Some(left.sum())
 }
 
-fn clients(world: &ObservedState, record: Option<&Record>) -> Vec<ClientProgress> {
+fn clients(observed: &ObservedState, record: Option<&Record>) -> Vec<ClientProgress> {
     let running = record.filter(|record| record.is_running());
-    let producers =
-        world.producers.iter().map(|(node, client)| answered(node, client, running, ClientRole::Producer));
-    let members = world.members.iter().flat_map(|(group, members)| {
+    let producers = observed
+        .producers
+        .iter()
+        .map(|(node, client)| client_progress(node, client, running, ClientRole::Producer));
+    let members = observed.members.iter().flat_map(|(group, members)| {
         members
             .iter()
-            .map(|(node, client)| answered(node, client, running, ClientRole::Member(group.clone())))
+            .map(|(node, client)| client_progress(node, client, running, ClientRole::Member(group.clone())))
     });
     producers.chain(members).collect()
 }
 
-fn answered(node: &str, client: &Client, record: Option<&Record>, role: ClientRole) -> ClientProgress {
-    let party = client.as_ref().filter(|client| client.takes_part());
-    let answer = match (party, record) {
+fn client_progress(node: &str, client: &Client, record: Option<&Record>, role: ClientRole) -> ClientProgress {
+    let participant = client.as_ref().filter(|client| client.takes_part());
+    let answer = match (participant, record) {
         (None, _) => AckStatus::Impossible,
         (Some(_), None) => AckStatus::NotNeeded,
-        (Some(party), Some(record)) => answer(party, record, &role),
+        (Some(participant), Some(record)) => answer(participant, record, &role),
     };
     let oldest_in_flight_ms = client.as_ref().map_or(0, |client| client.oldest_in_flight_ms);
     ClientProgress { node: node.to_owned(), role, answer, oldest_in_flight_ms }
@@ -270,6 +276,6 @@ fn answer(client: &RegistrationData, record: &Record, role: &ClientRole) -> AckS
 }
 
 /// Returns `true` if the change from `before` to `after` pauses producers.
-pub(super) fn begins_fence(before: Option<&Record>, after: &Record) -> bool {
+pub(super) fn pauses_producers(before: Option<&Record>, after: &Record) -> bool {
     after.phase == Phase::Fence && before.is_none_or(|before| Round::of(before) != Round::of(after))
 }

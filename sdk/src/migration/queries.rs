@@ -12,14 +12,14 @@ use super::{clusters::Clusters, refusals::query_failed};
 pub(super) async fn look_up(
     clusters: &Clusters,
     topic: &TopicName,
-    facts: Vec<BrokerQuery>,
+    queries: Vec<BrokerQuery>,
     coordinator: &mut Coordinator,
-    world: &mut ObservedState,
+    observed: &mut ObservedState,
 ) {
     if let Some(query) = coordinator.fence_query() {
-        let fact = BrokerQuery::Writes { cluster: query.cluster.clone() };
-        let response = clusters.fence_response(topic, query, world).await;
-        let response = response.map_err(|error| query_failed(coordinator, &fact, error));
+        let writes = BrokerQuery::Writes { cluster: query.cluster.clone() };
+        let response = clusters.fence_response(topic, query, observed).await;
+        let response = response.map_err(|error| query_failed(coordinator, &writes, error));
         return coordinator.fence_answered(response);
     }
     if let Some(ReplicationQuery { cluster, high_watermarks, .. }) = coordinator.replication_query() {
@@ -32,16 +32,18 @@ pub(super) async fn look_up(
             .inspect_err(|error| tracing::debug!(%topic, %error, "cannot check the replication"));
         return coordinator.replication_answered(response.unwrap_or(false));
     }
-    let timestamps = Coordinator::timestamps_to_look_up(world, &facts);
-    world.facts.extend(clusters.ask_for(coordinator, topic, facts).await);
-    let Some(source) = world.current().and_then(|record| record.value.from.as_ref()) else { return };
+    let timestamps = Coordinator::timestamps_to_look_up(observed, &queries);
+    observed.facts.extend(clusters.ask_for(coordinator, topic, queries).await);
+    let Some(source) = observed.current().and_then(|record| record.value.from.as_ref()) else { return };
     for timestamp_ms in timestamps {
         let name = topic.clone();
         let lookup = clusters.query(source, move |client, timeout| {
             client.admin().map(|admin| admin.offsets_for_times(&name, timestamp_ms, timeout)).transpose()
         });
         match lookup.await {
-            Ok(offsets) => coordinator.found_time_offsets(world, timestamp_ms, &offsets.unwrap_or_default()),
+            Ok(offsets) => {
+                coordinator.found_time_offsets(observed, timestamp_ms, &offsets.unwrap_or_default());
+            }
             Err(error) => {
                 tracing::warn!(%topic, %error, "cannot resolve a group's consumeFrom; older records count as unread");
             }

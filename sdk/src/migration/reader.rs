@@ -17,7 +17,7 @@ use zms_core::{
 
 use super::{
     groups::{Binding, Groups},
-    wake::Wake,
+    wake::ChangeSignal,
 };
 use crate::{
     registry::port::{Node, RegistryError, SharedRegistry},
@@ -25,57 +25,62 @@ use crate::{
 };
 
 /// The maximum number of concurrent registry requests.
-const PIPELINED: usize = 32;
+const CONCURRENT_REQUESTS: usize = 32;
 
 /// Reads the registry's part of an [`ObservedState`].
 pub(super) struct Reader<'a> {
     registry: &'a SharedRegistry,
     groups: &'a Groups,
     /// If set, every read also sets a watch that wakes the driver.
-    wake: Option<&'a Wake>,
+    wake: Option<&'a ChangeSignal>,
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(registry: &'a SharedRegistry, groups: &'a Groups, wake: Option<&'a Wake>) -> Self {
+    pub(super) fn new(
+        registry: &'a SharedRegistry,
+        groups: &'a Groups,
+        wake: Option<&'a ChangeSignal>,
+    ) -> Self {
         Self { registry, groups, wake }
     }
 
     /// Reads the topic's state. The order of the reads matters.
     pub(super) async fn read(&self, topic: &TopicName) -> Result<ObservedState, RegistryError> {
-        let mut world = ObservedState::default();
+        let mut observed = ObservedState::default();
         let mut unreadable = BTreeMap::new();
-        world.record = self.found(path::migration(topic), Record::parse, &mut unreadable).await?;
-        world.marks =
-            self.found(path::migration_offsets(topic), CutoverOffsets::parse, &mut unreadable).await?;
-        world.history = self.found(path::migration_history(topic), History::parse, &mut unreadable).await?;
-        for group in self.groups_with_part(topic).await? {
+        observed.record = self.read_entry(path::migration(topic), Record::parse, &mut unreadable).await?;
+        observed.marks =
+            self.read_entry(path::migration_offsets(topic), CutoverOffsets::parse, &mut unreadable).await?;
+        observed.history =
+            self.read_entry(path::migration_history(topic), History::parse, &mut unreadable).await?;
+        for group in self.groups_with_record(topic).await? {
             let path = path::migration_group(topic, &group);
-            let part = self.found(path, GroupRecord::parse, &mut unreadable).await?;
-            world.parts.insert(group, part);
+            let group_record = self.read_entry(path, GroupRecord::parse, &mut unreadable).await?;
+            observed.parts.insert(group, group_record);
         }
-        let node = self.found(path::topic(topic), TopicMeta::parse, &mut unreadable).await?;
-        world.topic = node.content().cloned();
-        self.read_groups(topic, &mut world, &mut unreadable).await?;
-        world.unreadable = unreadable;
-        world.producers = self.clients(&path::topic(topic)).await?;
-        for group in world.groups.keys() {
-            world.members.insert(group.clone(), self.clients(&path::group(group)).await?);
+        let node = self.read_entry(path::topic(topic), TopicMeta::parse, &mut unreadable).await?;
+        observed.topic = node.content().cloned();
+        self.read_groups(topic, &mut observed, &mut unreadable).await?;
+        observed.unreadable = unreadable;
+        observed.producers = self.clients(&path::topic(topic)).await?;
+        for group in observed.groups.keys() {
+            observed.members.insert(group.clone(), self.clients(&path::group(group)).await?);
         }
-        Ok(world)
+        Ok(observed)
     }
 
     async fn read_groups(
         &self,
         topic: &TopicName,
-        world: &mut ObservedState,
+        observed: &mut ObservedState,
         unreadable: &mut BTreeMap<String, String>,
     ) -> Result<(), RegistryError> {
         for binding in self.groups.read().await?.values() {
             match binding {
                 Binding::To(group, of) if of == topic => {
-                    let node = self.found(path::group(group), GroupMeta::parse, unreadable).await?;
+                    let node = self.read_entry(path::group(group), GroupMeta::parse, unreadable).await?;
                     let node = node.content().filter(|node| node.value.topic == *topic);
-                    world.groups.extend(node.map(|node| (group.clone(), node.clone())));
+                    observed.groups.extend(node.map(|node| (group.clone(), node.clone())));
                 }
                 Binding::Unreadable { path, reason, topics } => {
                     // An unreadable group that belongs to other topics does not block this one.
@@ -89,7 +94,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    async fn found<T>(
+    async fn read_entry<T>(
         &self,
         path: String,
         parse: impl FnOnce(&str, &[u8]) -> Result<Option<T>, MetaError>,
@@ -111,7 +116,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    async fn groups_with_part(&self, topic: &TopicName) -> Result<Vec<GroupName>, RegistryError> {
+    async fn groups_with_record(&self, topic: &TopicName) -> Result<Vec<GroupName>, RegistryError> {
         let children = self.registry.children(&path::migration(topic)).await?.unwrap_or_default();
         let groups = children.iter().filter_map(|child| GroupName::new(child.strip_prefix("g-")?).ok());
         Ok(groups.collect())
@@ -124,7 +129,7 @@ impl<'a> Reader<'a> {
             let node = self.node(&format!("{parent}/{name}")).await?;
             Ok::<_, RegistryError>(node.map(|node| (name, RegistrationData::parse(&node.data))))
         });
-        let clients: Vec<_> = clients.buffered(PIPELINED).try_collect().await?;
+        let clients: Vec<_> = clients.buffered(CONCURRENT_REQUESTS).try_collect().await?;
         Ok(clients.into_iter().flatten().collect())
     }
 

@@ -5,8 +5,8 @@ use zms_core::migration::{BrokerAction, BrokerQuery, Coordinator, Refusal};
 use crate::engine::{EngineError, FailureKind};
 
 /// Reports a failed query if it was refused, and returns the error text.
-pub(super) fn query_failed(coordinator: &mut Coordinator, fact: &BrokerQuery, error: EngineError) -> String {
-    report(coordinator, Refusal::of_query(fact.clone(), error.reason.clone()), error)
+pub(super) fn query_failed(coordinator: &mut Coordinator, query: &BrokerQuery, error: EngineError) -> String {
+    report(coordinator, Refusal::of_query(query.clone(), error.reason.clone()), error)
 }
 
 /// Reports the outcome of an action.

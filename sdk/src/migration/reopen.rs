@@ -11,7 +11,7 @@ use zms_core::{
     },
 };
 
-use super::{MigrationError, Migrator};
+use super::{error::MigrationError, migrator::Migrator};
 use crate::registry::{
     port::RegistryError,
     write::{commit, is_current},
@@ -53,10 +53,10 @@ impl Migrator {
     ) -> Result<ReopenOutcome, MigrationError> {
         let mut first_outcome = None;
         loop {
-            let world = self.reader().read(topic).await?;
-            let Some(outcome) = self.remove_fence(topic, cluster, &world).await? else { continue };
+            let observed = self.reader().read(topic).await?;
+            let Some(outcome) = self.remove_fence(topic, cluster, &observed).await? else { continue };
             let outcome = *first_outcome.get_or_insert(outcome);
-            let Some(write) = forget_fence(topic, cluster, &world) else { return Ok(outcome) };
+            let Some(write) = forget_fence(topic, cluster, &observed) else { return Ok(outcome) };
             match commit(&*self.shared.registry, write).await {
                 Ok(()) => return Ok(outcome),
                 Err(RegistryError::Conflict { .. }) => {}
@@ -70,9 +70,9 @@ impl Migrator {
         &self,
         topic: &TopicName,
         cluster: &ClusterName,
-        world: &ObservedState,
+        observed: &ObservedState,
     ) -> Result<Option<ReopenOutcome>, MigrationError> {
-        let record = world.migration();
+        let record = observed.migration();
         if let Some(record) = record.filter(|record| relies_on_fence(record, cluster)) {
             return Err(refused(Blocker::AnotherMove {
                 id: record.id.clone(),
@@ -87,7 +87,7 @@ impl Migrator {
                 BrokerResponse::Topic(Some(_)) if !self.is_fenced(topic, cluster).await? => {
                     return Ok(Some(ReopenOutcome::AlreadyOpen));
                 }
-                BrokerResponse::Topic(Some(facts)) => match facts.settings.get(ConfigFence::LIMIT) {
+                BrokerResponse::Topic(Some(metadata)) => match metadata.settings.get(ConfigFence::LIMIT) {
                     Some(limit) if previous.is_none() && limit != "0" => {
                         return Err(failed(format!(
                             "no migration has set its max.message.bytes={limit}; raise it with kafka-configs"
@@ -100,7 +100,7 @@ impl Migrator {
             };
         // Brokers have no compare-and-set, so the record's version is checked just before the request.
         let turn = self.shared.clusters.turn().await;
-        if !is_current(&*self.shared.registry, path::migration(topic), world.record.version()).await? {
+        if !is_current(&*self.shared.registry, path::migration(topic), observed.record.version()).await? {
             return Ok(None);
         }
         let open = BrokerAction::Open { cluster: cluster.clone(), previous: previous.cloned().flatten() };
@@ -114,10 +114,12 @@ impl Migrator {
     async fn required_answer(
         &self,
         topic: &TopicName,
-        fact: BrokerQuery,
+        query: BrokerQuery,
     ) -> Result<BrokerResponse, MigrationError> {
-        match self.shared.clusters.answer(topic, fact).await {
-            (fact, BrokerResponse::Unreadable(reason)) => Err(refused(Blocker::NoAnswer { fact, reason })),
+        match self.shared.clusters.answer(topic, query).await {
+            (query, BrokerResponse::Unreadable(reason)) => {
+                Err(refused(Blocker::NoAnswer { fact: query, reason }))
+            }
             (_, answer) => Ok(answer),
         }
     }
@@ -137,15 +139,15 @@ fn relies_on_fence(record: &Record, cluster: &ClusterName) -> bool {
 }
 
 /// Returns `None` if the record has no fence for `cluster`.
-fn forget_fence(topic: &TopicName, cluster: &ClusterName, world: &ObservedState) -> Option<Write> {
-    let stored = world.current()?;
+fn forget_fence(topic: &TopicName, cluster: &ClusterName, observed: &ObservedState) -> Option<Write> {
+    let stored = observed.current()?;
     let mut record = stored.value.clone();
     record.forget_fence(cluster);
     let set = WriteOp::Set { path: path::migration(topic), data: record.encode(), version: stored.version };
     let write = Write { purpose: format!("reopen {topic} on {cluster}"), ops: vec![set] };
-    (record != stored.value).then(|| write.guarded(topic, world))
+    (record != stored.value).then(|| write.guarded(topic, observed))
 }
 
-fn refused(obstacle: Blocker) -> MigrationError {
-    MigrationError::Refused(vec![obstacle])
+fn refused(blocker: Blocker) -> MigrationError {
+    MigrationError::Refused(vec![blocker])
 }

@@ -67,10 +67,10 @@ impl MigrationReport {
         self.rounds == 0 || !self.longest_hold.is_zero()
     }
 
-    pub(super) fn new(topic: &TopicName, ending: migration::TaskOutcome, world: &ObservedState) -> Self {
-        let record = world.migration();
-        let marks = world.marks.content().map(|marks| &marks.value);
-        let marks = marks.filter(|marks| record.is_some_and(|record| record.id == marks.id));
+    pub(super) fn new(topic: &TopicName, ending: migration::TaskOutcome, observed: &ObservedState) -> Self {
+        let record = observed.migration();
+        let offsets = observed.marks.content().map(|offsets| &offsets.value);
+        let offsets = offsets.filter(|offsets| record.is_some_and(|record| record.id == offsets.id));
         Self {
             topic: topic.clone(),
             // Fast mode counts a round without pausing producers.
@@ -80,8 +80,8 @@ impl MigrationReport {
             longest_hold: Duration::ZERO,
             took: Duration::ZERO,
             followed: Vec::new(),
-            stragglers: marks.map_or(0, stragglers),
-            skipped: record.map(|record| skipped(world, record)).unwrap_or_default(),
+            stragglers: offsets.map_or(0, stragglers),
+            skipped: record.map(|record| skipped(observed, record)).unwrap_or_default(),
             ending: match ending {
                 migration::TaskOutcome::Moved { to, .. } => MigrationOutcome::Moved(to),
                 migration::TaskOutcome::Aborted { conflict, .. } => {
@@ -93,14 +93,19 @@ impl MigrationReport {
     }
 }
 
-fn stragglers(marks: &CutoverOffsets) -> u64 {
-    let late = marks.final_to.iter().zip(&marks.drain_to).map(|(last, mark)| last - mark);
+fn stragglers(offsets: &CutoverOffsets) -> u64 {
+    let late = offsets.final_to.iter().zip(&offsets.drain_to).map(|(last, mark)| last - mark);
     late.filter_map(|late| u64::try_from(late).ok()).sum()
 }
 
-fn skipped(world: &ObservedState, record: &Record) -> Vec<GroupName> {
-    let parts = world.parts.iter().filter_map(|(group, part)| Some((group, &part.content()?.value)));
-    let skipped = parts.filter(|(_, part)| part.id == record.id && part.state == GroupState::Skipped);
+fn skipped(observed: &ObservedState, record: &Record) -> Vec<GroupName> {
+    let group_records = observed
+        .parts
+        .iter()
+        .filter_map(|(group, group_record)| Some((group, &group_record.content()?.value)));
+    let skipped = group_records.filter(|(_, group_record)| {
+        group_record.id == record.id && group_record.state == GroupState::Skipped
+    });
     skipped.map(|(group, _)| group.clone()).collect()
 }
 

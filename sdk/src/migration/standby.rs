@@ -35,11 +35,13 @@ impl Standbys {
         &mut self,
         clusters: &Clusters,
         topic: &TopicName,
-        world: &ObservedState,
+        observed: &ObservedState,
     ) -> bool {
-        let Some(target) = world.current().and_then(|record| record.value.to.as_ref()) else { return false };
+        let Some(target) = observed.current().and_then(|record| record.value.to.as_ref()) else {
+            return false;
+        };
         let groups: Vec<_> =
-            waiting_java_groups(world).filter(|group| self.attempted.insert((*group).clone())).collect();
+            waiting_java_groups(observed).filter(|group| self.attempted.insert((*group).clone())).collect();
         let members = join_all(groups.iter().map(|&group| async move {
             clusters.turn().await.join_standby(target, topic.clone(), group.clone()).await
         }));
@@ -71,11 +73,12 @@ impl Standbys {
     }
 
     /// Leaves the groups that have gained an SDK consumer, and all groups after the idle timeout.
-    pub(super) fn expire(&mut self, world: &ObservedState) {
+    pub(super) fn expire(&mut self, observed: &ObservedState) {
         self.members.retain(|group, _| {
-            world.members.get(group).is_some_and(|clients| clients.values().all(Option::is_none))
+            observed.members.get(group).is_some_and(|clients| clients.values().all(Option::is_none))
         });
-        if self.members.is_empty() || world.current().is_some_and(|record| record.value.phase == Phase::Drain)
+        if self.members.is_empty()
+            || observed.current().is_some_and(|record| record.value.phase == Phase::Drain)
         {
             self.idle_since = None;
         } else if self.idle_since.get_or_insert_with(Instant::now).elapsed() >= IDLE_TIMEOUT {
@@ -90,8 +93,8 @@ impl Standbys {
 }
 
 /// The Java groups that are still on the migration's source.
-pub(super) fn waiting_java_groups(world: &ObservedState) -> impl Iterator<Item = &GroupName> {
-    let source = world.current().and_then(|record| record.value.from.as_ref());
-    let on_source = world.groups.iter().filter(move |(_, entry)| Some(&entry.value.cluster) == source);
-    on_source.map(|(group, _)| group).filter(|group| world.is_java_group(group))
+pub(super) fn waiting_java_groups(observed: &ObservedState) -> impl Iterator<Item = &GroupName> {
+    let source = observed.current().and_then(|record| record.value.from.as_ref());
+    let on_source = observed.groups.iter().filter(move |(_, entry)| Some(&entry.value.cluster) == source);
+    on_source.map(|(group, _)| group).filter(|group| observed.is_java_group(group))
 }

@@ -9,12 +9,12 @@ use crate::registry::port::ChangeListener;
 
 /// A listener for changes of the watched znodes.
 #[derive(Debug, Default)]
-pub(super) struct Wake {
+pub(super) struct ChangeSignal {
     watched: Mutex<HashSet<String>>,
     changed: Notify,
 }
 
-impl Wake {
+impl ChangeSignal {
     /// Adds a path before its watch is set. Paths are never removed, because an earlier watch may still fire.
     pub(super) fn watches(&self, path: &str) {
         self.watched.lock().insert(path.to_owned());
@@ -26,7 +26,7 @@ impl Wake {
     }
 }
 
-impl ChangeListener for Wake {
+impl ChangeListener for ChangeSignal {
     fn changed(&self, path: &str) {
         if self.watched.lock().contains(path) {
             self.changed.notify_one();

@@ -30,15 +30,15 @@ impl RecordedFence {
         &self,
         client: &dyn MigrationClient,
         topic: &TopicName,
-        fact: &BrokerQuery,
+        query: &BrokerQuery,
         timeout: Duration,
     ) -> Result<BrokerResponse, EngineError> {
-        let Some(fence) = &self.fence else { return client.answer(topic, fact, timeout) };
-        if let BrokerQuery::Writes { .. } = fact {
+        let Some(fence) = &self.fence else { return client.answer(topic, query, timeout) };
+        if let BrokerQuery::Writes { .. } = query {
             let writes = client.fence_state(topic, fence, timeout)?;
             return writes.map(BrokerResponse::Writes).ok_or_else(unsupported);
         }
-        let mut answer = client.answer(topic, fact, timeout)?;
+        let mut answer = client.answer(topic, query, timeout)?;
         if let (BrokerResponse::Access(TopicAccess::Acls(acls)), Some(own)) = (&mut answer, fence.acl) {
             own.remove_from(acls);
         }
@@ -78,12 +78,12 @@ fn unsupported() -> EngineError {
 }
 
 impl Clusters {
-    pub(super) async fn fence_for_fact(
+    pub(super) async fn fence_for_query(
         &self,
         topic: &TopicName,
-        fact: &BrokerQuery,
+        query: &BrokerQuery,
     ) -> Result<RecordedFence, EngineError> {
-        match fact {
+        match query {
             BrokerQuery::Writes { cluster } | BrokerQuery::Access { cluster } => {
                 self.recorded_fence(topic, cluster).await
             }
@@ -111,7 +111,7 @@ impl Clusters {
         &self,
         topic: &TopicName,
         query: FenceQuery,
-        world: &ObservedState,
+        observed: &ObservedState,
     ) -> Result<Option<FenceResponse>, EngineError> {
         let (name, cluster) = (topic.clone(), query.cluster.clone());
         let support =
@@ -123,14 +123,14 @@ impl Clusters {
             Ok::<_, EngineError>(node.map(|node| node.changed))
         };
         // A Java client never writes to its registration, so the node's last change is its creation.
-        for name in java_producers(world) {
+        for name in java_producers(observed) {
             let created = changed(format!("{}/{name}", path::topic(topic))).await?;
             response.java_producers.extend(created.map(|created| (name.to_owned(), created)));
         }
         if !response.java_producers.is_empty() {
             response.topic_changed = changed(path::topic(topic)).await?.unwrap_or_default();
             // ZMS's console may have rewritten the entry since the cutover.
-            if world.marks.content().is_some_and(|marks| !marks.value.drain_to.is_empty())
+            if observed.marks.content().is_some_and(|offsets| !offsets.value.drain_to.is_empty())
                 && let Some(offsets_changed) = changed(path::migration_offsets(topic)).await?
             {
                 response.topic_changed = response.topic_changed.min(offsets_changed);
@@ -141,6 +141,6 @@ impl Clusters {
 }
 
 /// The registrations of the topic's Java producers.
-pub(super) fn java_producers(world: &ObservedState) -> Vec<&str> {
-    world.producers.iter().filter(|(_, data)| data.is_none()).map(|(name, _)| name.as_str()).collect()
+pub(super) fn java_producers(observed: &ObservedState) -> Vec<&str> {
+    observed.producers.iter().filter(|(_, data)| data.is_none()).map(|(name, _)| name.as_str()).collect()
 }

@@ -52,9 +52,9 @@ impl std::fmt::Debug for OtherFields {
 }
 
 /// Builder for the JSON data of a znode.
-pub(super) struct Writing(Map);
+pub(super) struct NodeWriter(Map);
 
-impl Writing {
+impl NodeWriter {
     pub(super) fn new() -> Self {
         Self(Map::from_iter([("schema".to_owned(), super::SCHEMA.into())]))
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::codec::{self, OtherFields, Writing};
+use super::codec::{self, NodeWriter, OtherFields};
 use crate::metadata::{
     MetaError,
     json_tree::{Value, object},
@@ -47,7 +47,7 @@ impl CutoverOffsets {
 
     /// Encodes the znode's data.
     pub fn encode(&self) -> Bytes {
-        Writing::new()
+        NodeWriter::new()
             .put("id", self.id.as_str())
             .put("drainTo", self.drain_to.clone())
             .put("finalTo", self.final_to.clone())
@@ -104,7 +104,7 @@ impl History {
     /// Encodes the znode's data.
     pub fn encode(&self) -> Bytes {
         let moves: Vec<Value> = self.moves.iter().map(PastCutoverOffsets::to_value).collect();
-        Writing::new().put("moves", moves).finish(&OtherFields::default())
+        NodeWriter::new().put("moves", moves).finish(&OtherFields::default())
     }
 
     /// Returns the history with `ended` appended and the oldest entries evicted as needed.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::codec::{self, OtherFields, Writing};
+use super::codec::{self, NodeWriter, OtherFields};
 use crate::metadata::MetaError;
 
 const KNOWN: &[&str] = &["schema", "id", "kind", "startAt", "fromAt", "state"];
@@ -95,7 +95,7 @@ impl GroupRecord {
             GroupState::Moved => "moved",
             GroupState::Skipped => "skipped",
         };
-        Writing::new()
+        NodeWriter::new()
             .put("id", self.id.as_str())
             .put("kind", kind)
             .put("startAt", self.start_at.clone())

@@ -90,7 +90,7 @@ pub struct ProducerParticipant {
     delivery_timeout_ms: u64,
     view: Option<TopicView>,
     /// The last routing instruction to the driver.
-    told: Option<Told>,
+    instruction: Option<Instruction>,
     /// The migration whose target the driver is connecting to, and whether it has connected.
     warm: Option<(String, bool)>,
     /// The round in which no send is in flight. Valid for as long as the hold lasts.
@@ -98,23 +98,23 @@ pub struct ProducerParticipant {
     /// The round in which the producer has left the source.
     left: Option<Round>,
     /// The round whose hold limit has elapsed.
-    over: Option<Round>,
+    expired: Option<Round>,
     /// The forced migration for which [`ProducerEffect::TakeBack`] was issued.
-    took_back: Option<String>,
-    acked: Option<Acked>,
+    resent_for: Option<String>,
+    acked: Option<PublishedAck>,
     max_acked: Vec<i64>,
     oldest_in_flight_ms: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-enum Told {
+enum Instruction {
     Hold { round: Option<Round>, limit: Option<Duration>, reason: String },
     Release(ClusterName),
 }
 
 /// The acknowledgement in the registration of one session.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Acked {
+struct PublishedAck {
     session: u64,
     ack: Ack,
     slow: bool,
@@ -127,12 +127,12 @@ impl ProducerParticipant {
             topic,
             delivery_timeout_ms: u64::try_from(delivery_timeout.as_millis()).unwrap_or(u64::MAX),
             view: None,
-            told: None,
+            instruction: None,
             warm: None,
             quiet: None,
             left: None,
-            over: None,
-            took_back: None,
+            expired: None,
+            resent_for: None,
             acked: None,
             max_acked: Vec::new(),
             oldest_in_flight_ms: 0,
@@ -155,7 +155,7 @@ impl ProducerParticipant {
         if let Some((warming, done)) = &mut self.warm {
             *done |= warming == id;
         }
-        self.settle()
+        self.updated_ack()
     }
 
     /// Reports that new sends are held for `round` and none is in flight.
@@ -163,11 +163,12 @@ impl ProducerParticipant {
     /// `max_acked` has, for each source partition, the offset after this producer's last acknowledged record,
     /// or 0.
     pub fn quiet(&mut self, round: &Round, max_acked: &[i64]) -> Vec<ProducerEffect> {
-        if matches!(&self.told, Some(Told::Hold { round: Some(told), .. }) if told == round) {
+        if matches!(&self.instruction, Some(Instruction::Hold { round: Some(instruction), .. }) if instruction == round)
+        {
             self.quiet = Some(round.clone());
             self.max_acked = max_acked.to_vec();
         }
-        self.settle()
+        self.updated_ack()
     }
 
     /// Reports that new sends go to the target and none is in flight on the source. `max_acked` is as in
@@ -177,13 +178,13 @@ impl ProducerParticipant {
             self.left = Some(round.clone());
             self.max_acked = max_acked.to_vec();
         }
-        self.settle()
+        self.updated_ack()
     }
 
     /// Reports that the hold limit has elapsed. This ends `round` for all producers, which resume on the
     /// source.
     pub fn hold_limit_over(&mut self, round: &Round) -> Vec<ProducerEffect> {
-        self.over = Some(round.clone());
+        self.expired = Some(round.clone());
         let mut effects = Vec::new();
         self.end_round(&mut effects);
         effects
@@ -193,7 +194,7 @@ impl ProducerParticipant {
     /// it is high.
     pub fn oldest_in_flight(&mut self, age: Duration) -> Vec<ProducerEffect> {
         self.oldest_in_flight_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-        self.settle()
+        self.updated_ack()
     }
 
     /// Reports that a write has finished, with any outcome.
@@ -228,8 +229,8 @@ impl ProducerParticipant {
     /// Returns the round of the current hold if the hold has a limit.
     #[cfg(all(test, not(loom)))]
     pub(crate) fn holds_for(&self) -> Option<Round> {
-        match &self.told {
-            Some(Told::Hold { round, limit: Some(_), .. }) => round.clone(),
+        match &self.instruction {
+            Some(Instruction::Hold { round, limit: Some(_), .. }) => round.clone(),
             _ => None,
         }
     }
@@ -244,7 +245,7 @@ impl ProducerParticipant {
         self.view.as_ref()?.record.as_deref()
     }
 
-    fn settle(&mut self) -> Vec<ProducerEffect> {
+    fn updated_ack(&mut self) -> Vec<ProducerEffect> {
         let mut effects = Vec::new();
         self.acknowledge(&mut effects);
         effects
@@ -253,35 +254,35 @@ impl ProducerParticipant {
     /// Emits the effects of a route change.
     fn route(&mut self, effects: &mut Vec<ProducerEffect>) {
         let Some(view) = &self.view else { return };
-        let told = match route_of(view) {
-            ProducerRoute::To(cluster) => Told::Release(cluster),
+        let instruction = match route_of(view) {
+            ProducerRoute::To(cluster) => Instruction::Release(cluster),
             ProducerRoute::Hold { reason } => hold_of(view, reason),
         };
         // Checked even if the route is unchanged: the source can die after the cutover with sends still in
         // flight.
-        effects.extend(self.take_back(&told));
-        if self.told.as_ref() == Some(&told) {
+        effects.extend(self.take_back(&instruction));
+        if self.instruction.as_ref() == Some(&instruction) {
             return;
         }
         // A new round needs a new report that nothing is in flight.
-        self.quiet = self.quiet.take().filter(|round| told.is_in(round));
-        effects.push(match told.clone() {
-            Told::Release(cluster) => ProducerEffect::Release { cluster },
-            Told::Hold { round, limit, reason } => ProducerEffect::Hold { round, limit, reason },
+        self.quiet = self.quiet.take().filter(|round| instruction.is_in(round));
+        effects.push(match instruction.clone() {
+            Instruction::Release(cluster) => ProducerEffect::Release { cluster },
+            Instruction::Hold { round, limit, reason } => ProducerEffect::Hold { round, limit, reason },
         });
         effects.extend(self.report_left());
-        self.told = Some(told);
+        self.instruction = Some(instruction);
     }
 
-    fn take_back(&mut self, told: &Told) -> Option<ProducerEffect> {
+    fn take_back(&mut self, instruction: &Instruction) -> Option<ProducerEffect> {
         let record = &self.record()?.value;
         let is_dead = record.mode == Mode::Forced && record.phase == Phase::Closing;
-        if !is_dead || self.took_back.as_ref() == Some(&record.id) {
+        if !is_dead || self.resent_for.as_ref() == Some(&record.id) {
             return None;
         }
         let (id, from) = (record.id.clone(), record.from.clone()?);
-        let Told::Release(to) = told else { return None };
-        self.took_back = Some(id);
+        let Instruction::Release(to) = instruction else { return None };
+        self.resent_for = Some(id);
         (*to != from).then(|| ProducerEffect::TakeBack { from, to: to.clone() })
     }
 
@@ -293,8 +294,8 @@ impl ProducerParticipant {
 
     fn warm_up(&mut self, effects: &mut Vec<ProducerEffect>) {
         let Some(record) = self.record().map(|record| &record.value) else { return };
-        let is_time = matches!(record.phase, Phase::Prepare | Phase::Fence | Phase::Cut);
-        let Some(cluster) = record.to.clone().filter(|_| is_time) else { return };
+        let is_due = matches!(record.phase, Phase::Prepare | Phase::Fence | Phase::Cut);
+        let Some(cluster) = record.to.clone().filter(|_| is_due) else { return };
         let id = record.id.clone();
         if self.warm.as_ref().is_none_or(|(warm, _)| *warm != id) {
             self.warm = Some((id.clone(), false));
@@ -306,7 +307,7 @@ impl ProducerParticipant {
     fn acknowledge(&mut self, effects: &mut Vec<ProducerEffect>) {
         let Some((session, ack)) = self.due_ack() else { return };
         let slow = self.is_slow();
-        let acked = Acked { session, ack, slow };
+        let acked = PublishedAck { session, ack, slow };
         if self.acked.as_ref() == Some(&acked) {
             return;
         }
@@ -319,13 +320,13 @@ impl ProducerParticipant {
         let record = &self.record()?.value;
         let round = Round::of(record);
         let phase = producers_ack(&record.phase)?;
-        let is_so = match phase {
+        let is_met = match phase {
             AckPhase::Prepare => self.warm.as_ref().is_some_and(|(id, done)| *id == record.id && *done),
             AckPhase::Fence => self.quiet.as_ref() == Some(&round),
             AckPhase::Settle => self.left.as_ref() == Some(&round),
             AckPhase::Drain | AckPhase::Closing => false,
         };
-        is_so.then(|| (session, Ack::of(record, phase)))
+        is_met.then(|| (session, Ack::of(record, phase)))
     }
 
     /// Returns `true` if sends are so slow that a pause would probably exceed the hold limit.
@@ -337,16 +338,16 @@ impl ProducerParticipant {
 
     fn end_round(&self, effects: &mut Vec<ProducerEffect>) {
         let Some(record) = self.record() else { return };
-        let is_over = self.over.as_ref() == Some(&Round::of(&record.value));
+        let is_over = self.expired.as_ref() == Some(&Round::of(&record.value));
         if is_over && record.value.phase == Phase::Fence {
             effects.push(ProducerEffect::Write(end_of_round(&self.topic, record)));
         }
     }
 }
 
-impl Told {
+impl Instruction {
     fn is_in(&self, round: &Round) -> bool {
-        matches!(self, Self::Hold { round: Some(told), .. } if told == round)
+        matches!(self, Self::Hold { round: Some(instruction), .. } if instruction == round)
     }
 }
 
@@ -354,11 +355,15 @@ fn route_of(view: &TopicView) -> ProducerRoute {
     producer_route(view.record.as_ref().map(|record| &record.value), &view.cluster)
 }
 
-fn hold_of(view: &TopicView, reason: String) -> Told {
+fn hold_of(view: &TopicView, reason: String) -> Instruction {
     let record = view.record.as_ref().map(|record| &record.value);
     let round = record.filter(|record| matches!(record.phase, Phase::Fence | Phase::Cut)).map(Round::of);
     let limit = record.filter(|record| record.phase == Phase::Fence);
-    Told::Hold { round, limit: limit.map(|record| Duration::from_millis(record.hold_limit_ms())), reason }
+    Instruction::Hold {
+        round,
+        limit: limit.map(|record| Duration::from_millis(record.hold_limit_ms())),
+        reason,
+    }
 }
 
 /// Returns the write that abandons a cutover attempt. Producers resume on the source.

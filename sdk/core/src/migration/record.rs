@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{
     Mode, Phase, SCHEMA,
-    codec::{OtherFields, Writing},
+    codec::{NodeWriter, OtherFields},
 };
 use crate::{
     consumer::commit_metadata::StartTag,
@@ -169,7 +169,7 @@ impl Record {
             .map(|(cluster, value)| (cluster.to_string(), value.as_deref().into()));
         let previous = Value::Object(previous.collect());
         let past: Vec<Value> = self.past.iter().map(FinishedMigration::to_value).collect();
-        Writing::new()
+        NodeWriter::new()
             .put("id", self.id.as_str())
             .put("phase", self.phase.to_string())
             .put("mode", self.mode.to_string())

@@ -9,7 +9,7 @@ use zms_core::{
     migration::{BrokerQuery, BrokerResponse, Check, PartitionEnds, Risk},
 };
 
-use super::Context;
+use super::context::Context;
 use crate::{
     engine::inspect::Committer,
     migration::{inventory::owners, text::unreadable},
@@ -30,18 +30,18 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let scan = context.source_groups().await;
     let readers = scan.groups.iter().filter(|(name, group)| {
         let is_sdk = owner(context, name).is_some() || group.has_commit_by(topic, Committer::Sdk);
-        let is_registered = context.world.groups.keys().any(|registered| registered.as_str() == *name);
+        let is_registered = context.observed.groups.keys().any(|registered| registered.as_str() == *name);
         group.is_simple && group.offsets.contains_key(topic) && is_sdk && !is_registered
     });
     let readers: Vec<_> = readers.map(|(name, _)| reader(context, name, &ends)).collect();
-    let groups = context.world.groups.keys().map(|group| never_started(context, group));
+    let groups = context.observed.groups.keys().map(|group| never_started(context, group));
     let (groups, readers) = join(join_all(groups), join_all(readers)).await;
     groups.into_iter().chain(readers).flatten().collect()
 }
 
 /// The coordinator goes by the registry's `latest`, but a consumer that has never run may start elsewhere.
 async fn never_started(context: &Context<'_>, group: &GroupName) -> Option<Check> {
-    let (source, entry) = (context.source, &context.world.groups.get(group)?.value);
+    let (source, entry) = (context.source, &context.observed.groups.get(group)?.value);
     if entry.consume_from != ConsumeFrom::Latest || entry.broadcast || is_running(context, group) {
         return None;
     }
@@ -99,9 +99,9 @@ async fn has_unread(context: &Context<'_>, name: &str, ends: &[PartitionEnds]) -
 }
 
 fn owner<'a>(context: &Context<'a>, name: &str) -> Option<&'a GroupName> {
-    context.world.groups.keys().find(|group| owners(name).any(|owner| owner == group.as_str()))
+    context.observed.groups.keys().find(|group| owners(name).any(|owner| owner == group.as_str()))
 }
 
 fn is_running(context: &Context<'_>, group: &GroupName) -> bool {
-    context.world.members.get(group).is_some_and(|members| !members.is_empty())
+    context.observed.members.get(group).is_some_and(|members| !members.is_empty())
 }

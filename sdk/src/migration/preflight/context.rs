@@ -4,19 +4,20 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use zms_core::{
     metadata::name::{ClusterName, GroupName, TopicName},
-    migration::{BrokerQuery, BrokerResponse, Check, Client, Mode, ObservedState, PartitionEnds, TopicFacts},
+    migration::{
+        BrokerQuery, BrokerResponse, Check, Client, FenceKind, Mode, ObservedState, PartitionEnds, TopicFacts,
+    },
 };
 
-use super::{
-    super::{FenceKind, inventory::GroupScan},
-    Batch,
-};
+use super::DrainCache;
 use crate::{
     engine::{
         EngineError,
         inspect::{Inspector, ReadAccess},
     },
-    migration::{MigrationOptions, Shared, clusters::Clusters, reader::Reader},
+    migration::{
+        clusters::Clusters, inventory::GroupScan, options::MigrationOptions, reader::Reader, shared::Shared,
+    },
 };
 
 /// Records up to this age count as signs of a client that may still be running.
@@ -30,12 +31,12 @@ pub(super) struct Context<'a> {
     pub(super) target: &'a ClusterName,
     pub(super) options: &'a MigrationOptions,
     /// The registry's state, and the broker responses that the coordinator requested.
-    pub(super) world: &'a ObservedState,
+    pub(super) observed: &'a ObservedState,
     pub(super) clusters: &'a Clusters,
     /// Set by the check `write-fence`.
     pub(super) fence: std::sync::OnceLock<FenceKind>,
     pub(super) shared: &'a Shared,
-    pub(super) batch: &'a Batch,
+    pub(super) batch: &'a DrainCache,
 }
 
 impl Context<'_> {
@@ -59,13 +60,13 @@ impl Context<'_> {
 
     /// Returns the topic's description on `cluster`, or `None` if it does not exist there or was not read.
     pub(super) fn topic_on(&self, cluster: &ClusterName) -> Option<&TopicFacts> {
-        self.world.known_topic(cluster)
+        self.observed.known_topic(cluster)
     }
 
     /// Returns `true` if the group's entry, or each of its registrations, says that every instance handles every record.
     pub(super) fn is_broadcast(&self, group: &GroupName) -> bool {
-        let members = self.world.members.get(group).filter(|members| !members.is_empty());
-        self.world.groups.get(group).is_some_and(|entry| entry.value.broadcast)
+        let members = self.observed.members.get(group).filter(|members| !members.is_empty());
+        self.observed.groups.get(group).is_some_and(|entry| entry.value.broadcast)
             || members
                 .is_some_and(|members| members.values().all(|it| it.as_ref().is_some_and(|it| it.broadcast)))
     }
@@ -124,10 +125,10 @@ impl Context<'_> {
     }
 
     /// Queries the brokers, unless the coordinator already has the response.
-    pub(super) async fn ask(&self, fact: BrokerQuery) -> BrokerResponse {
-        match self.world.facts.get(&fact) {
+    pub(super) async fn ask(&self, query: BrokerQuery) -> BrokerResponse {
+        match self.observed.facts.get(&query) {
             Some(answer) => answer.clone(),
-            None => self.clusters.answer(self.topic, fact).await.1,
+            None => self.clusters.answer(self.topic, query).await.1,
         }
     }
 }

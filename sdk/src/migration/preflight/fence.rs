@@ -9,7 +9,7 @@ use zms_core::{
     },
 };
 
-use super::Context;
+use super::context::Context;
 use crate::{
     engine::migration::BrokerVersion,
     migration::{text::doctor, write_fence::java_producers},
@@ -87,7 +87,7 @@ async fn source_fence(context: &Context<'_>) -> Vec<Check> {
     let prefers_acl = options.mode == Mode::Strict
         && support.config.is_ok()
         && support.acl.is_ok()
-        && !java_producers(context.world).is_empty();
+        && !java_producers(context.observed).is_empty();
     let fence = match support.choose(options.fence.or(prefers_acl.then_some(FenceKind::Acl))) {
         Ok(fence) => fence,
         Err(reason) => {
@@ -160,10 +160,10 @@ fn chosen(context: &Context<'_>, support: &FenceSupport, fence: &WriteFence) -> 
             if context.options.mode == Mode::Strict {
                 let detail = format!("strict mode needs a write fence on {source}: {no_config}{no_acl}");
                 let legacy = if context
-                    .world
+                    .observed
                     .producers
                     .values()
-                    .chain(context.world.members.values().flat_map(|group| group.values()))
+                    .chain(context.observed.members.values().flat_map(|group| group.values()))
                     .any(Option::is_none)
                 {
                     " --legacy"
@@ -192,9 +192,9 @@ fn chosen(context: &Context<'_>, support: &FenceSupport, fence: &WriteFence) -> 
 /// Checks that a fenced target can be reopened.
 async fn target_fence(context: &Context<'_>) -> Option<Check> {
     let Context { topic, target, .. } = context;
-    let record = context.world.migration();
+    let record = context.observed.migration();
     let recorded = record.and_then(|record| record.write_fence(target));
-    let limit = context.topic_on(target).and_then(|facts| facts.settings.get(ConfigFence::LIMIT));
+    let limit = context.topic_on(target).and_then(|metadata| metadata.settings.get(ConfigFence::LIMIT));
     // A fence's ACLs outlive a deleted topic.
     if limit.is_none() && recorded.as_ref().is_none_or(|fence| fence.acl.is_none()) {
         return None;

@@ -10,7 +10,7 @@ use zms_core::{
     },
 };
 
-use super::{Context, rights::missing};
+use super::{context::Context, rights::missing};
 use crate::{
     engine::inspect::ReadAccess,
     migration::{copy::on_thread, text::doctor},
@@ -38,7 +38,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         Ok(retained) => retained,
         Err(reason) => return vec![Check::block(NAME, reason, doctor(source))],
     };
-    let old = context.world.too_old_to_copy(&context.options.mode).into_iter();
+    let old = context.observed.too_old_to_copy(&context.options.mode).into_iter();
     let mut checks: Vec<_> =
         old.map(|client| Check::block(NAME, client.to_string(), "update or stop that client")).collect();
     checks.extend(existing_target(context).await);
@@ -80,7 +80,7 @@ async fn without_copy(context: &Context<'_>) -> Check {
 }
 
 async fn aborted_copy(context: &Context<'_>) -> Option<Check> {
-    let last = context.world.migration()?;
+    let last = context.observed.migration()?;
     last.history_copy().filter(|_| last.was_aborted(&last.id) && last.to.as_ref() == Some(context.target))?;
     context.topic_on(context.target)?;
     retained(context, context.target).await.ok().filter(|count| *count > 0)?;
@@ -97,7 +97,7 @@ async fn existing_target(context: &Context<'_>) -> Vec<Check> {
     let closed = Check::block(NAME, format!("the topic is closed for writes on {target}"), remedy);
     let Some((original, existing)) = context.topic_on(source).zip(context.topic_on(target)) else {
         // An ACL fence outlives its topic.
-        let fence = context.world.current().and_then(|record| record.value.write_fence(target));
+        let fence = context.observed.current().and_then(|record| record.value.write_fence(target));
         return fence.filter(|fence| fence.acl.is_some()).map(|_| closed).into_iter().collect();
     };
     let mut checks = Vec::new();

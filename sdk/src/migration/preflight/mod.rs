@@ -23,12 +23,12 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::watch;
 use zms_core::{
     metadata::name::TopicName,
-    migration::{Blocker, Check, CheckStatus, Coordinator, MigrationPlan, ObservedState, Warning},
+    migration::{Blocker, Check, CheckStatus, Coordinator, FenceKind, MigrationPlan, ObservedState, Warning},
 };
 
 use self::context::Context;
 pub(super) use self::java_entries::recheck_java_entries;
-use super::{MigrationError, MigrationOptions, Shared, inventory::ScanCache};
+use super::{error::MigrationError, inventory::ScanCache, options::MigrationOptions, shared::Shared};
 
 /// Runs every check that queries the brokers, concurrently. The results keep this order.
 async fn run_checks(context: &Context<'_>) -> Vec<Check> {
@@ -53,7 +53,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
 
 /// Cluster-wide listings, shared by the migrations of a cluster drain.
 #[derive(Debug, Default)]
-pub(super) struct Batch {
+pub(super) struct DrainCache {
     groups: ScanCache,
 }
 
@@ -66,7 +66,7 @@ pub struct Preflight {
     /// The same results without those that passed: blocks are refusals, and the others are warnings.
     pub survey: MigrationPlan,
     /// The write fence that the source will get; `None` if it cannot be chosen yet.
-    pub fence: Option<super::FenceKind>,
+    pub fence: Option<FenceKind>,
 }
 
 impl Preflight {
@@ -101,29 +101,29 @@ pub(super) async fn run(
     topic: &TopicName,
     options: &MigrationOptions,
     coordinator: &Coordinator,
-    mut world: ObservedState,
-    batch: &Batch,
+    mut observed: ObservedState,
+    batch: &DrainCache,
 ) -> Preflight {
     let mut survey = loop {
-        let survey = coordinator.survey(shared.now(), &world);
+        let survey = coordinator.survey(shared.now(), &observed);
         if survey.look.is_empty() {
             break survey;
         }
-        world.facts.extend(shared.clusters.ask(topic, survey.look).await);
+        observed.facts.extend(shared.clusters.ask(topic, survey.look).await);
     };
     for refusal in &mut survey.refusals {
         plan::name_missing_right(topic, refusal);
     }
     let is_checkable = !survey.refusals.iter().any(plan::prevents_checks);
     let mut preflight = Preflight { checks: plan::results(topic, &survey), survey, fence: None };
-    let Some(entry) = world.topic.as_ref().filter(|_| is_checkable) else { return preflight };
+    let Some(entry) = observed.topic.as_ref().filter(|_| is_checkable) else { return preflight };
     let (source, target) = (&entry.value.cluster, &options.to);
     let context = Context {
         topic,
         source,
         target,
         options,
-        world: &world,
+        observed: &observed,
         clusters: &shared.clusters,
         fence: std::sync::OnceLock::new(),
         shared,
@@ -152,22 +152,22 @@ pub(super) async fn run(
 }
 
 /// Runs the checks at the start of a run, and publishes their results.
-pub(super) struct Gate {
+pub(super) struct PreflightGate {
     pub(super) options: MigrationOptions,
-    pub(super) batch: Arc<Batch>,
+    pub(super) batch: Arc<DrainCache>,
     pub(super) results: watch::Sender<Option<Preflight>>,
 }
 
-impl Gate {
+impl PreflightGate {
     /// Returns the fence that the checks have chosen, or fails if one blocks the migration.
     pub(super) async fn check(
         self,
         shared: &Shared,
         topic: &TopicName,
         coordinator: &Coordinator,
-        world: ObservedState,
-    ) -> Result<Option<super::FenceKind>, MigrationError> {
-        let preflight = run(shared, topic, &self.options, coordinator, world, &self.batch).await;
+        observed: ObservedState,
+    ) -> Result<Option<FenceKind>, MigrationError> {
+        let preflight = run(shared, topic, &self.options, coordinator, observed, &self.batch).await;
         let (refusals, fence) = (preflight.survey.refusals.clone(), preflight.fence);
         self.results.send_replace(Some(preflight));
         if refusals.is_empty() { Ok(fence) } else { Err(MigrationError::Refused(refusals)) }

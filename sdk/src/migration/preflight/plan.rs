@@ -29,7 +29,7 @@ pub(super) fn prevents_checks(refusal: &Blocker) -> bool {
 
 /// Replaces a refusal that reports a denied request with one that names the missing right.
 pub(super) fn name_missing_right(topic: &TopicName, refusal: &mut Blocker) {
-    let Blocker::NoAnswer { fact, reason } = refusal else { return };
+    let Blocker::NoAnswer { fact: query, reason } = refusal else { return };
     if reason.contains("TopicAuthorizationFailed") {
         let rights = if reason.contains("DescribeConfigs") {
             "DescribeConfigs"
@@ -38,7 +38,7 @@ pub(super) fn name_missing_right(topic: &TopicName, refusal: &mut Blocker) {
         };
         let check = rights::missing(
             &format!("{rights} on topic {topic}"),
-            fact.cluster(),
+            query.cluster(),
             "read the topic's settings",
         );
         *refusal = Blocker::Check(Box::new(check));
@@ -75,7 +75,7 @@ fn from_refusal(topic: &TopicName, refusal: &Blocker) -> Check {
         Blocker::AlreadyThere { .. } | Blocker::SameCluster { .. } => {
             (CLUSTERS, "choose another target: zmsctl cluster list".to_owned())
         }
-        Blocker::NoAnswer { fact, .. } => (CLUSTERS, doctor(fact.cluster())),
+        Blocker::NoAnswer { fact: query, .. } => (CLUSTERS, doctor(query.cluster())),
         Blocker::NoSuchTopic { .. } => (CLUSTERS, "create the topic there".to_owned()),
         Blocker::FewerPartitions { .. } => ("target-topic", "add partitions on the target".to_owned()),
         Blocker::NotRegistered => (CLIENTS, "add --mode fast".to_owned()),

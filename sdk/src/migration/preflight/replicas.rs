@@ -5,7 +5,7 @@ use zms_core::{
     migration::{Check, Risk},
 };
 
-use super::Context;
+use super::context::Context;
 use crate::{
     engine::inspect::Replicas,
     migration::text::{first_few, unreadable},
@@ -16,9 +16,9 @@ const NAME: &str = "replicas";
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let mut checks = Vec::new();
     for cluster in [context.source, context.target] {
-        let Some(facts) = context.topic_on(cluster) else { continue };
+        let Some(metadata) = context.topic_on(cluster) else { continue };
         // Too few replicas on the source are a reason to leave it.
-        let minimum = facts.settings.get("min.insync.replicas").filter(|_| cluster == context.target);
+        let minimum = metadata.settings.get("min.insync.replicas").filter(|_| cluster == context.target);
         let minimum = minimum.and_then(|value| value.parse().ok()).unwrap_or(1);
         checks.push(
             match context.inspect(cluster, |brokers, topic, timeout| brokers.replicas(topic, timeout)).await {

@@ -6,7 +6,7 @@ use zms_core::{
     migration::{Check, PartitionEnds},
 };
 
-use super::{Context, members, transactions::open_partitions};
+use super::{context::Context, members, transactions::open_partitions};
 use crate::migration::text::{first_few, unreadable};
 
 const NAME: &str = "target-contents";
@@ -41,7 +41,8 @@ async fn check(context: &Context<'_>) -> Result<Vec<Check>, String> {
         );
         checks.push(Check::warn(NAME, detail, "end the transaction, or wait for its timeout"));
     }
-    let groups = join_all(context.world.groups.keys().map(|group| check_group(context, group, &ends))).await;
+    let groups =
+        join_all(context.observed.groups.keys().map(|group| check_group(context, group, &ends))).await;
     checks.extend(groups.into_iter().flatten());
     if checks.is_empty() {
         checks.push(Check::pass(

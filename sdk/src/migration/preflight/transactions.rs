@@ -7,7 +7,7 @@ use zms_core::{
     migration::{Check, PartitionEnds, Risk},
 };
 
-use super::{Context, context::RECENT};
+use super::context::{Context, RECENT};
 use crate::{
     engine::FailureKind,
     migration::text::{first_few, unreadable},

@@ -23,7 +23,7 @@ pub(super) use self::{
     compare::{MinInSyncRule, min_in_sync},
     recheck::recheck,
 };
-use super::{MigrationError, MigrationOptions, clusters::Clusters, text::doctor};
+use super::{clusters::Clusters, error::MigrationError, options::MigrationOptions, text::doctor};
 use crate::engine::{EngineError, FailureKind, NewTopic, migration::TopicConfig};
 
 const TOPIC: &str = "target-topic";
@@ -41,7 +41,7 @@ pub(super) struct TargetTopic<'a> {
     pub(super) topic: &'a TopicName,
     pub(super) source: &'a ClusterName,
     pub(super) target: &'a ClusterName,
-    pub(super) world: &'a ObservedState,
+    pub(super) observed: &'a ObservedState,
 }
 
 /// A topic that the target's controller has validated, and how it compares with the source.
@@ -55,15 +55,15 @@ pub(super) async fn create_for(
     step: &Step,
     clusters: &Clusters,
     topic: &TopicName,
-    world: &ObservedState,
+    observed: &ObservedState,
     options: Option<&MigrationOptions>,
 ) -> Result<bool, MigrationError> {
     let Step::Broker { action: BrokerAction::CreateTopic { cluster: target, partitions, .. }, .. } = step
     else {
         return Ok(false);
     };
-    let (Some(entry), Some(options)) = (&world.topic, options) else { return Ok(false) };
-    TargetTopic { clusters, topic, source: &entry.value.cluster, target, world }
+    let (Some(entry), Some(options)) = (&observed.topic, options) else { return Ok(false) };
+    TargetTopic { clusters, topic, source: &entry.value.cluster, target, observed }
         .create(*partitions, options)
         .await
 }
@@ -189,7 +189,7 @@ impl TargetTopic<'_> {
             )
         })?;
         if let Some(config) = config.as_mut().filter(|config| is_fence_config(&config.settings)) {
-            let record = self.world.migration();
+            let record = self.observed.migration();
             remove_fence(config, record, cluster, &self.defaults(cluster).await.settings);
         }
         Ok(config)

@@ -6,20 +6,20 @@ use zms_core::{
 };
 
 use super::TargetTopic;
-use crate::migration::{MigrationError, clusters::Clusters};
+use crate::migration::{clusters::Clusters, error::MigrationError};
 
 /// Fails if a migration in `prepare` has a risk that its operator did not accept. The coordinator handles failed queries.
 pub(in crate::migration) async fn recheck(
     clusters: &Clusters,
     topic: &TopicName,
-    world: &ObservedState,
+    observed: &ObservedState,
 ) -> Result<(), MigrationError> {
-    let Some(record) = world.migration() else { return Ok(()) };
+    let Some(record) = observed.migration() else { return Ok(()) };
     let (Some(source), Some(target)) = (&record.from, &record.to) else { return Ok(()) };
     if record.phase != Phase::Prepare || record.mode == Mode::Forced || !record.had_preflight() {
         return Ok(());
     }
-    let checks = TargetTopic { clusters, topic, source, target, world }.check_existing(false).await;
+    let checks = TargetTopic { clusters, topic, source, target, observed }.check_existing(false).await;
     let when = if record.history_copy().is_some() {
         "If the target has removed copied records"
     } else {

@@ -40,11 +40,11 @@ struct AdminClient {
 }
 
 impl MigrationClient for AdminClient {
-    fn answer(&self, topic: &TopicName, fact: &BrokerQuery, timeout: Duration) -> Response<BrokerResponse> {
-        if matches!(fact, BrokerQuery::Committed { .. }) && self.engine.hides_commits.load(Relaxed) {
+    fn answer(&self, topic: &TopicName, query: &BrokerQuery, timeout: Duration) -> Response<BrokerResponse> {
+        if matches!(query, BrokerQuery::Committed { .. }) && self.engine.hides_commits.load(Relaxed) {
             return no_response();
         }
-        self.inner.answer(topic, fact, timeout)
+        self.inner.answer(topic, query, timeout)
     }
 
     fn carry_out(&self, topic: &TopicName, action: &BrokerAction, timeout: Duration) -> Response<()> {

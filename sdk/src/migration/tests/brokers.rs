@@ -88,18 +88,18 @@ impl MigrationClient for Cluster {
     fn answer(
         &self,
         topic: &TopicName,
-        fact: &BrokerQuery,
+        query: &BrokerQuery,
         _limit: Duration,
     ) -> Result<BrokerResponse, EngineError> {
         let found = self.brokers.topic(&self.name, topic);
         if found.as_ref().is_some_and(|topic| topic.is_down) {
             return Err(EngineError { kind: FailureKind::Unreachable, reason: "no response".to_owned() });
         }
-        match fact {
+        match query {
             BrokerQuery::Identity { .. } => {
                 return Ok(BrokerResponse::Identity(format!("kafka-{}", self.name)));
             }
-            BrokerQuery::Topic { .. } => return Ok(BrokerResponse::Topic(found.as_ref().map(facts))),
+            BrokerQuery::Topic { .. } => return Ok(BrokerResponse::Topic(found.as_ref().map(metadata))),
             BrokerQuery::Access { .. } => {
                 return Ok(BrokerResponse::Access(TopicAccess::Acls(
                     found.map_or_else(Vec::new, |found| found.acls),
@@ -109,7 +109,7 @@ impl MigrationClient for Cluster {
         }
         let reason = format!("{topic} is not on {}", self.name);
         let found = found.ok_or(EngineError { kind: FailureKind::UnknownTopic, reason })?;
-        Ok(match fact {
+        Ok(match query {
             BrokerQuery::Ends { .. } => {
                 BrokerResponse::Ends(found.ends.iter().map(|end| ends(*end)).collect())
             }
@@ -163,7 +163,7 @@ impl MigrationClient for Cluster {
     }
 }
 
-fn facts(topic: &Topic) -> TopicFacts {
+fn metadata(topic: &Topic) -> TopicFacts {
     TopicFacts { partitions: topic.ends.len(), leaderless: Vec::new(), settings: BTreeMap::new() }
 }
 

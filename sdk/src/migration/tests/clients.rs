@@ -17,7 +17,7 @@ use super::brokers::Brokers;
 use crate::registry::{MemoryRegistry, port::Registry};
 
 /// How often a client reads the record.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs a producer that acknowledges every phase, until it is dropped.
 pub(super) fn producer(registry: &MemoryRegistry, topic: &TopicName, name: &str) -> Client {
@@ -33,8 +33,8 @@ pub(super) fn producer(registry: &MemoryRegistry, topic: &TopicName, name: &str)
                 _ => None,
             });
             let ack = record.zip(phase).map(|(record, phase)| Ack::of(&record, phase));
-            say(&registry, &path, Role::Producer, ack).await;
-            tokio::time::sleep(LOOK).await;
+            publish(&registry, &path, Role::Producer, ack).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }))
 }
@@ -55,9 +55,9 @@ pub(super) fn member(
                 handle(&registry, &brokers, (&topic, &group), record).await;
             }
             let ready = record.filter(|record| record.phase == Phase::Prepare);
-            say(&registry, &path, Role::Member, ready.map(|record| Ack::of(&record, AckPhase::Prepare)))
+            publish(&registry, &path, Role::Member, ready.map(|record| Ack::of(&record, AckPhase::Prepare)))
                 .await;
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }))
 }
@@ -75,7 +75,7 @@ async fn record(registry: &MemoryRegistry, topic: &TopicName) -> Option<Record> 
     Record::parse(&path, &registry.read(&path).await.ok()??.data).unwrap()
 }
 
-async fn say(registry: &MemoryRegistry, path: &str, role: Role, ack: Option<Ack>) {
+async fn publish(registry: &MemoryRegistry, path: &str, role: Role, ack: Option<Ack>) {
     let data = RegistrationData { proto: PROTO, ack, ..RegistrationData::new(role) };
     registry.register(path, data.to_json().into()).await.unwrap();
 }
@@ -88,18 +88,18 @@ async fn handle(
     record: &Record,
 ) {
     let (Some(from), Some(to)) = (&record.from, &record.to) else { return };
-    let part = path::migration_group(topic, group);
+    let group_record = path::migration_group(topic, group);
     if record.phase == Phase::Prepare
-        && let Some(node) = registry.read(&part).await.unwrap()
+        && let Some(node) = registry.read(&group_record).await.unwrap()
     {
-        let part = GroupRecord::parse(&part, &node.data).unwrap().unwrap();
-        commit(brokers, (to, topic, group), &part.start_at);
+        let group_record = GroupRecord::parse(&group_record, &node.data).unwrap().unwrap();
+        commit(brokers, (to, topic, group), &group_record.start_at);
     }
-    let marks = path::migration_offsets(topic);
-    if let Some(node) = registry.read(&marks).await.unwrap() {
-        let marks = CutoverOffsets::parse(&marks, &node.data).unwrap().unwrap();
-        for marks in [marks.drain_to, marks.final_to].iter().filter(|marks| !marks.is_empty()) {
-            commit(brokers, (from, topic, group), marks);
+    let offsets = path::migration_offsets(topic);
+    if let Some(node) = registry.read(&offsets).await.unwrap() {
+        let offsets = CutoverOffsets::parse(&offsets, &node.data).unwrap().unwrap();
+        for offsets in [offsets.drain_to, offsets.final_to].iter().filter(|offsets| !offsets.is_empty()) {
+            commit(brokers, (from, topic, group), offsets);
         }
     }
 }

@@ -4,16 +4,16 @@ use super::*;
 
 #[tokio::test(start_paused = true)]
 async fn a_drain_continues_past_a_refused_topic() {
-    let estate = Estate::new().await;
-    estate.billing_handles_all();
+    let deployment = Deployment::new().await;
+    deployment.billing_catches_up();
     for number in 0..20 {
-        estate.add(&format!("t{number}"), &[3]).await;
+        deployment.add(&format!("t{number}"), &[3]).await;
     }
-    estate.add("wide", &[1, 1]).await;
-    estate.brokers.add(&cluster("b"), &topic("wide"), &[0]);
+    deployment.add("wide", &[1, 1]).await;
+    deployment.brokers.add(&cluster("b"), &topic("wide"), &[0]);
 
     let options = DrainOptions::new(to_b()).concurrency(4);
-    let ended = estate.moves().drain_cluster(&cluster("a"), options).end().await.unwrap();
+    let ended = deployment.migrator().drain_cluster(&cluster("a"), options).end().await.unwrap();
     assert_eq!(ended.topics.len(), 22);
     for TopicDrain { topic, state } in &ended.topics {
         match state {
@@ -22,27 +22,27 @@ async fn a_drain_continues_past_a_refused_topic() {
             other => panic!("{topic}: {other:?}"),
         }
     }
-    estate.assert_on("b", "a").await;
-    assert_eq!(estate.admin().topic(&topic("wide")).await.unwrap().cluster, cluster("a"));
+    deployment.assert_on("b", "a").await;
+    assert_eq!(deployment.admin().topic(&topic("wide")).await.unwrap().cluster, cluster("a"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_plan_of_a_drain_predicts_each_topic() {
-    let estate = Estate::new().await;
-    let moves = estate.moves();
-    estate.add("back", &[0]).await;
+    let deployment = Deployment::new().await;
+    let migrator = deployment.migrator();
+    deployment.add("back", &[0]).await;
     for to in ["b", "a"] {
-        moves.start(&topic("back"), MigrationOptions::to(cluster(to))).end().await.unwrap();
+        migrator.start(&topic("back"), MigrationOptions::to(cluster(to))).end().await.unwrap();
     }
-    let mut left = moves.start(&topic("orders"), to_b());
+    let mut left = migrator.start(&topic("orders"), to_b());
     while left.changed().await.expect("it waits for billing").phase != Phase::Drain {}
     drop(left);
-    estate.add("wide", &[1, 1]).await;
-    estate.brokers.add(&cluster("b"), &topic("wide"), &[0]);
-    let odd = crate::registry::port::Registry::create(&estate.registry, "/zms/topic/odd", "{".into());
+    deployment.add("wide", &[1, 1]).await;
+    deployment.brokers.add(&cluster("b"), &topic("wide"), &[0]);
+    let odd = crate::registry::port::Registry::create(&deployment.registry, "/zms/topic/odd", "{".into());
     odd.await.unwrap();
 
-    let plans = moves.plan_drain(&cluster("a"), &to_b()).await.unwrap();
+    let plans = migrator.plan_drain(&cluster("a"), &to_b()).await.unwrap();
     let names: Vec<_> = plans.iter().map(|plan| plan.topic.as_str()).collect();
     assert_eq!(names, ["back", "odd", "orders", "wide"]);
     let [back, odd, orders, wide] = &plans[..] else { panic!("{plans:?}") };
@@ -55,8 +55,8 @@ async fn the_plan_of_a_drain_predicts_each_topic() {
     assert_eq!(orders.resumes.as_ref().map(|progress| &progress.phase), Some(&Phase::Drain));
     assert!(matches!(wide.survey.refusals[..], [Blocker::FewerPartitions { .. }]), "{wide:?}");
 
-    estate.billing_handles_all();
-    let ended = moves.drain_cluster(&cluster("a"), DrainOptions::new(to_b())).end().await.unwrap();
+    deployment.billing_catches_up();
+    let ended = migrator.drain_cluster(&cluster("a"), DrainOptions::new(to_b())).end().await.unwrap();
     for (plan, TopicDrain { topic, state }) in plans.iter().zip(&ended.topics) {
         assert_eq!(&plan.topic, topic);
         assert_eq!(

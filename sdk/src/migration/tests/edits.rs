@@ -8,14 +8,14 @@ use crate::{
     registry::port::Registry,
 };
 
-impl Estate {
+impl Deployment {
     async fn in_zms_format() -> Self {
-        let estate = Self::new().await;
+        let deployment = Self::new().await;
         let clusters = ["a", "b"].map(|name| EntryName::Cluster(cluster(name)));
         for entry in clusters.iter().chain([&EntryName::Topic(topic("orders"))]) {
-            estate.admin().convert(entry, Format::Properties, Safety::Checked).await.unwrap();
+            deployment.admin().convert(entry, Format::Properties, Safety::Checked).await.unwrap();
         }
-        estate
+        deployment
     }
 
     async fn interrupt_in_prepare(&self, options: MigrationOptions) {
@@ -26,14 +26,14 @@ impl Estate {
     }
 
     async fn interrupt_in(&self, phase: Phase, options: MigrationOptions) {
-        let run = self.moves().start(&topic("orders"), options);
+        let run = self.migrator().start(&topic("orders"), options);
         tokio::time::sleep(Duration::from_secs(10)).await;
         assert_eq!(run.stop().await.unwrap().phase, phase);
     }
 
     async fn resume_to_end(&self) -> Result<MigrationOutcome, MigrationError> {
-        self.billing_handles_all();
-        Ok(self.moves().resume(&topic("orders"), SafetyOverrides::default()).end().await?.ending)
+        self.billing_catches_up();
+        Ok(self.migrator().resume(&topic("orders"), SafetyOverrides::default()).end().await?.ending)
     }
 
     async fn set_linger(&self, linger: &str) -> Result<TopicMeta, AdminError> {
@@ -48,35 +48,35 @@ impl Estate {
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_edit_that_would_abort_the_migration_is_refused() {
-    let estate = Estate::new().await;
-    estate.interrupt_in_prepare(to_b()).await;
-    estate.set_linger("5ms").await.unwrap();
-    estate.set_linger("5ms").await.expect("an edit without a change writes nothing");
-    let second = estate.set_linger("6ms").await;
-    assert_eq!(estate.resume_to_end().await.unwrap(), MigrationOutcome::Moved(cluster("b")));
+    let deployment = Deployment::new().await;
+    deployment.interrupt_in_prepare(to_b()).await;
+    deployment.set_linger("5ms").await.unwrap();
+    deployment.set_linger("5ms").await.expect("an edit without a change writes nothing");
+    let second = deployment.set_linger("6ms").await;
+    assert_eq!(deployment.resume_to_end().await.unwrap(), MigrationOutcome::Moved(cluster("b")));
     assert!(matches!(second, Err(AdminError::Moving { .. })), "{second:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_target_that_java_can_no_longer_read_blocks_the_cutover() {
     for mode in [Mode::Ordered, Mode::Strict, Mode::Fast] {
-        let estate = Estate::in_zms_format().await;
-        estate.interrupt_in_prepare(to_b().mode(mode).accept_legacy()).await;
-        estate.convert_target(Format::Json).await;
-        let refusal = estate.resume_to_end().await.unwrap_err().to_string();
+        let deployment = Deployment::in_zms_format().await;
+        deployment.interrupt_in_prepare(to_b().mode(mode).accept_legacy()).await;
+        deployment.convert_target(Format::Json).await;
+        let refusal = deployment.resume_to_end().await.unwrap_err().to_string();
         assert!(refusal.contains("cannot use cluster b"), "{refusal}");
-        assert_eq!(estate.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("a"));
-        estate.convert_target(Format::Properties).await;
-        assert_eq!(estate.resume_to_end().await.unwrap(), MigrationOutcome::Moved(cluster("b")));
+        assert_eq!(deployment.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("a"));
+        deployment.convert_target(Format::Properties).await;
+        assert_eq!(deployment.resume_to_end().await.unwrap(), MigrationOutcome::Moved(cluster("b")));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn edits_after_the_cutover_block_nothing() {
-    let estate = Estate::in_zms_format().await;
-    estate.interrupt_in(Phase::Drain, to_b().accept_legacy()).await;
-    estate.set_linger("5ms").await.unwrap();
-    estate.set_linger("6ms").await.unwrap();
-    estate.convert_target(Format::Json).await;
-    assert_eq!(estate.resume_to_end().await.unwrap(), MigrationOutcome::Moved(cluster("b")));
+    let deployment = Deployment::in_zms_format().await;
+    deployment.interrupt_in(Phase::Drain, to_b().accept_legacy()).await;
+    deployment.set_linger("5ms").await.unwrap();
+    deployment.set_linger("6ms").await.unwrap();
+    deployment.convert_target(Format::Json).await;
+    assert_eq!(deployment.resume_to_end().await.unwrap(), MigrationOutcome::Moved(cluster("b")));
 }

@@ -21,7 +21,7 @@ pub(super) enum Request<'a> {
 
 type Fault = dyn Fn(Request<'_>, &mut Topic) -> bool + Send + Sync;
 
-impl Estate {
+impl Deployment {
     /// `fault` receives each request with the source topic, and returns whether the request fails.
     pub(super) fn failing(
         &self,
@@ -76,11 +76,11 @@ impl MigrationClient for FailingClient {
     fn answer(
         &self,
         topic: &TopicName,
-        fact: &BrokerQuery,
+        query: &BrokerQuery,
         timeout: Duration,
     ) -> Result<BrokerResponse, EngineError> {
-        self.0.check(Request::Query(fact))?;
-        self.1.answer(topic, fact, timeout)
+        self.0.check(Request::Query(query))?;
+        self.1.answer(topic, query, timeout)
     }
 
     fn carry_out(

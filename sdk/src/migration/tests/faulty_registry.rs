@@ -15,14 +15,14 @@ use crate::registry::{
 
 /// The fatal write neither takes effect nor returns.
 #[derive(Debug)]
-pub(super) struct Mortal {
+pub(super) struct FaultyRegistry {
     inner: MemoryRegistry,
     writes_left: AtomicUsize,
     died: Notify,
     max_ops: usize,
 }
 
-impl Mortal {
+impl FaultyRegistry {
     /// Dies at the first write after `writes` successful ones.
     pub(super) fn after(writes: usize, registry: &MemoryRegistry) -> Self {
         Self {
@@ -43,7 +43,7 @@ impl Mortal {
     }
 }
 
-impl Registry for Mortal {
+impl Registry for FaultyRegistry {
     fn commit(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<(), RegistryError>> {
         if ops.len() > self.max_ops {
             return Box::pin(async { Err(RegistryError::Invalid { reason: "too large".to_owned() }) });

@@ -17,14 +17,14 @@ async fn bound(groups: &Groups) -> Vec<(String, String)> {
 
 #[tokio::test]
 async fn the_cache_follows_changes_across_a_reconnection() {
-    let estate = Estate::new().await;
-    estate.add("refunds", &[0]).await;
-    let own = estate.registry.connect();
+    let deployment = Deployment::new().await;
+    deployment.add("refunds", &[0]).await;
+    let own = deployment.registry.connect();
     let groups = Groups::new(own.shared());
     let pair = |group: &str, topic: &str| (group.to_owned(), topic.to_owned());
     assert_eq!(bound(&groups).await, [pair("billing", "orders")]);
 
-    let admin = estate.admin();
+    let admin = deployment.admin();
     admin.add_group(&group("audit"), Format::Json, &topic("orders"), |_| ()).await.unwrap();
     let rebind = |meta: &mut crate::admin::GroupMeta| meta.topic = topic("refunds");
     admin.set_group(&group("billing"), Safety::Forced, rebind).await.unwrap();

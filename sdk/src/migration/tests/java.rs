@@ -15,7 +15,7 @@ async fn pass_all_waits() {
     tokio::time::sleep(Duration::from_secs(120)).await;
 }
 
-impl Estate {
+impl Deployment {
     async fn switch_in_console(&self, target: &str) {
         let path = "/zms/topic/orders";
         let version = self.registry.read(path).await.unwrap().unwrap().version;
@@ -31,9 +31,9 @@ impl Estate {
         assert_eq!(self.admin().group(&group("billing")).await.unwrap().cluster, cluster(name));
     }
 
-    async fn assert_group_waits_for_topic(&self, permits: SafetyOverrides) {
+    async fn assert_group_waits_for_topic(&self, overrides: SafetyOverrides) {
         self.switch_in_console("a").await;
-        let _run = self.moves().resume(&topic("orders"), permits);
+        let _run = self.migrator().resume(&topic("orders"), overrides);
         self.assert_group_ends_up_on("a").await;
         self.switch_in_console("b").await;
         self.assert_group_ends_up_on("b").await;
@@ -46,17 +46,17 @@ impl Estate {
     /// Starts a forced migration, and lets the Java group join the target while its backlog is on the dead source.
     async fn force_java_group(&self) -> MigrationHandle {
         self.register_java_consumer().await;
-        self.force_group(&self.moves(), "java").await
+        self.force_group(&self.migrator(), "java").await
     }
 
     async fn register_java_consumer(&self) {
         self.registry.register(JAVA_CONSUMER, bytes::Bytes::new()).await.unwrap();
     }
 
-    async fn force_group(&self, moves: &Migrator, member: &str) -> MigrationHandle {
+    async fn force_group(&self, migrator: &Migrator, member: &str) -> MigrationHandle {
         self.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
         self.set_source_down(true);
-        let run = moves.start(&topic("orders"), to_b().mode(Mode::Forced).accept_legacy());
+        let run = migrator.start(&topic("orders"), to_b().mode(Mode::Forced).accept_legacy());
         self.assert_group_ends_up_on("b").await;
         self.brokers.change(&cluster("b"), &topic("orders"), |topic| {
             topic.members.insert((group("billing"), member.to_owned()));
@@ -67,48 +67,48 @@ impl Estate {
 
 #[tokio::test(start_paused = true)]
 async fn a_returned_group_leaves_a_source_that_fails_again() {
-    let estate = Estate::new().await;
-    let _run = estate.force_java_group().await;
+    let deployment = Deployment::new().await;
+    let _run = deployment.force_java_group().await;
     for (is_down, expected) in [(false, "a"), (true, "b"), (false, "a")] {
-        estate.set_source_down(is_down);
-        estate.assert_group_ends_up_on(expected).await;
+        deployment.set_source_down(is_down);
+        deployment.assert_group_ends_up_on(expected).await;
     }
-    estate.billing_handles_all();
-    estate.assert_group_ends_up_on("b").await;
+    deployment.billing_catches_up();
+    deployment.assert_group_ends_up_on("b").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_group_that_has_lost_its_registrations_still_returns() {
-    let estate = Estate::new().await;
-    let _run = estate.force_java_group().await;
-    estate.registry.unregister(JAVA_CONSUMER).await.unwrap();
-    estate.set_source_down(false);
-    estate.assert_group_ends_up_on("a").await;
+    let deployment = Deployment::new().await;
+    let _run = deployment.force_java_group().await;
+    deployment.registry.unregister(JAVA_CONSUMER).await.unwrap();
+    deployment.set_source_down(false);
+    deployment.assert_group_ends_up_on("a").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_group_stays_on_the_source_while_the_console_points_its_topic_there() {
-    let estate = Estate::new().await;
-    let _run = estate.force_java_group().await;
-    estate.set_source_down(false);
-    estate.assert_group_ends_up_on("a").await;
-    estate.switch_in_console("a").await;
-    estate.billing_handles_all();
-    estate.assert_group_ends_up_on("a").await;
-    estate.switch_in_console("b").await;
-    estate.assert_group_ends_up_on("b").await;
+    let deployment = Deployment::new().await;
+    let _run = deployment.force_java_group().await;
+    deployment.set_source_down(false);
+    deployment.assert_group_ends_up_on("a").await;
+    deployment.switch_in_console("a").await;
+    deployment.billing_catches_up();
+    deployment.assert_group_ends_up_on("a").await;
+    deployment.switch_in_console("b").await;
+    deployment.assert_group_ends_up_on("b").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn short_outages_of_the_source_do_not_reverse_a_return() {
-    let estate = Estate::new().await;
-    let _run = estate.force_java_group().await;
+    let deployment = Deployment::new().await;
+    let _run = deployment.force_java_group().await;
     for _ in 0..3 {
-        estate.set_source_down(false);
-        estate.assert_group_ends_up_on("a").await;
-        estate.set_source_down(true);
+        deployment.set_source_down(false);
+        deployment.assert_group_ends_up_on("a").await;
+        deployment.set_source_down(true);
         tokio::time::sleep(Duration::from_secs(20)).await;
-        estate.assert_group_is_on("a").await;
+        deployment.assert_group_is_on("a").await;
     }
 }
 
@@ -117,65 +117,65 @@ async fn a_group_that_was_never_registered_returns_only_with_a_zms_consumer() {
     for (member, expected) in
         [(JAVA_MEMBER, "a"), ("consumer-billing-1 at /10.0.0.1", "b"), ("billing--eu--1 at /10.0.0.1", "b")]
     {
-        let estate = Estate::new().await;
-        let _run = estate.force_group(&estate.moves(), member).await;
-        estate.set_source_down(false);
-        estate.assert_group_ends_up_on(expected).await;
-        estate.billing_handles_all();
-        estate.assert_group_ends_up_on("b").await;
+        let deployment = Deployment::new().await;
+        let _run = deployment.force_group(&deployment.migrator(), member).await;
+        deployment.set_source_down(false);
+        deployment.assert_group_ends_up_on(expected).await;
+        deployment.billing_catches_up();
+        deployment.assert_group_ends_up_on("b").await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_unreadable_partition_neither_prevents_a_return_nor_keeps_the_group_on_the_source() {
-    let estate = Estate::new().await;
-    estate.brokers.add(&cluster("a"), &topic("orders"), &[10, 10]);
-    estate.register_java_consumer().await;
-    let moves = estate.failing(FailureKind::Unreachable, |request, _| {
+    let deployment = Deployment::new().await;
+    deployment.brokers.add(&cluster("a"), &topic("orders"), &[10, 10]);
+    deployment.register_java_consumer().await;
+    let migrator = deployment.failing(FailureKind::Unreachable, |request, _| {
         matches!(request, Request::Query(BrokerQuery::Remainder { partition: 1, .. }))
     });
-    let run = estate.force_group(&moves, JAVA_MEMBER).await;
-    estate.set_source_down(false);
-    estate.assert_group_ends_up_on("a").await;
+    let run = deployment.force_group(&migrator, JAVA_MEMBER).await;
+    deployment.set_source_down(false);
+    deployment.assert_group_ends_up_on("a").await;
 
     // The group advances until only a transaction marker is left.
     for offset in 1..10 {
-        estate.brokers.change(&cluster("a"), &topic("orders"), |topic| {
+        deployment.brokers.change(&cluster("a"), &topic("orders"), |topic| {
             let commits = [10, offset].map(|offset| Some(Commit { offset, tag: None }));
             topic.commits.insert(group("billing"), commits.into());
         });
         tokio::time::sleep(Duration::from_secs(20)).await;
-        estate.assert_group_is_on("a").await;
+        deployment.assert_group_is_on("a").await;
     }
-    estate.assert_group_ends_up_on("b").await;
+    deployment.assert_group_ends_up_on("b").await;
     assert_eq!(run.stop().await.unwrap().phase, Phase::Closing);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_group_returns_once_the_missing_read_right_is_granted() {
-    let estate = Estate::new().await;
-    estate.register_java_consumer().await;
-    let moves = estate.failing(FailureKind::Denied, |request, _| {
+    let deployment = Deployment::new().await;
+    deployment.register_java_consumer().await;
+    let migrator = deployment.failing(FailureKind::Denied, |request, _| {
         matches!(request, Request::Query(BrokerQuery::Remainder { .. }))
     });
-    let run = estate.force_group(&moves, JAVA_MEMBER).await;
-    estate.set_source_down(false);
+    let run = deployment.force_group(&migrator, JAVA_MEMBER).await;
+    deployment.set_source_down(false);
     let error = run.end().await.unwrap_err().to_string();
     assert!(error.contains("needs Read on topic orders"), "{error}");
-    estate.assert_group_is_on("b").await;
+    deployment.assert_group_is_on("b").await;
 
-    let _run = estate.moves().resume(&topic("orders"), SafetyOverrides::default());
-    estate.assert_group_ends_up_on("a").await;
+    let _run = deployment.migrator().resume(&topic("orders"), SafetyOverrides::default());
+    deployment.assert_group_ends_up_on("a").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn accepting_stragglers_does_not_separate_a_returned_group_from_its_topic() {
-    let estate = Estate::new().await;
-    let run = estate.force_java_group().await;
-    estate.set_source_down(false);
-    estate.assert_group_ends_up_on("a").await;
+    let deployment = Deployment::new().await;
+    let run = deployment.force_java_group().await;
+    deployment.set_source_down(false);
+    deployment.assert_group_ends_up_on("a").await;
     run.stop().await.unwrap();
-    estate
+    deployment
         .assert_group_waits_for_topic(SafetyOverrides {
             accept_stragglers: true,
             ..SafetyOverrides::default()
@@ -185,34 +185,35 @@ async fn accepting_stragglers_does_not_separate_a_returned_group_from_its_topic(
 
 #[tokio::test(start_paused = true)]
 async fn no_override_separates_a_draining_group_from_its_topic() {
-    for permits in [
+    for overrides in [
         SafetyOverrides { source_is_dead: true, ..SafetyOverrides::default() },
         SafetyOverrides { accept_stragglers: true, ..SafetyOverrides::default() },
         SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() },
     ] {
-        let estate = Estate::new().await;
-        estate.register_java_consumer().await;
-        let run = estate.moves().start(&topic("orders"), to_b().accept_legacy());
+        let deployment = Deployment::new().await;
+        deployment.register_java_consumer().await;
+        let run = deployment.migrator().start(&topic("orders"), to_b().accept_legacy());
         pass_all_waits().await;
         assert_eq!(run.stop().await.unwrap().phase, Phase::Drain);
-        estate.billing_handles_all();
-        estate.assert_group_waits_for_topic(permits).await;
+        deployment.billing_catches_up();
+        deployment.assert_group_waits_for_topic(overrides).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_unobserved_switch_to_the_target_and_back_aborts_the_migration() {
-    let estate = Estate::new().await;
-    estate.billing_handles_all();
+    let deployment = Deployment::new().await;
+    deployment.billing_catches_up();
     let unready = "/zms/topic/orders/unready";
-    estate.registry.register(unready, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
-    let run = estate.moves().start(&topic("orders"), to_b());
+    deployment.registry.register(unready, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
+    let run = deployment.migrator().start(&topic("orders"), to_b());
     pass_all_waits().await;
     assert_eq!(run.stop().await.unwrap().phase, Phase::Prepare);
 
-    estate.switch_in_console("b").await;
-    estate.switch_in_console("a").await;
-    estate.registry.unregister(unready).await.unwrap();
-    let report = estate.moves().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap();
+    deployment.switch_in_console("b").await;
+    deployment.switch_in_console("a").await;
+    deployment.registry.unregister(unready).await.unwrap();
+    let report =
+        deployment.migrator().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap();
     assert!(matches!(report.ending, MigrationOutcome::Aborted(Some(_))), "{report}");
 }

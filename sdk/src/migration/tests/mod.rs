@@ -15,17 +15,23 @@ mod recovery;
 mod resumption;
 mod verification;
 
-use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
+use std::sync::Arc;
+
+use zms_core::metadata::{
+    name::{ClusterName, GroupName, TopicName},
+    path,
+};
 
 use self::{
     brokers::Brokers,
     clients::{member, producer},
-    faulty_registry::Mortal,
+    faulty_registry::FaultyRegistry,
 };
 use super::*;
 use crate::{
     admin::{Admin, Format},
-    registry::MemoryRegistry,
+    engine::{Engines, migration::MigrationEngine},
+    registry::{MemoryRegistry, port::SharedRegistry},
 };
 
 fn cluster(name: &str) -> ClusterName {
@@ -46,23 +52,23 @@ fn to_b() -> MigrationOptions {
 
 /// Clusters `a` and `b`, the topic `orders` on `a` with 10 and 0 records in its two partitions, and its group
 /// `billing` without consumers.
-struct Estate {
+struct Deployment {
     registry: MemoryRegistry,
     brokers: Brokers,
 }
 
-impl Estate {
+impl Deployment {
     async fn new() -> Self {
-        let estate = Self { registry: MemoryRegistry::new(), brokers: Brokers::default() };
+        let deployment = Self { registry: MemoryRegistry::new(), brokers: Brokers::default() };
         for name in ["a", "b"] {
             let bootstrap = format!("{name}:9092");
             let fill = |meta: &mut crate::admin::ClusterMeta| meta.bootstrap = bootstrap;
-            estate.admin().add_cluster(&cluster(name), Format::Json, fill).await.unwrap();
+            deployment.admin().add_cluster(&cluster(name), Format::Json, fill).await.unwrap();
         }
-        estate.add("orders", &[10, 0]).await;
+        deployment.add("orders", &[10, 0]).await;
         let (billing, orders) = (group("billing"), topic("orders"));
-        estate.admin().add_group(&billing, Format::Json, &orders, |_| ()).await.unwrap();
-        estate
+        deployment.admin().add_group(&billing, Format::Json, &orders, |_| ()).await.unwrap();
+        deployment
     }
 
     async fn add(&self, name: &str, ends: &[i64]) {
@@ -75,7 +81,7 @@ impl Estate {
     }
 
     /// Returns a migrator with its own registry session, as in a separate process.
-    fn moves(&self) -> Migrator {
+    fn migrator(&self) -> Migrator {
         let registry = self.registry.connect().shared();
         Migrator::on(registry, Arc::new(self.brokers.clone()), CoordinatorConfig::default())
     }
@@ -89,7 +95,7 @@ impl Estate {
     }
 
     /// Commits the source's log end offsets for `billing`.
-    fn billing_handles_all(&self) {
+    fn billing_catches_up(&self) {
         self.brokers.change(&cluster("a"), &topic("orders"), |topic| {
             let commits =
                 topic.ends.iter().map(|end| Some(zms_core::migration::Commit { offset: *end, tag: None }));
@@ -100,13 +106,13 @@ impl Estate {
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_migrates_with_its_clients_and_the_source_is_closed() {
-    let estate = Estate::new().await;
+    let deployment = Deployment::new().await;
     let _clients = (
-        producer(&estate.registry, &topic("orders"), "p1"),
-        producer(&estate.registry, &topic("orders"), "p2"),
-        member(&estate.registry, &estate.brokers, (&topic("orders"), &group("billing"))),
+        producer(&deployment.registry, &topic("orders"), "p1"),
+        producer(&deployment.registry, &topic("orders"), "p2"),
+        member(&deployment.registry, &deployment.brokers, (&topic("orders"), &group("billing"))),
     );
-    let report = estate.moves().start(&topic("orders"), to_b()).end().await.unwrap();
+    let report = deployment.migrator().start(&topic("orders"), to_b()).end().await.unwrap();
     assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b")));
     assert_eq!((report.rounds, report.stragglers), (1, 0));
     assert!(report.longest_hold > std::time::Duration::ZERO);
@@ -114,44 +120,44 @@ async fn a_topic_migrates_with_its_clients_and_the_source_is_closed() {
         report.followed.iter().map(|followed| &followed.group).collect::<Vec<_>>(),
         [&group("billing")]
     );
-    estate.assert_on("b", "a").await;
-    let past = estate.moves().history(&topic("orders")).await.unwrap();
+    deployment.assert_on("b", "a").await;
+    let past = deployment.migrator().history(&topic("orders")).await.unwrap();
     assert_eq!(past.len(), 1);
     assert_eq!(past[0].outcome, PastOutcome::Moved);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_plan_lists_the_blockers_and_writes_nothing() {
-    let estate = Estate::new().await;
-    let moves = estate.moves();
-    let plan = moves.plan(&topic("orders"), &to_b()).await.unwrap();
+    let deployment = Deployment::new().await;
+    let migrator = deployment.migrator();
+    let plan = migrator.plan(&topic("orders"), &to_b()).await.unwrap();
     assert_eq!(plan.refusals, []);
     let warnings: Vec<String> = plan.warnings.iter().map(ToString::to_string).collect();
     assert!(warnings.iter().any(|warning| warning.contains("will be created on b with 2 partitions")));
     assert!(warnings.iter().any(|warning| warning.contains("billing")), "{warnings:?}");
 
-    estate.brokers.add(&cluster("b"), &topic("orders"), &[0]);
-    let plan = moves.plan(&topic("orders"), &to_b()).await.unwrap();
+    deployment.brokers.add(&cluster("b"), &topic("orders"), &[0]);
+    let plan = migrator.plan(&topic("orders"), &to_b()).await.unwrap();
     assert!(matches!(plan.refusals[..], [Blocker::FewerPartitions { .. }]), "{plan:?}");
-    let refused = moves.start(&topic("orders"), to_b()).end().await;
+    let refused = migrator.start(&topic("orders"), to_b()).end().await;
     assert!(matches!(refused, Err(MigrationError::Refused(ref reasons)) if *reasons == plan.refusals));
-    let stay = moves.plan(&topic("orders"), &MigrationOptions::to(cluster("a"))).await.unwrap();
+    let stay = migrator.plan(&topic("orders"), &MigrationOptions::to(cluster("a"))).await.unwrap();
     assert!(matches!(stay.refusals[..], [Blocker::AlreadyThere { .. }]), "{stay:?}");
-    assert_eq!(moves.status(&topic("orders")).await.unwrap(), None);
+    assert_eq!(migrator.status(&topic("orders")).await.unwrap(), None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_mixed_group_is_refused_with_a_remedy() {
-    let estate = Estate::new().await;
+    let deployment = Deployment::new().await;
     let members = [
         ("one", r#"{"proto":1,"role":"member"}"#),
         ("two", r#"{"proto":1,"role":"member","broadcast":true}"#),
     ];
     for (name, data) in members {
         let path = format!("/zms/consumergroup/billing/{name}");
-        crate::registry::port::Registry::register(&estate.registry, &path, data.into()).await.unwrap();
+        crate::registry::port::Registry::register(&deployment.registry, &path, data.into()).await.unwrap();
     }
-    let plan = estate.moves().plan(&topic("orders"), &to_b()).await.unwrap();
+    let plan = deployment.migrator().plan(&topic("orders"), &to_b()).await.unwrap();
     let [mixed @ Blocker::MixedGroup { handles_all, shares, .. }] = &plan.refusals[..] else {
         panic!("{plan:?}")
     };
@@ -159,20 +165,20 @@ async fn a_mixed_group_is_refused_with_a_remedy() {
     assert!(mixed.to_string().contains("zmsctl group set billing --broadcast"), "{mixed}");
 
     let all_do = |meta: &mut crate::admin::GroupMeta| meta.broadcast = true;
-    estate.admin().set_group(&group("billing"), crate::admin::Safety::Forced, all_do).await.unwrap();
-    assert_eq!(estate.moves().plan(&topic("orders"), &to_b()).await.unwrap().refusals, []);
+    deployment.admin().set_group(&group("billing"), crate::admin::Safety::Forced, all_do).await.unwrap();
+    assert_eq!(deployment.migrator().plan(&topic("orders"), &to_b()).await.unwrap().refusals, []);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_unready_producer_is_named_and_the_migration_can_be_aborted() {
-    let estate = Estate::new().await;
+    let deployment = Deployment::new().await;
     let silent = r#"{"proto":1,"role":"producer"}"#;
-    let registry = &estate.registry;
+    let registry = &deployment.registry;
     crate::registry::port::Registry::register(registry, "/zms/topic/orders/late", silent.into())
         .await
         .unwrap();
-    let moves = estate.moves();
-    let mut run = moves.start(&topic("orders"), to_b());
+    let migrator = deployment.migrator();
+    let mut run = migrator.start(&topic("orders"), to_b());
     let waiting = loop {
         let progress = run.changed().await.expect("it waits");
         if !progress.waits_for.is_empty() {
@@ -183,23 +189,23 @@ async fn an_unready_producer_is_named_and_the_migration_can_be_aborted() {
     assert_eq!(waiting.waits_for, [Blocker::ProducerNotReady { client: "late".to_owned() }]);
     let late: Vec<_> = waiting.clients.iter().filter(|client| client.is_late()).collect();
     assert_eq!(late.len(), 1);
-    assert_eq!(moves.running().await.unwrap(), [waiting]);
+    assert_eq!(migrator.running().await.unwrap(), [waiting]);
 
-    let aborted = estate.moves().abort(&topic("orders")).end().await.unwrap();
+    let aborted = deployment.migrator().abort(&topic("orders")).end().await.unwrap();
     assert_eq!(aborted.ending, MigrationOutcome::Aborted(None));
     assert_eq!(run.end().await.unwrap().ending, MigrationOutcome::Aborted(None));
-    assert_eq!(estate.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("a"));
-    assert_eq!(moves.running().await.unwrap(), []);
+    assert_eq!(deployment.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("a"));
+    assert_eq!(migrator.running().await.unwrap(), []);
     assert_eq!(
-        estate.moves().abort(&topic("orders")).end().await.unwrap().ending,
+        deployment.migrator().abort(&topic("orders")).end().await.unwrap().ending,
         MigrationOutcome::NothingToDo
     );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_group_without_consumers_is_awaited_unless_skipped() {
-    let estate = Estate::new().await;
-    let mut run = estate.moves().start(&topic("orders"), to_b());
+    let deployment = Deployment::new().await;
+    let mut run = deployment.migrator().start(&topic("orders"), to_b());
     let behind = loop {
         let progress = run.changed().await.expect("it waits");
         if !progress.waits_for.is_empty() && progress.phase == Phase::Drain {
@@ -211,23 +217,23 @@ async fn a_group_without_consumers_is_awaited_unless_skipped() {
     assert!(words.contains("billing") && words.contains("10"), "{words}");
     drop(run);
 
-    let permits = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
-    let report = estate.moves().resume(&topic("orders"), permits).end().await.unwrap();
+    let overrides = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
+    let report = deployment.migrator().resume(&topic("orders"), overrides).end().await.unwrap();
     assert_eq!(report.skipped, [group("billing")]);
-    estate.assert_on("b", "a").await;
+    deployment.assert_on("b", "a").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn accepted_legacy_producers_do_not_stall_the_migration() {
-    for wanted in [to_b().mode(Mode::Strict), to_b().accept_legacy()] {
-        let estate = Estate::new().await;
+    for options in [to_b().mode(Mode::Strict), to_b().accept_legacy()] {
+        let deployment = Deployment::new().await;
         let register = crate::registry::port::Registry::register(
-            &estate.registry,
+            &deployment.registry,
             "/zms/topic/orders/10.0.0.1||java||1||t||2",
             bytes::Bytes::new(),
         );
         register.await.unwrap();
-        let brokers = estate.brokers.clone();
+        let brokers = deployment.brokers.clone();
         let java = tokio::spawn(async move {
             loop {
                 brokers.change(&cluster("a"), &topic("orders"), |topic| {
@@ -236,45 +242,46 @@ async fn accepted_legacy_producers_do_not_stall_the_migration() {
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             }
         });
-        let member = member(&estate.registry, &estate.brokers, (&topic("orders"), &group("billing")));
-        let report = estate.moves().start(&topic("orders"), wanted).end().await.unwrap();
+        let member = member(&deployment.registry, &deployment.brokers, (&topic("orders"), &group("billing")));
+        let report = deployment.migrator().start(&topic("orders"), options).end().await.unwrap();
         assert_eq!((report.ending, report.rounds), (MigrationOutcome::Moved(cluster("b")), 1));
         java.abort();
         drop(member);
-        estate.assert_on("b", "a").await;
+        deployment.assert_on("b", "a").await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn unreadable_or_missing_cutover_offsets_block_the_migration() {
-    let estate = Estate::new().await;
-    let mut run = estate.moves().start(&topic("orders"), to_b());
+    let deployment = Deployment::new().await;
+    let mut run = deployment.migrator().start(&topic("orders"), to_b());
     while run.changed().await.expect("it waits for billing").phase != Phase::Drain {}
     drop(run);
-    let registry: SharedRegistry = estate.registry.shared();
+    let registry: SharedRegistry = deployment.registry.shared();
     let path = "/zms/migration/orders/offsets";
-    let marks = registry.read(path).await.unwrap().unwrap();
+    let offsets = registry.read(path).await.unwrap().unwrap();
     for (damage, words) in [("what?", "cannot parse"), ("", "lacks the cutover offsets")] {
         let version = registry.read(path).await.unwrap().unwrap().version;
         registry.set(path, damage.into(), version).await.unwrap();
-        let status = estate.moves().status(&topic("orders")).await.unwrap().unwrap();
+        let status = deployment.migrator().status(&topic("orders")).await.unwrap().unwrap();
         assert!(status.waits_for[0].to_string().contains(words), "{status:?}");
     }
     let version = registry.read(path).await.unwrap().unwrap().version;
-    registry.set(path, marks.data, version).await.unwrap();
-    estate.billing_handles_all();
-    let report = estate.moves().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap();
+    registry.set(path, offsets.data, version).await.unwrap();
+    deployment.billing_catches_up();
+    let report =
+        deployment.migrator().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap();
     assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b")));
 }
 
 #[tokio::test(start_paused = true)]
 async fn stop_returns_the_stored_phase() {
-    let estate = Estate::new().await;
+    let deployment = Deployment::new().await;
     let orders = topic("orders");
-    let early = estate.moves().start(&orders, to_b()).stop().await.unwrap();
+    let early = deployment.migrator().start(&orders, to_b()).stop().await.unwrap();
     assert_eq!((early.phase, early.id.as_str()), (Phase::Idle, ""));
 
-    let mut run = estate.moves().start(&orders, to_b());
+    let mut run = deployment.migrator().start(&orders, to_b());
     while run.changed().await.expect("it waits for billing").phase != Phase::Drain {}
     let left = run.stop().await.unwrap();
     assert_eq!((left.phase, left.from, left.to), (Phase::Drain, Some(cluster("a")), Some(cluster("b"))));
@@ -282,23 +289,23 @@ async fn stop_returns_the_stored_phase() {
 
 #[tokio::test(start_paused = true)]
 async fn accepting_stragglers_skips_the_linger() {
-    let estate = Estate::new().await;
-    estate.billing_handles_all();
-    let mut run = estate.moves().start(&topic("orders"), to_b());
+    let deployment = Deployment::new().await;
+    deployment.billing_catches_up();
+    let mut run = deployment.migrator().start(&topic("orders"), to_b());
     while run.changed().await.expect("the source stays watched").phase != Phase::Closing {}
     drop(run);
-    let permits = SafetyOverrides { accept_stragglers: true, ..SafetyOverrides::default() };
-    let report = estate.moves().resume(&topic("orders"), permits).end().await.unwrap();
+    let overrides = SafetyOverrides { accept_stragglers: true, ..SafetyOverrides::default() };
+    let report = deployment.migrator().resume(&topic("orders"), overrides).end().await.unwrap();
     assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b")));
     assert!(report.took < CoordinatorConfig::default().linger, "{report}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_cooldown_shows_the_requested_migration() {
-    let (estate, orders) = (Estate::new().await, topic("orders"));
-    estate.billing_handles_all();
-    estate.moves().start(&orders, to_b()).end().await.unwrap();
-    let mut run = estate.moves().start(&orders, MigrationOptions::to(cluster("a")).mode(Mode::Fast));
+    let (deployment, orders) = (Deployment::new().await, topic("orders"));
+    deployment.billing_catches_up();
+    deployment.migrator().start(&orders, to_b()).end().await.unwrap();
+    let mut run = deployment.migrator().start(&orders, MigrationOptions::to(cluster("a")).mode(Mode::Fast));
     let MigrationProgress { id, from, to, mode, waits_for, .. } = run.changed().await.unwrap();
     assert!(matches!(waits_for[..], [Blocker::TooSoon { .. }]), "{waits_for:?}");
     assert_eq!((from, to, mode, &*id), (Some(cluster("b")), Some(cluster("a")), Mode::Fast, ""));

@@ -7,42 +7,42 @@ use crate::{migration::clusters::Clusters, registry::port::Registry};
 
 #[tokio::test]
 async fn a_changed_password_file_replaces_the_client() {
-    let estate = Estate::new().await;
+    let deployment = Deployment::new().await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "old").unwrap();
     let reference = format!("${{file:{}}}", file.path().display());
     let with_password = |meta: &mut crate::admin::ClusterMeta| {
         meta.properties.insert("sasl.password".to_owned(), reference.clone());
     };
-    estate.admin().set_cluster(&cluster("a"), with_password).await.unwrap();
-    let engines =
-        Engines::default().with_migration(crate::spi::BrokerKind::Kafka, Arc::new(estate.brokers.clone()));
-    let clusters = Clusters::new(estate.registry.shared(), engines);
+    deployment.admin().set_cluster(&cluster("a"), with_password).await.unwrap();
+    let engines = Engines::default()
+        .with_migration(crate::spi::BrokerKind::Kafka, Arc::new(deployment.brokers.clone()));
+    let clusters = Clusters::new(deployment.registry.shared(), engines);
     let ask =
         async || clusters.ask(&topic("orders"), vec![BrokerQuery::Ends { cluster: cluster("a") }]).await;
     ask().await;
     ask().await;
-    assert_eq!(estate.brokers.opened(), 1);
+    assert_eq!(deployment.brokers.opened(), 1);
     std::fs::write(file.path(), "new").unwrap();
     ask().await;
-    assert_eq!(estate.brokers.opened(), 2);
+    assert_eq!(deployment.brokers.opened(), 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_unreadable_record_hides_no_other_migration() {
-    let estate = Estate::new().await;
-    estate.add("refunds", &[1]).await;
+    let deployment = Deployment::new().await;
+    deployment.add("refunds", &[1]).await;
     let broken = "/zms/migration/refunds";
     // Adding the topic may already have created the znode.
-    if let Some(node) = estate.registry.read(broken).await.unwrap() {
-        estate.registry.set(broken, "{".into(), node.version).await.unwrap();
+    if let Some(node) = deployment.registry.read(broken).await.unwrap() {
+        deployment.registry.set(broken, "{".into(), node.version).await.unwrap();
     } else {
-        estate.registry.create(broken, "{".into()).await.unwrap();
+        deployment.registry.create(broken, "{".into()).await.unwrap();
     }
-    let moves = estate.moves();
-    let run = moves.start(&topic("orders"), to_b());
+    let migrator = deployment.migrator();
+    let run = migrator.start(&topic("orders"), to_b());
     let found = loop {
-        let found = moves.running().await.unwrap();
+        let found = migrator.running().await.unwrap();
         if found.len() == 2 {
             break found;
         }
@@ -57,54 +57,54 @@ async fn an_unreadable_record_hides_no_other_migration() {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_of_several_topics_blocks_only_those_topics() {
-    let estate = Estate::new().await;
-    estate.billing_handles_all();
+    let deployment = Deployment::new().await;
+    deployment.billing_catches_up();
     for name in ["x", "orders2"] {
-        estate.add(name, &[1]).await;
+        deployment.add(name, &[1]).await;
     }
-    estate
+    deployment
         .registry
         .create("/zms/consumergroup/java", "clusterName=a\nbindingTopic=x,y".into())
         .await
         .unwrap();
-    let plan = estate.moves().plan(&topic("orders"), &to_b()).await.unwrap();
+    let plan = deployment.migrator().plan(&topic("orders"), &to_b()).await.unwrap();
     assert_eq!(plan.refusals, []);
-    let plan = estate.moves().plan(&topic("x"), &to_b()).await.unwrap();
+    let plan = deployment.migrator().plan(&topic("x"), &to_b()).await.unwrap();
     assert!(plan.refusals.iter().any(|refusal| refusal.to_string().contains("java")), "{:?}", plan.refusals);
 }
 
 #[tokio::test(start_paused = true)]
 async fn start_offsets_of_an_aborted_migration_do_not_stall_the_next() {
-    let estate = Estate::new().await;
-    estate.billing_handles_all();
-    estate.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
+    let deployment = Deployment::new().await;
+    deployment.billing_catches_up();
+    deployment.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
     let tag = zms_core::consumer::commit_metadata::StartTag::new("m1").ok();
     let fixed = vec![Some(zms_core::migration::Commit { offset: 0, tag }); 2];
-    estate
+    deployment
         .brokers
         .change(&cluster("b"), &topic("orders"), |it| drop(it.commits.insert(group("billing"), fixed)));
     let record = r#"{"schema":1,"phase":"idle","history":[{"id":"m1","end":"aborted","at":1}]}"#;
-    let node = estate.registry.read("/zms/migration/orders").await.unwrap().unwrap();
-    estate.registry.set("/zms/migration/orders", record.into(), node.version).await.unwrap();
-    let ended = estate.moves().start(&topic("orders"), to_b());
+    let node = deployment.registry.read("/zms/migration/orders").await.unwrap().unwrap();
+    deployment.registry.set("/zms/migration/orders", record.into(), node.version).await.unwrap();
+    let ended = deployment.migrator().start(&topic("orders"), to_b());
     let ended = tokio::time::timeout(std::time::Duration::from_secs(3600), ended.end()).await;
     assert_eq!(ended.expect("the migration ends").unwrap().ending, MigrationOutcome::Moved(cluster("b")));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_java_producer_that_registers_during_the_pause_blocks_the_cutover() {
-    let estate = Estate::new().await;
-    estate.billing_handles_all();
-    let _producer = producer(&estate.registry, &topic("orders"), "p1");
-    let moves = estate.moves();
-    let run = moves.start(&topic("orders"), to_b());
-    while moves.status(&topic("orders")).await.unwrap().is_none_or(|it| it.phase != Phase::Fence) {
+    let deployment = Deployment::new().await;
+    deployment.billing_catches_up();
+    let _producer = producer(&deployment.registry, &topic("orders"), "p1");
+    let migrator = deployment.migrator();
+    let run = migrator.start(&topic("orders"), to_b());
+    while migrator.status(&topic("orders")).await.unwrap().is_none_or(|it| it.phase != Phase::Fence) {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
     let java = "/zms/topic/orders/java";
-    estate.registry.create(java, bytes::Bytes::new()).await.unwrap();
+    deployment.registry.create(java, bytes::Bytes::new()).await.unwrap();
     tokio::time::sleep(std::time::Duration::from_secs(60)).await;
-    assert_eq!(estate.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("a"));
-    estate.registry.delete(java, 0).await.unwrap();
+    assert_eq!(deployment.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("a"));
+    deployment.registry.delete(java, 0).await.unwrap();
     assert_eq!(run.end().await.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
 }

@@ -10,15 +10,15 @@ use crate::engine::FailureKind;
 /// Decides from a request and the state of the source whether it fails. A query has no action.
 type Fault = fn(&ClusterName, Option<&BrokerAction>, bool) -> bool;
 
-async fn strict(kind: FailureKind, fault: Fault) -> (Estate, MigrationHandle) {
-    let estate = Estate::new().await;
-    estate.billing_handles_all();
-    let moves = estate.failing(kind, move |request, source| match request {
-        Request::Query(fact) => fault(fact.cluster(), None, source.is_closed),
+async fn strict(kind: FailureKind, fault: Fault) -> (Deployment, MigrationHandle) {
+    let deployment = Deployment::new().await;
+    deployment.billing_catches_up();
+    let migrator = deployment.failing(kind, move |request, source| match request {
+        Request::Query(query) => fault(query.cluster(), None, source.is_closed),
         Request::Action(action) => fault(action.cluster(), Some(action), source.is_closed),
     });
-    let run = moves.start(&topic("orders"), to_b().mode(Mode::Strict));
-    (estate, run)
+    let run = migrator.start(&topic("orders"), to_b().mode(Mode::Strict));
+    (deployment, run)
 }
 
 #[tokio::test(start_paused = true)]
@@ -33,20 +33,21 @@ async fn a_refused_creation_ends_the_run() {
 
 #[tokio::test(start_paused = true)]
 async fn a_closed_source_that_refuses_queries_is_reopened() {
-    let (estate, run) =
+    let (deployment, run) =
         strict(FailureKind::Denied, |_, action, is_closed| is_closed && action.is_none()).await;
     let error = run.end().await.unwrap_err().to_string();
     assert!(
         error.contains("producers write to a") && error.ends_with("zmsctl migrate abort orders"),
         "{error}"
     );
-    assert!(!estate.brokers.topic(&cluster("a"), &topic("orders")).unwrap().is_closed);
+    assert!(!deployment.brokers.topic(&cluster("a"), &topic("orders")).unwrap().is_closed);
 }
 
 #[tokio::test(start_paused = true)]
 async fn producers_leave_a_closed_source_that_refuses_or_ignores_every_request() {
     for kind in [FailureKind::Denied, FailureKind::Unreachable] {
-        let (estate, mut run) = strict(kind, |asked, _, is_closed| is_closed && asked.as_str() == "a").await;
+        let (deployment, mut run) =
+            strict(kind, |asked, _, is_closed| is_closed && asked.as_str() == "a").await;
         while run.changed().await.is_some_and(|progress| progress.phase != Phase::Settle) {}
         if kind == FailureKind::Denied {
             let error = run.end().await.unwrap_err().to_string();
@@ -55,10 +56,14 @@ async fn producers_leave_a_closed_source_that_refuses_or_ignores_every_request()
             assert_eq!(run.progress().warnings, [Warning::Downgraded]);
             drop(run);
         }
-        let error =
-            estate.moves().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap_err();
+        let error = deployment
+            .migrator()
+            .resume(&topic("orders"), SafetyOverrides::default())
+            .end()
+            .await
+            .unwrap_err();
         assert!(error.to_string().contains("may be out of order"), "{error}");
-        estate.assert_on("b", "a").await;
+        deployment.assert_on("b", "a").await;
     }
 }
 
@@ -76,47 +81,47 @@ async fn a_close_that_times_out_is_rolled_back_and_retried() {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_can_be_skipped_in_closing() {
-    let estate = Estate::new().await;
-    estate.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
-    let mut run = estate.moves().start(&topic("orders"), to_b().mode(Mode::Forced));
+    let deployment = Deployment::new().await;
+    deployment.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
+    let mut run = deployment.migrator().start(&topic("orders"), to_b().mode(Mode::Forced));
     while run.changed().await.expect("it waits for billing").phase != Phase::Closing {}
     drop(run);
-    let permits = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
-    let report = estate.moves().resume(&topic("orders"), permits).end().await.unwrap();
+    let overrides = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
+    let report = deployment.migrator().resume(&topic("orders"), overrides).end().await.unwrap();
     assert_eq!(report.skipped, [group("billing")]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_transaction_has_to_hold_all_groups() {
     for source_is_dead in [false, true] {
-        let (estate, orders) = (Estate::new().await, topic("orders"));
-        estate.brokers.add(&cluster("a"), &orders, &[0, 0]);
+        let (deployment, orders) = (Deployment::new().await, topic("orders"));
+        deployment.brokers.add(&cluster("a"), &orders, &[0, 0]);
         // Written as ZMS's console does, which also adds groups during a migration.
         let add_groups = async |prefix: &str| {
             let entry = crate::admin::GroupMeta::new("/", Format::Json, orders.clone(), cluster("a"));
             for number in 0..40 {
                 let path = path::group(&group(&format!("{prefix}-{number}")));
-                estate.registry.shared().create(&path, entry.encode()).await.unwrap();
+                deployment.registry.shared().create(&path, entry.encode()).await.unwrap();
             }
         };
-        let moves = || {
-            let registry = Arc::new(Mortal::limited(30, &estate.registry));
-            Migrator::on(registry, Arc::new(estate.brokers.clone()), CoordinatorConfig::default())
+        let migrator = || {
+            let registry = Arc::new(FaultyRegistry::limited(30, &deployment.registry));
+            Migrator::on(registry, Arc::new(deployment.brokers.clone()), CoordinatorConfig::default())
         };
         add_groups("early").await;
-        let mut run = moves().start(&orders, to_b());
+        let mut run = migrator().start(&orders, to_b());
         while run.changed().await.expect("it pauses producers").phase != Phase::Fence {}
         drop(run);
         add_groups("late").await;
-        moves()
+        migrator()
             .resume(&orders, SafetyOverrides { source_is_dead, ..SafetyOverrides::default() })
             .end()
             .await
             .unwrap();
-        estate.assert_on("b", "a").await;
-        for entry in estate.admin().groups().await.unwrap() {
+        deployment.assert_on("b", "a").await;
+        for entry in deployment.admin().groups().await.unwrap() {
             let path = format!("{}/{}", path::GROUPS, entry.name);
-            let node = estate.registry.shared().read(&path).await.unwrap().unwrap();
+            let node = deployment.registry.shared().read(&path).await.unwrap().unwrap();
             assert_eq!(node.version, 2, "{path} is switched once and rewritten once");
         }
     }
@@ -127,8 +132,8 @@ async fn await_progress(run: &mut MigrationHandle, holds: impl Fn(&MigrationProg
     tokio::time::timeout(Duration::from_secs(60), reached).await.expect("the migration advances");
 }
 
-fn without_read(estate: &Estate) -> Migrator {
-    estate.failing(FailureKind::Denied, |request, _| {
+fn without_read(deployment: &Deployment) -> Migrator {
+    deployment.failing(FailureKind::Denied, |request, _| {
         matches!(request, Request::Query(BrokerQuery::Remainder { .. }))
     })
 }
@@ -136,105 +141,108 @@ fn without_read(estate: &Estate) -> Migrator {
 #[tokio::test(start_paused = true)]
 async fn a_lagging_group_with_members_is_awaited_without_read_on_the_source() {
     for is_registered in [true, false] {
-        let estate = Estate::new().await;
+        let deployment = Deployment::new().await;
         if is_registered {
             let path = "/zms/consumergroup/billing/10.0.0.1||java||1||t||2";
-            estate.registry.shared().register(path, bytes::Bytes::new()).await.unwrap();
+            deployment.registry.shared().register(path, bytes::Bytes::new()).await.unwrap();
         } else {
-            estate.brokers.change(&cluster("a"), &topic("orders"), |source| {
+            deployment.brokers.change(&cluster("a"), &topic("orders"), |source| {
                 source.members.insert((group("billing"), "java".to_owned()));
             });
         }
-        let mut run = without_read(&estate).start(&topic("orders"), to_b().accept_legacy());
+        let mut run = without_read(&deployment).start(&topic("orders"), to_b().accept_legacy());
         await_progress(&mut run, |progress| {
             matches!(&progress.waits_for[..], [cause, Blocker::GroupBehind { .. }] if cause.to_string().contains("injected"))
         })
         .await;
-        estate.billing_handles_all();
+        deployment.billing_catches_up();
         while run.changed().await.is_some() {}
-        estate.assert_on("b", "a").await;
+        deployment.assert_on("b", "a").await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_the_stopped_group_is_skipped_without_read_on_the_source() {
-    let (estate, orders) = (Estate::new().await, topic("orders"));
-    let error = without_read(&estate).start(&orders, to_b()).end().await.unwrap_err().to_string();
+    let (deployment, orders) = (Deployment::new().await, topic("orders"));
+    let error = without_read(&deployment).start(&orders, to_b()).end().await.unwrap_err().to_string();
     assert!(error.contains("needs Read on topic orders"), "{error}");
     assert!(error.ends_with("zmsctl migrate resume orders --skip-group=billing"), "{error}");
-    let permits = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
-    without_read(&estate).resume(&orders, permits).end().await.unwrap();
-    estate.assert_on("b", "a").await;
+    let overrides = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
+    without_read(&deployment).resume(&orders, overrides).end().await.unwrap();
+    deployment.assert_on("b", "a").await;
 }
 
 /// A request to close the source has timed out, and takes effect after the rollback has released the producers.
-async fn closed_during_rollback() -> Estate {
+async fn closed_during_rollback() -> Deployment {
     let closes: Fault = |_, action, _| matches!(action, Some(BrokerAction::Close { .. }));
-    let (estate, mut run) = strict(FailureKind::Unreachable, closes).await;
+    let (deployment, mut run) = strict(FailureKind::Unreachable, closes).await;
     await_progress(&mut run, |progress| progress.phase == Phase::Prepare && progress.round == 1).await;
     drop(run);
-    estate.brokers.change(&cluster("a"), &topic("orders"), |source| source.is_closed = true);
-    estate
+    deployment.brokers.change(&cluster("a"), &topic("orders"), |source| source.is_closed = true);
+    deployment
 }
 
-async fn has_saved_fence(estate: &Estate) -> bool {
-    let record = estate.admin().migration(&topic("orders")).await.unwrap().unwrap();
+async fn has_saved_fence(deployment: &Deployment) -> bool {
+    let record = deployment.admin().migration(&topic("orders")).await.unwrap().unwrap();
     record.closed.previous.contains_key(&cluster("a"))
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_rollback_reopens_a_source_whose_settings_cannot_be_read() {
     for kind in [FailureKind::Denied, FailureKind::Unreachable] {
-        let (estate, orders) = (closed_during_rollback().await, topic("orders"));
-        let moves = estate.failing(kind, |request, _| matches!(request, Request::Query(_)));
-        let mut run = moves.abort(&orders);
+        let (deployment, orders) = (closed_during_rollback().await, topic("orders"));
+        let migrator = deployment.failing(kind, |request, _| matches!(request, Request::Query(_)));
+        let mut run = migrator.abort(&orders);
         await_progress(&mut run, |progress| matches!(progress.waits_for[..], [Blocker::RollingBack { .. }]))
             .await;
-        estate.brokers.change(&cluster("a"), &orders, |source| source.is_closed = true);
+        deployment.brokers.change(&cluster("a"), &orders, |source| source.is_closed = true);
         assert_eq!(run.end().await.unwrap().ending, MigrationOutcome::Aborted(None));
-        assert!(!estate.brokers.topic(&cluster("a"), &orders).unwrap().is_closed);
-        assert!(!has_saved_fence(&estate).await);
+        assert!(!deployment.brokers.topic(&cluster("a"), &orders).unwrap().is_closed);
+        assert!(!has_saved_fence(&deployment).await);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_abort_keeps_the_saved_fence_of_a_source_that_may_be_closed() {
     for kind in [FailureKind::Unreachable, FailureKind::Denied] {
-        let (estate, orders) = (closed_during_rollback().await, topic("orders"));
-        let moves = estate.failing(kind, |_, _| true);
+        let (deployment, orders) = (closed_during_rollback().await, topic("orders"));
+        let migrator = deployment.failing(kind, |_, _| true);
         if kind == FailureKind::Denied {
             let error =
-                moves.resume(&orders, SafetyOverrides::default()).end().await.unwrap_err().to_string();
+                migrator.resume(&orders, SafetyOverrides::default()).end().await.unwrap_err().to_string();
             assert!(
                 error.contains("may still be closed") && error.ends_with("migrate abort orders"),
                 "{error}"
             );
         }
-        let error = moves.abort(&orders).end().await.unwrap_err().to_string();
+        let error = migrator.abort(&orders).end().await.unwrap_err().to_string();
         assert!(error.contains("may still be closed"), "{error}");
-        assert_eq!(estate.moves().running().await.unwrap(), []);
-        assert!(has_saved_fence(&estate).await);
-        assert_eq!(estate.moves().reopen(&orders, &cluster("a")).await.unwrap(), ReopenOutcome::Reopened);
-        assert!(!has_saved_fence(&estate).await);
+        assert_eq!(deployment.migrator().running().await.unwrap(), []);
+        assert!(has_saved_fence(&deployment).await);
+        assert_eq!(
+            deployment.migrator().reopen(&orders, &cluster("a")).await.unwrap(),
+            ReopenOutcome::Reopened
+        );
+        assert!(!has_saved_fence(&deployment).await);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn producers_leave_a_source_that_reports_its_fence_but_does_not_reopen() {
-    let estate = Estate::new().await;
-    let moves = estate.failing(FailureKind::Unreachable, |request, source| {
+    let deployment = Deployment::new().await;
+    let migrator = deployment.failing(FailureKind::Unreachable, |request, source| {
         source.is_closed && matches!(request, Request::Query(BrokerQuery::Ends { .. }) | Request::Action(_))
     });
-    let mut run = moves.start(&topic("orders"), to_b().mode(Mode::Strict));
+    let mut run = migrator.start(&topic("orders"), to_b().mode(Mode::Strict));
     await_progress(&mut run, |progress| progress.phase == Phase::Settle).await;
-    assert_eq!(estate.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("b"));
+    assert_eq!(deployment.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("b"));
 }
 
 /// Runs in real time, because a paused clock does not wait for the copier's thread.
 async fn assert_copy_is_abandoned(kind: FailureKind, end_offsets_fail: bool) {
-    let (estate, orders) = (Estate::new().await, topic("orders"));
-    estate.brokers.add(&cluster("a"), &orders, &[0, 0]);
-    let moves = estate.failing(kind, move |request, source| {
+    let (deployment, orders) = (Deployment::new().await, topic("orders"));
+    deployment.brokers.add(&cluster("a"), &orders, &[0, 0]);
+    let migrator = deployment.failing(kind, move |request, source| {
         // One record arrives just before the source is closed.
         source.ends[0] = source.is_closed.into();
         match request {
@@ -245,10 +253,10 @@ async fn assert_copy_is_abandoned(kind: FailureKind, end_offsets_fail: bool) {
         }
     });
     let options = to_b().mode(Mode::Strict).copy_history().hold_limit(Duration::from_secs(1));
-    let mut run = moves.start(&orders, options);
+    let mut run = migrator.start(&orders, options);
     await_progress(&mut run, |progress| matches!(progress.phase, Phase::Settle | Phase::Drain)).await;
-    assert_eq!(estate.admin().topic(&orders).await.unwrap().cluster, cluster("b"));
-    let record = estate.admin().migration(&orders).await.unwrap().unwrap();
+    assert_eq!(deployment.admin().topic(&orders).await.unwrap().cluster, cluster("b"));
+    let record = deployment.admin().migration(&orders).await.unwrap().unwrap();
     assert!(record.history_copy().unwrap().is_abandoned);
 }
 

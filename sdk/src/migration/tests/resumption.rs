@@ -16,13 +16,14 @@ async fn a_run_killed_at_any_write_can_be_resumed() {
 
 /// Kills a run after `writes` writes and resumes the migration. Returns `false` if the first run finished.
 async fn is_killed_after(writes: usize, mode: &Mode) -> bool {
-    let estate = Estate::new().await;
-    estate.billing_handles_all();
-    let _producer = producer(&estate.registry, &topic("orders"), "p1");
-    let registry = Arc::new(Mortal::after(writes, &estate.registry));
-    let brokers = Arc::new(estate.brokers.clone());
-    let moves = Migrator::on(Arc::clone(&registry) as SharedRegistry, brokers, CoordinatorConfig::default());
-    let run = moves.start(&topic("orders"), to_b().mode(mode.clone()));
+    let deployment = Deployment::new().await;
+    deployment.billing_catches_up();
+    let _producer = producer(&deployment.registry, &topic("orders"), "p1");
+    let registry = Arc::new(FaultyRegistry::after(writes, &deployment.registry));
+    let brokers = Arc::new(deployment.brokers.clone());
+    let migrator =
+        Migrator::on(Arc::clone(&registry) as SharedRegistry, brokers, CoordinatorConfig::default());
+    let run = migrator.start(&topic("orders"), to_b().mode(mode.clone()));
     let is_killed = tokio::select! {
         () = registry.death() => true,
         report = run.end() => {
@@ -30,7 +31,8 @@ async fn is_killed_after(writes: usize, mode: &Mode) -> bool {
             false
         }
     };
-    let again = estate.moves().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap();
+    let again =
+        deployment.migrator().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap();
     if writes == 0 {
         assert_eq!(again.ending, MigrationOutcome::NothingToDo, "it had not begun");
         return true;
@@ -38,37 +40,37 @@ async fn is_killed_after(writes: usize, mode: &Mode) -> bool {
     let expected =
         if is_killed { MigrationOutcome::Moved(cluster("b")) } else { MigrationOutcome::NothingToDo };
     assert_eq!(again.ending, expected, "{mode}, killed after {writes} writes");
-    estate.assert_on("b", "a").await;
+    deployment.assert_on("b", "a").await;
     is_killed
 }
 
 #[tokio::test(start_paused = true)]
 async fn two_concurrent_runs_complete_one_migration() {
-    let estate = Estate::new().await;
-    estate.billing_handles_all();
-    let _producer = producer(&estate.registry, &topic("orders"), "p1");
-    let mut first = estate.moves().start(&topic("orders"), to_b());
+    let deployment = Deployment::new().await;
+    deployment.billing_catches_up();
+    let _producer = producer(&deployment.registry, &topic("orders"), "p1");
+    let mut first = deployment.migrator().start(&topic("orders"), to_b());
     while first.changed().await.expect("it begins").phase == Phase::Idle {}
-    let second = estate.moves().resume(&topic("orders"), SafetyOverrides::default());
+    let second = deployment.migrator().resume(&topic("orders"), SafetyOverrides::default());
     let (first, second) = tokio::join!(first.end(), second.end());
     assert_eq!(first.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
     assert_eq!(second.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
-    estate.assert_on("b", "a").await;
-    assert_eq!(estate.moves().history(&topic("orders")).await.unwrap().len(), 1);
+    deployment.assert_on("b", "a").await;
+    assert_eq!(deployment.migrator().history(&topic("orders")).await.unwrap().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_run_survives_a_registry_outage() {
-    let estate = Estate::new().await;
-    estate.billing_handles_all();
-    let registry = estate.registry.connect();
-    let moves =
-        Migrator::on(registry.shared(), Arc::new(estate.brokers.clone()), CoordinatorConfig::default());
-    let mut run = moves.start(&topic("orders"), to_b());
+    let deployment = Deployment::new().await;
+    deployment.billing_catches_up();
+    let registry = deployment.registry.connect();
+    let migrator =
+        Migrator::on(registry.shared(), Arc::new(deployment.brokers.clone()), CoordinatorConfig::default());
+    let mut run = migrator.start(&topic("orders"), to_b());
     while run.changed().await.expect("it gets there").phase != Phase::Drain {}
     registry.disconnect();
     while run.changed().await.expect("it stays").trouble.is_none() {}
     registry.reconnect();
     assert_eq!(run.end().await.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
-    estate.assert_on("b", "a").await;
+    deployment.assert_on("b", "a").await;
 }

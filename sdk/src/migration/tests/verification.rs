@@ -11,16 +11,16 @@ use crate::registry::port::Registry;
 const SECOND: Duration = Duration::from_secs(1);
 
 struct JavaGroup {
-    estate: Estate,
+    deployment: Deployment,
     engine: AdminEngine,
 }
 
 impl JavaGroup {
     async fn new(consumers: u32) -> Self {
-        let estate = Estate::new().await;
-        estate.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
-        let engine = AdminEngine { brokers: estate.brokers.clone(), hides_commits: Arc::default() };
-        let java = Self { estate, engine };
+        let deployment = Deployment::new().await;
+        deployment.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
+        let engine = AdminEngine { brokers: deployment.brokers.clone(), hides_commits: Arc::default() };
+        let java = Self { deployment, engine };
         for consumer in 0..consumers {
             java.register(consumer).await;
         }
@@ -30,31 +30,31 @@ impl JavaGroup {
     /// Runs a migration until the group's entry names the target and consumer 0 has joined there.
     async fn switched(consumers: u32) -> (Self, MigrationHandle) {
         let java = Self::new(consumers).await;
-        java.estate.billing_handles_all();
-        let run = java.moves().start(&topic("orders"), to_b().accept_legacy());
+        java.deployment.billing_catches_up();
+        let run = java.migrator().start(&topic("orders"), to_b().accept_legacy());
         java.await_group_on("b").await;
         java.set_member(0, true);
         (java, run)
     }
 
-    fn moves(&self) -> Migrator {
+    fn migrator(&self) -> Migrator {
         Migrator::on(
-            self.estate.registry.connect().shared(),
+            self.deployment.registry.connect().shared(),
             Arc::new(self.engine.clone()),
             CoordinatorConfig::default(),
         )
     }
 
     async fn register(&self, consumer: u32) {
-        self.estate.registry.register(&registration(consumer), bytes::Bytes::new()).await.unwrap();
+        self.deployment.registry.register(&registration(consumer), bytes::Bytes::new()).await.unwrap();
     }
 
     async fn unregister(&self, consumer: u32) {
-        self.estate.registry.unregister(&registration(consumer)).await.unwrap();
+        self.deployment.registry.unregister(&registration(consumer)).await.unwrap();
     }
 
     fn change(&self, name: &str, change: impl FnOnce(&mut brokers::Topic)) {
-        self.estate.brokers.change(&cluster(name), &topic("orders"), change);
+        self.deployment.brokers.change(&cluster(name), &topic("orders"), change);
     }
 
     fn set_member(&self, consumer: u32, is_member: bool) {
@@ -75,23 +75,23 @@ impl JavaGroup {
     }
 
     async fn point_topic_at(&self, name: &str) {
-        let (registry, path) = (&self.estate.registry, "/zms/topic/orders");
+        let (registry, path) = (&self.deployment.registry, "/zms/topic/orders");
         let version = registry.read(path).await.unwrap().unwrap().version;
         registry.set(path, format!("clusterName={name}").into(), version).await.unwrap();
     }
 
     async fn await_group_on(&self, name: &str) {
-        let admin = self.estate.admin();
+        let admin = self.deployment.admin();
         until(async || admin.group(&group("billing")).await.unwrap().cluster == cluster(name)).await;
     }
 
     async fn await_verification(&self) {
-        let moves = self.moves();
-        until(async || !moves.history(&topic("orders")).await.unwrap().is_empty()).await;
+        let migrator = self.migrator();
+        until(async || !migrator.history(&topic("orders")).await.unwrap().is_empty()).await;
     }
 
     async fn consumer_status(&self) -> CheckStatus {
-        let checks = self.moves().verify(&topic("orders")).await.unwrap().unwrap();
+        let checks = self.migrator().verify(&topic("orders")).await.unwrap().unwrap();
         checks.iter().find(|check| check.name == "consumers").unwrap().status
     }
 
@@ -140,7 +140,7 @@ async fn a_topic_that_the_console_switches_back_is_unverified() {
         sleep(SECOND).await;
         java.point_topic_at("a").await;
         assert_unverified(run, "set the entry to cluster b").await;
-        assert_eq!(java.moves().verify(&topic("orders")).await.unwrap(), None);
+        assert_eq!(java.migrator().verify(&topic("orders")).await.unwrap(), None);
 
         java.point_topic_at("b").await;
         java.set_member(1, true);
@@ -151,12 +151,14 @@ async fn a_topic_that_the_console_switches_back_is_unverified() {
 #[tokio::test(start_paused = true)]
 async fn a_later_migration_ends_the_verification_with_a_warning() {
     let java = JavaGroup::new(1).await;
-    java.estate.billing_handles_all();
-    let run = java.moves().verify_timeout(600 * SECOND).start(&topic("orders"), to_b().accept_legacy());
+    java.deployment.billing_catches_up();
+    let run = java.migrator().verify_timeout(600 * SECOND).start(&topic("orders"), to_b().accept_legacy());
     java.await_verification().await;
     sleep(300 * SECOND).await;
-    let _back =
-        java.estate.moves().start(&topic("orders"), MigrationOptions::to(cluster("a")).accept_legacy());
+    let _back = java
+        .deployment
+        .migrator()
+        .start(&topic("orders"), MigrationOptions::to(cluster("a")).accept_legacy());
     assert_warns(run, "another migration").await;
 }
 
@@ -188,7 +190,7 @@ async fn a_stalled_consumer_is_found_without_its_registration() {
 async fn commits_from_before_a_return_to_the_source_are_no_progress() {
     let java = JavaGroup::new(1).await;
     java.change("a", |topic| topic.is_down = true);
-    let run = java.moves().start(&topic("orders"), to_b().mode(Mode::Forced).accept_legacy());
+    let run = java.migrator().start(&topic("orders"), to_b().mode(Mode::Forced).accept_legacy());
     java.await_group_on("b").await;
     java.set_member(0, true);
     java.set_offsets(2, 5);
@@ -197,7 +199,7 @@ async fn commits_from_before_a_return_to_the_source_are_no_progress() {
     java.set_offsets(3, 5);
     java.set_member(0, false);
     sleep(SECOND).await;
-    java.estate.billing_handles_all();
+    java.deployment.billing_catches_up();
     java.await_group_on("b").await;
     java.set_member(0, true);
     assert_unverified(run, "has committed none").await;
@@ -233,10 +235,10 @@ async fn a_scale_down_during_the_switch_is_a_warning() {
 #[tokio::test(start_paused = true)]
 async fn a_scale_down_before_or_after_the_switch_causes_no_wait() {
     let java = JavaGroup::new(3).await;
-    let run = java.moves().start(&topic("orders"), to_b().accept_legacy());
+    let run = java.migrator().start(&topic("orders"), to_b().accept_legacy());
     until(async || run.progress().phase == Phase::Drain).await;
     java.unregister(2).await;
-    java.estate.billing_handles_all();
+    java.deployment.billing_catches_up();
     java.await_group_on("b").await;
     java.set_member(0, true);
     java.set_member(1, true);

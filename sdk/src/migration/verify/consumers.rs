@@ -61,8 +61,8 @@ pub(super) async fn checks(migration: &Migration<'_>, group: &GroupName) -> Vec<
 impl Migration<'_> {
     /// Returns the registered consumers that join the group. Java consumers do so even in a broadcast group.
     pub(super) fn registrations(&self, group: &GroupName) -> impl Iterator<Item = (&String, &Client)> {
-        let is_broadcast = self.world.groups.get(group).is_some_and(|entry| entry.value.broadcast);
-        let clients = self.world.members.get(group).into_iter().flatten();
+        let is_broadcast = self.observed.groups.get(group).is_some_and(|entry| entry.value.broadcast);
+        let clients = self.observed.members.get(group).into_iter().flatten();
         clients.filter(move |(_, client)| client.as_ref().is_none_or(|data| !data.broadcast && !is_broadcast))
     }
 
@@ -72,8 +72,8 @@ impl Migration<'_> {
 
     /// Returns the group's committed offsets on the target, or `None` if they cannot be read.
     pub(super) async fn commits(&self, group: &GroupName) -> Option<Vec<Option<Commit>>> {
-        let fact = BrokerQuery::Committed { cluster: self.target.clone(), group: group.clone() };
-        let BrokerResponse::Committed(commits) = self.ask(fact).await else { return None };
+        let query = BrokerQuery::Committed { cluster: self.target.clone(), group: group.clone() };
+        let BrokerResponse::Committed(commits) = self.ask(query).await else { return None };
         Some(commits)
     }
 
@@ -92,8 +92,8 @@ impl Migration<'_> {
         }))
     }
 
-    pub(super) async fn ask(&self, fact: BrokerQuery) -> BrokerResponse {
-        self.shared.clusters.answer(self.topic, fact).await.1
+    pub(super) async fn ask(&self, query: BrokerQuery) -> BrokerResponse {
+        self.shared.clusters.answer(self.topic, query).await.1
     }
 }
 
@@ -104,15 +104,15 @@ struct Group<'a> {
     registered: Vec<&'a str>,
     /// The registrations of Java consumers.
     java: Vec<&'a str>,
-    observed: Option<ObservedConsumers>,
+    before_cutover: Option<ObservedConsumers>,
 }
 
 impl<'a> Group<'a> {
     fn new(migration: &'a Migration<'a>, name: &'a GroupName) -> Self {
-        let part = migration.part(name).map(|part| &part.value);
+        let group_record = migration.group_record(name).map(|group_record| &group_record.value);
         // A coordinator of version 0.1.0 stores only the group's kind.
         let by_kind = || {
-            (part?.kind == GroupKind::Java)
+            (group_record?.kind == GroupKind::Java)
                 .then(|| ObservedConsumers::new(vec!["its Java consumers".to_owned()]))
         };
         Self {
@@ -120,12 +120,14 @@ impl<'a> Group<'a> {
             name,
             registered: migration.registrations(name).map(|(node, _)| node.as_str()).collect(),
             java: migration.java_registrations(name).collect(),
-            observed: part.and_then(zms_core::migration::GroupRecord::consumers).or_else(by_kind),
+            before_cutover: group_record
+                .and_then(zms_core::migration::GroupRecord::consumers)
+                .or_else(by_kind),
         }
     }
 
     fn had_consumers(&self) -> bool {
-        self.observed.is_some() || !self.registered.is_empty()
+        self.before_cutover.is_some() || !self.registered.is_empty()
     }
 
     /// A Java consumer whose registry session has expired is recognized by its `client.id`.
@@ -173,19 +175,19 @@ impl<'a> Group<'a> {
     }
 
     async fn without_members(&self) -> Check {
-        let Migration { target, world, .. } = *self.migration;
+        let Migration { target, observed, .. } = *self.migration;
         let group = self.name;
-        if world.members.get(group).is_some_and(|instances| !instances.is_empty()) {
+        if observed.members.get(group).is_some_and(|instances| !instances.is_empty()) {
             return Check::pass(
                 NAME,
                 format!("group {group} has only broadcast instances, which join no group"),
             );
         }
-        let Some(observed) = &self.observed else {
+        let Some(before_cutover) = &self.before_cutover else {
             return Check::pass(NAME, format!("group {group} had no members"));
         };
         let commits = self.migration.commits(group).await;
-        let has_joined = observed.reached_target
+        let has_joined = before_cutover.reached_target
             || commits.as_ref().is_some_and(|commits| self.has_advanced(commits, |_| true));
         let detail = match commits {
             _ if !has_joined => format!("group {group} had members, but none has joined {target}"),
@@ -201,8 +203,12 @@ impl<'a> Group<'a> {
                 format!("the consumers of group {group} have stopped before the end of the topic on {target}")
             }
         };
-        let remedy = format!("restart {}", observed.names.join(", "));
-        if self.migration.part(group).is_some_and(|part| part.value.state == GroupState::Skipped) {
+        let remedy = format!("restart {}", before_cutover.names.join(", "));
+        if self
+            .migration
+            .group_record(group)
+            .is_some_and(|group_record| group_record.value.state == GroupState::Skipped)
+        {
             return Check::warn(NAME, detail, remedy);
         }
         Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedConsumers)
@@ -223,7 +229,7 @@ impl<'a> Group<'a> {
 
     /// A Java consumer has no registration while it restarts, so a slow restart looks like a scale-down.
     fn shortfall(&self, members: &[GroupMember]) -> Option<Check> {
-        let awaited = self.migration.part(self.name)?.value.awaited_java_consumers();
+        let awaited = self.migration.group_record(self.name)?.value.awaited_java_consumers();
         let present = members.iter().filter_map(java_address).count().max(self.java.len());
         (present < awaited).then(|| {
             Check::warn(
@@ -242,7 +248,7 @@ impl<'a> Group<'a> {
     async fn is_stalled(&self, members: &[GroupMember]) -> Option<bool> {
         let migration = self.migration;
         if !self.has_java(members)
-            || migration.world.groups.get(self.name).is_some_and(|entry| entry.value.suspend)
+            || migration.observed.groups.get(self.name).is_some_and(|entry| entry.value.suspend)
         {
             return Some(false);
         }
@@ -262,14 +268,14 @@ impl<'a> Group<'a> {
     /// Returns `false` if a group with Java consumers changes within [`STABLE_FOR`]. A single reading misses a consumer that
     /// is still restarting, and credits one that is about to die with the commits of its partitions' previous owner.
     async fn stays_stable(&self, members: &[GroupMember]) -> bool {
-        let Migration { shared, target, world, .. } = *self.migration;
-        let mut observed = self.observed.iter().flat_map(|observed| &observed.names);
-        if !self.has_java(members) && !observed.any(|name| name.starts_with(JAVA_INSTANCE)) {
+        let Migration { shared, target, observed, .. } = *self.migration;
+        let mut before_cutover = self.before_cutover.iter().flat_map(|before_cutover| &before_cutover.names);
+        if !self.has_java(members) && !before_cutover.any(|name| name.starts_with(JAVA_INSTANCE)) {
             return true;
         }
         sleep(STABLE_FOR).await;
         let is_known =
-            |node: &String| world.members.get(self.name).is_some_and(|known| known.contains_key(node));
+            |node: &String| observed.members.get(self.name).is_some_and(|known| known.contains_key(node));
         let registrations = shared.registry.children(&path::group(self.name)).await;
         let current = self.migration.members(target, self.name).await.ok().flatten().unwrap_or_default();
         registrations.is_ok_and(|nodes| nodes.iter().flatten().all(is_known))
@@ -299,8 +305,11 @@ impl<'a> Group<'a> {
 
     /// Whether a consumer has committed since the group's latest switch. The start offsets carry a migration's tag.
     fn has_advanced(&self, commits: &[Option<Commit>], includes: impl Fn(usize) -> bool) -> bool {
-        let starts =
-            self.migration.part(self.name).map(|part| part.value.resume_offsets()).unwrap_or_default();
+        let starts = self
+            .migration
+            .group_record(self.name)
+            .map(|group_record| group_record.value.resume_offsets())
+            .unwrap_or_default();
         commits.iter().enumerate().filter(|(partition, _)| includes(*partition)).any(|(partition, commit)| {
             commit
                 .as_ref()

@@ -18,18 +18,18 @@ pub(super) async fn check(migration: &Migration<'_>) -> Option<Check> {
     if copy.is_abandoned {
         return incomplete(format!("the copy was abandoned before it had reached the end of {source}"));
     }
-    let marks = &migration.world.marks.content()?.value;
+    let offsets = &migration.observed.marks.content()?.value;
     // An unfenced source can grow after the migration, and `finish` can end it before the final offsets are stored.
     let ends = match migration.ask(BrokerQuery::Ends { cluster: source.clone() }).await {
         BrokerResponse::Ends(ends) => ends.iter().map(|ends| ends.high).collect(),
-        _ if marks.final_to.is_empty() => {
+        _ if offsets.final_to.is_empty() => {
             return incomplete(format!("{source} could not be checked for records after the cutover"));
         }
-        _ => marks.final_to.clone(),
+        _ => offsets.final_to.clone(),
     };
     let mut late = Vec::new();
     for (partition, &to) in ends.iter().enumerate() {
-        let from = marks.drain_to.get(partition).copied().unwrap_or(0);
+        let from = offsets.drain_to.get(partition).copied().unwrap_or(0);
         let range = BrokerQuery::Remainder { cluster: source.clone(), partition, from, to };
         if from < to
             && migration.shared.clusters.answer(migration.topic, range).await.1

@@ -10,14 +10,14 @@ use super::Migration;
 const NAME: &str = "late-records";
 
 pub(super) async fn check(migration: &Migration<'_>, group: &GroupName) -> Option<Check> {
-    let Migration { topic, source, record, world, .. } = *migration;
-    let marks = &world.marks.content()?.value;
+    let Migration { topic, source, record, observed, .. } = *migration;
+    let offsets = &observed.marks.content()?.value;
     let rejects_all = record.write_fence(source).map_or(record.closed.from, |fence| fence.config.is_some());
     if rejects_all
-        || marks.id != record.id
-        || marks.final_to.is_empty()
-        || migration.part(group)?.value.kind == GroupKind::Broadcast
-        || migration.part(group)?.value.state == GroupState::Skipped
+        || offsets.id != record.id
+        || offsets.final_to.is_empty()
+        || migration.group_record(group)?.value.kind == GroupKind::Broadcast
+        || migration.group_record(group)?.value.state == GroupState::Skipped
     {
         return None;
     }
@@ -29,7 +29,7 @@ pub(super) async fn check(migration: &Migration<'_>, group: &GroupName) -> Optio
         return Some(Check::unknown(NAME, format!("cannot check {source} for late records"), remedy));
     };
     for (partition, (ends, commit)) in ends.iter().zip(commits).enumerate() {
-        let consumed = commit.map(|commit| commit.offset).max(marks.final_to.get(partition).copied());
+        let consumed = commit.map(|commit| commit.offset).max(offsets.final_to.get(partition).copied());
         let from = consumed.unwrap_or(0).max(ends.start);
         let unread = BrokerQuery::Remainder { cluster: source.clone(), partition, from, to: ends.high };
         if from < ends.high && migration.ask(unread).await != BrokerResponse::Remainder(false) {

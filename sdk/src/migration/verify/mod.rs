@@ -24,8 +24,13 @@ use zms_core::{
 
 pub(super) use self::observer::ConsumerObserver;
 use super::{
-    MigrationError, MigrationOptions, MigrationOutcome, MigrationProgress, MigrationReport, Migrator, Shared,
+    error::MigrationError,
+    migrator::Migrator,
+    options::MigrationOptions,
+    progress::MigrationProgress,
     reader::Reader,
+    report::{MigrationOutcome, MigrationReport},
+    shared::Shared,
 };
 use crate::registry::port::RegistryError;
 
@@ -150,13 +155,13 @@ async fn poll(
     show: impl Fn(&Verification),
 ) -> Result<Option<Verification>, MigrationError> {
     let started = Instant::now();
-    let mut observer = ConsumerObserver::default();
+    let mut consumers = ConsumerObserver::default();
     let mut was_on_target = has_just_ended;
     let mut result = None;
     loop {
         match Reader::new(&shared.registry, &shared.groups, None).read(topic).await {
-            Ok(mut world) => {
-                let Some(migration) = Migration::new(shared, topic, &world).filter(Migration::has_moved)
+            Ok(mut observed) => {
+                let Some(migration) = Migration::new(shared, topic, &observed).filter(Migration::has_moved)
                 else {
                     return Ok(result);
                 };
@@ -167,8 +172,8 @@ async fn poll(
                     return Ok(result);
                 }
                 was_on_target = true;
-                observer.update(shared, topic, &mut world).await;
-                let Some(migration) = Migration::new(shared, topic, &world) else { return Ok(None) };
+                consumers.update(shared, topic, &mut observed).await;
+                let Some(migration) = Migration::new(shared, topic, &observed) else { return Ok(None) };
                 let verification = migration.verify().await;
                 let awaits_restarts = has_just_ended && !migration.record.accepts(Risk::StrandedConsumers);
                 let is_pending = verification.with(CheckStatus::Block).next().is_some()
@@ -236,19 +241,19 @@ impl Verification {
 struct Migration<'a> {
     shared: &'a Shared,
     topic: &'a TopicName,
-    world: &'a ObservedState,
+    observed: &'a ObservedState,
     record: &'a Record,
     source: &'a ClusterName,
     target: &'a ClusterName,
 }
 
 impl<'a> Migration<'a> {
-    fn new(shared: &'a Shared, topic: &'a TopicName, world: &'a ObservedState) -> Option<Self> {
-        let record = world.migration()?;
+    fn new(shared: &'a Shared, topic: &'a TopicName, observed: &'a ObservedState) -> Option<Self> {
+        let record = observed.migration()?;
         Some(Self {
             shared,
             topic,
-            world,
+            observed,
             record,
             source: record.from.as_ref()?,
             target: record.to.as_ref()?,
@@ -263,7 +268,7 @@ impl<'a> Migration<'a> {
     /// Returns a failure if the topic's entry no longer names the target.
     fn left_target(&self) -> Option<Verification> {
         let target = self.target;
-        let detail = match self.world.topic.as_ref().map(|entry| &entry.value.cluster) {
+        let detail = match self.observed.topic.as_ref().map(|entry| &entry.value.cluster) {
             Some(cluster) if cluster == target => return None,
             Some(cluster) => format!("the topic's entry has since been changed to cluster {cluster}"),
             None => "the topic's entry has since become missing or unreadable".to_owned(),
@@ -273,7 +278,7 @@ impl<'a> Migration<'a> {
         Some(Verification {
             target: target.clone(),
             checks: vec![Check::block(TOPIC_ENTRY, detail, remedy)],
-            missing: self.world.groups.keys().cloned().collect(),
+            missing: self.observed.groups.keys().cloned().collect(),
             is_downgraded: self.record.is_downgraded(),
         })
     }
@@ -282,13 +287,17 @@ impl<'a> Migration<'a> {
         self.record.mode == Mode::Forced
     }
 
-    fn part(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
-        self.world.parts.get(group)?.content().filter(|part| part.value.belongs_to(&self.record.id))
+    fn group_record(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
+        self.observed
+            .parts
+            .get(group)?
+            .content()
+            .filter(|group_record| group_record.value.belongs_to(&self.record.id))
     }
 
     async fn verify(&self) -> Verification {
         let groups = join_all(
-            self.world
+            self.observed
                 .groups
                 .keys()
                 .map(|group| async move { (group, consumers::checks(self, group).await) }),

@@ -15,7 +15,7 @@ use super::{
     Migration, POLL_INTERVAL,
     consumers::{describe_member, describe_registration},
 };
-use crate::migration::Shared;
+use crate::migration::shared::Shared;
 
 /// Keeps its observations in the group records, where they survive the coordinator.
 #[derive(Default)]
@@ -37,27 +37,28 @@ impl ConsumerObserver {
         &mut self,
         shared: &Shared,
         topic: &TopicName,
-        world: &mut ObservedState,
+        observed: &mut ObservedState,
     ) {
-        let phase = world.current().map(|record| &record.value.phase);
+        let phase = observed.current().map(|record| &record.value.phase);
         if matches!(phase, Some(Phase::Init | Phase::Prepare | Phase::Drain | Phase::Closing)) {
-            self.update(shared, topic, world).await;
+            self.update(shared, topic, observed).await;
         }
     }
 
     /// Writes new observations to the registry and to `observed`. The next call repeats a write that failed.
-    pub(super) async fn update(&mut self, shared: &Shared, topic: &TopicName, world: &mut ObservedState) {
-        let Some(migration) = Migration::new(shared, topic, world) else { return };
+    pub(super) async fn update(&mut self, shared: &Shared, topic: &TopicName, observed: &mut ObservedState) {
+        let Some(migration) = Migration::new(shared, topic, observed) else { return };
         let groups: Vec<_> =
-            world.groups.keys().filter(|group| migration.part(group).is_some()).cloned().collect();
-        let parts = join_all(groups.iter().map(|group| self.updated_part(&migration, group))).await;
-        for (group, part) in groups.into_iter().zip(parts) {
-            let Some(Versioned { value, version }) = part else {
+            observed.groups.keys().filter(|group| migration.group_record(group).is_some()).cloned().collect();
+        let group_records =
+            join_all(groups.iter().map(|group| self.updated_group_record(&migration, group))).await;
+        for (group, group_record) in groups.into_iter().zip(group_records) {
+            let Some(Versioned { value, version }) = group_record else {
                 continue;
             };
             match shared.registry.set(&path::migration_group(topic, &group), value.encode(), version).await {
                 Ok(_) => {
-                    drop(world.parts.insert(group, NodeState::There(Versioned::new(value, version + 1))))
+                    observed.parts.insert(group, NodeState::There(Versioned::new(value, version + 1)));
                 }
                 Err(error) => {
                     tracing::debug!(%topic, %group, %error, "cannot store the group's consumers yet");
@@ -66,50 +67,56 @@ impl ConsumerObserver {
         }
     }
 
-    async fn updated_part(
+    async fn updated_group_record(
         &self,
         migration: &Migration<'_>,
         group: &GroupName,
     ) -> Option<Versioned<GroupRecord>> {
-        let stored = migration.part(group)?;
-        let mut part = stored.value.clone();
-        if part.consumers().is_none()
+        let stored = migration.group_record(group)?;
+        let mut group_record = stored.value.clone();
+        if group_record.consumers().is_none()
             && let Some(names) = self.on_source(migration, group).await
         {
-            part.set_consumers(ObservedConsumers::new(names));
+            group_record.set_consumers(ObservedConsumers::new(names));
         }
         // SDK consumers join the target earlier, but stay paused there until the group's entry changes.
-        if migration.world.groups.get(group)?.value.cluster == *migration.target {
-            observe_arrivals(migration, group, &mut part).await;
+        if migration.observed.groups.get(group)?.value.cluster == *migration.target {
+            observe_arrivals(migration, group, &mut group_record).await;
         } else if migration.record.phase != Phase::Idle {
             let mut java = migration.java_registrations(group).count();
-            if part.state != GroupState::Draining {
+            if group_record.state != GroupState::Draining {
                 // The return to the source restarts the consumers too, so some may be unregistered.
-                java = java.max(part.awaited_java_consumers());
-                self.observe_offsets(migration, group, &mut part).await;
+                java = java.max(group_record.awaited_java_consumers());
+                self.observe_offsets(migration, group, &mut group_record).await;
             }
-            if java != part.awaited_java_consumers() {
-                part.set_awaited_java_consumers(java);
+            if java != group_record.awaited_java_consumers() {
+                group_record.set_awaited_java_consumers(java);
             }
         }
         let has_admin =
             migration.shared.clusters.query(migration.target, |client, _| Ok(client.admin().is_some()));
-        (part != stored.value && has_admin.await.ok()?).then(|| Versioned::new(part, stored.version))
+        (group_record != stored.value && has_admin.await.ok()?)
+            .then(|| Versioned::new(group_record, stored.version))
     }
 
     /// Notes how far a group that is back on the source has consumed the target.
-    async fn observe_offsets(&self, migration: &Migration<'_>, group: &GroupName, part: &mut GroupRecord) {
+    async fn observe_offsets(
+        &self,
+        migration: &Migration<'_>,
+        group: &GroupName,
+        group_record: &mut GroupRecord,
+    ) {
         // Each write wakes the coordinator, which would spin while a consumer still commits on the target.
         if self.offsets_changed.get(group).is_some_and(|changed| changed.elapsed() < POLL_INTERVAL) {
             return;
         }
         let Some(commits) = migration.commits(group).await else { return };
-        let mut offsets = part.resume_offsets();
+        let mut offsets = group_record.resume_offsets();
         for (offset, commit) in offsets.iter_mut().zip(commits) {
             *offset = commit.map_or(*offset, |commit| commit.offset);
         }
-        if offsets != part.resume_offsets() {
-            part.set_resume_offsets(offsets);
+        if offsets != group_record.resume_offsets() {
+            group_record.set_resume_offsets(offsets);
             self.offsets_changed.insert(group.clone(), Instant::now());
         }
     }
@@ -133,9 +140,9 @@ impl ConsumerObserver {
 }
 
 /// Notes when the first consumer, and when the last Java consumer, has joined the target.
-async fn observe_arrivals(migration: &Migration<'_>, group: &GroupName, part: &mut GroupRecord) {
-    let pending = part.consumers().filter(|consumers| !consumers.reached_target);
-    let awaited = part.awaited_java_consumers();
+async fn observe_arrivals(migration: &Migration<'_>, group: &GroupName, group_record: &mut GroupRecord) {
+    let pending = group_record.consumers().filter(|consumers| !consumers.reached_target);
+    let awaited = group_record.awaited_java_consumers();
     let are_registered = awaited > 0 && migration.java_registrations(group).count() >= awaited;
     if pending.is_none() && !are_registered {
         return;
@@ -143,9 +150,9 @@ async fn observe_arrivals(migration: &Migration<'_>, group: &GroupName, part: &m
     let Ok(Some(members)) = migration.members(migration.target, group).await else { return };
     if let Some(mut consumers) = pending.filter(|_| !members.is_empty()) {
         consumers.reached_target = true;
-        part.set_consumers(consumers);
+        group_record.set_consumers(consumers);
     }
     if are_registered && members.len() >= migration.registrations(group).count() {
-        part.set_awaited_java_consumers(0);
+        group_record.set_awaited_java_consumers(0);
     }
 }

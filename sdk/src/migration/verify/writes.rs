@@ -2,7 +2,7 @@
 
 use futures_util::future::join;
 use zms_core::migration::{
-    Acl, AclGrant, AclOperation, BrokerQuery, BrokerResponse, Check, Risk, TopicAccess, WriteState,
+    AclGrant, AclOperation, BrokerQuery, BrokerResponse, Check, Risk, TopicAccess, WriteState,
 };
 
 use super::Migration;
@@ -89,7 +89,7 @@ async fn access(migration: &Migration<'_>) -> Check {
         BrokerResponse::Access(TopicAccess::Acls(acls)) => acls,
         _ => Vec::new(),
     };
-    let has_producers = !migration.world.producers.is_empty();
+    let has_producers = !migration.observed.producers.is_empty();
     let name = topic.clone();
     let shared = migration.shared.clusters.inspect(target, move |brokers, timeout| {
         Ok(brokers.shared_principal().zip(brokers.may_write(&name, timeout)?))

@@ -45,15 +45,15 @@ pub enum AclOperation {
     Write,
 }
 
-const EVERYBODY: &str = "User:*";
-const ANYWHERE: &str = "*";
+const ANY_PRINCIPAL: &str = "User:*";
+const ANY_HOST: &str = "*";
 
 impl AclGrant {
     /// Returns `true` if `other` includes this grant.
     pub fn is_part_of(&self, other: &Self) -> bool {
         self.operation == other.operation
-            && (other.principal == EVERYBODY || other.principal == self.principal)
-            && (other.host == ANYWHERE || other.host == self.host)
+            && (other.principal == ANY_PRINCIPAL || other.principal == self.principal)
+            && (other.host == ANY_HOST || other.host == self.host)
     }
 
     /// Returns `true` if one of `acls` denies this grant.
@@ -74,7 +74,7 @@ impl fmt::Display for AclGrant {
             AclOperation::Write => "write",
         };
         match host.as_str() {
-            ANYWHERE => write!(f, "{principal} may {what} from any host"),
+            ANY_HOST => write!(f, "{principal} may {what} from any host"),
             host => write!(f, "{principal} may {what} from host {host}"),
         }
     }
@@ -90,15 +90,15 @@ fn lost(source: &[Acl], target: &[Acl]) -> Vec<AclGrant> {
 }
 
 /// Returns the queries that [`ObservedState::access_warnings`] needs.
-pub(super) fn facts_of_access(from: &ClusterName, to: &ClusterName) -> [BrokerQuery; 2] {
+pub(super) fn access_queries(from: &ClusterName, to: &ClusterName) -> [BrokerQuery; 2] {
     [from, to].map(|cluster| BrokerQuery::Access { cluster: cluster.clone() })
 }
 
 impl ObservedState {
     /// Returns warnings about principals that lose access on `to`, or `None` until both clusters have been
     /// queried.
-    pub(super) fn warnings_of_access(&self, from: &ClusterName, to: &ClusterName) -> Option<Vec<Warning>> {
-        let [source, target] = facts_of_access(from, to).map(|fact| self.facts.get(&fact));
+    pub(super) fn access_warnings(&self, from: &ClusterName, to: &ClusterName) -> Option<Vec<Warning>> {
+        let [source, target] = access_queries(from, to).map(|query| self.facts.get(&query));
         let (source, target) = (source?, target?);
         if matches!(target, BrokerResponse::Access(TopicAccess::Unchecked)) {
             return Some(Vec::new());
@@ -181,10 +181,10 @@ mod tests {
 
     fn warnings(source: BrokerResponse, target: BrokerResponse) -> Vec<String> {
         let [from, to] = ["a", "b"].map(|name| ClusterName::new(name).unwrap());
-        let mut world = ObservedState::default();
-        assert_eq!(world.warnings_of_access(&from, &to), None);
-        world.facts.extend(facts_of_access(&from, &to).into_iter().zip([source, target]));
-        world.warnings_of_access(&from, &to).unwrap().iter().map(ToString::to_string).collect()
+        let mut observed = ObservedState::default();
+        assert_eq!(observed.access_warnings(&from, &to), None);
+        observed.facts.extend(access_queries(&from, &to).into_iter().zip([source, target]));
+        observed.access_warnings(&from, &to).unwrap().iter().map(ToString::to_string).collect()
     }
 
     #[test]

@@ -98,13 +98,14 @@ impl StepContext<'_> {
     fn first_batch(&self, write: Write) -> Write {
         let record = write.stored_record(self.topic);
         let Write { purpose, ops } = write;
-        let groups = self.groups_without_part().into_iter();
-        let new_parts: BTreeSet<_> = groups.map(|group| path::migration_group(self.topic, group)).collect();
-        let parts: Vec<_> = ops.iter().filter(|op| new_parts.contains(op.path())).cloned().collect();
+        let groups = self.groups_without_record().into_iter();
+        let new_records: BTreeSet<_> = groups.map(|group| path::migration_group(self.topic, group)).collect();
+        let group_records: Vec<_> =
+            ops.iter().filter(|op| new_records.contains(op.path())).cloned().collect();
 
         let ops = match record {
-            _ if !parts.is_empty() => self.with_record(self.move_(), self.prefix(parts)),
-            Some(record) if record.touched && !self.move_().touched => self.touch_batch(ops),
+            _ if !group_records.is_empty() => self.with_record(self.migration(), self.prefix(group_records)),
+            Some(record) if record.touched && !self.migration().touched => self.touch_batch(ops),
             Some(_) if self.is_forced_now() => self.forced_batch(ops),
             _ => ops,
         };
@@ -112,7 +113,7 @@ impl StepContext<'_> {
     }
 
     fn touch_batch(&self, ops: Vec<WriteOp>) -> Vec<WriteOp> {
-        let mut record = self.move_().clone();
+        let mut record = self.migration().clone();
         let field = record.others.get(TOUCHED_UP_TO);
         let done = field.as_ref().and_then(|field| {
             field
@@ -132,14 +133,14 @@ impl StepContext<'_> {
     fn forced_batch(&self, mut ops: Vec<WriteOp>) -> Vec<WriteOp> {
         let Some(first) = ops.iter().position(is_group_node) else { return ops };
         let groups = self.write_limit.fitting(size(&ops[..first]), &ops[first..]) / 2;
-        let at_least = usize::from(self.move_().tail.is_some());
+        let at_least = usize::from(self.migration().tail.is_some());
         ops.truncate(first + 2 * groups.max(at_least));
         ops
     }
 
     /// Returns the operations that fit beside the record, at least one.
     fn prefix(&self, mut ops: Vec<WriteOp>) -> Vec<WriteOp> {
-        let record = size(&self.with_record(self.move_(), Vec::new()));
+        let record = size(&self.with_record(self.migration(), Vec::new()));
         ops.truncate(self.write_limit.fitting(record, &ops).max(1));
         ops
     }

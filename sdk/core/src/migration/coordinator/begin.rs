@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{
     Blocker, BrokerAction, BrokerQuery, BrokerResponse, CoordinatorConfig, MigrationPlan, MigrationRequest,
     Now, ObservedState, Step, TopicFacts, Warning, WriteState,
-    access::facts_of_access,
+    access::access_queries,
     context::{Decision, put, wait},
     memory::Memory,
 };
@@ -22,43 +22,43 @@ use crate::{
 };
 
 /// The inputs of a step before the migration has started.
-pub(super) struct Beginning<'a> {
+pub(super) struct StartContext<'a> {
     pub(super) copy: super::copy::CopySettings,
     pub(super) topic: &'a TopicName,
     pub(super) settings: &'a CoordinatorConfig,
     pub(super) now: Now,
-    pub(super) world: &'a ObservedState,
-    pub(super) wanted: &'a MigrationRequest,
+    pub(super) observed: &'a ObservedState,
+    pub(super) request: &'a MigrationRequest,
     /// The time since this coordinator's first step.
-    pub(super) rested: Duration,
+    pub(super) waited: Duration,
 }
 
-impl Beginning<'_> {
+impl StartContext<'_> {
     pub(super) fn step(&self, memory: &mut Memory) -> Decision {
-        let Some(node) = &self.world.topic else { return Ok(Step::Refused(vec![Blocker::NoTopic])) };
+        let Some(node) = &self.observed.topic else { return Ok(Step::Refused(vec![Blocker::NoTopic])) };
         let from = &node.value.cluster;
-        let refusals = self.refusals_of_registry(&node.value);
+        let refusals = self.registry_refusals(&node.value);
         if !refusals.is_empty() {
             return Ok(Step::Refused(refusals));
         }
-        self.world.ask(self.facts(from))?;
-        let refusals = self.refusals_of_brokers(from);
+        self.observed.ask(self.queries(from))?;
+        let refusals = self.broker_refusals(from);
         if !refusals.is_empty() {
             return Ok(Step::Refused(refusals));
         }
-        if let Some(left) = self.rest_left() {
+        if let Some(left) = self.cooldown_left() {
             return Ok(wait(Blocker::TooSoon { left }));
         }
         let fence = self.plan_fence(from, memory)?;
-        if self.world.known_topic(&self.wanted.to).is_none() {
+        if self.observed.known_topic(&self.request.to).is_none() {
             return Ok(self.create_topic(from, memory));
         }
-        let was_closed = match self.world.writes(&self.wanted.to)? {
+        let was_closed = match self.observed.writes(&self.request.to)? {
             WriteState::Open { .. } => false,
             WriteState::Closed => true,
             WriteState::Changing if self.target_fence().is_some() => true,
             WriteState::Changing => {
-                let cluster = self.wanted.to.clone();
+                let cluster = self.request.to.clone();
                 return Ok(wait(Blocker::NotYet { cluster, wanted: "open or closed" }));
             }
         };
@@ -67,83 +67,83 @@ impl Beginning<'_> {
 
     /// Evaluates the conditions of [`step`](Self::step) without writing.
     pub(super) fn survey(&self) -> MigrationPlan {
-        let Some(node) = &self.world.topic else {
+        let Some(node) = &self.observed.topic else {
             return MigrationPlan { refusals: vec![Blocker::NoTopic], ..MigrationPlan::default() };
         };
         let from = &node.value.cluster;
-        let mut refusals = self.refusals_of_registry(&node.value);
-        let mut facts = self.facts(from);
+        let mut refusals = self.registry_refusals(&node.value);
+        let mut queries = self.queries(from);
         if !self.is_forced() {
-            facts.extend(facts_of_access(from, &self.wanted.to));
+            queries.extend(access_queries(from, &self.request.to));
         }
-        if let Err(Step::Look(look)) = self.world.ask(facts) {
-            return MigrationPlan { look, refusals, warnings: self.warnings_of_registry() };
+        if let Err(Step::Look(look)) = self.observed.ask(queries) {
+            return MigrationPlan { look, refusals, warnings: self.registry_warnings() };
         }
-        refusals.extend(self.refusals_of_brokers(from));
-        let mut warnings = self.warnings_of_registry();
-        warnings.extend(self.rest_left().map(|left| Warning::WillRest { left }));
-        warnings.extend(self.warnings_of_brokers(from));
+        refusals.extend(self.broker_refusals(from));
+        let mut warnings = self.registry_warnings();
+        warnings.extend(self.cooldown_left().map(|left| Warning::WillRest { left }));
+        warnings.extend(self.broker_warnings(from));
         MigrationPlan { look: Vec::new(), refusals, warnings }
     }
 
     fn is_forced(&self) -> bool {
-        self.wanted.mode == Mode::Forced
+        self.request.mode == Mode::Forced
     }
 
     /// Returns the broker queries that validation needs. A dead source is not queried.
-    fn facts(&self, from: &ClusterName) -> Vec<BrokerQuery> {
+    fn queries(&self, from: &ClusterName) -> Vec<BrokerQuery> {
         let about = |cluster: &ClusterName| {
             let cluster = cluster.clone();
             [BrokerQuery::Identity { cluster: cluster.clone() }, BrokerQuery::Topic { cluster }]
         };
-        let mut facts: Vec<BrokerQuery> = about(&self.wanted.to).into();
-        if self.world.known_topic(&self.wanted.to).is_some() {
-            facts.push(BrokerQuery::Writes { cluster: self.wanted.to.clone() });
+        let mut queries: Vec<BrokerQuery> = about(&self.request.to).into();
+        if self.observed.known_topic(&self.request.to).is_some() {
+            queries.push(BrokerQuery::Writes { cluster: self.request.to.clone() });
         }
         if !self.is_forced() {
-            facts.extend(about(from));
+            queries.extend(about(from));
         }
-        facts
+        queries
     }
 
-    fn refusals_of_registry(&self, node: &TopicMeta) -> Vec<Blocker> {
-        let mut found = self.world.unreadable_nodes();
+    fn registry_refusals(&self, node: &TopicMeta) -> Vec<Blocker> {
+        let mut found = self.observed.unreadable_nodes();
         let from = &node.cluster;
-        if *from == self.wanted.to {
+        if *from == self.request.to {
             found.push(Blocker::AlreadyThere { cluster: from.clone() });
         }
         // Producers of internal topics do not register, so they cannot be paused.
-        if self.wanted.mode == Mode::Ordered && is_internal(self.topic.as_str()) {
+        if self.request.mode == Mode::Ordered && is_internal(self.topic.as_str()) {
             found.push(Blocker::NotRegistered);
         }
         let gated = node.gate.is_some().then(|| path::topic(self.topic));
-        let gated_groups = self.world.groups.iter().filter(|(_, group)| group.value.gate.is_some());
+        let gated_groups = self.observed.groups.iter().filter(|(_, group)| group.value.gate.is_some());
         let gated = gated.into_iter().chain(gated_groups.map(|(name, _)| path::group(name)));
         found.extend(gated.map(|path| Blocker::Gated { path }));
-        let elsewhere = self.world.groups.iter().filter(|(_, group)| group.value.cluster != *from);
+        let elsewhere = self.observed.groups.iter().filter(|(_, group)| group.value.cluster != *from);
         found.extend(elsewhere.map(|(group, node)| Blocker::GroupElsewhere {
             group: group.clone(),
             cluster: node.value.cluster.clone(),
             topic_on: from.clone(),
         }));
         if !self.is_forced() {
-            found.extend(self.world.mixed_groups());
+            found.extend(self.observed.mixed_groups());
         }
         if !self.tolerates_legacy() {
-            let clients = self.world.legacy_clients(self.topic).into_iter();
+            let clients = self.observed.legacy_clients(self.topic).into_iter();
             found.extend(clients.map(|(path, client)| Blocker::Legacy { path, client }));
         }
         found
     }
 
     fn tolerates_legacy(&self) -> bool {
-        self.wanted.legacy || matches!(self.wanted.mode, Mode::Strict | Mode::Forced)
+        self.request.legacy || matches!(self.request.mode, Mode::Strict | Mode::Forced)
     }
 
-    fn refusals_of_brokers(&self, from: &ClusterName) -> Vec<Blocker> {
-        let to = &self.wanted.to;
+    fn broker_refusals(&self, from: &ClusterName) -> Vec<Blocker> {
+        let to = &self.request.to;
         let mut found: Vec<Blocker> =
-            self.facts(from).into_iter().filter_map(|fact| self.silence(fact)).collect();
+            self.queries(from).into_iter().filter_map(|query| self.query_failure(query)).collect();
         if let (Some(one), Some(other)) = (self.identity(from), self.identity(to))
             && one == other
             && from != to
@@ -151,7 +151,7 @@ impl Beginning<'_> {
             let (from, to) = (from.clone(), to.clone());
             found.push(Blocker::SameCluster { from, to, kafka_id: one.to_owned() });
         }
-        let (source, target) = (self.world.known_topic(from), self.world.known_topic(to));
+        let (source, target) = (self.observed.known_topic(from), self.observed.known_topic(to));
         match (source, target) {
             (Some(source), Some(target)) if target.partitions < source.partitions => {
                 found.push(Blocker::FewerPartitions {
@@ -171,15 +171,17 @@ impl Beginning<'_> {
         found
     }
 
-    fn silence(&self, fact: BrokerQuery) -> Option<Blocker> {
-        match self.world.facts.get(&fact)? {
-            BrokerResponse::Unreadable(reason) => Some(Blocker::NoAnswer { reason: reason.clone(), fact }),
+    fn query_failure(&self, query: BrokerQuery) -> Option<Blocker> {
+        match self.observed.facts.get(&query)? {
+            BrokerResponse::Unreadable(reason) => {
+                Some(Blocker::NoAnswer { reason: reason.clone(), fact: query })
+            }
             _ => None,
         }
     }
 
     fn identity(&self, cluster: &ClusterName) -> Option<&str> {
-        match self.world.facts.get(&BrokerQuery::Identity { cluster: cluster.clone() })? {
+        match self.observed.facts.get(&BrokerQuery::Identity { cluster: cluster.clone() })? {
             BrokerResponse::Identity(id) => Some(id),
             _ => None,
         }
@@ -187,38 +189,38 @@ impl Beginning<'_> {
 
     /// Returns the remaining cooldown after the last migration. Clocks may differ, so it ends when either the
     /// stored end time or this coordinator's own wait says so.
-    fn rest_left(&self) -> Option<Duration> {
-        let last = self.world.current()?.value.past.last()?;
+    fn cooldown_left(&self) -> Option<Duration> {
+        let last = self.observed.current()?.value.past.last()?;
         let ago = Duration::from_millis(self.now.unix_ms.saturating_sub(last.ended_at_ms));
-        let left = self.settings.rest.saturating_sub(ago.max(self.rested));
+        let left = self.settings.rest.saturating_sub(ago.max(self.waited));
         (!left.is_zero()).then_some(left)
     }
 
     fn create_topic(&self, from: &ClusterName, memory: &mut Memory) -> Step {
-        let source = self.world.known_topic(from).cloned().unwrap_or_default();
+        let source = self.observed.known_topic(from).cloned().unwrap_or_default();
         let action = BrokerAction::CreateTopic {
-            cluster: self.wanted.to.clone(),
+            cluster: self.request.to.clone(),
             partitions: source.partitions,
             settings: source.settings,
         };
         match memory.take_failure(&action) {
             Some(reason) => wait(Blocker::Failed {
-                cluster: self.wanted.to.clone(),
+                cluster: self.request.to.clone(),
                 what: "creating the topic".to_owned(),
                 reason,
             }),
-            None => Step::Broker { action, record_version: self.world.record.version() },
+            None => Step::Broker { action, record_version: self.observed.record.version() },
         }
     }
 
-    fn warnings_of_registry(&self) -> Vec<Warning> {
+    fn registry_warnings(&self) -> Vec<Warning> {
         let mut found = Vec::new();
         if self.tolerates_legacy() {
-            let clients = self.world.legacy_clients(self.topic).into_iter();
+            let clients = self.observed.legacy_clients(self.topic).into_iter();
             found.extend(clients.map(|(path, client)| Warning::LegacyClient { path, client }));
         }
-        for (group, node) in &self.world.groups {
-            if self.world.parties_of(group).next().is_none() {
+        for (group, node) in &self.observed.groups {
+            if self.observed.sdk_consumers(group).next().is_none() {
                 found.push(Warning::NobodyAtGroup { group: group.clone() });
             }
             if node.value.suspend {
@@ -228,8 +230,8 @@ impl Beginning<'_> {
         found
     }
 
-    fn warnings_of_brokers(&self, from: &ClusterName) -> Vec<Warning> {
-        let to = &self.wanted.to;
+    fn broker_warnings(&self, from: &ClusterName) -> Vec<Warning> {
+        let to = &self.request.to;
         // Forced mode does not query the source.
         let unknown = [from, to]
             .into_iter()
@@ -237,16 +239,16 @@ impl Beginning<'_> {
             .filter(|cluster| self.identity(cluster).is_none());
         let mut found: Vec<_> =
             unknown.map(|cluster| Warning::UnknownIdentity { cluster: cluster.clone() }).collect();
-        let source = self.world.known_topic(from);
-        let is_compact = |facts: &TopicFacts| {
-            facts.settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+        let source = self.observed.known_topic(from);
+        let is_compact = |topic: &TopicFacts| {
+            topic.settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
         };
         found.extend(
             source
-                .filter(|facts| is_compact(facts) && self.copy.initial().is_none())
+                .filter(|topic| is_compact(topic) && self.copy.initial().is_none())
                 .map(|_| Warning::Compacted),
         );
-        match (source, self.world.known_topic(to)) {
+        match (source, self.observed.known_topic(to)) {
             (Some(source), Some(target)) => found.extend(differences(source, target)),
             (Some(source), None) => {
                 let (cluster, partitions) = (to.clone(), source.partitions);
@@ -254,32 +256,32 @@ impl Beginning<'_> {
             }
             _ => {}
         }
-        found.extend(self.world.warnings_of_access(from, to).into_iter().flatten());
-        if matches!(self.world.writes(to), Ok(WriteState::Closed)) {
+        found.extend(self.observed.access_warnings(from, to).into_iter().flatten());
+        if matches!(self.observed.writes(to), Ok(WriteState::Closed)) {
             found.push(Warning::WillBeOpened { cluster: to.clone() });
         }
         found
     }
 
     fn write(&self, node: &Versioned<TopicMeta>, was_closed: bool, fence: Option<&FencePlan>) -> Write {
-        let last = self.world.current().map_or_else(Record::empty, |record| record.value.clone());
+        let last = self.observed.current().map_or_else(Record::empty, |record| record.value.clone());
         let id = |cluster| self.identity(cluster).map(str::to_owned);
         let from = node.value.cluster.clone();
         let record = Record {
-            id: self.wanted.id.as_str().to_owned(),
+            id: self.request.id.as_str().to_owned(),
             phase: Phase::Init,
-            mode: self.wanted.mode.clone(),
+            mode: self.request.mode.clone(),
             round: 0,
             from_kafka_id: id(&from),
-            to_kafka_id: id(&self.wanted.to),
+            to_kafka_id: id(&self.request.to),
             from: Some(from),
-            to: Some(self.wanted.to.clone()),
+            to: Some(self.request.to.clone()),
             topic_version: node.version,
             tail: None,
             closed: ClosedCluster { from: false, to: was_closed, previous: last.closed.previous },
             was_closed,
-            legacy: self.wanted.legacy,
-            hold_limit_ms: u64::try_from(self.wanted.hold_limit.as_millis()).unwrap_or(u64::MAX),
+            legacy: self.request.legacy,
+            hold_limit_ms: u64::try_from(self.request.hold_limit.as_millis()).unwrap_or(u64::MAX),
             coordinator: self.settings.name.clone(),
             started_at_ms: self.now.unix_ms,
             touched: false,
@@ -288,11 +290,11 @@ impl Beginning<'_> {
         };
         let record = self.with_fence_plan(record, fence);
         let record = record.with_history_copy(self.copy.initial());
-        let mut ops = vec![put(path::migration(self.topic), &self.world.record, record.encode())];
+        let mut ops = vec![put(path::migration(self.topic), &self.observed.record, record.encode())];
         // The topic or one of its groups may have changed cluster since it was read.
         if !super::without(super::Safeguard::CheckedBeginning) {
             ops.push(WriteOp::Check { path: path::topic(self.topic), version: node.version });
-            let groups = self.world.groups.iter();
+            let groups = self.observed.groups.iter();
             ops.extend(
                 groups
                     .map(|(group, node)| WriteOp::Check { path: path::group(group), version: node.version }),
@@ -306,7 +308,7 @@ impl ObservedState {
     /// Returns the differences in topic configuration and ACLs that may affect clients after a change from
     /// `from` to `to`, or `None` until both clusters have been queried.
     pub fn warnings_between(&self, from: &ClusterName, to: &ClusterName) -> Option<Vec<Warning>> {
-        let mut found = self.warnings_of_access(from, to)?;
+        let mut found = self.access_warnings(from, to)?;
         let topics = self.known_topic(from).zip(self.known_topic(to));
         found.extend(topics.into_iter().flat_map(|(from, to)| differences(from, to)));
         Some(found)

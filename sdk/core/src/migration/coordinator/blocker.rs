@@ -182,7 +182,7 @@ pub enum Blocker {
         left: Duration,
     },
     /// A broker query failed.
-    #[error("cluster {}: cannot read {}: {reason}", fact.cluster(), asked(fact))]
+    #[error("cluster {}: cannot read {}: {reason}", fact.cluster(), describe_query(fact))]
     NoAnswer {
         /// The query.
         fact: BrokerQuery,
@@ -483,7 +483,7 @@ fn unread(committed: Option<i64>, cutover: i64) -> String {
     }
 }
 
-pub(super) fn asked(fact: &BrokerQuery) -> String {
+pub(super) fn describe_query(fact: &BrokerQuery) -> String {
     match fact {
         BrokerQuery::Identity { .. } => "the cluster id".to_owned(),
         BrokerQuery::Topic { .. } => "the topic's metadata".to_owned(),

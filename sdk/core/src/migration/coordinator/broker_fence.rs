@@ -23,8 +23,8 @@ impl StepContext<'_> {
     /// Returns the next step towards closing `cluster`, or `None` once every leader enforces the fence. After the cutover
     /// it also returns `None` for a cluster that stays unfenced.
     pub(super) fn close(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
-        let mut record = self.move_().clone();
-        match self.world.writes(cluster)? {
+        let mut record = self.migration().clone();
+        match self.observed.writes(cluster)? {
             WriteState::Closed => return Ok(None),
             // A coordinator may have stopped between the parts of a fence.
             WriteState::Changing if record.write_fence(cluster).is_some() => {}
@@ -47,7 +47,7 @@ impl StepContext<'_> {
                 record.closed.previous.insert(cluster.clone(), previous.clone());
             }
         }
-        Ok(Some(if record == *self.move_() {
+        Ok(Some(if record == *self.migration() {
             self.act(BrokerAction::Close { cluster: cluster.clone() }, memory)
         } else {
             self.commit(
@@ -60,9 +60,9 @@ impl StepContext<'_> {
 
     /// Returns the next step towards reopening the target, or `None` once every leader accepts writes.
     pub(super) fn reopen_target(&self, memory: &mut Memory) -> Decision<Option<Step>> {
-        match self.world.writes(self.to)? {
+        match self.observed.writes(self.to)? {
             WriteState::Open { .. } => Ok(None),
-            WriteState::Changing if self.move_().write_fence(self.to).is_none() => {
+            WriteState::Changing if self.migration().write_fence(self.to).is_none() => {
                 Err(wait(Blocker::NotYet { cluster: self.to.clone(), wanted: "open" }))
             }
             WriteState::Closed | WriteState::Changing => Ok(Some(self.open(self.to, memory))),
@@ -71,14 +71,14 @@ impl StepContext<'_> {
 
     /// Returns the step that removes the fence of `cluster`.
     pub(super) fn open(&self, cluster: &ClusterName, memory: &mut Memory) -> Step {
-        let previous = self.move_().closed.previous.get(cluster).cloned().flatten();
+        let previous = self.migration().closed.previous.get(cluster).cloned().flatten();
         self.act(BrokerAction::Open { cluster: cluster.clone(), previous }, memory)
     }
 
     /// Gives Java producers time to flush. A batch that the config fence rejects is retried until the flush
     /// times out, and new sends fail for all that time.
     fn await_java_flush(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<()> {
-        let (record, now) = (self.move_(), self.now.monotonic);
+        let (record, now) = (self.migration(), self.now.monotonic);
         let grace = FLUSH_GRACE.min(self.settings.linger);
         let may_have_java = record.legacy || record.mode == Mode::Fast;
         if !may_have_java
@@ -97,23 +97,23 @@ impl StepContext<'_> {
     /// Waits for the Java producers that have not followed the cutover. Under the config fence they would retry until they
     /// run out of memory, and without a fence their records would be lost. One that follows deletes its registration.
     fn await_java_producers(&self, cluster: &ClusterName, current: &FenceResponse) -> Decision<()> {
-        let record = self.move_();
+        let record = self.migration();
         let applies = cluster == self.from && record.mode != Mode::Strict && record.phase != Phase::Cut;
-        let have_left = self.marks().is_some_and(|marks| !marks.final_to.is_empty());
+        let have_left = self.cutover_offsets().is_some_and(|offsets| !offsets.final_to.is_empty());
         if !applies || have_left || without(Safeguard::JavaProducersLeave) {
             return Ok(());
         }
         let plan = record.fence_plan().unwrap_or_default();
         let cutover = plan.cutover.unwrap_or(current.topic_changed);
         let remaining = current.java_producers.iter().filter(|(_, registered)| **registered < cutover);
-        let obstacles: Vec<_> = remaining
+        let blockers: Vec<_> = remaining
             .map(|(client, _)| Blocker::JavaProducerNotLeft {
                 client: client.clone(),
                 cluster: cluster.clone(),
             })
             .collect();
         if plan.cutover.is_some() || current.java_producers.is_empty() {
-            return wait_for_all(obstacles);
+            return wait_for_all(blockers);
         }
         // A Java client can miss a watch event permanently. Writing the same data again notifies it.
         let node = self.topic_node()?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     Blocker, BrokerQuery, Coordinator, Step,
-    begin::Beginning,
+    begin::StartContext,
     context::{Decision, StepContext, wait},
     memory::Memory,
 };
@@ -89,12 +89,12 @@ impl FenceInputs {
         if !self.is_enabled {
             return Ok(None);
         }
-        let fact = BrokerQuery::Writes { cluster: query.cluster.clone() };
+        let writes = BrokerQuery::Writes { cluster: query.cluster.clone() };
         if let Some(response) = self.response.clone() {
-            return response.map_err(|reason| wait(Blocker::NoAnswer { fact, reason }));
+            return response.map_err(|reason| wait(Blocker::NoAnswer { fact: writes, reason }));
         }
         self.query = Some(query);
-        Err(Step::Look(vec![fact]))
+        Err(Step::Look(vec![writes]))
     }
 }
 
@@ -121,7 +121,7 @@ impl Coordinator {
     }
 }
 
-impl Beginning<'_> {
+impl StartContext<'_> {
     /// Chooses the fence of the source, or refuses the migration. A forced migration only stores the request.
     pub(super) fn plan_fence(
         &self,
@@ -132,13 +132,13 @@ impl Beginning<'_> {
         let requested = inputs.requested;
         let target_kind = self.target_fence().map(|fence| fence.kind());
         let plan = FencePlan { requested, target_kind, ..FencePlan::default() };
-        if self.wanted.mode == Mode::Forced {
+        if self.request.mode == Mode::Forced {
             return Ok(inputs.is_enabled.then_some(plan));
         }
         let Some(response) = inputs.ask(FenceQuery::of(source, requested))? else { return Ok(None) };
         let refuse = |reason| Step::Refused(vec![Blocker::NoFence { cluster: source.clone(), reason }]);
         let fence = response.support.choose(requested).map_err(refuse)?;
-        if fence.kind() == FenceKind::Unfenced && self.wanted.mode == Mode::Strict {
+        if fence.kind() == FenceKind::Unfenced && self.request.mode == Mode::Strict {
             return Err(refuse(strict_refusal(&response.support)));
         }
         Ok(Some(FencePlan { chosen: Some((source.clone(), fence)), ..plan }))
@@ -146,13 +146,13 @@ impl Beginning<'_> {
 
     /// The fence that an earlier migration has recorded for the target.
     pub(super) fn target_fence(&self) -> Option<WriteFence> {
-        self.world.current()?.value.write_fence(&self.wanted.to)
+        self.observed.current()?.value.write_fence(&self.request.to)
     }
 
     /// Completes the first record of a migration.
     pub(super) fn with_fence_plan(&self, mut record: Record, plan: Option<&FencePlan>) -> Record {
         if !record.was_closed {
-            record.forget_fence(&self.wanted.to);
+            record.forget_fence(&self.request.to);
         }
         if let Some(plan) = plan {
             record.set_fence_plan(plan);
@@ -172,10 +172,11 @@ impl StepContext<'_> {
         cluster: &ClusterName,
         memory: &mut Memory,
     ) -> Decision<Option<WriteFence>> {
-        let plan = self.move_().fence_plan().unwrap_or_default();
+        let plan = self.migration().fence_plan().unwrap_or_default();
         // Only strict mode asks in `prepare`.
-        let suffices =
-            |fence: &WriteFence| fence.kind() != FenceKind::Unfenced || self.move_().phase != Phase::Prepare;
+        let suffices = |fence: &WriteFence| {
+            fence.kind() != FenceKind::Unfenced || self.migration().phase != Phase::Prepare
+        };
         if let Some((chosen_for, fence)) = &plan.chosen
             && chosen_for == cluster
             && suffices(fence)
@@ -186,7 +187,7 @@ impl StepContext<'_> {
         let query = FenceQuery::of(cluster, requested);
         let Some(FenceResponse { support, .. }) = memory.fence_inputs.ask(query)? else { return Ok(None) };
         let fence = match support.choose(requested) {
-            Err(reason) if self.move_().phase == Phase::Prepare => {
+            Err(reason) if self.migration().phase == Phase::Prepare => {
                 return Err(Step::Refused(vec![Blocker::NoFence { cluster: cluster.clone(), reason }]));
             }
             chosen => chosen.or_else(|_| support.choose(None)).unwrap_or_default(),
@@ -198,7 +199,7 @@ impl StepContext<'_> {
             }]));
         }
         let purpose = self.purpose(&format!("choose the write fence of {cluster}: {}", fence.kind()));
-        let mut record = self.move_().clone();
+        let mut record = self.migration().clone();
         record.set_fence_plan(&FencePlan { chosen: Some((cluster.clone(), fence)), is_saved: false, ..plan });
         Err(self.commit(purpose, record, Vec::new()))
     }

@@ -28,12 +28,12 @@ pub(super) struct StepContext<'a> {
     pub(super) copy: super::copy::CopySettings,
     pub(super) topic: &'a TopicName,
     pub(super) settings: &'a CoordinatorConfig,
-    pub(super) permits: &'a SafetyOverrides,
+    pub(super) overrides: &'a SafetyOverrides,
     pub(super) time_offsets: &'a super::unread::TimeOffsets,
     pub(super) without_offsets: &'a [GroupName],
     pub(super) write_limit: &'a super::batches::WriteLimit,
     pub(super) now: Now,
-    pub(super) world: &'a ObservedState,
+    pub(super) observed: &'a ObservedState,
     pub(super) record: &'a Versioned<Record>,
     pub(super) from: &'a ClusterName,
     pub(super) to: &'a ClusterName,
@@ -41,10 +41,10 @@ pub(super) struct StepContext<'a> {
 
 /// A group that takes part in the migration, with its entry and its group record.
 #[derive(Clone, Copy)]
-pub(super) struct Mover<'a> {
+pub(super) struct MigratingGroup<'a> {
     pub(super) name: &'a GroupName,
     pub(super) node: &'a Versioned<GroupMeta>,
-    pub(super) part: &'a Versioned<GroupRecord>,
+    pub(super) record: &'a Versioned<GroupRecord>,
 }
 
 /// Fails with a step that waits for `blockers`, unless there are none.
@@ -53,74 +53,74 @@ pub(super) fn wait_for_all(blockers: Vec<Blocker>) -> Decision<()> {
 }
 
 /// Returns a step that waits for a single blocker.
-pub(super) fn wait(obstacle: Blocker) -> Step {
-    Step::Wait(vec![obstacle])
+pub(super) fn wait(blocker: Blocker) -> Step {
+    Step::Wait(vec![blocker])
 }
 
 impl ObservedState {
     /// Requests those of the queries that have no response yet.
-    pub(super) fn ask(&self, facts: Vec<BrokerQuery>) -> Decision<()> {
+    pub(super) fn ask(&self, queries: Vec<BrokerQuery>) -> Decision<()> {
         let missing: Vec<BrokerQuery> =
-            facts.into_iter().filter(|fact| !self.facts.contains_key(fact)).collect();
+            queries.into_iter().filter(|query| !self.facts.contains_key(query)).collect();
         if missing.is_empty() { Ok(()) } else { Err(Step::Look(missing)) }
     }
 
     /// Returns the response to a query. Fails with a step that sends the query, or that waits if the query
     /// failed.
-    pub(super) fn answer(&self, fact: BrokerQuery) -> Decision<&BrokerResponse> {
-        match self.facts.get(&fact) {
-            None => Err(Step::Look(vec![fact])),
+    pub(super) fn answer(&self, query: BrokerQuery) -> Decision<&BrokerResponse> {
+        match self.facts.get(&query) {
+            None => Err(Step::Look(vec![query])),
             Some(BrokerResponse::Unreadable(reason)) => {
-                Err(wait(Blocker::NoAnswer { reason: reason.clone(), fact }))
+                Err(wait(Blocker::NoAnswer { reason: reason.clone(), fact: query }))
             }
             Some(answer) => Ok(answer),
         }
     }
 
     pub(super) fn topic_on(&self, cluster: &ClusterName) -> Decision<Option<&TopicFacts>> {
-        let fact = BrokerQuery::Topic { cluster: cluster.clone() };
-        match self.answer(fact.clone())? {
-            BrokerResponse::Topic(facts) => Ok(facts.as_ref()),
-            _ => Err(misfit(fact)),
+        let query = BrokerQuery::Topic { cluster: cluster.clone() };
+        match self.answer(query.clone())? {
+            BrokerResponse::Topic(topic) => Ok(topic.as_ref()),
+            _ => Err(mismatch(query)),
         }
     }
 
     pub(super) fn ends(&self, cluster: &ClusterName) -> Decision<&[PartitionEnds]> {
-        let fact = BrokerQuery::Ends { cluster: cluster.clone() };
-        match self.answer(fact.clone())? {
+        let query = BrokerQuery::Ends { cluster: cluster.clone() };
+        match self.answer(query.clone())? {
             BrokerResponse::Ends(ends) => Ok(ends),
-            _ => Err(misfit(fact)),
+            _ => Err(mismatch(query)),
         }
     }
 
     pub(super) fn writes(&self, cluster: &ClusterName) -> Decision<&WriteState> {
-        let fact = BrokerQuery::Writes { cluster: cluster.clone() };
-        match self.answer(fact.clone())? {
+        let query = BrokerQuery::Writes { cluster: cluster.clone() };
+        match self.answer(query.clone())? {
             BrokerResponse::Writes(writes) => Ok(writes),
-            _ => Err(misfit(fact)),
+            _ => Err(mismatch(query)),
         }
     }
 
     pub(super) fn committed(&self, cluster: &ClusterName, group: &GroupName) -> Decision<&[Option<Commit>]> {
-        let fact = BrokerQuery::Committed { cluster: cluster.clone(), group: group.clone() };
-        match self.answer(fact.clone())? {
+        let query = BrokerQuery::Committed { cluster: cluster.clone(), group: group.clone() };
+        match self.answer(query.clone())? {
             BrokerResponse::Committed(commits) => Ok(commits),
-            _ => Err(misfit(fact)),
+            _ => Err(mismatch(query)),
         }
     }
 
     pub(super) fn live_members(&self, cluster: &ClusterName, group: &GroupName) -> Decision<&GroupMembers> {
-        let fact = BrokerQuery::Members { cluster: cluster.clone(), group: group.clone() };
-        match self.answer(fact.clone())? {
+        let query = BrokerQuery::Members { cluster: cluster.clone(), group: group.clone() };
+        match self.answer(query.clone())? {
             BrokerResponse::Members(members) => Ok(members),
-            _ => Err(misfit(fact)),
+            _ => Err(mismatch(query)),
         }
     }
 
-    pub(super) fn has_remainder(&self, fact: BrokerQuery) -> Decision<bool> {
-        match self.answer(fact.clone())? {
+    pub(super) fn has_remainder(&self, query: BrokerQuery) -> Decision<bool> {
+        match self.answer(query.clone())? {
             BrokerResponse::Remainder(some) => Ok(*some),
-            _ => Err(misfit(fact)),
+            _ => Err(mismatch(query)),
         }
     }
 
@@ -130,19 +130,22 @@ impl ObservedState {
     }
 
     /// Returns the registered consumers of a group that support migrations.
-    pub(super) fn parties_of(&self, group: &GroupName) -> impl Iterator<Item = (&String, &RegistrationData)> {
-        self.members_of(group).filter_map(|(name, client)| Some((name, party(client)?)))
+    pub(super) fn sdk_consumers(
+        &self,
+        group: &GroupName,
+    ) -> impl Iterator<Item = (&String, &RegistrationData)> {
+        self.members_of(group).filter_map(|(name, client)| Some((name, participant(client)?)))
     }
 
     /// Returns the registered producers that support migrations.
-    pub(super) fn parties(&self) -> impl Iterator<Item = (&String, &RegistrationData)> {
-        self.producers.iter().filter_map(|(name, client)| Some((name, party(client)?)))
+    pub(super) fn sdk_producers(&self) -> impl Iterator<Item = (&String, &RegistrationData)> {
+        self.producers.iter().filter_map(|(name, client)| Some((name, participant(client)?)))
     }
 
     /// Returns the entry path and registration name of each client that does not support migrations.
     pub(super) fn legacy_clients(&self, topic: &TopicName) -> Vec<(String, String)> {
         let of = |path: String, clients: &std::collections::BTreeMap<String, Client>| {
-            let legacy = clients.iter().filter(|(_, client)| party(client).is_none());
+            let legacy = clients.iter().filter(|(_, client)| participant(client).is_none());
             legacy.map(|(name, _)| (path.clone(), name.clone())).collect::<Vec<_>>()
         };
         let mut found = of(path::topic(topic), &self.producers);
@@ -176,13 +179,13 @@ pub(super) fn is_broadcast(client: &Client) -> bool {
     client.as_ref().is_some_and(|data| data.broadcast)
 }
 
-fn party(client: &Client) -> Option<&RegistrationData> {
+fn participant(client: &Client) -> Option<&RegistrationData> {
     client.as_ref().filter(|data| data.takes_part())
 }
 
 /// Reports a driver bug: the response has the wrong variant.
-fn misfit(fact: BrokerQuery) -> Step {
-    wait(Blocker::NoAnswer { fact, reason: "the response does not match the query".to_owned() })
+fn mismatch(query: BrokerQuery) -> Step {
+    wait(Blocker::NoAnswer { fact: query, reason: "the response does not match the query".to_owned() })
 }
 
 /// Returns the operation that creates or overwrites a znode.
@@ -194,28 +197,28 @@ pub(super) fn put<T>(path: String, found: &NodeState<T>, data: bytes::Bytes) -> 
 }
 
 impl<'a> StepContext<'a> {
-    pub(super) fn move_(&self) -> &'a Record {
+    pub(super) fn migration(&self) -> &'a Record {
         &self.record.value
     }
 
     pub(super) fn round(&self) -> Round {
-        Round::of(self.move_())
+        Round::of(self.migration())
     }
 
     /// Returns the cutover offsets if they belong to this migration.
-    pub(super) fn marks(&self) -> Option<&'a CutoverOffsets> {
-        let marks = self.world.marks.content().map(|marks| &marks.value);
-        marks.filter(|marks| marks.id == self.move_().id)
+    pub(super) fn cutover_offsets(&self) -> Option<&'a CutoverOffsets> {
+        let offsets = self.observed.marks.content().map(|offsets| &offsets.value);
+        offsets.filter(|offsets| offsets.id == self.migration().id)
     }
 
     /// Returns a group's record if it belongs to this migration.
-    pub(super) fn part(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
-        let part = self.world.parts.get(group).and_then(NodeState::content);
-        part.filter(|part| part.value.belongs_to(&self.move_().id))
+    pub(super) fn group_record(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
+        let group_record = self.observed.parts.get(group).and_then(NodeState::content);
+        group_record.filter(|group_record| group_record.value.belongs_to(&self.migration().id))
     }
 
     pub(super) fn topic_node(&self) -> Decision<&'a Versioned<TopicMeta>> {
-        self.world.topic.as_ref().ok_or_else(|| wait(Blocker::NoTopic))
+        self.observed.topic.as_ref().ok_or_else(|| wait(Blocker::NoTopic))
     }
 
     /// Returns a step that writes `record` and `others` in one transaction.
@@ -226,21 +229,21 @@ impl<'a> StepContext<'a> {
     }
 
     pub(super) fn purpose(&self, what: &str) -> String {
-        format!("{what}, migration {} of {}", self.move_().id, self.topic)
+        format!("{what}, migration {} of {}", self.migration().id, self.topic)
     }
 
     /// Returns a step that waits because the record lacks `what`.
     pub(super) fn incomplete(&self, what: &'static str) -> Step {
-        wait(Blocker::Incomplete { phase: self.move_().phase.to_string(), what })
+        wait(Blocker::Incomplete { phase: self.migration().phase.to_string(), what })
     }
 
     pub(super) fn hold_limit(&self) -> Duration {
-        Duration::from_millis(self.move_().hold_limit_ms())
+        Duration::from_millis(self.migration().hold_limit_ms())
     }
 
     /// Returns a copy of the record with another phase.
     pub(super) fn in_phase(&self, phase: Phase) -> Record {
-        Record { phase, ..self.move_().clone() }
+        Record { phase, ..self.migration().clone() }
     }
 
     pub(super) fn check_topic(&self) -> Decision<WriteOp> {
@@ -249,17 +252,17 @@ impl<'a> StepContext<'a> {
     }
 
     pub(super) fn check_groups(&self) -> impl Iterator<Item = WriteOp> + 'a {
-        let groups = self.world.groups.iter();
+        let groups = self.observed.groups.iter();
         groups.map(|(group, node)| WriteOp::Check { path: path::group(group), version: node.version })
     }
 
-    pub(super) fn put_marks(&self, marks: &CutoverOffsets) -> WriteOp {
-        put(path::migration_offsets(self.topic), &self.world.marks, marks.encode())
+    pub(super) fn put_offsets(&self, offsets: &CutoverOffsets) -> WriteOp {
+        put(path::migration_offsets(self.topic), &self.observed.marks, offsets.encode())
     }
 
-    pub(super) fn put_part(&self, group: &GroupName, part: &GroupRecord) -> WriteOp {
+    pub(super) fn put_group_record(&self, group: &GroupName, group_record: &GroupRecord) -> WriteOp {
         let path = path::migration_group(self.topic, group);
-        put(path, self.world.parts.get(group).unwrap_or(&NodeState::Missing), part.encode())
+        put(path, self.observed.parts.get(group).unwrap_or(&NodeState::Missing), group_record.encode())
     }
 
     /// Returns the operation that points the topic's entry at the target.
@@ -271,26 +274,28 @@ impl<'a> StepContext<'a> {
     }
 
     /// Returns the operations that point a group at `cluster` and mark it as switched.
-    pub(super) fn set_group(&self, group: Mover<'_>, cluster: &ClusterName) -> [WriteOp; 2] {
+    pub(super) fn set_group(&self, group: MigratingGroup<'_>, cluster: &ClusterName) -> [WriteOp; 2] {
         let mut entry = group.node.value.clone();
         entry.cluster = cluster.clone();
-        let part = GroupRecord { state: GroupState::Moved, ..group.part.value.clone() };
+        let group_record = GroupRecord { state: GroupState::Moved, ..group.record.value.clone() };
         [
             WriteOp::Set { path: path::group(group.name), data: entry.encode(), version: group.node.version },
-            self.put_part(group.name, &part),
+            self.put_group_record(group.name, &group_record),
         ]
     }
 
     /// Returns the groups that have a group record in this migration and are still in the registry.
-    pub(super) fn movers(&self) -> impl Iterator<Item = Mover<'a>> {
+    pub(super) fn migrating_groups(&self) -> impl Iterator<Item = MigratingGroup<'a>> {
         let context = *self;
-        let groups = self.world.groups.iter();
-        groups.filter_map(move |(name, node)| Some(Mover { name, node, part: context.part(name)? }))
+        let groups = self.observed.groups.iter();
+        groups.filter_map(move |(name, node)| {
+            Some(MigratingGroup { name, node, record: context.group_record(name)? })
+        })
     }
 
     /// Returns a conflict unless the topic's entry names `needed`.
-    pub(super) fn topic_elsewhere(&self, needed: &ClusterName) -> Option<Blocker> {
-        let found = match &self.world.topic {
+    pub(super) fn topic_conflict_with(&self, needed: &ClusterName) -> Option<Blocker> {
+        let found = match &self.observed.topic {
             None => "nothing".to_owned(),
             Some(node) if node.value.cluster == *needed => return None,
             Some(node) => format!("cluster {}", node.value.cluster),
@@ -301,21 +306,25 @@ impl<'a> StepContext<'a> {
     /// Returns a step that performs `action`, or that waits once if the action has just failed.
     pub(super) fn act(&self, action: BrokerAction, memory: &mut Memory) -> Step {
         match memory.take_failure(&action) {
-            Some(reason) => {
-                wait(Blocker::Failed { cluster: action.cluster().clone(), what: said(&action), reason })
-            }
+            Some(reason) => wait(Blocker::Failed {
+                cluster: action.cluster().clone(),
+                what: describe_action(&action),
+                reason,
+            }),
             None => Step::Broker { action, record_version: Some(self.record.version) },
         }
     }
 
     /// Detects an external change of the topic's entry. Valid only before the cutover; afterwards only the
     /// entry's cluster matters.
-    pub(super) fn foreign_topic(&self) -> Option<Blocker> {
+    pub(super) fn topic_conflict(&self) -> Option<Blocker> {
         let path = path::topic(self.topic);
-        let needed = format!("cluster {} at version {}", self.from, self.move_().topic_version);
-        let found = match &self.world.topic {
+        let needed = format!("cluster {} at version {}", self.from, self.migration().topic_version);
+        let found = match &self.observed.topic {
             None => "nothing".to_owned(),
-            Some(node) if node.version == self.move_().topic_version || self.is_rewrite(node) => return None,
+            Some(node) if node.version == self.migration().topic_version || self.is_rewrite(node) => {
+                return None;
+            }
             Some(node) => format!("cluster {} at version {}", node.value.cluster, node.version),
         };
         Some(Blocker::Conflict { path, found, needed })
@@ -326,13 +335,13 @@ impl<'a> StepContext<'a> {
     fn is_rewrite(&self, node: &Versioned<TopicMeta>) -> bool {
         node.value.cluster == *self.from
             && node.value.gate.is_none()
-            && node.version == self.move_().topic_version + 1
+            && node.version == self.migration().topic_version + 1
             && !super::without(super::Safeguard::TolerateRewrite)
     }
 
     /// Returns a conflict for each group whose cluster is not in `allowed`.
-    pub(super) fn foreign_groups(&self, allowed: &[&ClusterName]) -> Vec<Blocker> {
-        let foreign = self.world.groups.iter().filter(|(_, node)| !allowed.contains(&&node.value.cluster));
+    pub(super) fn group_conflicts(&self, allowed: &[&ClusterName]) -> Vec<Blocker> {
+        let foreign = self.observed.groups.iter().filter(|(_, node)| !allowed.contains(&&node.value.cluster));
         let conflict = |(group, node): (&GroupName, &Versioned<GroupMeta>)| Blocker::Conflict {
             path: path::group(group),
             found: format!("cluster {}", node.value.cluster),
@@ -345,46 +354,53 @@ impl<'a> StepContext<'a> {
     }
 
     /// Returns `true` if the group has consumers that support migrations and commit the group's offsets.
-    pub(super) fn has_parties(&self, group: &GroupName) -> bool {
-        !self.is_broadcast(group) && self.world.parties_of(group).any(|(_, data)| !data.broadcast)
+    pub(super) fn has_sdk_consumers(&self, group: &GroupName) -> bool {
+        !self.is_broadcast(group) && self.observed.sdk_consumers(group).any(|(_, data)| !data.broadcast)
     }
 
     /// Returns `true` if the group's entry or all of its registered consumers declare broadcast. A group
     /// without consumers keeps the kind in its group record.
     pub(super) fn is_broadcast(&self, group: &GroupName) -> bool {
-        let mut members = self.world.members_of(group).peekable();
-        if self.world.groups.get(group).is_some_and(|node| node.value.broadcast) {
+        let mut members = self.observed.members_of(group).peekable();
+        if self.observed.groups.get(group).is_some_and(|node| node.value.broadcast) {
             true
         } else if members.peek().is_none() {
-            self.part(group).is_some_and(|part| part.value.kind == GroupKind::Broadcast)
+            self.group_record(group)
+                .is_some_and(|group_record| group_record.value.kind == GroupKind::Broadcast)
         } else {
             members.all(|(_, client)| is_broadcast(client))
         }
     }
 
     /// Returns the group's committed offset. The group record substitutes for a missing or invalid commit.
-    pub(super) fn position(
+    pub(super) fn committed_offset(
         &self,
         group: &GroupName,
         cluster: &ClusterName,
         partition: usize,
     ) -> Decision<Option<i64>> {
-        let commits = self.world.committed(cluster, group)?;
+        let commits = self.observed.committed(cluster, group)?;
         let commit = commits.get(partition).and_then(Option::as_ref).filter(|commit| self.is_valid(commit));
-        let (commit, part) = (commit.map(|commit| commit.offset), self.part(group).map(|part| &part.value));
+        let (commit, group_record) = (
+            commit.map(|commit| commit.offset),
+            self.group_record(group).map(|group_record| &group_record.value),
+        );
         if cluster == self.to {
-            return Ok(commit.max(part.and_then(|part| part.start_at.get(partition).copied())));
+            return Ok(commit
+                .max(group_record.and_then(|group_record| group_record.start_at.get(partition).copied())));
         }
-        Ok(commit.or_else(|| part.and_then(|part| part.from_at.get(partition).copied().flatten())))
+        Ok(commit.or_else(|| {
+            group_record.and_then(|group_record| group_record.from_at.get(partition).copied().flatten())
+        }))
     }
 
     /// Returns `false` for a start offset that an aborted migration committed.
     pub(super) fn is_valid(&self, commit: &Commit) -> bool {
-        commit.tag.as_ref().is_none_or(|tag| !self.move_().was_aborted(tag.as_str()))
+        commit.tag.as_ref().is_none_or(|tag| !self.migration().was_aborted(tag.as_str()))
     }
 }
 
-pub(super) fn said(action: &BrokerAction) -> String {
+pub(super) fn describe_action(action: &BrokerAction) -> String {
     match action {
         BrokerAction::CreateTopic { .. } => "creating the topic".to_owned(),
         BrokerAction::Close { .. } => "closing the topic for writes".to_owned(),

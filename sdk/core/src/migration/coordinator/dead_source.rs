@@ -3,7 +3,7 @@
 
 use super::{
     Step,
-    context::{Decision, Mover, StepContext},
+    context::{Decision, MigratingGroup, StepContext},
     memory::Memory,
 };
 use crate::migration::{GroupRecord, GroupState, Mode, Phase, Record};
@@ -11,28 +11,30 @@ use crate::migration::{GroupRecord, GroupState, Mode, Phase, Record};
 impl StepContext<'_> {
     /// Returns `true` if the migration's mode or the operator's override declares the source dead.
     pub(super) fn is_forced(&self) -> bool {
-        self.move_().mode == Mode::Forced || self.permits.source_is_dead
+        self.migration().mode == Mode::Forced || self.overrides.source_is_dead
     }
 
     pub(super) fn force(&self, memory: &mut Memory) -> Decision {
-        if !self.groups_without_part().is_empty() {
+        if !self.groups_without_record().is_empty() {
             return self.adopt_late_groups();
         }
         // Strict mode has not reopened a closed target yet.
-        if self.move_().was_closed && self.move_().phase.is_before_the_flip() {
+        if self.migration().was_closed && self.migration().phase.is_before_the_flip() {
             self.reopen_target(memory)?.map_or(Ok(()), Err)?;
         }
-        let staying: Vec<Mover<'_>> =
-            self.movers().filter(|group| group.node.value.cluster != *self.to).collect();
+        let staying: Vec<MigratingGroup<'_>> =
+            self.migrating_groups().filter(|group| group.node.value.cluster != *self.to).collect();
         for group in staying.iter().filter(|group| !self.without_offsets.contains(group.name)) {
             // SDK consumers commit their own start offsets, and so may other members that have joined the
             // target.
-            if !self.has_parties(group.name) && self.world.live_members(self.to, group.name)?.count == 0 {
-                self.starts_committed(*group, memory)?;
+            if !self.has_sdk_consumers(group.name)
+                && self.observed.live_members(self.to, group.name)?.count == 0
+            {
+                self.ensure_start_offsets(*group, memory)?;
             }
         }
         let mut others = Vec::new();
-        if self.move_().phase.is_before_the_flip() {
+        if self.migration().phase.is_before_the_flip() {
             others.push(self.set_topic()?);
         } else if !staying.is_empty() {
             self.await_topic_on_target()?;
@@ -40,52 +42,52 @@ impl StepContext<'_> {
         for group in staying {
             others.extend(self.set_group(group, self.to));
         }
-        Ok(self.commit(self.purpose("abandon the source"), self.given_up()?, others))
+        Ok(self.commit(self.purpose("abandon the source"), self.forced_record()?, others))
     }
 
-    fn given_up(&self) -> Decision<Record> {
+    fn forced_record(&self) -> Decision<Record> {
         let mut record = Record { mode: Mode::Forced, ..self.in_phase(Phase::Closing) };
         record.tail = Some(self.from.clone());
-        if self.move_().phase.is_before_the_flip() {
+        if self.migration().phase.is_before_the_flip() {
             record.topic_version = self.topic_node()?.version + 1;
         }
-        Ok(if self.move_().was_closed { self.as_opened(record) } else { record })
+        Ok(if self.migration().was_closed { self.as_opened(record) } else { record })
     }
 
     pub(super) fn is_forced_now(&self) -> bool {
-        let can_go_at_once = matches!(
-            self.move_().phase,
+        let can_force = matches!(
+            self.migration().phase,
             Phase::Prepare | Phase::Fence | Phase::Cut | Phase::Settle | Phase::Drain
         );
-        (self.is_forced() && can_go_at_once) || self.is_partly_forced()
+        (self.is_forced() && can_force) || self.is_partly_forced()
     }
 
     /// A forced cutover was split into batches, and some groups have yet to follow.
     fn is_partly_forced(&self) -> bool {
-        let record = self.move_();
+        let record = self.migration();
         record.mode == Mode::Forced
             && record.tail.as_ref() == Some(self.from)
             && !record.closed.from
-            && self.marks().is_none_or(|marks| marks.final_to.is_empty())
-            && self.movers().any(|group| group.node.value.cluster == *self.from)
+            && self.cutover_offsets().is_none_or(|offsets| offsets.final_to.is_empty())
+            && self.migrating_groups().any(|group| group.node.value.cluster == *self.from)
     }
 
     /// Marks a group as skipped that has switched already, so that `closing` does not wait for it.
     pub(super) fn skip_in_closing(&self) -> Option<Step> {
-        self.move_().tail.as_ref()?;
-        let mut groups = self.movers().filter(|group| self.permits.skip.contains(group.name));
-        let group = groups.find(|group| group.part.value.state != GroupState::Skipped)?;
-        let part = GroupRecord { state: GroupState::Skipped, ..group.part.value.clone() };
+        self.migration().tail.as_ref()?;
+        let mut groups = self.migrating_groups().filter(|group| self.overrides.skip.contains(group.name));
+        let group = groups.find(|group| group.record.value.state != GroupState::Skipped)?;
+        let group_record = GroupRecord { state: GroupState::Skipped, ..group.record.value.clone() };
         let purpose = self.purpose(&format!("skip group {}", group.name));
-        Some(self.commit(purpose, self.move_(), vec![self.put_part(group.name, &part)]))
+        Some(self.commit(purpose, self.migration(), vec![self.put_group_record(group.name, &group_record)]))
     }
 
     /// Ends a forced migration without consuming the source. Active only when the model disables
     /// [`Safeguard::ForcedTail`].
-    pub(super) fn forget_the_source(&self) -> Option<Step> {
+    pub(super) fn end_without_source(&self) -> Option<Step> {
         let forgets = super::without(super::Safeguard::ForcedTail)
-            && self.move_().mode == Mode::Forced
-            && self.move_().phase == Phase::Closing;
+            && self.migration().mode == Mode::Forced
+            && self.migration().phase == Phase::Closing;
         forgets.then(|| self.end(crate::migration::PastOutcome::Moved).unwrap_or_else(|early| early))
     }
 }

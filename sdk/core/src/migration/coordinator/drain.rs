@@ -2,7 +2,7 @@
 
 use super::{
     Blocker, Step,
-    context::{Decision, Mover, StepContext},
+    context::{Decision, MigratingGroup, StepContext},
     memory::Memory,
 };
 use crate::migration::{
@@ -12,26 +12,26 @@ use crate::migration::{
 
 impl StepContext<'_> {
     pub(super) fn drain(&self, memory: &mut Memory) -> Decision {
-        if !self.groups_without_part().is_empty() {
+        if !self.groups_without_record().is_empty() {
             return self.adopt_late_groups();
         }
-        let (mut obstacles, mut looks) = (Vec::new(), Vec::new());
-        for group in self.movers().filter(|group| group.node.value.cluster != *self.to) {
-            match self.move_group(group, memory) {
+        let (mut blockers, mut pending_queries) = (Vec::new(), Vec::new());
+        for group in self.migrating_groups().filter(|group| group.node.value.cluster != *self.to) {
+            match self.advance_group(group, memory) {
                 Ok(step) => return Ok(step),
-                Err(Step::Wait(found)) => obstacles.extend(found),
-                Err(Step::Look(facts)) => looks.extend(facts),
+                Err(Step::Wait(found)) => blockers.extend(found),
+                Err(Step::Look(queries)) => pending_queries.extend(queries),
                 Err(step) => return Err(step),
             }
         }
-        if !looks.is_empty() {
-            return Ok(Step::Look(looks));
+        if !pending_queries.is_empty() {
+            return Ok(Step::Look(pending_queries));
         }
-        obstacles.extend(self.world.unreadable_nodes());
-        obstacles.extend(self.foreign_groups(&[self.from, self.to]));
-        obstacles.extend(self.topic_elsewhere(self.to).filter(|conflict| !obstacles.contains(conflict)));
-        if !obstacles.is_empty() {
-            return Ok(Step::Wait(obstacles));
+        blockers.extend(self.observed.unreadable_nodes());
+        blockers.extend(self.group_conflicts(&[self.from, self.to]));
+        blockers.extend(self.topic_conflict_with(self.to).filter(|conflict| !blockers.contains(conflict)));
+        if !blockers.is_empty() {
+            return Ok(Step::Wait(blockers));
         }
         let mut record = self.in_phase(Phase::Closing);
         record.tail = Some(self.from.clone());
@@ -39,66 +39,70 @@ impl StepContext<'_> {
     }
 
     /// Returns the next step towards switching the group, or fails with its blockers.
-    fn move_group(&self, group: Mover<'_>, memory: &mut Memory) -> Decision {
-        if self.permits.skip.contains(group.name) {
-            self.starts_committed(group, memory)?;
-            return self.group_goes(group, GroupState::Skipped);
+    fn advance_group(&self, group: MigratingGroup<'_>, memory: &mut Memory) -> Decision {
+        if self.overrides.skip.contains(group.name) {
+            self.ensure_start_offsets(group, memory)?;
+            return self.switch_group(group, GroupState::Skipped);
         }
-        self.all_broadcast(group.name, AckPhase::Drain)?;
+        self.await_broadcast_acks(group.name, AckPhase::Drain)?;
         if self.is_broadcast(group.name) {
-            return self.group_goes(group, GroupState::Moved);
+            return self.switch_group(group, GroupState::Moved);
         }
         // Without cutover offsets, every record would count as consumed.
-        let marks = self.marks().filter(|marks| !marks.drain_to.is_empty());
-        let marks = marks.ok_or_else(|| self.incomplete("the cutover offsets"))?;
+        let offsets = self.cutover_offsets().filter(|offsets| !offsets.drain_to.is_empty());
+        let offsets = offsets.ok_or_else(|| self.incomplete("the cutover offsets"))?;
         // While the driver's standby member is in the group, no other coordinator can commit these offsets.
-        if self.world.is_java_group(group.name) {
-            self.starts_committed(group, memory)?;
+        if self.observed.is_java_group(group.name) {
+            self.ensure_start_offsets(group, memory)?;
             // The wait for the source runs while the group consumes its backlog, not during its pause.
-            if !self.permits.accept_stragglers && !super::without(super::Safeguard::FinalEndBeforeMove) {
+            if !self.overrides.accept_stragglers && !super::without(super::Safeguard::FinalEndBeforeMove) {
                 self.switch_offsets(group.name, memory)?;
             }
         }
-        self.handled(group.name, self.from, &marks.drain_to)?;
-        if self.has_parties(group.name) {
-            self.members_have_started(group)?;
-            return self.group_goes(group, GroupState::Moved);
+        self.await_consumed(group.name, self.from, &offsets.drain_to)?;
+        if self.has_sdk_consumers(group.name) {
+            self.await_consumer_starts(group)?;
+            return self.switch_group(group, GroupState::Moved);
         }
         if super::without(super::Safeguard::CoordinatorMoves) {
-            return Err(Step::Wait(vec![self.about_to_move(group)]));
+            return Err(Step::Wait(vec![self.about_to_switch(group)]));
         }
-        self.move_without_members(group, memory)
+        self.switch_without_consumers(group, memory)
     }
 
     /// Only SDK consumers keep reading the source after the switch, so any other group must consume all of it first.
-    fn move_without_members(&self, group: Mover<'_>, memory: &mut Memory) -> Decision {
-        if !self.permits.accept_stragglers && !super::without(super::Safeguard::FinalEndBeforeMove) {
-            self.handled(group.name, self.from, &self.switch_offsets(group.name, memory)?)?;
+    fn switch_without_consumers(&self, group: MigratingGroup<'_>, memory: &mut Memory) -> Decision {
+        if !self.overrides.accept_stragglers && !super::without(super::Safeguard::FinalEndBeforeMove) {
+            self.await_consumed(group.name, self.from, &self.switch_offsets(group.name, memory)?)?;
         }
-        self.starts_committed(group, memory)?;
-        self.group_goes(group, GroupState::Moved)
+        self.ensure_start_offsets(group, memory)?;
+        self.switch_group(group, GroupState::Moved)
     }
 
-    fn group_goes(&self, group: Mover<'_>, state: GroupState) -> Decision {
+    fn switch_group(&self, group: MigratingGroup<'_>, state: GroupState) -> Decision {
         // SDK consumers keep reading the source after the switch.
-        if self.world.parties_of(group.name).next().is_none() {
+        if self.observed.sdk_consumers(group.name).next().is_none() {
             self.await_topic_on_target()?;
         }
         self.switch_write(group, state)
     }
 
     /// Returns the write that points the group at the target.
-    pub(super) fn switch_write(&self, group: Mover<'_>, state: GroupState) -> Decision {
-        let moves = GroupMoves { record: self.record, part: group.part, state };
+    pub(super) fn switch_write(&self, group: MigratingGroup<'_>, state: GroupState) -> Decision {
+        let moves = GroupMoves { record: self.record, part: group.record, state };
         group_moves(group.name, group.node, moves).map(Step::Commit).ok_or_else(|| Step::Wait(Vec::new()))
     }
 
-    fn about_to_move(&self, group: Mover<'_>) -> Blocker {
+    fn about_to_switch(&self, group: MigratingGroup<'_>) -> Blocker {
         Blocker::GroupAboutToMove { group: group.name.clone(), cluster: self.to.clone() }
     }
 
     /// Waits for SDK consumers, which commit their own start offsets on the target.
-    fn members_have_started(&self, group: Mover<'_>) -> Decision<()> {
-        if self.has_starts(group)? { Ok(()) } else { Err(Step::Wait(vec![self.about_to_move(group)])) }
+    fn await_consumer_starts(&self, group: MigratingGroup<'_>) -> Decision<()> {
+        if self.has_start_offsets(group)? {
+            Ok(())
+        } else {
+            Err(Step::Wait(vec![self.about_to_switch(group)]))
+        }
     }
 }

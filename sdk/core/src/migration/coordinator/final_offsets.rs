@@ -3,7 +3,7 @@
 use super::{
     Blocker, BrokerQuery, Safeguard, Step, WriteState,
     context::{Decision, StepContext, wait},
-    memory::{FINAL_END, Memory, Reading},
+    memory::{FINAL_END, Memory, Stability},
     without,
 };
 use crate::{
@@ -18,11 +18,11 @@ impl StepContext<'_> {
     pub(super) fn final_end(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
         // Java producers follow the entry, so the fence would reject them.
         if cluster == self.from
-            && let Some(conflict) = self.topic_elsewhere(self.to)
+            && let Some(conflict) = self.topic_conflict_with(self.to)
         {
             return Err(wait(conflict));
         }
-        let kind = self.move_().chosen_fence(cluster);
+        let kind = self.migration().chosen_fence(cluster);
         if let Some(step) = self.close(cluster, memory)? {
             // An engine's own fence may reject the markers that end a transaction.
             if kind.is_none() && matches!(step, Step::Broker { .. }) {
@@ -34,9 +34,9 @@ impl StepContext<'_> {
         if kind.is_some() {
             self.await_transactions(cluster)?;
         }
-        let mut record = self.move_().clone();
+        let mut record = self.migration().clone();
         let is_closed = if cluster == self.from { &mut record.closed.from } else { &mut record.closed.to };
-        let stored = self.marks().map(|marks| &marks.final_to).filter(|ends| !ends.is_empty());
+        let stored = self.cutover_offsets().map(|offsets| &offsets.final_to).filter(|ends| !ends.is_empty());
         if let Some(stored) = stored.filter(|_| *is_closed || kind == Some(FenceKind::Unfenced))
             && (kind.is_none()
                 || without(Safeguard::FinalEndReadAgain)
@@ -44,28 +44,28 @@ impl StepContext<'_> {
         {
             return Ok(None);
         }
-        let purpose = format!("{FINAL_END} {cluster}, {}", self.move_().id);
+        let purpose = format!("{FINAL_END} {cluster}, {}", self.migration().id);
         let ends = self.ends_without_markers(cluster, memory.ends_of(&purpose))?;
         // A record acknowledged with `acks=1` becomes visible only when the followers have it or have fallen out of sync.
         if !without(Safeguard::StillFinalEnd) {
-            let young = |left| Err(wait(Blocker::EndsYoung { cluster: cluster.clone(), left }));
-            match memory.ends_read(purpose, &ends, self.now.monotonic, self.settings.lag) {
-                Reading::Still => {}
-                Reading::Young { left } => return young(left),
-                Reading::Moved { partition, .. } if kind == Some(FenceKind::Unfenced) => {
+            let pending = |left| Err(wait(Blocker::EndsYoung { cluster: cluster.clone(), left }));
+            match memory.observe_ends(purpose, &ends, self.now.monotonic, self.settings.lag) {
+                Stability::Stable => {}
+                Stability::Pending { left } => return pending(left),
+                Stability::Moved { partition, .. } if kind == Some(FenceKind::Unfenced) => {
                     return Err(wait(Blocker::UnfencedWriter { cluster: cluster.clone(), partition }));
                 }
-                Reading::Moved { .. } => return young(self.settings.lag),
+                Stability::Moved { .. } => return pending(self.settings.lag),
             }
         }
-        *is_closed = *self.world.writes(cluster)? == WriteState::Closed;
-        let marks = CutoverOffsets {
+        *is_closed = *self.observed.writes(cluster)? == WriteState::Closed;
+        let offsets = CutoverOffsets {
             id: record.id.clone(),
             final_to: ends,
-            ..self.marks().cloned().unwrap_or_default()
+            ..self.cutover_offsets().cloned().unwrap_or_default()
         };
         let purpose = self.purpose(&format!("store the final offsets of {cluster}"));
-        Ok(Some(self.commit(purpose, record, vec![self.put_marks(&marks)])))
+        Ok(Some(self.commit(purpose, record, vec![self.put_offsets(&offsets)])))
     }
 
     /// Returns the end offsets, or the `previous` reading if no record was added since. A transactional producer that keeps
@@ -75,16 +75,16 @@ impl StepContext<'_> {
         cluster: &ClusterName,
         previous: Option<&[i64]>,
     ) -> Decision<Vec<i64>> {
-        match previous.filter(|_| self.move_().chosen_fence(cluster).is_some()) {
+        match previous.filter(|_| self.migration().chosen_fence(cluster).is_some()) {
             Some(previous) if !self.has_records_after(cluster, previous)? => Ok(previous.to_vec()),
-            _ => Ok(self.world.ends(cluster)?.iter().map(|ends| ends.high).collect()),
+            _ => Ok(self.observed.ends(cluster)?.iter().map(|ends| ends.high).collect()),
         }
     }
 
     /// A range that cannot be read counts as holding records, and so does a log that has shrunk.
     fn has_records_after(&self, cluster: &ClusterName, offsets: &[i64]) -> Decision<bool> {
         let mut ranges = Vec::new();
-        for (partition, ends) in self.world.ends(cluster)?.iter().enumerate() {
+        for (partition, ends) in self.observed.ends(cluster)?.iter().enumerate() {
             let from = offsets.get(partition).copied().unwrap_or(0);
             if from > ends.high {
                 return Ok(true);
@@ -98,7 +98,7 @@ impl StepContext<'_> {
                 });
             }
         }
-        self.world.ask(ranges.clone())?;
-        Ok(ranges.into_iter().any(|range| self.world.has_remainder(range).unwrap_or(true)))
+        self.observed.ask(ranges.clone())?;
+        Ok(ranges.into_iter().any(|range| self.observed.has_remainder(range).unwrap_or(true)))
     }
 }

@@ -5,7 +5,7 @@
 
 use super::{
     Blocker, Step,
-    context::{Decision, Mover, StepContext, put, wait_for_all},
+    context::{Decision, MigratingGroup, StepContext, put, wait_for_all},
     memory::Memory,
 };
 use crate::{
@@ -18,11 +18,11 @@ use crate::{
 
 impl StepContext<'_> {
     pub(super) fn closing(&self, memory: &mut Memory) -> Decision {
-        let seen = memory.in_closing(&self.move_().id, self.now.monotonic);
-        let (Some(tail), Some(kept)) = (self.move_().tail.as_ref(), self.move_().kept()) else {
+        let seen = memory.in_closing(&self.migration().id, self.now.monotonic);
+        let (Some(tail), Some(kept)) = (self.migration().tail.as_ref(), self.migration().kept()) else {
             return Ok(self.incomplete("the cluster to close"));
         };
-        if !self.permits.accept_stragglers {
+        if !self.overrides.accept_stragglers {
             if tail == self.from
                 && let Some(step) = self.switch_again(memory)?
             {
@@ -38,85 +38,85 @@ impl StepContext<'_> {
             {
                 return Ok(step);
             }
-            self.all_handled(tail)?;
+            self.await_all_consumed(tail)?;
         }
-        if let Some(step) = self.late_group_goes(kept, memory)? {
+        if let Some(step) = self.switch_late_group(kept, memory)? {
             return Ok(step);
         }
-        let mut obstacles = self.world.unreadable_nodes();
-        obstacles.extend(self.foreign_groups(&[kept]));
-        obstacles.extend(self.topic_elsewhere(kept));
+        let mut blockers = self.observed.unreadable_nodes();
+        blockers.extend(self.group_conflicts(&[kept]));
+        blockers.extend(self.topic_conflict_with(kept));
         // The linger only serves to catch late records.
         let left = self.settings.linger.saturating_sub(seen);
-        if !left.is_zero() && !self.permits.accept_stragglers {
-            obstacles.push(Blocker::Linger { left });
+        if !left.is_zero() && !self.overrides.accept_stragglers {
+            blockers.push(Blocker::Linger { left });
         }
-        if !obstacles.is_empty() {
-            return Ok(Step::Wait(obstacles));
+        if !blockers.is_empty() {
+            return Ok(Step::Wait(blockers));
         }
-        if !self.move_().touched {
-            return self.touch();
+        if !self.migration().touched {
+            return self.notify_clients();
         }
         self.end(if tail == self.from { PastOutcome::Moved } else { PastOutcome::Aborted })
     }
 
     /// Succeeds once every group that was not skipped has consumed the old cluster up to its final offsets.
-    fn all_handled(&self, tail: &ClusterName) -> Decision<()> {
-        let marks = self.marks().map(|marks| marks.final_to.clone()).unwrap_or_default();
-        let (mut behind, mut looks) = (Vec::new(), Vec::new());
-        for group in self.movers().filter(|group| group.part.value.state != GroupState::Skipped) {
-            let handled = match self.all_broadcast(group.name, AckPhase::Closing) {
-                Ok(()) if !self.is_broadcast(group.name) => self.handled(group.name, tail, &marks),
+    fn await_all_consumed(&self, tail: &ClusterName) -> Decision<()> {
+        let offsets = self.cutover_offsets().map(|offsets| offsets.final_to.clone()).unwrap_or_default();
+        let (mut behind, mut pending_queries) = (Vec::new(), Vec::new());
+        for group in self.migrating_groups().filter(|group| group.record.value.state != GroupState::Skipped) {
+            let consumed = match self.await_broadcast_acks(group.name, AckPhase::Closing) {
+                Ok(()) if !self.is_broadcast(group.name) => self.await_consumed(group.name, tail, &offsets),
                 result => result,
             };
-            match handled {
+            match consumed {
                 Ok(()) => {}
                 Err(Step::Wait(found)) => behind.extend(found),
-                Err(Step::Look(facts)) => looks.extend(facts),
+                Err(Step::Look(queries)) => pending_queries.extend(queries),
                 Err(step) => return Err(step),
             }
         }
-        if !looks.is_empty() {
-            return Err(Step::Look(looks));
+        if !pending_queries.is_empty() {
+            return Err(Step::Look(pending_queries));
         }
         wait_for_all(behind)
     }
 
     /// Switches a group that was created on the source after the others had left.
-    fn late_group_goes(&self, kept: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
+    fn switch_late_group(&self, kept: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
         if kept != self.to {
             return Ok(None);
         }
-        if !self.groups_without_part().is_empty() {
+        if !self.groups_without_record().is_empty() {
             return self.adopt_late_groups().map(Some);
         }
-        let late = self.movers().find(|group| group.node.value.cluster == *self.from);
+        let late = self.migrating_groups().find(|group| group.node.value.cluster == *self.from);
         let Some(group) = late else { return Ok(None) };
         self.await_topic_on_target()?;
-        self.starts_committed(group, memory)?;
-        self.goes_late(group).map(Some)
+        self.ensure_start_offsets(group, memory)?;
+        self.switch_in_closing(group).map(Some)
     }
 
-    pub(super) fn goes_late(&self, group: Mover<'_>) -> Decision {
-        let is_skipped = group.part.value.state == GroupState::Skipped;
+    pub(super) fn switch_in_closing(&self, group: MigratingGroup<'_>) -> Decision {
+        let is_skipped = group.record.value.state == GroupState::Skipped;
         self.switch_write(group, if is_skipped { GroupState::Skipped } else { GroupState::Moved })
     }
 
     /// Rewrites the entries of the topic and its groups unchanged. ZMS's Java clients can miss a watch event
     /// permanently, and this triggers another one. Clients that are up to date ignore equal data.
-    fn touch(&self) -> Decision {
+    fn notify_clients(&self) -> Decision {
         let node = self.topic_node()?;
         let mut others = vec![WriteOp::Set {
             path: path::topic(self.topic),
             data: node.value.encode(),
             version: node.version,
         }];
-        others.extend(self.world.groups.iter().map(|(group, node)| WriteOp::Set {
+        others.extend(self.observed.groups.iter().map(|(group, node)| WriteOp::Set {
             path: path::group(group),
             data: node.value.encode(),
             version: node.version,
         }));
-        let record = Record { touched: true, ..self.move_().clone() };
+        let record = Record { touched: true, ..self.migration().clone() };
         Ok(self.commit(self.purpose("notify all clients again"), record, others))
     }
 
@@ -126,18 +126,18 @@ impl StepContext<'_> {
         let mut others = vec![self.check_topic()?];
         others.extend(self.check_groups());
         if outcome == PastOutcome::Moved {
-            let marks = self.marks().cloned().unwrap_or_default();
+            let offsets = self.cutover_offsets().cloned().unwrap_or_default();
             let past = PastCutoverOffsets {
-                id: self.move_().id.clone(),
+                id: self.migration().id.clone(),
                 from: self.from.clone(),
                 to: self.to.clone(),
-                drain_to: marks.drain_to,
-                final_to: marks.final_to,
-                base_start: marks.base_start,
+                drain_to: offsets.drain_to,
+                final_to: offsets.final_to,
+                base_start: offsets.base_start,
             };
-            let history = self.world.history.content().map(|history| &history.value);
+            let history = self.observed.history.content().map(|history| &history.value);
             let history = history.unwrap_or(&History::default()).with(past);
-            others.push(put(path::migration_history(self.topic), &self.world.history, history.encode()));
+            others.push(put(path::migration_history(self.topic), &self.observed.history, history.encode()));
         }
         Ok(self.commit(self.purpose("end"), record, others))
     }
@@ -165,15 +165,15 @@ impl StepContext<'_> {
 
     pub(super) fn may_have_opened(&self) -> Decision<bool> {
         // No coordinator reopens the target before the start offsets are stored.
-        if !self.move_().was_closed || self.marks().is_none() {
+        if !self.migration().was_closed || self.cutover_offsets().is_none() {
             return Ok(false);
         }
-        if self.move_().mode != crate::migration::Mode::Strict {
+        if self.migration().mode != crate::migration::Mode::Strict {
             return Ok(true);
         }
-        match self.world.writes(self.to) {
+        match self.observed.writes(self.to) {
             Ok(writes) => Ok(*writes != super::WriteState::Closed),
-            Err(Step::Look(facts)) => Err(Step::Look(facts)),
+            Err(Step::Look(queries)) => Err(Step::Look(queries)),
             Err(_) => Ok(true),
         }
     }

@@ -2,7 +2,7 @@
 
 use super::{
     Blocker, BrokerAction, BrokerQuery, Step,
-    context::{Decision, Mover, StepContext, is_broadcast, wait, wait_for_all},
+    context::{Decision, MigratingGroup, StepContext, is_broadcast, wait, wait_for_all},
     memory::Memory,
 };
 use crate::{
@@ -17,16 +17,21 @@ impl StepContext<'_> {
     /// SDK consumers commit the cutover offsets themselves, even across gaps in the log. For other groups,
     /// the range between the committed offset and the cutover offset is read to see whether it holds a
     /// record.
-    pub(super) fn handled(&self, group: &GroupName, cluster: &ClusterName, marks: &[i64]) -> Decision<()> {
+    pub(super) fn await_consumed(
+        &self,
+        group: &GroupName,
+        cluster: &ClusterName,
+        offsets: &[i64],
+    ) -> Decision<()> {
         let mut behind = Vec::new();
-        let mut looks = Vec::new();
+        let mut pending_queries = Vec::new();
         let mut read_error = None;
-        for (partition, mark) in marks.iter().enumerate() {
+        for (partition, mark) in offsets.iter().enumerate() {
             let position = self.resume_offset(group, cluster, partition, *mark)?;
             if position.is_some_and(|position| position >= *mark) || *mark <= 0 {
                 continue;
             }
-            let suspended = self.world.groups.get(group).is_some_and(|node| node.value.suspend);
+            let suspended = self.observed.groups.get(group).is_some_and(|node| node.value.suspend);
             let lag = || Blocker::GroupBehind {
                 group: group.clone(),
                 cluster: cluster.clone(),
@@ -35,10 +40,10 @@ impl StepContext<'_> {
                 mark: *mark,
                 suspended,
             };
-            match self.is_past(group, cluster, partition, position, *mark) {
+            match self.has_no_records_left(group, cluster, partition, position, *mark) {
                 Ok(true) => {}
                 Ok(false) => behind.push(lag()),
-                Err(Step::Look(facts)) => looks.extend(facts),
+                Err(Step::Look(queries)) => pending_queries.extend(queries),
                 Err(Step::Wait(found)) => {
                     let [Blocker::NoAnswer { fact: BrokerQuery::Remainder { .. }, reason }] = &found[..]
                     else {
@@ -50,9 +55,9 @@ impl StepContext<'_> {
                 Err(step) => return Err(step),
             }
         }
-        if !looks.is_empty() {
-            looks.dedup();
-            return Err(Step::Look(looks));
+        if !pending_queries.is_empty() {
+            pending_queries.dedup();
+            return Err(Step::Look(pending_queries));
         }
         if let Some(reason) = read_error {
             let has_members = self.may_have_members(group, cluster)?;
@@ -64,10 +69,10 @@ impl StepContext<'_> {
 
     /// Returns `true` if the blockers from [`await_consumed`](Self::await_consumed) prove an unread record,
     /// rather than an unreadable range.
-    pub(super) fn confirms_backlog(&self, obstacles: &[Blocker]) -> bool {
-        obstacles.iter().any(|obstacle| match obstacle {
+    pub(super) fn confirms_backlog(&self, blockers: &[Blocker]) -> bool {
+        blockers.iter().any(|blocker| match blocker {
             Blocker::GroupBehind { group, cluster, partition, position, mark, .. } => {
-                matches!(self.is_past(group, cluster, *partition, *position, *mark), Ok(false))
+                matches!(self.has_no_records_left(group, cluster, *partition, *position, *mark), Ok(false))
             }
             _ => false,
         })
@@ -75,11 +80,11 @@ impl StepContext<'_> {
 
     /// Registered Java consumers use only the group's current cluster. Unregistered ones are known only to the brokers.
     fn may_have_members(&self, group: &GroupName, cluster: &ClusterName) -> Decision<bool> {
-        let is_current = self.world.groups.get(group).is_some_and(|node| node.value.cluster == *cluster);
-        if is_current && self.world.members_of(group).next().is_some() {
+        let is_current = self.observed.groups.get(group).is_some_and(|node| node.value.cluster == *cluster);
+        if is_current && self.observed.members_of(group).next().is_some() {
             return Ok(true);
         }
-        match self.world.live_members(cluster, group) {
+        match self.observed.live_members(cluster, group) {
             Ok(members) => Ok(members.count > 0),
             Err(look @ Step::Look(_)) => Err(look),
             Err(_) => Ok(true),
@@ -87,7 +92,7 @@ impl StepContext<'_> {
     }
 
     /// Returns `true` if there is no record between the committed offset and the cutover offset.
-    fn is_past(
+    fn has_no_records_left(
         &self,
         group: &GroupName,
         cluster: &ClusterName,
@@ -95,10 +100,10 @@ impl StepContext<'_> {
         position: Option<i64>,
         mark: i64,
     ) -> Decision<bool> {
-        if self.has_parties(group) {
+        if self.has_sdk_consumers(group) {
             return Ok(false);
         }
-        let start = self.world.ends(cluster)?.get(partition).map_or(0, |ends| ends.start);
+        let start = self.observed.ends(cluster)?.get(partition).map_or(0, |ends| ends.start);
         let from =
             if position.is_some() { position } else { self.initial_offset(group, cluster, partition)? };
         let Some(from) = from else { return Ok(true) };
@@ -106,23 +111,23 @@ impl StepContext<'_> {
         if from >= mark {
             return Ok(true);
         }
-        let fact = BrokerQuery::Remainder { cluster: cluster.clone(), partition, from, to: mark };
-        Ok(!self.world.has_remainder(fact)?)
+        let query = BrokerQuery::Remainder { cluster: cluster.clone(), partition, from, to: mark };
+        Ok(!self.observed.has_remainder(query)?)
     }
 
     /// Succeeds once every broadcast consumer of the group has acknowledged `phase`. One that does not
     /// support migrations never does: it must be stopped, or the group skipped.
-    pub(super) fn all_broadcast(&self, group: &GroupName, phase: AckPhase) -> Decision<()> {
-        let record = self.move_();
+    pub(super) fn await_broadcast_acks(&self, group: &GroupName, phase: AckPhase) -> Decision<()> {
+        let record = self.migration();
         let cluster = if phase == AckPhase::Closing { record.tail.as_ref() } else { record.from.as_ref() };
         let cluster = cluster.unwrap_or(self.from);
-        let has_said = |client: &super::Client| {
+        let has_acknowledged = |client: &super::Client| {
             let ack = client.as_ref().and_then(|data| data.ack.as_ref());
             ack.is_some_and(|ack| ack.phase == phase && ack.round.id == record.id)
         };
         let all = self.is_broadcast(group);
-        let members = self.world.members_of(group).filter(|(_, client)| all || is_broadcast(client));
-        let late = members.filter(|(_, client)| !has_said(client));
+        let members = self.observed.members_of(group).filter(|(_, client)| all || is_broadcast(client));
+        let late = members.filter(|(_, client)| !has_acknowledged(client));
         let behind: Vec<_> = late
             .map(|(client, _)| Blocker::BroadcastBehind {
                 group: group.clone(),
@@ -134,24 +139,28 @@ impl StepContext<'_> {
     }
 
     /// Returns `true` if the group has committed at least its start offset in every partition of the target.
-    pub(super) fn has_starts(&self, group: Mover<'_>) -> Decision<bool> {
+    pub(super) fn has_start_offsets(&self, group: MigratingGroup<'_>) -> Decision<bool> {
         if self.without_offsets.contains(group.name) {
             return Ok(true);
         }
-        let committed = self.world.committed(self.to, group.name)?;
+        let committed = self.observed.committed(self.to, group.name)?;
         let valid = committed
             .iter()
             .map(|commit| commit.as_ref().filter(|commit| self.is_valid(commit)).map(|commit| commit.offset));
-        Ok(covers(&valid.collect::<Vec<_>>(), &group.part.value.start_at))
+        Ok(covers(&valid.collect::<Vec<_>>(), &group.record.value.start_at))
     }
 
     /// Commits the start offsets of a group without SDK consumers. This precedes its switch, because a Java
     /// consumer without a committed offset reads from the log start.
-    pub(super) fn starts_committed(&self, group: Mover<'_>, memory: &mut Memory) -> Decision<()> {
-        if self.is_broadcast(group.name) || self.has_starts(group)? {
+    pub(super) fn ensure_start_offsets(
+        &self,
+        group: MigratingGroup<'_>,
+        memory: &mut Memory,
+    ) -> Decision<()> {
+        if self.is_broadcast(group.name) || self.has_start_offsets(group)? {
             return Ok(());
         }
-        let members = self.world.live_members(self.to, group.name)?;
+        let members = self.observed.live_members(self.to, group.name)?;
         if members.count > 0 {
             return Err(wait(Blocker::GroupBusy {
                 group: group.name.clone(),
@@ -161,11 +170,11 @@ impl StepContext<'_> {
             }));
         }
         let mut offsets = Vec::new();
-        for (partition, start) in group.part.value.start_at.iter().enumerate() {
-            offsets.push(self.position(group.name, self.to, partition)?.unwrap_or(*start));
+        for (partition, start) in group.record.value.start_at.iter().enumerate() {
+            offsets.push(self.committed_offset(group.name, self.to, partition)?.unwrap_or(*start));
         }
         let (cluster, group) = (self.to.clone(), group.name.clone());
-        let (tag, aborted) = (self.move_().tag(), self.move_().aborted());
+        let (tag, aborted) = (self.migration().tag(), self.migration().aborted());
         let action = BrokerAction::CommitAsMember { cluster, group, offsets, tag, aborted };
         Err(self.act(action, memory))
     }

@@ -18,28 +18,28 @@ use crate::{
 
 impl<'a> StepContext<'a> {
     pub(super) fn init(&self, memory: &mut Memory) -> Decision {
-        let foreign = self.foreign_groups(&[self.from]);
+        let foreign = self.group_conflicts(&[self.from]);
         if !foreign.is_empty() {
             return Ok(Step::Wait(foreign));
         }
-        let missing = self.groups_without_part();
-        if self.marks().is_none() || !missing.is_empty() {
-            return self.fix_starts(&missing);
+        let missing = self.groups_without_record();
+        if self.cutover_offsets().is_none() || !missing.is_empty() {
+            return self.store_start_offsets(&missing);
         }
         let record = self.in_phase(Phase::Prepare);
-        if self.move_().was_closed && self.may_open_now() {
+        if self.migration().was_closed && self.may_open_now() {
             return match self.reopen_target(memory)? {
                 Some(step) => Ok(step),
-                None => self.prepare_begins(self.as_opened(record)),
+                None => self.enter_prepare(self.as_opened(record)),
             };
         }
-        self.prepare_begins(record)
+        self.enter_prepare(record)
     }
 
     /// Strict mode reopens the target only in `cut`. An unreachable producer could otherwise write there
     /// while the source still accepts writes.
     fn may_open_now(&self) -> bool {
-        self.move_().mode != Mode::Strict || super::without(super::Safeguard::LateOpening)
+        self.migration().mode != Mode::Strict || super::without(super::Safeguard::LateOpening)
     }
 
     /// Removes the target's fence from `record`.
@@ -48,56 +48,56 @@ impl<'a> StepContext<'a> {
         record
     }
 
-    fn prepare_begins(&self, record: Record) -> Decision {
+    fn enter_prepare(&self, record: Record) -> Decision {
         Ok(self.commit(self.purpose("prepare"), record, vec![self.check_topic()?]))
     }
 
     /// Returns the groups on the source that have no group record in this migration yet.
-    pub(super) fn groups_without_part(&self) -> Vec<&'a GroupName> {
-        let groups = self.world.groups.iter();
-        let missing =
-            groups.filter(|(group, node)| self.part(group).is_none() && node.value.cluster == *self.from);
+    pub(super) fn groups_without_record(&self) -> Vec<&'a GroupName> {
+        let groups = self.observed.groups.iter();
+        let missing = groups
+            .filter(|(group, node)| self.group_record(group).is_none() && node.value.cluster == *self.from);
         missing.map(|(group, _)| group).collect()
     }
 
-    fn fix_starts(&self, groups: &[&GroupName]) -> Decision {
-        self.world.ask(self.facts_of_starts(groups))?;
+    fn store_start_offsets(&self, groups: &[&GroupName]) -> Decision {
+        self.observed.ask(self.start_queries(groups))?;
         let busy = self.busy_on_target(groups)?;
         if !busy.is_empty() && !self.is_forced() {
             return Ok(Step::Wait(busy));
         }
-        let ends = self.world.ends(self.to)?;
+        let ends = self.observed.ends(self.to)?;
         let mut others = vec![self.check_topic()?];
         for group in groups {
-            others.push(self.put_part(group, &self.first_part(group, ends)?));
+            others.push(self.put_group_record(group, &self.initial_group_record(group, ends)?));
         }
-        if self.marks().is_none() {
+        if self.cutover_offsets().is_none() {
             let base_start = ends.iter().map(|ends| ends.high).collect();
-            let marks =
-                CutoverOffsets { id: self.move_().id.clone(), base_start, ..CutoverOffsets::default() };
-            others.push(self.put_marks(&marks));
+            let offsets =
+                CutoverOffsets { id: self.migration().id.clone(), base_start, ..CutoverOffsets::default() };
+            others.push(self.put_offsets(&offsets));
         }
-        Ok(self.commit(self.purpose("store start offsets"), self.move_(), others))
+        Ok(self.commit(self.purpose("store start offsets"), self.migration(), others))
     }
 
-    fn facts_of_starts(&self, groups: &[&GroupName]) -> Vec<BrokerQuery> {
-        let mut facts = vec![BrokerQuery::Ends { cluster: self.to.clone() }];
+    fn start_queries(&self, groups: &[&GroupName]) -> Vec<BrokerQuery> {
+        let mut queries = vec![BrokerQuery::Ends { cluster: self.to.clone() }];
         for group in groups {
             let (to, from) = (self.to.clone(), self.from.clone());
-            facts.push(BrokerQuery::Members { cluster: to.clone(), group: (*group).clone() });
-            facts.push(BrokerQuery::Committed { cluster: to, group: (*group).clone() });
+            queries.push(BrokerQuery::Members { cluster: to.clone(), group: (*group).clone() });
+            queries.push(BrokerQuery::Committed { cluster: to, group: (*group).clone() });
             if !self.is_forced() {
-                facts.push(BrokerQuery::Committed { cluster: from, group: (*group).clone() });
+                queries.push(BrokerQuery::Committed { cluster: from, group: (*group).clone() });
             }
         }
-        facts
+        queries
     }
 
     /// No consumer has been told to join the target yet, so every member there is foreign.
     fn busy_on_target(&self, groups: &[&GroupName]) -> Decision<Vec<Blocker>> {
         let mut found = Vec::new();
         for group in groups {
-            let members = self.world.live_members(self.to, group)?;
+            let members = self.observed.live_members(self.to, group)?;
             if members.count > 0 {
                 found.push(Blocker::ForeignMembers {
                     group: (*group).clone(),
@@ -111,44 +111,46 @@ impl<'a> StepContext<'a> {
         Ok(found)
     }
 
-    fn first_part(&self, group: &GroupName, ends: &[PartitionEnds]) -> Decision<GroupRecord> {
-        let committed = self.world.committed(self.to, group)?;
+    fn initial_group_record(&self, group: &GroupName, ends: &[PartitionEnds]) -> Decision<GroupRecord> {
+        let committed = self.observed.committed(self.to, group)?;
         let start = |(partition, ends): (usize, &PartitionEnds)| {
             let commit =
                 committed.get(partition).and_then(Option::as_ref).filter(|commit| self.is_valid(commit));
             match commit {
-                Some(commit) if !super::without(super::Safeguard::OwnStart) => within(commit.offset, ends),
+                Some(commit) if !super::without(super::Safeguard::OwnStart) => {
+                    reset_if_out_of_range(commit.offset, ends)
+                }
                 _ => ends.high,
             }
         };
         let starts = ends.iter().enumerate().map(start);
-        Ok(self.new_part(
+        Ok(self.new_group_record(
             group,
             if super::without(super::Safeguard::FixedStart) { Vec::new() } else { starts.collect() },
         ))
     }
 
     /// Creates the group record, including the group's committed offsets on the source if they were read.
-    pub(super) fn new_part(&self, group: &GroupName, start_at: Vec<i64>) -> GroupRecord {
-        let from_at = self.world.committed(self.from, group).map(|commits| {
+    pub(super) fn new_group_record(&self, group: &GroupName, start_at: Vec<i64>) -> GroupRecord {
+        let from_at = self.observed.committed(self.from, group).map(|commits| {
             let offset = |commit: &Option<super::Commit>| commit.as_ref().map(|commit| commit.offset);
             commits.iter().map(offset).collect()
         });
-        let part = GroupRecord {
-            id: self.move_().id.clone(),
+        let group_record = GroupRecord {
+            id: self.migration().id.clone(),
             kind: self.kind_of(group),
             start_at,
             from_at: from_at.unwrap_or_default(),
             state: GroupState::Draining,
             others: OtherFields::default(),
         };
-        if self.move_().is_copying() { part.into_pending() } else { part }
+        if self.migration().is_copying() { group_record.into_pending() } else { group_record }
     }
 
     pub(super) fn kind_of(&self, group: &GroupName) -> GroupKind {
         if self.is_broadcast(group) {
             GroupKind::Broadcast
-        } else if !self.has_parties(group) && self.world.members_of(group).next().is_some() {
+        } else if !self.has_sdk_consumers(group) && self.observed.members_of(group).next().is_some() {
             GroupKind::Java
         } else {
             GroupKind::Sdk
@@ -158,9 +160,10 @@ impl<'a> StepContext<'a> {
     /// Finds groups that have more members on the target than this migration has told to join.
     pub(super) fn foreign_members(&self) -> Decision<Vec<Blocker>> {
         let mut found = Vec::new();
-        for group in self.world.groups.keys() {
-            let members = self.world.live_members(self.to, group)?;
-            let expected: BTreeSet<&String> = self.world.parties_of(group).map(|(name, _)| name).collect();
+        for group in self.observed.groups.keys() {
+            let members = self.observed.live_members(self.to, group)?;
+            let expected: BTreeSet<&String> =
+                self.observed.sdk_consumers(group).map(|(name, _)| name).collect();
             if members.count > expected.len() {
                 found.push(Blocker::ForeignMembers {
                     group: group.clone(),
@@ -177,6 +180,6 @@ impl<'a> StepContext<'a> {
 
 /// Resets an offset that is out of range to the log start. Retention may have passed it, or the topic may
 /// have been recreated.
-fn within(offset: i64, ends: &PartitionEnds) -> i64 {
+fn reset_if_out_of_range(offset: i64, ends: &PartitionEnds) -> i64 {
     if offset < ends.start || offset > ends.high { ends.start } else { offset }
 }

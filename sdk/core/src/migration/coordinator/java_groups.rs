@@ -8,7 +8,7 @@ use std::{net::IpAddr, time::Duration};
 
 use super::{
     Blocker, BrokerQuery, Commit, Coordinator, ObservedState, Safeguard, Step,
-    context::{Decision, Mover, StepContext, wait},
+    context::{Decision, MigratingGroup, StepContext, wait},
     memory::Memory,
     without,
 };
@@ -76,10 +76,12 @@ impl StepContext<'_> {
     /// Returns the offsets up to which a group without SDK consumers must consume the source before it switches.
     pub(super) fn switch_offsets(&self, group: &GroupName, memory: &mut Memory) -> Decision<Vec<i64>> {
         match self.final_end(self.from, memory) {
-            Ok(None) => Ok(self.marks().map(|marks| marks.final_to.clone()).unwrap_or_default()),
-            Err(Step::Wait(obstacles)) if self.world.is_java_group(group) => match obstacles[..] {
+            Ok(None) => {
+                Ok(self.cutover_offsets().map(|offsets| offsets.final_to.clone()).unwrap_or_default())
+            }
+            Err(Step::Wait(blockers)) if self.observed.is_java_group(group) => match blockers[..] {
                 [Blocker::EndsYoung { left, .. }] => self.replicated_ends(left, memory),
-                _ => Err(Step::Wait(obstacles)),
+                _ => Err(Step::Wait(blockers)),
             },
             Ok(Some(step)) | Err(step) => Err(step),
         }
@@ -88,7 +90,7 @@ impl StepContext<'_> {
     /// Returns the source's end offsets if the rest of the replica lag, `left`, cannot reveal another record.
     fn replicated_ends(&self, left: Duration, memory: &mut Memory) -> Decision<Vec<i64>> {
         // An ACL alone does not stop super users.
-        let rejects_all = self.move_().write_fence(self.from).is_some_and(|fence| fence.config.is_some());
+        let rejects_all = self.migration().write_fence(self.from).is_some_and(|fence| fence.config.is_some());
         let quiet =
             if rejects_all || without(Safeguard::JavaFlush) { self.settings.quiet } else { JAVA_FLUSH };
         let (cluster, inputs) = (self.from.clone(), &mut memory.fence_inputs);
@@ -107,21 +109,21 @@ impl StepContext<'_> {
 
     /// Points a Java group at the source again if it has unread records below the final end offsets.
     pub(super) fn return_for_unread(&self) -> Decision<Option<Step>> {
-        let Some(marks) = self.marks().filter(|_| !without(Safeguard::JavaGroupReturns)) else {
+        let Some(offsets) = self.cutover_offsets().filter(|_| !without(Safeguard::JavaGroupReturns)) else {
             return Ok(None);
         };
-        let may_be_java = |group: &Mover<'_>| {
-            self.world.is_java_group(group.name)
-                || (self.world.members_of(group.name).next().is_none()
+        let may_be_java = |group: &MigratingGroup<'_>| {
+            self.observed.is_java_group(group.name)
+                || (self.observed.members_of(group.name).next().is_none()
                     && !self.is_broadcast(group.name)
                     && !without(Safeguard::UnregisteredGroupReturns))
         };
         let mut queries = Vec::new();
-        for group in self.movers().filter(may_be_java) {
-            if group.node.value.cluster != *self.to || group.part.value.state == GroupState::Skipped {
+        for group in self.migrating_groups().filter(may_be_java) {
+            if group.node.value.cluster != *self.to || group.record.value.state == GroupState::Skipped {
                 continue;
             }
-            let returns = match self.handled(group.name, self.from, &marks.final_to) {
+            let returns = match self.await_consumed(group.name, self.from, &offsets.final_to) {
                 // A Java consumer does not watch its entry while it restarts, so it has to arrive first.
                 Err(Step::Wait(found)) if self.confirms_backlog(&found) => {
                     self.has_java_member_on_target(group)
@@ -132,18 +134,18 @@ impl StepContext<'_> {
             match returns {
                 Ok(true) => return Ok(Some(self.return_to_source(group))),
                 Ok(false) => {}
-                Err(Step::Look(facts)) => queries.extend(facts),
+                Err(Step::Look(more)) => queries.extend(more),
                 Err(step) => return Err(step),
             }
         }
-        self.world.ask(queries).map(|()| None)
+        self.observed.ask(queries).map(|()| None)
     }
 
     /// A Java consumer whose session has expired still follows its entry, but registers again only when it restarts.
     /// Third-party consumers are unregistered too, and do not follow the entry.
-    fn has_java_member_on_target(&self, group: Mover<'_>) -> Decision<bool> {
-        let members = self.world.live_members(self.to, group.name);
-        if self.world.is_java_group(group.name) || group.part.value.kind == GroupKind::Java {
+    fn has_java_member_on_target(&self, group: MigratingGroup<'_>) -> Decision<bool> {
+        let members = self.observed.live_members(self.to, group.name);
+        if self.observed.is_java_group(group.name) || group.record.value.kind == GroupKind::Java {
             return Ok(members?.count > 0);
         }
         match members {
@@ -155,11 +157,11 @@ impl StepContext<'_> {
         }
     }
 
-    fn return_to_source(&self, group: Mover<'_>) -> Step {
+    fn return_to_source(&self, group: MigratingGroup<'_>) -> Step {
         let writes = self.set_group(group, self.from).into();
         self.commit(
             self.purpose(&format!("return group {} for unread records", group.name)),
-            self.move_(),
+            self.migration(),
             writes,
         )
     }
@@ -171,14 +173,14 @@ impl StepContext<'_> {
             memory.stalls.clear();
             return Ok(None);
         }
-        for group in self.movers().filter(|group| group.node.value.cluster == *self.from) {
-            let is_ready = match group.part.value.state {
+        for group in self.migrating_groups().filter(|group| group.node.value.cluster == *self.from) {
+            let is_ready = match group.record.value.state {
                 GroupState::Draining => continue,
                 GroupState::Skipped => Ok(()),
                 GroupState::Moved => self.await_backlog(group, memory),
             };
-            match is_ready.and_then(|()| self.starts_committed(group, memory)) {
-                Ok(()) => return self.goes_late(group).map(Some),
+            match is_ready.and_then(|()| self.ensure_start_offsets(group, memory)) {
+                Ok(()) => return self.switch_in_closing(group).map(Some),
                 Err(Step::Wait(_)) => {}
                 Err(step) => return Err(step),
             }
@@ -188,34 +190,34 @@ impl StepContext<'_> {
 
     /// Waits until the group has consumed the source or has stalled: on a source that has failed again, or before an
     /// unreadable range that may hold only transaction markers. A stalled group returns once a backlog is confirmed.
-    fn await_backlog(&self, group: Mover<'_>, memory: &mut Memory) -> Decision<()> {
-        let offsets = self.marks().map(|marks| &marks.final_to[..]).unwrap_or_default();
-        let handled = self.handled(group.name, self.from, offsets);
-        let is_unchecked = match &handled {
+    fn await_backlog(&self, group: MigratingGroup<'_>, memory: &mut Memory) -> Decision<()> {
+        let offsets = self.cutover_offsets().map(|offsets| &offsets.final_to[..]).unwrap_or_default();
+        let consumed = self.await_consumed(group.name, self.from, offsets);
+        let is_unchecked = match &consumed {
             Ok(()) => false,
-            Err(Step::Wait(obstacles)) => match obstacles[..] {
+            Err(Step::Wait(blockers)) => match blockers[..] {
                 [Blocker::NoAnswer { .. }] => self.is_forced(),
-                [Blocker::BacklogUnchecked { .. }, ..] => !self.confirms_backlog(obstacles),
+                [Blocker::BacklogUnchecked { .. }, ..] => !self.confirms_backlog(blockers),
                 _ => false,
             },
-            Err(_) => return handled,
+            Err(_) => return consumed,
         };
         let previous = memory.stalls.remove(group.name);
         if !is_unchecked || without(Safeguard::StalledGroupLeaves) {
-            return handled;
+            return consumed;
         }
         let (now, entry_version) = (self.now.monotonic, group.node.version);
-        let commits = self.world.committed(self.from, group.name).ok().map(<[_]>::to_vec);
+        let commits = self.observed.committed(self.from, group.name).ok().map(<[_]>::to_vec);
         let since = previous
             .filter(|stall| stall.entry_version == entry_version && stall.commits == commits)
             .map_or(now, |stall| stall.since);
         memory.stalls.insert(group.name.clone(), Stall { entry_version, commits, since });
-        if now.saturating_sub(since) >= STALL_TIMEOUT { Ok(()) } else { handled }
+        if now.saturating_sub(since) >= STALL_TIMEOUT { Ok(()) } else { consumed }
     }
 
     /// Java producers follow the topic's entry, so no Java group may switch while ZMS's console points it elsewhere.
     pub(super) fn await_topic_on_target(&self) -> Decision<()> {
-        let conflict = self.topic_elsewhere(self.to).filter(|_| !without(Safeguard::GroupStaysWithTopic));
+        let conflict = self.topic_conflict_with(self.to).filter(|_| !without(Safeguard::GroupStaysWithTopic));
         conflict.map_or(Ok(()), |conflict| Err(wait(conflict)))
     }
 }

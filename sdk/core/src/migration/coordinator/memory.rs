@@ -16,16 +16,16 @@ pub(super) struct Memory {
     /// The current cutover attempt, and when it was first observed.
     fence: Option<(Round, Duration)>,
     pub(super) fence_inputs: super::broker_fence_choice::FenceInputs,
-    ends: Option<Still>,
+    ends: Option<Stable>,
     /// The number of failed cutover attempts, and the earliest time of the next one.
-    failed_fences: u32,
-    next_fence: Option<Duration>,
+    failed_attempts: u32,
+    next_attempt: Option<Duration>,
     /// The migration in `closing`, and when that was first observed.
     closing: Option<(String, Duration)>,
     /// The last failed broker action, and its error.
     failed: Option<(BrokerAction, String)>,
     /// The start of the wait for the cooldown after the last migration.
-    resting: Option<Duration>,
+    cooldown_since: Option<Duration>,
     /// When the last Java producer was observed to have left the source.
     pub(super) java_producers_left: Option<Duration>,
     pub(super) stalls: BTreeMap<GroupName, Stall>,
@@ -36,7 +36,7 @@ pub(super) struct Memory {
 
 /// Log end offsets that have been unchanged since a given time.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Still {
+struct Stable {
     purpose: String,
     ends: Vec<i64>,
     since: Duration,
@@ -44,18 +44,18 @@ struct Still {
 
 /// The result of comparing log end offsets with the previous reading.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Reading {
+pub(super) enum Stability {
     /// The offsets have been unchanged for long enough, over at least two readings.
-    Still,
+    Stable,
     /// The offsets must stay unchanged for longer.
-    Young { left: Duration },
+    Pending { left: Duration },
     /// A partition's offset has changed.
     Moved { partition: usize, was: i64, is: i64 },
 }
 
 impl Memory {
     /// Returns when `round` was first observed.
-    pub(super) fn fence_since(&mut self, round: &Round, now: Duration) -> Duration {
+    pub(super) fn attempt_started(&mut self, round: &Round, now: Duration) -> Duration {
         match &self.fence {
             Some((seen, since)) if seen == round => *since,
             _ => {
@@ -66,39 +66,39 @@ impl Memory {
     }
 
     /// Counts a failed cutover attempt, once, and schedules the next one.
-    pub(super) fn fence_is_over(&mut self, back_off: Duration, now: Duration) {
+    pub(super) fn attempt_failed(&mut self, back_off: Duration, now: Duration) {
         if self.fence.take().is_some() {
-            let factor = 1_u32.checked_shl(self.failed_fences.min(5)).unwrap_or(1);
-            self.failed_fences += 1;
-            self.next_fence = Some(now + back_off.saturating_mul(factor));
+            let factor = 1_u32.checked_shl(self.failed_attempts.min(5)).unwrap_or(1);
+            self.failed_attempts += 1;
+            self.next_attempt = Some(now + back_off.saturating_mul(factor));
         }
     }
 
     /// Returns the number of failed attempts and the remaining backoff, if any remains.
     pub(super) fn back_off(&self, now: Duration) -> Option<(u32, Duration)> {
-        let left = self.next_fence?.checked_sub(now).filter(|left| !left.is_zero())?;
-        Some((self.failed_fences, left))
+        let left = self.next_attempt?.checked_sub(now).filter(|left| !left.is_zero())?;
+        Some((self.failed_attempts, left))
     }
 
     /// Records a reading of log end offsets that must stay unchanged for `period`.
-    pub(super) fn ends_read(
+    pub(super) fn observe_ends(
         &mut self,
         purpose: String,
         ends: &[i64],
         now: Duration,
         period: Duration,
-    ) -> Reading {
+    ) -> Stability {
         let reading = match self.ends.as_ref().filter(|before| before.purpose == purpose) {
-            None => Reading::Young { left: period },
+            None => Stability::Pending { left: period },
             Some(before) => match first_difference(&before.ends, ends) {
-                Some((partition, was, is)) => Reading::Moved { partition, was, is },
+                Some((partition, was, is)) => Stability::Moved { partition, was, is },
                 None => match period.checked_sub(now.saturating_sub(before.since)) {
-                    None | Some(Duration::ZERO) => return Reading::Still,
-                    Some(left) => return Reading::Young { left },
+                    None | Some(Duration::ZERO) => return Stability::Stable,
+                    Some(left) => return Stability::Pending { left },
                 },
             },
         };
-        self.ends = Some(Still { purpose, ends: ends.to_vec(), since: now });
+        self.ends = Some(Stable { purpose, ends: ends.to_vec(), since: now });
         reading
     }
 
@@ -146,8 +146,8 @@ impl Memory {
     }
 
     /// Returns how long this coordinator has waited for the cooldown.
-    pub(super) fn rested(&mut self, now: Duration) -> Duration {
-        now.saturating_sub(*self.resting.get_or_insert(now))
+    pub(super) fn waited(&mut self, now: Duration) -> Duration {
+        now.saturating_sub(*self.cooldown_since.get_or_insert(now))
     }
 
     /// Resets the state if `id` is a different migration than before.

@@ -59,7 +59,7 @@ pub(crate) use refusal::{Overrides, Remedy};
 
 use self::{
     batches::WriteLimit,
-    begin::Beginning,
+    begin::StartContext,
     context::{Decision, StepContext},
     memory::Memory,
 };
@@ -89,7 +89,7 @@ use crate::metadata::{
 pub struct Coordinator {
     topic: TopicName,
     task: Task,
-    permits: SafetyOverrides,
+    overrides: SafetyOverrides,
     settings: CoordinatorConfig,
     copy: copy::CopySettings,
     memory: Memory,
@@ -104,7 +104,7 @@ impl Coordinator {
         Self {
             topic,
             task,
-            permits: SafetyOverrides::default(),
+            overrides: SafetyOverrides::default(),
             settings,
             copy: copy::CopySettings::default(),
             memory: Memory::default(),
@@ -117,8 +117,8 @@ impl Coordinator {
     /// Sets the operator's overrides. To apply them to a running migration, start another coordinator with
     /// [`Task::Resume`].
     #[must_use]
-    pub fn with(mut self, permits: SafetyOverrides) -> Self {
-        self.permits = permits;
+    pub fn with(mut self, overrides: SafetyOverrides) -> Self {
+        self.overrides = overrides;
         self
     }
 
@@ -136,35 +136,38 @@ impl Coordinator {
 
     /// Returns the operator's overrides.
     pub fn permits(&self) -> &SafetyOverrides {
-        &self.permits
+        &self.overrides
     }
 
     /// Returns the next step. `now` must not go backwards between calls.
-    pub fn step(&mut self, now: Now, world: &ObservedState) -> Step {
-        let step = self.decide(now, world);
+    pub fn step(&mut self, now: Now, observed: &ObservedState) -> Step {
+        let step = self.decide(now, observed);
         self.memory.fence_inputs.step_ended(&step);
         step
     }
 
-    fn decide(&mut self, now: Now, world: &ObservedState) -> Step {
-        if let Some(reason) = world.unreadable.get(&path::migration(&self.topic)) {
+    fn decide(&mut self, now: Now, observed: &ObservedState) -> Step {
+        if let Some(reason) = observed.unreadable.get(&path::migration(&self.topic)) {
             let path = path::migration(&self.topic);
             return context::wait(Blocker::Unreadable { path, reason: reason.clone() });
         }
-        match world.current().filter(|record| record.value.is_running()) {
-            None => self.while_idle(now, world),
-            Some(record) => self.while_running(now, world, record),
+        match observed.current().filter(|record| record.value.is_running()) {
+            None => self.while_idle(now, observed),
+            Some(record) => self.while_running(now, observed, record),
         }
     }
 
     /// Returns the dry run of a [`Task::Move`]. `now` is as in [`step`](Self::step).
-    pub fn survey(&self, now: Now, world: &ObservedState) -> MigrationPlan {
-        let Task::Move(wanted) = &self.task else { return MigrationPlan::default() };
-        let running = world.current().filter(|record| record.value.is_running());
+    pub fn survey(&self, now: Now, observed: &ObservedState) -> MigrationPlan {
+        let Task::Move(request) = &self.task else { return MigrationPlan::default() };
+        let running = observed.current().filter(|record| record.value.is_running());
         if let Some(record) = running {
-            return MigrationPlan { refusals: vec![another_move(&record.value)], ..MigrationPlan::default() };
+            return MigrationPlan {
+                refusals: vec![another_migration(&record.value)],
+                ..MigrationPlan::default()
+            };
         }
-        self.beginning(wanted, now, world, std::time::Duration::ZERO).survey()
+        self.start_context(request, now, observed, std::time::Duration::ZERO).survey()
     }
 
     /// Reports the outcome of a [`Step::Commit`].
@@ -210,38 +213,38 @@ impl Coordinator {
         self.memory.final_end_since()
     }
 
-    fn beginning<'a>(
+    fn start_context<'a>(
         &'a self,
-        wanted: &'a MigrationRequest,
+        request: &'a MigrationRequest,
         now: Now,
-        world: &'a ObservedState,
-        rested: std::time::Duration,
-    ) -> Beginning<'a> {
-        Beginning {
+        observed: &'a ObservedState,
+        waited: std::time::Duration,
+    ) -> StartContext<'a> {
+        StartContext {
             copy: self.copy,
             topic: &self.topic,
             settings: &self.settings,
             now,
-            world,
-            wanted,
-            rested,
+            observed,
+            request,
+            waited,
         }
     }
 
-    fn while_idle(&mut self, now: Now, world: &ObservedState) -> Step {
-        if let Some(ending) = self.ending(world) {
-            let source = world.current().and_then(|record| record.value.unconfirmed_source());
-            return match (ending, source.cloned()) {
+    fn while_idle(&mut self, now: Now, observed: &ObservedState) -> Step {
+        if let Some(outcome) = self.outcome(observed) {
+            let source = observed.current().and_then(|record| record.value.unconfirmed_source());
+            return match (outcome, source.cloned()) {
                 (TaskOutcome::Aborted { conflict, .. }, Some(cluster)) => Step::Refused(
                     conflict.into_iter().chain([Blocker::SourceUnconfirmed { cluster }]).collect(),
                 ),
-                (ending, _) => Step::Done(ending),
+                (outcome, _) => Step::Done(outcome),
             };
         }
-        let Task::Move(wanted) = &self.task else { return Step::Done(TaskOutcome::NothingToDo) };
-        let rested = self.memory.rested(now.monotonic);
+        let Task::Move(request) = &self.task else { return Step::Done(TaskOutcome::NothingToDo) };
+        let waited = self.memory.waited(now.monotonic);
         let mut memory = std::mem::take(&mut self.memory);
-        let step = self.beginning(wanted, now, world, rested).step(&mut memory);
+        let step = self.start_context(request, now, observed, waited).step(&mut memory);
         self.memory = memory;
         let refusals = match step.unwrap_or_else(|early| early) {
             Step::Commit(write) => match self.write_limit.trim(&self.topic, write) {
@@ -257,19 +260,19 @@ impl Coordinator {
     }
 
     /// Returns the outcome of this coordinator's migration if it has ended.
-    fn ending(&self, world: &ObservedState) -> Option<TaskOutcome> {
-        let record = world.migration()?;
-        let wanted = match &self.task {
-            Task::Move(wanted) => Some(wanted.id.as_str()),
+    fn outcome(&self, observed: &ObservedState) -> Option<TaskOutcome> {
+        let record = observed.migration()?;
+        let request = match &self.task {
+            Task::Move(request) => Some(request.id.as_str()),
             Task::Resume | Task::Abort => self.memory.id.as_deref(),
         };
-        let past = record.past.iter().find(|past| Some(past.id.as_str()) == wanted)?;
+        let past = record.past.iter().find(|past| Some(past.id.as_str()) == request)?;
         let id = past.id.clone();
         match past.outcome {
             PastOutcome::Aborted => Some(TaskOutcome::Aborted { id, conflict: self.memory.conflict.clone() }),
             PastOutcome::Moved => {
                 let to = record.to.clone().filter(|_| record.id == id);
-                let history = world.history.content();
+                let history = observed.history.content();
                 let past = history.and_then(|history| history.value.moves.iter().find(|past| past.id == id));
                 let to = to.or_else(|| past.map(|past| past.to.clone()))?;
                 Some(TaskOutcome::Moved { id, to })
@@ -277,19 +280,19 @@ impl Coordinator {
         }
     }
 
-    fn while_running(&mut self, now: Now, world: &ObservedState, record: &Versioned<Record>) -> Step {
+    fn while_running(&mut self, now: Now, observed: &ObservedState, record: &Versioned<Record>) -> Step {
         let migration = &record.value;
         if let Phase::Unknown(what) = &migration.phase {
             return Step::Refused(vec![Blocker::NotUnderstood { what: what.clone() }]);
         }
-        if let Some(refusal) = self.is_about_another(migration) {
+        if let Some(refusal) = self.other_migration(migration) {
             return Step::Refused(vec![refusal]);
         }
         let (Some(from), Some(to)) = (&migration.from, &migration.to) else {
             let phase = migration.phase.to_string();
             return Step::Refused(vec![Blocker::Incomplete { phase, what: "the source or the target" }]);
         };
-        let unreadable = self.unreadable_parts(world);
+        let unreadable = self.unreadable_children(observed);
         if !unreadable.is_empty() {
             return Step::Wait(unreadable);
         }
@@ -299,12 +302,12 @@ impl Coordinator {
             copy: self.copy,
             topic: &self.topic,
             settings: &self.settings,
-            permits: &self.permits,
+            overrides: &self.overrides,
             without_offsets: &self.without_offsets,
             write_limit: &self.write_limit,
             time_offsets: &self.time_offsets,
             now,
-            world,
+            observed,
             record,
             from,
             to,
@@ -315,44 +318,44 @@ impl Coordinator {
     }
 
     /// Returns the unreadable children of the record, which must not be mistaken for absent ones.
-    fn unreadable_parts(&self, world: &ObservedState) -> Vec<Blocker> {
+    fn unreadable_children(&self, observed: &ObservedState) -> Vec<Blocker> {
         let below = format!("{}/", path::migration(&self.topic));
-        let nodes = world.unreadable_nodes().into_iter();
+        let nodes = observed.unreadable_nodes().into_iter();
         nodes
             .filter(|node| matches!(node, Blocker::Unreadable { path, .. } if path.starts_with(&below)))
             .collect()
     }
 
-    fn is_about_another(&self, record: &Record) -> Option<Blocker> {
+    fn other_migration(&self, record: &Record) -> Option<Blocker> {
         match &self.task {
-            Task::Move(wanted) => (wanted.id.as_str() != record.id).then(|| another_move(record)),
+            Task::Move(request) => (request.id.as_str() != record.id).then(|| another_migration(record)),
             Task::Resume | Task::Abort => {
                 let own = self.memory.id.as_ref();
-                own.is_some_and(|id| *id != record.id).then(|| another_move(record))
+                own.is_some_and(|id| *id != record.id).then(|| another_migration(record))
             }
         }
     }
 }
 
-fn another_move(record: &Record) -> Blocker {
+fn another_migration(record: &Record) -> Blocker {
     Blocker::AnotherMove { id: record.id.clone(), phase: record.phase.to_string() }
 }
 
 impl StepContext<'_> {
     fn step(&self, task: &Task, memory: &mut Memory) -> Decision {
-        let can_abort = matches!(self.move_().phase, Phase::Init | Phase::Prepare | Phase::Fence);
+        let can_abort = matches!(self.migration().phase, Phase::Init | Phase::Prepare | Phase::Fence);
         if *task == Task::Abort {
             if can_abort {
                 return self.abort();
             }
-            let phase = self.move_().phase.to_string();
+            let phase = self.migration().phase.to_string();
             let is_aborting =
-                self.move_().phase == Phase::Closing && self.move_().tail.as_ref() == Some(self.to);
+                self.migration().phase == Phase::Closing && self.migration().tail.as_ref() == Some(self.to);
             if !is_aborting {
                 return Ok(Step::Refused(vec![Blocker::TooLate { phase }]));
             }
         }
-        if can_abort && let Some(conflict) = self.foreign_topic() {
+        if can_abort && let Some(conflict) = self.topic_conflict() {
             memory.conflict = Some(conflict);
             return self.abort();
         }
@@ -362,10 +365,10 @@ impl StepContext<'_> {
         if self.is_forced_now() {
             return self.force(memory);
         }
-        if let Some(step) = self.forget_the_source().or_else(|| self.skip_in_closing()) {
+        if let Some(step) = self.end_without_source().or_else(|| self.skip_in_closing()) {
             return Ok(step);
         }
-        match self.move_().phase {
+        match self.migration().phase {
             Phase::Init => self.init(memory),
             Phase::Prepare => self.prepare(memory),
             Phase::Fence => self.fence(memory),

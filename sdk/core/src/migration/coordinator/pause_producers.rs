@@ -7,7 +7,7 @@
 use super::{
     Blocker, BrokerQuery, Step,
     context::{Decision, StepContext, wait, wait_for_all},
-    memory::{Memory, Reading},
+    memory::{Memory, Stability},
 };
 use crate::migration::{
     AckPhase, CutoverOffsets, Mode, Phase, Record, Risk, producer::end_of_round,
@@ -16,16 +16,16 @@ use crate::migration::{
 
 impl StepContext<'_> {
     pub(super) fn fence(&self, memory: &mut Memory) -> Decision {
-        let since = memory.fence_since(&self.round(), self.now.monotonic);
+        let since = memory.attempt_started(&self.round(), self.now.monotonic);
 
         let is_over = self.now.monotonic.saturating_sub(since) >= self.hold_limit();
-        match self.passed_fence(memory) {
+        match self.try_cutover(memory) {
             Ok(step) => Ok(step),
             Err(step) if !memory.recovery.blocking(&step).is_empty() => Err(step),
             // Producers are never paused for longer than the hold limit, whatever the blocker.
             Err(Step::Wait(_)) if is_over => Ok(self.end_round()),
             // These blockers will not clear while producers are paused.
-            Err(Step::Wait(obstacles)) if obstacles.iter().any(ends_the_round) => Ok(self.end_round()),
+            Err(Step::Wait(blockers)) if blockers.iter().any(aborts_attempt) => Ok(self.end_round()),
             Err(early) => Err(early),
         }
     }
@@ -34,11 +34,11 @@ impl StepContext<'_> {
         Step::Commit(end_of_round(self.topic, self.record))
     }
 
-    fn passed_fence(&self, memory: &mut Memory) -> Decision {
-        wait_for_all(self.foreign_groups(&[self.from]))?;
-        self.all_acknowledge(AckPhase::Fence)?;
+    fn try_cutover(&self, memory: &mut Memory) -> Decision {
+        wait_for_all(self.group_conflicts(&[self.from]))?;
+        self.await_producer_acks(AckPhase::Fence)?;
         let (from, to) = (self.from.clone(), self.to.clone());
-        self.world.ask(vec![
+        self.observed.ask(vec![
             BrokerQuery::Topic { cluster: from.clone() },
             BrokerQuery::Topic { cluster: to },
             BrokerQuery::Ends { cluster: from },
@@ -47,7 +47,7 @@ impl StepContext<'_> {
             return Err(wait(few));
         }
         self.copy_is_ready(memory)?;
-        if self.move_().mode == Mode::Strict {
+        if self.migration().mode == Mode::Strict {
             self.await_transactions(self.from)?;
             return Ok(self.commit(
                 self.purpose("cut"),
@@ -56,19 +56,19 @@ impl StepContext<'_> {
             ));
         }
         // The operator has accepted producers that do not pause, so the log end offsets may never be stable.
-        let accepts_writers = self.move_().legacy || self.move_().accepts(Risk::StrandedProducers);
-        let ends = if accepts_writers { self.ends_now()? } else { self.source_at_rest("fence", memory)? };
+        let accepts_writers = self.migration().legacy || self.migration().accepts(Risk::StrandedProducers);
+        let ends = if accepts_writers { self.ends_now()? } else { self.stable_source_ends("fence", memory)? };
         self.copy_remainder(&ends, memory)?;
-        self.flip(self.purpose("cut over"), self.in_phase(Phase::Drain), &ends)
+        self.cut_over(self.purpose("cut over"), self.in_phase(Phase::Drain), &ends)
     }
 
     /// Succeeds once every registered producer has acknowledged this round. A producer that has deregistered
     /// had nothing in flight or lost its session. One that registered during the round has read the phase
     /// before its first send.
-    fn all_acknowledge(&self, phase: AckPhase) -> Decision<()> {
-        let round = self.move_().round;
-        let late = self.world.parties().filter(|(_, data)| !self.has_acknowledged(data, phase));
-        let mut obstacles: Vec<_> = late
+    fn await_producer_acks(&self, phase: AckPhase) -> Decision<()> {
+        let round = self.migration().round;
+        let late = self.observed.sdk_producers().filter(|(_, data)| !self.has_acknowledged(data, phase));
+        let mut blockers: Vec<_> = late
             .map(|(client, _)| match phase {
                 AckPhase::Settle => Blocker::ProducerNotLeft { client: client.clone(), round },
                 _ => Blocker::ProducerNotQuiet { client: client.clone(), round },
@@ -76,32 +76,32 @@ impl StepContext<'_> {
             .collect();
         // A legacy client that registered after `prepare` does not pause, and the operator has not accepted
         // that.
-        obstacles.extend(self.unaccepted_legacy_clients());
-        wait_for_all(obstacles)
+        blockers.extend(self.unaccepted_legacy_clients());
+        wait_for_all(blockers)
     }
 
     fn has_acknowledged(&self, data: &RegistrationData, phase: AckPhase) -> bool {
         let Some(ack) = &data.ack else { return false };
         if super::without(super::Safeguard::AckOfRound) {
-            return ack.phase == phase && ack.round.id == self.move_().id;
+            return ack.phase == phase && ack.round.id == self.migration().id;
         }
-        ack.is_of(self.move_(), phase)
+        ack.is_of(self.migration(), phase)
     }
 
     pub(super) fn ends_now(&self) -> Decision<Vec<i64>> {
-        Ok(self.world.ends(self.from)?.iter().map(|ends| ends.high).collect())
+        Ok(self.observed.ends(self.from)?.iter().map(|ends| ends.high).collect())
     }
 
     /// Returns the source's log end offsets once they are unchanged over two readings. This detects an
     /// unregistered producer if it sends often enough.
-    fn source_at_rest(&self, what: &str, memory: &mut Memory) -> Decision<Vec<i64>> {
-        let purpose = format!("{what} {} {}", self.move_().id, self.move_().round);
-        let since_closed = memory.ends_of(&purpose).filter(|_| self.move_().phase == Phase::Cut);
+    fn stable_source_ends(&self, what: &str, memory: &mut Memory) -> Decision<Vec<i64>> {
+        let purpose = format!("{what} {} {}", self.migration().id, self.migration().round);
+        let since_closed = memory.ends_of(&purpose).filter(|_| self.migration().phase == Phase::Cut);
         let ends = self.ends_without_markers(self.from, since_closed)?;
-        match memory.ends_read(purpose, &ends, self.now.monotonic, self.settings.quiet) {
-            Reading::Still => Ok(ends),
-            Reading::Young { left } => Err(wait(Blocker::EndsYoung { cluster: self.from.clone(), left })),
-            Reading::Moved { partition, was, is } => {
+        match memory.observe_ends(purpose, &ends, self.now.monotonic, self.settings.quiet) {
+            Stability::Stable => Ok(ends),
+            Stability::Pending { left } => Err(wait(Blocker::EndsYoung { cluster: self.from.clone(), left })),
+            Stability::Moved { partition, was, is } => {
                 Err(wait(Blocker::UnknownWriter { cluster: self.from.clone(), partition, was, is }))
             }
         }
@@ -112,7 +112,7 @@ impl StepContext<'_> {
     pub(super) fn cut(&self, memory: &mut Memory) -> Decision {
         let node = self.topic_node()?;
         // An external write that still names the source or the target is no reason to keep producers paused.
-        if let Some(conflict) = self.foreign_topic()
+        if let Some(conflict) = self.topic_conflict()
             && ![self.from, self.to].contains(&&node.value.cluster)
         {
             return Ok(wait(conflict));
@@ -122,43 +122,43 @@ impl StepContext<'_> {
         }
         let mut record = self.in_phase(Phase::Drain);
         record.closed.from = true;
-        if self.move_().was_closed {
+        if self.migration().was_closed {
             if let Some(step) = self.reopen_target(memory)? {
                 return Ok(step);
             }
             record = self.as_opened(record);
         }
-        let ends = self.source_at_rest("cut", memory)?;
+        let ends = self.stable_source_ends("cut", memory)?;
         self.copy_remainder(&ends, memory)?;
-        self.flip(self.purpose("cut over"), record, &ends)
+        self.cut_over(self.purpose("cut over"), record, &ends)
     }
 
     /// Fast mode: the topic has already switched. Reads the cutover offsets once every producer has left the
     /// source.
     pub(super) fn settle(&self) -> Decision {
-        self.all_acknowledge(AckPhase::Settle)?;
+        self.await_producer_acks(AckPhase::Settle)?;
         let ends = self.ends_now()?;
-        let marks = self.put_marks(&self.with_drain_to(&ends)?);
-        Ok(self.commit(self.purpose("drain"), self.in_phase(Phase::Drain), vec![marks]))
+        let offsets = self.put_offsets(&self.with_drain_to(&ends)?);
+        Ok(self.commit(self.purpose("drain"), self.in_phase(Phase::Drain), vec![offsets]))
     }
 
     /// Writes the cutover offsets, the topic's entry and the records of late groups in one transaction.
-    pub(super) fn flip(&self, purpose: String, record: Record, ends: &[i64]) -> Decision {
+    pub(super) fn cut_over(&self, purpose: String, record: Record, ends: &[i64]) -> Decision {
         let record = Record { topic_version: self.topic_node()?.version + 1, ..record };
         let mut others = self.put_cutover_offsets(self.with_drain_to(ends)?)?;
         others.push(self.set_topic()?);
-        others.extend(self.late_parts()?);
+        others.extend(self.late_group_records()?);
         Ok(self.commit(purpose, record, others))
     }
 
     /// Returns the cutover offsets: `ends`, raised to the offsets that producers report as acknowledged. With
     /// `acks=1` those can exceed the high watermark.
     pub(super) fn with_drain_to(&self, ends: &[i64]) -> Decision<CutoverOffsets> {
-        let marks = self.marks().ok_or_else(|| self.incomplete("the cutover offsets"))?;
+        let offsets = self.cutover_offsets().ok_or_else(|| self.incomplete("the cutover offsets"))?;
         let mut drain_to = ends.to_vec();
-        let acked = self.world.parties().filter(|(_, data)| {
+        let acked = self.observed.sdk_producers().filter(|(_, data)| {
             let ack = data.ack.as_ref();
-            ack.is_some_and(|ack| ack.round.id == self.move_().id)
+            ack.is_some_and(|ack| ack.round.id == self.migration().id)
                 && !super::without(super::Safeguard::AckedOffsets)
         });
         for (_, data) in acked {
@@ -166,15 +166,15 @@ impl StepContext<'_> {
                 *mark = (*mark).max(*acked);
             }
         }
-        Ok(CutoverOffsets { drain_to, ..marks.clone() })
+        Ok(CutoverOffsets { drain_to, ..offsets.clone() })
     }
 }
 
 /// Returns `true` for a blocker that ends the cutover attempt at once, because it cannot clear during the
 /// pause.
-pub(super) fn ends_the_round(obstacle: &Blocker) -> bool {
+pub(super) fn aborts_attempt(blocker: &Blocker) -> bool {
     matches!(
-        obstacle,
+        blocker,
         Blocker::NoAnswer { .. }
             | Blocker::FewerPartitions { .. }
             | Blocker::NoSuchTopic { .. }

@@ -65,10 +65,10 @@ impl Recovery {
 
     /// Returns the refusals that a step waits for.
     pub(super) fn blocking(&self, step: &Step) -> Vec<Refusal> {
-        let Step::Wait(obstacles) = step else { return Vec::new() };
+        let Step::Wait(blockers) = step else { return Vec::new() };
         let mut found = Vec::new();
         for refusal in &self.refusals {
-            found.extend(obstacles.iter().filter_map(|obstacle| refusal.blocking(obstacle)));
+            found.extend(blockers.iter().filter_map(|blocker| refusal.blocking(blocker)));
         }
         found.dedup();
         found
@@ -134,12 +134,12 @@ impl Recovery {
 impl StepContext<'_> {
     /// Takes the next step of the migration, or a step that recovers from its failure.
     pub(super) fn step_or_recover(&self, task: &Task, memory: &mut Memory) -> Decision {
-        let record = self.move_();
+        let record = self.migration();
         memory.recovery.observe(self.record, self.now.monotonic);
         let rollback = record.rollback();
         if record.phase == Phase::Cut {
             // An attempt that is rolled back counts for the backoff.
-            memory.fence_since(&self.round(), self.now.monotonic);
+            memory.attempt_started(&self.round(), self.now.monotonic);
         }
         let needs_rollback = record.phase == Phase::Cut || rollback.is_some();
         if *task == Task::Abort && needs_rollback && rollback != Some(Rollback::Abort) {
@@ -168,7 +168,7 @@ impl StepContext<'_> {
             Ok(step) => (memory.recovery.blocking(&step), step),
             Err(refusal) => (vec![*refusal], Step::Wait(Vec::new())),
         };
-        let record = self.move_();
+        let record = self.migration();
         if refusals.is_empty() || without(Safeguard::StopOnRefusal) {
             let is_overdue = record.phase == Phase::Cut
                 && !self.is_forced()
@@ -191,32 +191,32 @@ impl StepContext<'_> {
 
     fn leave_cut(&self, failed: &Step) -> Decision {
         // The source is confirmed closed and the target is open, so strict order holds without the end offsets.
-        let lacks_only_ends = matches!(failed, Step::Wait(obstacles) if matches!(
-            &obstacles[..],
+        let lacks_only_ends = matches!(failed, Step::Wait(blockers) if matches!(
+            &blockers[..],
             [Blocker::NoAnswer { fact: super::BrokerQuery::Ends { .. }, .. }]
         ));
         if lacks_only_ends
             && self.may_release_to_target()
-            && matches!(self.world.writes(self.from), Ok(WriteState::Closed))
+            && matches!(self.observed.writes(self.from), Ok(WriteState::Closed))
             && self.has_opened_target()?
         {
-            return self.release_to_target(self.move_().clone());
+            return self.release_to_target(self.migration().clone());
         }
         self.begin_rollback(Rollback::ToPrepare)
     }
 
     pub(super) fn begin_rollback(&self, rollback: Rollback) -> Decision {
         if without(Safeguard::RollbackMark)
-            && matches!(self.world.writes(self.from)?, WriteState::Open { .. })
+            && matches!(self.observed.writes(self.from)?, WriteState::Open { .. })
         {
             return Ok(self.end_round());
         }
-        let record = self.move_().clone().with_rollback(Some(rollback));
+        let record = self.migration().clone().with_rollback(Some(rollback));
         Ok(self.commit(self.purpose("roll the cutover back"), record, Vec::new()))
     }
 
     fn roll_back(&self, task: &Task, memory: &mut Memory) -> Decision {
-        if self.move_().phase == Phase::Prepare {
+        if self.migration().phase == Phase::Prepare {
             return self.finish_rollback(task, memory);
         }
         self.await_requests(self.propagation(), memory)?;
@@ -229,16 +229,16 @@ impl StepContext<'_> {
         let is_overdue = (is_releasing || matches!(failed, Step::Wait(_)))
             && is_failing(&failed)
             && (self.elapsed(memory) >= self.hold_limit() / 2
-                || self.move_().history_copy().is_some_and(|copy| copy.is_abandoned));
+                || self.migration().history_copy().is_some_and(|copy| copy.is_abandoned));
         if refusals.is_empty() && !is_overdue {
             return Ok(failed);
         }
         if *task != Task::Abort && self.may_release_to_target() {
-            let target = self.ensure_open(self.to, self.move_().was_closed, memory);
+            let target = self.ensure_open(self.to, self.migration().was_closed, memory);
             memory.recovery.set_releasing(is_overdue && matches!(target, Ok(()) | Err(Step::Look(_))));
             match target {
-                Ok(()) if self.move_().is_copying() => {
-                    let waited = memory.recovery.final_copy_for(self.move_().round, self.now.monotonic);
+                Ok(()) if self.migration().is_copying() => {
+                    let waited = memory.recovery.final_copy_for(self.migration().round, self.now.monotonic);
                     let is_overdue = waited >= self.hold_limit() && !without(Safeguard::FinalCopyTimeout);
                     if let Some(step) = self.finish_copy_unfenced(is_overdue, memory) {
                         if is_overdue && is_failing(&step) {
@@ -247,7 +247,7 @@ impl StepContext<'_> {
                         return Ok(step);
                     }
                 }
-                Ok(()) => return self.release_to_target(self.move_().clone().downgraded()),
+                Ok(()) => return self.release_to_target(self.migration().clone().downgraded()),
                 Err(step) => match memory.recovery.blocking(&step) {
                     more if more.is_empty() || refusals.is_empty() => return Ok(step),
                     more => refusals.extend(more),
@@ -259,7 +259,7 @@ impl StepContext<'_> {
 
     /// Producers use the source again. A delayed request of another coordinator could still close it.
     fn finish_rollback(&self, task: &Task, memory: &mut Memory) -> Decision {
-        let unreadable = match self.world.writes(self.from) {
+        let unreadable = match self.observed.writes(self.from) {
             Err(look @ Step::Look(_)) => return Err(look),
             Ok(WriteState::Closed | WriteState::Changing) if self.may_have_closed_source() => {
                 let step = self.open(self.from, memory);
@@ -271,8 +271,8 @@ impl StepContext<'_> {
         self.await_requests(BrokerAction::LIMIT.min(self.settings.rest), memory)?;
         memory.recovery.expire_closes();
         // Strict mode cannot continue with a target that it opened before the source was closed.
-        let aborts = self.move_().rollback() == Some(Rollback::Abort) || self.may_have_opened()?;
-        let mut record = self.move_().clone();
+        let aborts = self.migration().rollback() == Some(Rollback::Abort) || self.may_have_opened()?;
+        let mut record = self.migration().clone();
         if let Some(unreadable) = unreadable
             && memory.recovery.opened_for(self.from, self.now.monotonic).is_none()
         {
@@ -338,7 +338,7 @@ impl StepContext<'_> {
     /// Succeeds once the cluster accepts writes. If its settings may not be read, an acknowledged request counts.
     fn ensure_open(&self, cluster: &ClusterName, may_be_closed: bool, memory: &mut Memory) -> Decision<()> {
         let opened_for = memory.recovery.opened_for(cluster, self.now.monotonic);
-        match (self.world.writes(cluster), opened_for) {
+        match (self.observed.writes(cluster), opened_for) {
             (Ok(WriteState::Open { .. }), _) => Ok(()),
             (Err(step), _) if memory.recovery.blocking(&step).is_empty() => Err(step),
             (Err(_), _) if !may_be_closed => Ok(()),
@@ -353,18 +353,18 @@ impl StepContext<'_> {
 
     /// Every coordinator saves the source's settings in the record before it closes the source.
     fn may_have_closed_source(&self) -> bool {
-        self.move_().closed.previous.contains_key(self.from)
+        self.migration().closed.previous.contains_key(self.from)
     }
 
     fn has_opened_target(&self) -> Decision<bool> {
-        match self.move_().was_closed.then(|| self.world.writes(self.to)) {
+        match self.migration().was_closed.then(|| self.observed.writes(self.to)) {
             Some(Err(look @ Step::Look(_))) => Err(look),
             writes => Ok(matches!(writes, Some(Ok(WriteState::Open { .. })))),
         }
     }
 
     fn may_release_to_target(&self) -> bool {
-        let cluster = self.world.topic.as_ref().map(|node| &node.value.cluster);
+        let cluster = self.observed.topic.as_ref().map(|node| &node.value.cluster);
         [Some(self.from), Some(self.to)].contains(&cluster) && !without(Safeguard::ReleaseToTarget)
     }
 
@@ -383,20 +383,20 @@ impl StepContext<'_> {
         let current = match task {
             Task::Abort => Remedy::Abort,
             Task::Move(_) | Task::Resume => Remedy::Resume(Overrides {
-                permits: SafetyOverrides {
+                safety: SafetyOverrides {
                     // It has no effect before the cutover, so it is not recommended there.
-                    accept_stragglers: self.permits.accept_stragglers
-                        && !self.move_().phase.is_before_the_flip(),
-                    ..self.permits.clone()
+                    accept_stragglers: self.overrides.accept_stragglers
+                        && !self.migration().phase.is_before_the_flip(),
+                    ..self.overrides.clone()
                 },
                 without_offsets: self.without_offsets.to_vec(),
             }),
         };
-        StoppedMigration::new(self.topic, refusals, self.move_(), current)
+        StoppedMigration::new(self.topic, refusals, self.migration(), current)
     }
 
     fn too_late(&self) -> Step {
-        Step::Refused(vec![Blocker::TooLate { phase: self.move_().phase.to_string() }])
+        Step::Refused(vec![Blocker::TooLate { phase: self.migration().phase.to_string() }])
     }
 
     fn elapsed(&self, memory: &Memory) -> Duration {
@@ -416,10 +416,10 @@ impl StepContext<'_> {
 fn is_failing(step: &Step) -> bool {
     match step {
         Step::Broker { .. } => true,
-        Step::Wait(obstacles) => obstacles.iter().any(|obstacle| {
-            super::pause_producers::ends_the_round(obstacle)
+        Step::Wait(blockers) => blockers.iter().any(|blocker| {
+            super::pause_producers::aborts_attempt(blocker)
                 || matches!(
-                    obstacle,
+                    blocker,
                     Blocker::Failed { .. }
                         | Blocker::NotYet { .. }
                         | Blocker::UnknownWriter { .. }

@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use super::{Blocker, BrokerAction, BrokerQuery, SafetyOverrides, Warning, blocker::asked, context::said};
+use super::{
+    Blocker, BrokerAction, BrokerQuery, SafetyOverrides, Warning, blocker::describe_query,
+    context::describe_action,
+};
 use crate::{
     metadata::name::{ClusterName, GroupName, TopicName, shell_quoted},
     migration::{Phase, Record},
@@ -32,8 +35,8 @@ enum Request {
 
 impl Refusal {
     /// A refused query. `reason` is the text of its [`BrokerResponse::Unreadable`](super::BrokerResponse::Unreadable).
-    pub fn of_query(fact: BrokerQuery, reason: String) -> Self {
-        Self { request: Request::Query(fact), reason, is_denied: false }
+    pub fn of_query(query: BrokerQuery, reason: String) -> Self {
+        Self { request: Request::Query(query), reason, is_denied: false }
     }
 
     /// A refused action.
@@ -67,9 +70,9 @@ impl Refusal {
     }
 
     /// Returns the refusal to report if the blocker cannot clear while this request is refused.
-    pub(super) fn blocking(&self, obstacle: &Blocker) -> Option<Self> {
-        let Blocker::BacklogUnchecked { group, cluster, reason, has_members: false } = obstacle else {
-            return self.causes(obstacle).then(|| self.clone());
+    pub(super) fn blocking(&self, blocker: &Blocker) -> Option<Self> {
+        let Blocker::BacklogUnchecked { group, cluster, reason, has_members: false } = blocker else {
+            return self.causes(blocker).then(|| self.clone());
         };
         let is_cause = matches!(self.request, Request::Query(BrokerQuery::Remainder { .. }))
             && self.cluster() == Some(cluster)
@@ -80,13 +83,13 @@ impl Refusal {
         })
     }
 
-    fn causes(&self, obstacle: &Blocker) -> bool {
-        match (&self.request, obstacle) {
-            (Request::Query(refused), Blocker::NoAnswer { fact, reason }) => {
-                refused == fact && self.reason == *reason
+    fn causes(&self, blocker: &Blocker) -> bool {
+        match (&self.request, blocker) {
+            (Request::Query(refused), Blocker::NoAnswer { fact: query, reason }) => {
+                refused == query && self.reason == *reason
             }
             (Request::Action(action), Blocker::Failed { cluster, what, reason }) => {
-                action.cluster() == cluster && said(action) == *what && self.reason == *reason
+                action.cluster() == cluster && describe_action(action) == *what && self.reason == *reason
             }
             _ => false,
         }
@@ -94,7 +97,7 @@ impl Refusal {
 
     fn cluster(&self) -> Option<&ClusterName> {
         match &self.request {
-            Request::Query(fact) => Some(fact.cluster()),
+            Request::Query(query) => Some(query.cluster()),
             Request::Action(action) => Some(action.cluster()),
             Request::Backlog { cluster, .. } => Some(cluster),
             Request::RegistryWrite => None,
@@ -139,10 +142,12 @@ impl Refusal {
 
     fn describe(&self, topic: &TopicName) -> String {
         let what = match &self.request {
-            Request::Query(fact) => {
-                format!("cluster {} refused a query about {}", fact.cluster(), asked(fact))
+            Request::Query(query) => {
+                format!("cluster {} refused a query about {}", query.cluster(), describe_query(query))
             }
-            Request::Action(action) => format!("cluster {} refused {}", action.cluster(), said(action)),
+            Request::Action(action) => {
+                format!("cluster {} refused {}", action.cluster(), describe_action(action))
+            }
             Request::Backlog { cluster, group } => {
                 format!(
                     "group {group} has no consumer on cluster {cluster}, which refused a query about its backlog"
@@ -160,7 +165,7 @@ impl Refusal {
 /// The checks that an operator has waived for one run.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Overrides {
-    pub(crate) permits: SafetyOverrides,
+    pub(crate) safety: SafetyOverrides,
     pub(crate) without_offsets: Vec<GroupName>,
 }
 
@@ -180,13 +185,13 @@ impl Overrides {
         match (&record.phase, &refusal.request) {
             (_, Request::Backlog { group, .. })
             | (Phase::Drain, Request::Query(BrokerQuery::Committed { group, .. })) => {
-                add(&mut self.permits.skip, group);
+                add(&mut self.safety.skip, group);
             }
             (Phase::Closing, _)
             | (Phase::Drain, Request::Action(_) | Request::Query(BrokerQuery::Writes { .. })) => {
-                self.permits.accept_stragglers = true;
+                self.safety.accept_stragglers = true;
             }
-            _ => self.permits.source_is_dead = true,
+            _ => self.safety.source_is_dead = true,
         }
         Some(())
     }
@@ -216,39 +221,39 @@ impl Remedy {
         };
         refusals.iter().try_for_each(|refusal| overrides.avoid(refusal, record))?;
         // Together the two would end the migration before consumers have read their backlog.
-        if overrides.permits.source_is_dead && record.phase != Phase::Closing {
-            overrides.permits.accept_stragglers = false;
+        if overrides.safety.source_is_dead && record.phase != Phase::Closing {
+            overrides.safety.accept_stragglers = false;
         }
         Some(Self::Resume(overrides))
     }
 
     fn command(&self, topic: &TopicName) -> String {
-        let Self::Resume(Overrides { permits, without_offsets }) = self else {
+        let Self::Resume(Overrides { safety, without_offsets }) = self else {
             return format!("zmsctl migrate abort {topic}");
         };
-        let mut words = vec![if permits.accept_stragglers {
+        let mut words = vec![if safety.accept_stragglers {
             format!("zmsctl migrate finish {topic} --accept-stragglers")
         } else {
             format!("zmsctl migrate resume {topic}")
         }];
-        words.extend(permits.source_is_dead.then(|| "--source-is-dead".to_owned()));
-        for (flag, groups) in [("skip-group", &permits.skip), ("without-offsets", without_offsets)] {
+        words.extend(safety.source_is_dead.then(|| "--source-is-dead".to_owned()));
+        for (flag, groups) in [("skip-group", &safety.skip), ("without-offsets", without_offsets)] {
             words.extend(groups.iter().map(|group| format!("--{flag}={}", shell_quoted(group))));
         }
         words.join(" ")
     }
 
     fn consequence(&self) -> String {
-        let Self::Resume(Overrides { permits, without_offsets }) = self else {
+        let Self::Resume(Overrides { safety, without_offsets }) = self else {
             return "keep the topic where it is".to_owned();
         };
         let risks = [
-            (permits.accept_stragglers, "unread and late messages on the old cluster may never be consumed"),
+            (safety.accept_stragglers, "unread and late messages on the old cluster may never be consumed"),
             (
-                permits.source_is_dead,
+                safety.source_is_dead,
                 "groups switch at once, order is lost, and only SDK consumers read their backlog",
             ),
-            (!permits.skip.is_empty(), "skipped groups may never read their backlog"),
+            (!safety.skip.is_empty(), "skipped groups may never read their backlog"),
             (
                 !without_offsets.is_empty(),
                 "groups without offsets may repeat or miss messages on the new cluster",

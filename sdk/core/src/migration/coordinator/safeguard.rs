@@ -91,7 +91,7 @@ pub(crate) enum Safeguard {
 
 /// Returns `true` if a test has disabled the rule, which never happens in this build.
 #[cfg(not(all(test, not(loom))))]
-pub(crate) const fn without(_fix: Safeguard) -> bool {
+pub(crate) const fn without(_safeguard: Safeguard) -> bool {
     false
 }
 
@@ -102,12 +102,12 @@ thread_local! {
 
 /// Returns `true` if the rule is disabled on this thread.
 #[cfg(all(test, not(loom)))]
-pub(crate) fn without(fix: Safeguard) -> bool {
-    WITHOUT.get() == Some(fix)
+pub(crate) fn without(safeguard: Safeguard) -> bool {
+    WITHOUT.get() == Some(safeguard)
 }
 
 /// Disables a rule on this thread. `None` enables all rules.
 #[cfg(all(test, not(loom)))]
-pub(crate) fn take_away(fix: Option<Safeguard>) {
-    WITHOUT.set(fix);
+pub(crate) fn take_away(safeguard: Option<Safeguard>) {
+    WITHOUT.set(safeguard);
 }

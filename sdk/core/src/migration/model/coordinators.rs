@@ -118,15 +118,15 @@ impl Scenario {
                     stage: Stage::Rests,
                 };
             }
-            Does::Reads => self.decide(state, who, state.world()),
+            Does::Reads => self.decide(state, who, state.observed()),
             Does::Looks => {
                 let Stage::Looks(looking) = std::mem::take(&mut state.chiefs[who].stage) else { return };
-                let (mut world, facts) = *looking;
-                for fact in facts {
-                    let answer = self.answer_or_fail(state, who, &fact);
-                    world.facts.insert(fact, answer);
+                let (mut observed, queries) = *looking;
+                for query in queries {
+                    let answer = self.answer_or_fail(state, who, &query);
+                    observed.facts.insert(query, answer);
                 }
-                self.decide(state, who, world);
+                self.decide(state, who, observed);
             }
             Does::Commits => {
                 let Stage::Commits(mut write) = std::mem::take(&mut state.chiefs[who].stage) else { return };
@@ -177,19 +177,19 @@ impl Scenario {
             Remedy::Resume(overrides) => {
                 state.accept(&overrides);
                 self.coordinator(Task::Resume, state)
-                    .with(overrides.permits)
+                    .with(overrides.safety)
                     .without_offsets(overrides.without_offsets)
             }
         });
     }
 
-    fn answer_or_fail(&self, state: &mut State, who: usize, fact: &BrokerQuery) -> BrokerResponse {
-        if !state.outage.fails(who, refusals::query(fact)) {
-            return Self::answer(state, fact);
+    fn answer_or_fail(&self, state: &mut State, who: usize, query: &BrokerQuery) -> BrokerResponse {
+        if !state.outage.fails(who, refusals::query(query)) {
+            return Self::answer(state, query);
         }
         if !self.times_out {
             let machine = state.chiefs[who].machine.as_mut().expect("a coordinator");
-            machine.refused(Refusal::of_query(fact.clone(), String::new()));
+            machine.refused(Refusal::of_query(query.clone(), String::new()));
         }
         BrokerResponse::Unreadable(String::new())
     }
@@ -227,12 +227,12 @@ impl Scenario {
             rest: zero,
             back_off: zero,
         };
-        let permits = SafetyOverrides {
+        let overrides = SafetyOverrides {
             accept_stragglers: self.accepts_stragglers,
             source_is_dead: state.down,
             ..SafetyOverrides::default()
         };
-        let coordinator = Coordinator::new(topic_name(), task, settings).with(permits);
+        let coordinator = Coordinator::new(topic_name(), task, settings).with(overrides);
         let coordinator = if self.fence.is_some() { coordinator.choosing_fence(None) } else { coordinator };
         let is_first = state.record().is_none();
         let coordinator =
@@ -240,9 +240,9 @@ impl Scenario {
         if self.smallest_batches { coordinator.with_smallest_batches() } else { coordinator }
     }
 
-    fn decide(&self, state: &mut State, who: usize, world: ObservedState) {
+    fn decide(&self, state: &mut State, who: usize, observed: ObservedState) {
         let now = self.now(state, who);
-        let step = state.chiefs[who].machine.as_mut().expect("a coordinator").step(now, &world);
+        let step = state.chiefs[who].machine.as_mut().expect("a coordinator").step(now, &observed);
         self.judge_java_step(state, &step);
         self.end_unfenced_writes(state, &step);
         let fences = self.fence.map(|_| self.fence_response(state));
@@ -251,39 +251,39 @@ impl Scenario {
         match step {
             Step::Look(_) if machine.fence_query().is_some() => {
                 machine.fence_answered(Ok(fences));
-                self.decide(state, who, world);
+                self.decide(state, who, observed);
             }
             Step::Look(_) if machine.replication_query().is_some() => {
                 machine.replication_answered(self.confirms_replication && state.brokers[A].is_caught_up());
-                self.decide(state, who, world);
+                self.decide(state, who, observed);
             }
-            Step::Look(facts) if !self.looks_apart => {
-                let mut world = world;
-                for fact in facts {
-                    let answer = self.answer_or_fail(state, who, &fact);
-                    world.facts.insert(fact, answer);
+            Step::Look(queries) if !self.looks_apart => {
+                let mut observed = observed;
+                for query in queries {
+                    let answer = self.answer_or_fail(state, who, &query);
+                    observed.facts.insert(query, answer);
                 }
-                self.decide(state, who, world);
+                self.decide(state, who, observed);
             }
-            Step::Look(facts) => chief.stage = Stage::Looks(Box::new((world, facts))),
+            Step::Look(queries) => chief.stage = Stage::Looks(Box::new((observed, queries))),
             Step::Commit(write) => chief.stage = Stage::Commits(write),
             Step::Broker { action, record_version } => chief.stage = Stage::Acts(action, record_version),
             // A running group never passes a gap that cannot be checked. The operator grants the right or skips the group.
-            Step::Wait(obstacles)
-                if matches!(obstacles[..], [Blocker::BacklogUnchecked { .. }, ..])
+            Step::Wait(blockers)
+                if matches!(blockers[..], [Blocker::BacklogUnchecked { .. }, ..])
                     && !self.times_out
                     && !state.down =>
             {
-                let retry = Overrides { permits: machine.permits().clone(), ..Overrides::default() };
+                let retry = Overrides { safety: machine.permits().clone(), ..Overrides::default() };
                 let mut skip = retry.clone();
-                skip.permits.skip = vec![group_name()];
+                skip.safety.skip = vec![group_name()];
                 let remedies = (Remedy::Resume(retry), Some(Remedy::Resume(skip)));
                 **chief = CoordinatorActor::default();
                 chief.stage = Stage::Stopped(Box::new(remedies));
             }
             Step::Wait(_) => {
                 let has_just_begun = machine.cut_since() == Some(now.monotonic);
-                let order = machine.take_copy_order().zip(world.current());
+                let order = machine.take_copy_order().zip(observed.current());
                 chief.stage = order.map_or(Stage::Rests, |(order, record)| {
                     Stage::Copies(CopierStage::Ordered(order, Box::new(record.value.clone())))
                 });
@@ -292,14 +292,14 @@ impl Scenario {
                 }
             }
             Step::Done(_) => **chief = CoordinatorActor::default(),
-            Step::Refused(obstacles) => {
+            Step::Refused(blockers) => {
                 **chief = CoordinatorActor::default();
-                if let [Blocker::Stopped(stopped)] = &obstacles[..]
+                if let [Blocker::Stopped(stopped)] = &blockers[..]
                     && let Some(retry) = stopped.retry.clone()
                 {
                     chief.stage = Stage::Stopped(Box::new((retry, stopped.alternative.clone())));
                     state.judge_stop(stopped);
-                } else if let [Blocker::CopyRefused { .. }] = &obstacles[..] {
+                } else if let [Blocker::CopyRefused { .. }] = &blockers[..] {
                     state.judge_copy_refusal();
                 }
             }
@@ -329,13 +329,13 @@ impl Scenario {
         written
     }
 
-    fn answer(state: &State, fact: &BrokerQuery) -> BrokerResponse {
-        let at = index(fact.cluster());
+    fn answer(state: &State, query: &BrokerQuery) -> BrokerResponse {
+        let at = index(query.cluster());
         if state.down && at == A {
             return BrokerResponse::Unreadable("unreachable".to_owned());
         }
         let broker = &state.brokers[at];
-        match fact {
+        match query {
             BrokerQuery::Identity { cluster } => BrokerResponse::Identity(cluster.to_string()),
             BrokerQuery::Topic { .. } => BrokerResponse::Topic(Some(TopicFacts {
                 partitions: broker.logs.len(),
@@ -406,7 +406,7 @@ impl Scenario {
 impl State {
     /// Reads the whole registry atomically. Every resulting write checks the record's version, so reading it
     /// piecewise would add no behaviours.
-    fn world(&self) -> ObservedState {
+    fn observed(&self) -> ObservedState {
         let data = |registered: &Option<_>, java: bool| -> Option<Client> {
             if java { Some(None) } else { registered.clone().map(Some) }
         };

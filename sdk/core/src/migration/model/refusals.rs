@@ -34,8 +34,8 @@ pub(super) fn each_request() -> Vec<Requests> {
     sets.into_iter().flat_map(|set| [on(A, set), on(B, set)]).collect()
 }
 
-pub(super) fn query(fact: &BrokerQuery) -> Requests {
-    let kind = match fact {
+pub(super) fn query(query: &BrokerQuery) -> Requests {
+    let kind = match query {
         BrokerQuery::Identity { .. }
         | BrokerQuery::Access { .. }
         | BrokerQuery::Topic { .. }
@@ -45,7 +45,7 @@ pub(super) fn query(fact: &BrokerQuery) -> Requests {
         BrokerQuery::Members { .. } => MEMBERS,
         BrokerQuery::Remainder { .. } => REMAINDER,
     };
-    on(index(fact.cluster()), kind)
+    on(index(query.cluster()), kind)
 }
 
 pub(super) fn action(action: &BrokerAction) -> Requests {
@@ -111,12 +111,12 @@ impl Scenario {
 
 impl State {
     pub(super) fn accept(&mut self, overrides: &Overrides) {
-        let permits = &overrides.permits;
+        let safety = &overrides.safety;
         let is_forced =
             self.running().is_some_and(|record| record.value.mode == crate::migration::Mode::Forced);
-        self.lenient |= permits.accept_stragglers;
+        self.lenient |= safety.accept_stragglers;
         self.outage.gives_up_backlog |=
-            permits.source_is_dead || !permits.skip.is_empty() || (is_forced && permits.accept_stragglers);
+            safety.source_is_dead || !safety.skip.is_empty() || (is_forced && safety.accept_stragglers);
         self.outage.gives_up_offsets |= !overrides.without_offsets.is_empty();
     }
 

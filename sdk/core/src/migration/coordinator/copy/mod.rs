@@ -72,7 +72,7 @@ impl ObservedState {
     pub fn too_old_to_copy(&self, mode: &Mode) -> Vec<Blocker> {
         let mut found = Vec::new();
         for group in self.groups.keys() {
-            let old = self.parties_of(group).filter(|(_, data)| data.proto < COPY_PROTO);
+            let old = self.sdk_consumers(group).filter(|(_, data)| data.proto < COPY_PROTO);
             found.extend(old.map(|(name, _)| format!("consumer {name} of group {group}")));
         }
         // Strict mode stops these producers at the broker.
@@ -91,21 +91,21 @@ impl StepContext<'_> {
     /// Returns a step of the copy that replaces the phase's own.
     pub(super) fn copy_step(&self, memory: &mut Memory) -> Decision<Option<Step>> {
         (memory.copy.order, memory.copy.claiming) = (None, None);
-        let Some(copy) = self.move_().history_copy() else { return Ok(None) };
-        if !self.move_().is_copying() {
-            if let Some(step) = self.complete_remaining_parts() {
+        let Some(copy) = self.migration().history_copy() else { return Ok(None) };
+        if !self.migration().is_copying() {
+            if let Some(step) = self.complete_remaining_groups() {
                 return Ok(Some(step));
             }
             return self.await_forced_starts(memory).map(|()| None);
         }
-        if self.move_().phase == Phase::Init {
+        if self.migration().phase == Phase::Init {
             let reason = self.unsuited_for_copy()?;
             return reason.map(|reason| self.abort_copy(reason, memory)).transpose();
         }
         if self.is_forced() && self.copy.has_copier {
             return self.abandon_copy(copy, memory).map(Some);
         }
-        match (memory.copy.copier.clone(), &self.move_().phase) {
+        match (memory.copy.copier.clone(), &self.migration().phase) {
             // A superseded copier mistakes the records of its successor for those of another producer.
             (Copier::Failed(_), _) if !Self::owns_copy(copy, memory) => {
                 memory.copy.copier = Copier::Closed;
@@ -120,7 +120,7 @@ impl StepContext<'_> {
 
     /// Succeeds once the target has every record below the cutover offsets for these source `ends`, and no others.
     pub(super) fn copy_remainder(&self, ends: &[i64], memory: &mut Memory) -> Decision<()> {
-        if !self.move_().is_copying() {
+        if !self.migration().is_copying() {
             return Ok(());
         }
         let offsets = self.own_copier(memory)?;
@@ -130,7 +130,7 @@ impl StepContext<'_> {
             memory.copy.order_copy(until, true);
             return Err(wait(self.copy_progress(&offsets.source)?));
         }
-        let target = self.world.ends(self.to)?.iter().zip(&offsets.target);
+        let target = self.observed.ends(self.to)?.iter().zip(&offsets.target);
         if target.clone().all(|(ends, end)| ends.high == *end && ends.stable == *end) {
             return Ok(());
         }
@@ -143,7 +143,7 @@ impl StepContext<'_> {
 
     /// Succeeds if the copy allows the cutover attempt to continue.
     pub(super) fn copy_is_ready(&self, memory: &mut Memory) -> Decision<()> {
-        if self.move_().is_copying() {
+        if self.migration().is_copying() {
             self.own_copier(memory)?;
         }
         Ok(())
@@ -155,7 +155,7 @@ impl StepContext<'_> {
         let unless_refused = |step: Decision, memory: &Memory| {
             Some(step.unwrap_or_else(|early| early)).filter(|step| memory.recovery.blocking(step).is_empty())
         };
-        let copy = self.move_().history_copy()?;
+        let copy = self.migration().history_copy()?;
         let has_failed = matches!(
             memory.copy.copier,
             Copier::Fenced | Copier::Failed(CopyError::Refused(_) | CopyError::Invalid(_))
@@ -164,7 +164,7 @@ impl StepContext<'_> {
             let step = self.ends_now().and_then(|ends| {
                 self.copy_remainder(&ends, memory)?;
                 let record = self.in_phase(Phase::Drain).with_rollback(None).downgraded();
-                self.flip(self.purpose("release producers onto the target"), record, &ends)
+                self.cut_over(self.purpose("release producers onto the target"), record, &ends)
             });
             match unless_refused(step, memory) {
                 Some(Step::Wait(_)) if is_overdue && Self::owns_copy(copy, memory) => {}
@@ -181,31 +181,31 @@ impl StepContext<'_> {
     }
 
     fn copy_bulk(&self, memory: &mut Memory) -> Decision {
-        let mut obstacles = self.world.too_old_to_copy(&self.move_().mode);
+        let mut blockers = self.observed.too_old_to_copy(&self.migration().mode);
         let offsets = match self.own_copier(memory) {
             Err(Step::Wait(mut found)) => {
-                if obstacles.is_empty() && !self.copy.has_copier {
-                    obstacles = self.cutover_attempt(memory)?.err().unwrap_or_default();
+                if blockers.is_empty() && !self.copy.has_copier {
+                    blockers = self.cutover_attempt(memory)?.err().unwrap_or_default();
                 }
-                found.extend(obstacles);
+                found.extend(blockers);
                 return Ok(Step::Wait(found));
             }
             offsets => offsets?,
         };
-        let until: Vec<i64> = self.world.ends(self.from)?.iter().map(|ends| ends.stable).collect();
+        let until: Vec<i64> = self.observed.ends(self.from)?.iter().map(|ends| ends.stable).collect();
         let remainder = distance(&offsets.source, &until);
         if !memory.copy.fits(remainder, self.hold_limit()) {
-            obstacles.insert(0, self.copy_progress(&offsets.source)?);
-        } else if obstacles.is_empty() {
+            blockers.insert(0, self.copy_progress(&offsets.source)?);
+        } else if blockers.is_empty() {
             match self.cutover_attempt(memory)? {
                 Ok(step) => return Ok(step),
-                Err(found) => obstacles = found,
+                Err(found) => blockers = found,
             }
         }
         if remainder > 0 {
             memory.copy.order_copy(until, false);
         }
-        Ok(Step::Wait(obstacles))
+        Ok(Step::Wait(blockers))
     }
 
     /// Returns the next step of `prepare`, or its blockers.
@@ -218,11 +218,11 @@ impl StepContext<'_> {
 
     /// Returns the offsets of this coordinator's copier once it is open and no other copier can write.
     fn own_copier(&self, memory: &mut Memory) -> Decision<CopyOffsets> {
-        let copy = self.move_().history_copy().unwrap_or_default();
-        self.world
+        let copy = self.migration().history_copy().unwrap_or_default();
+        self.observed
             .ask([self.from, self.to].map(|cluster| BrokerQuery::Ends { cluster: cluster.clone() }).into())?;
-        let source = self.world.ends(self.from)?;
-        let (from_count, to_count) = (source.len(), self.world.ends(self.to)?.len());
+        let source = self.observed.ends(self.from)?;
+        let (from_count, to_count) = (source.len(), self.observed.ends(self.to)?.len());
         if !Self::owns_copy(copy, memory) {
             return Err(self.await_copy_owner(copy, memory)?);
         }
@@ -237,13 +237,13 @@ impl StepContext<'_> {
             offsets.len() == from_count
                 && offsets.iter().zip(source).all(|(offset, ends)| *offset <= ends.high)
         };
-        let obstacle = match &memory.copy.copier {
+        let blocker = match &memory.copy.copier {
             Copier::Open(offsets) if is_within_source(&offsets.source) => return Ok(offsets.clone()),
             Copier::Failed(error) => Blocker::CopyInterrupted { reason: error.to_string() },
             _ => self.copy_progress(&self.copy_checkpoint()?)?,
         };
         memory.copy.order = Some(CopyOrder::Open);
-        Err(wait(obstacle))
+        Err(wait(blocker))
     }
 
     fn owns_copy(copy: HistoryCopy, memory: &Memory) -> bool {
@@ -265,40 +265,41 @@ impl StepContext<'_> {
     fn claim_copy(&self, copy: HistoryCopy, memory: &mut Memory) -> Step {
         let copy = HistoryCopy { epoch: copy.epoch + 1, rate: self.copy.rate.or(copy.rate), ..copy };
         memory.copy.claiming = Some(copy.epoch);
-        let record = self.move_().clone().with_history_copy(Some(copy));
+        let record = self.migration().clone().with_history_copy(Some(copy));
         self.commit(self.purpose("take over the history copy"), record, Vec::new())
     }
 
     /// Returns the source offsets that any copier has committed. They only indicate progress, so errors are ignored.
     fn copy_checkpoint(&self) -> Decision<Vec<i64>> {
         let group = HistoryCopy::group(self.topic);
-        self.world.ask(vec![BrokerQuery::Committed { cluster: self.to.clone(), group: group.clone() }])?;
-        let commits = self.world.committed(self.to, &group).unwrap_or_default();
+        self.observed.ask(vec![BrokerQuery::Committed { cluster: self.to.clone(), group: group.clone() }])?;
+        let commits = self.observed.committed(self.to, &group).unwrap_or_default();
         Ok(commits.iter().map(|commit| commit.as_ref().map_or(0, |commit| commit.offset)).collect())
     }
 
     fn copy_progress(&self, offsets: &[i64]) -> Decision<Blocker> {
         let (starts, ends): (Vec<_>, Vec<_>) =
-            self.world.ends(self.from)?.iter().map(|ends| (ends.start, ends.high)).unzip();
+            self.observed.ends(self.from)?.iter().map(|ends| (ends.start, ends.high)).unzip();
         let total = distance(&starts, &ends);
         Ok(Blocker::Copying { copied: distance(&starts, offsets).min(total), total })
     }
 
     fn unsuited_for_copy(&self) -> Decision<Option<String>> {
-        if !matches!(self.move_().mode, Mode::Ordered | Mode::Strict) {
-            return Ok(Some(format!("mode {} does not pause producers", self.move_().mode)));
+        if !matches!(self.migration().mode, Mode::Ordered | Mode::Strict) {
+            return Ok(Some(format!("mode {} does not pause producers", self.migration().mode)));
         }
         // An abort would make the groups consume a reopened target, and with it the copied records.
-        if self.move_().was_closed {
+        if self.migration().was_closed {
             return Ok(Some("the target is closed for writes".to_owned()));
         }
-        let groups = self.groups_without_part();
-        let facts = groups
+        let groups = self.groups_without_record();
+        let queries = groups
             .iter()
             .map(|&group| BrokerQuery::Committed { cluster: self.to.clone(), group: group.clone() });
-        self.world.ask(facts.chain([BrokerQuery::Ends { cluster: self.to.clone() }]).collect())?;
+        self.observed.ask(queries.chain([BrokerQuery::Ends { cluster: self.to.clone() }]).collect())?;
         for group in groups {
-            for (commit, ends) in self.world.committed(self.to, group)?.iter().zip(self.world.ends(self.to)?)
+            for (commit, ends) in
+                self.observed.committed(self.to, group)?.iter().zip(self.observed.ends(self.to)?)
             {
                 if commit.as_ref().is_some_and(|commit| self.is_valid(commit) && commit.offset > ends.high) {
                     return Ok(Some(format!("group {group} has an offset beyond the target's log end")));
@@ -311,7 +312,7 @@ impl StepContext<'_> {
     /// Releases the producers and ends the run. The migration keeps its progress and can be resumed.
     fn stop_copy(&self, reason: String, memory: &mut Memory) -> Decision {
         memory.copy.copier = Copier::Failed(CopyError::Refused(reason.clone()));
-        match self.move_().phase {
+        match self.migration().phase {
             Phase::Fence => Ok(self.end_round()),
             Phase::Cut => self.begin_rollback(Rollback::ToPrepare),
             _ => Ok(Step::Refused(vec![Blocker::CopyRefused { reason }])),
@@ -319,7 +320,7 @@ impl StepContext<'_> {
     }
 
     fn abort_copy(&self, reason: String, memory: &mut Memory) -> Decision {
-        if self.move_().phase == Phase::Cut {
+        if self.migration().phase == Phase::Cut {
             return self.begin_rollback(Rollback::ToPrepare);
         }
         memory.conflict = Some(Blocker::CopyInvalid { cluster: self.to.clone(), reason });

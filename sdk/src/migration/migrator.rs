@@ -1,0 +1,293 @@
+//! The entry point of the operator API.
+
+use std::{num::NonZeroU64, sync::Arc, time::Duration};
+
+use tokio::sync::watch;
+use zms_core::{
+    metadata::{
+        BrokerKind,
+        name::{ClusterName, GroupName, TopicName},
+        path,
+    },
+    migration::{
+        Coordinator, CoordinatorConfig, History, MigrationPlan, Record, SafetyOverrides, Step, Task,
+        Versioned,
+    },
+};
+
+use super::{
+    drain::{self, ClusterDrain, DrainOptions, TopicPlan},
+    driver::Driver,
+    error::MigrationError,
+    handle::MigrationHandle,
+    history::{self, PastMigration},
+    inventory::{self, Inventory},
+    options::MigrationOptions,
+    preflight::{self, DrainCache, Preflight, PreflightGate},
+    progress::MigrationProgress,
+    queries,
+    reader::Reader,
+    shared::Shared,
+    verify,
+};
+use crate::{
+    engine::{Engines, migration::MigrationEngine},
+    registry::port::SharedRegistry,
+};
+
+/// Starts, resumes and inspects topic migrations. See the [module documentation](super) for an example.
+///
+/// Clones share their broker clients, caches and concurrency limits. Requires a tokio runtime.
+#[derive(Debug, Clone)]
+pub struct Migrator {
+    pub(super) shared: Arc<Shared>,
+    copy_rate: Option<NonZeroU64>,
+    pub(super) verify_timeout: Duration,
+}
+
+impl Migrator {
+    /// Creates a migrator for the topics in `registry`, with the default configuration.
+    pub fn new(registry: SharedRegistry) -> Self {
+        Self::with(registry, CoordinatorConfig::default())
+    }
+
+    /// Creates a migrator with a custom name and waiting times.
+    pub fn with(registry: SharedRegistry, settings: CoordinatorConfig) -> Self {
+        Self::with_engines(registry, Engines::default(), settings)
+    }
+
+    /// Like [`with`](Self::with), with another engine for Kafka clusters.
+    pub fn on(
+        registry: SharedRegistry,
+        engine: Arc<dyn MigrationEngine>,
+        settings: CoordinatorConfig,
+    ) -> Self {
+        let engines = Engines::default().with_migration(BrokerKind::Kafka, engine);
+        Self::with_engines(registry, engines, settings)
+    }
+
+    /// Like [`with`](Self::with), for every kind of broker that has a [`MigrationEngine`] in `engines`.
+    pub fn with_engines(registry: SharedRegistry, engines: Engines, settings: CoordinatorConfig) -> Self {
+        Self {
+            shared: Arc::new(Shared::new(registry, engines, settings)),
+            verify_timeout: verify::DEFAULT_TIMEOUT,
+            copy_rate: None,
+        }
+    }
+
+    /// Limits the combined rate of the history copies that this migrator starts or resumes, counting keys,
+    /// values and headers before compression. With `None`, the default, a new copy is unlimited and a resumed
+    /// one keeps its limit. The limit does not apply while producers are paused.
+    #[must_use]
+    pub fn copy_rate(mut self, bytes_per_second: Option<NonZeroU64>) -> Self {
+        self.copy_rate = bytes_per_second;
+        self
+    }
+
+    /// Returns the refusals and warnings that [`start`](Self::start) would report. Writes nothing. Cancel
+    /// safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn plan(
+        &self,
+        topic: &TopicName,
+        options: &MigrationOptions,
+    ) -> Result<MigrationPlan, MigrationError> {
+        Ok(self.preflight(topic, options).await?.survey)
+    }
+
+    /// Runs the checks that precede a migration, and returns every result by name. Writes nothing. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn preflight(
+        &self,
+        topic: &TopicName,
+        options: &MigrationOptions,
+    ) -> Result<Preflight, MigrationError> {
+        self.preflight_in(topic, options, &DrainCache::default()).await
+    }
+
+    pub(super) async fn preflight_in(
+        &self,
+        topic: &TopicName,
+        options: &MigrationOptions,
+        batch: &DrainCache,
+    ) -> Result<Preflight, MigrationError> {
+        let coordinator = self
+            .coordinator(topic, Task::Move(options.to_request()), SafetyOverrides::default())
+            .copy_history(options.copies_history);
+        let observed = self.reader().read(topic).await?;
+        Ok(preflight::run(&self.shared, topic, options, &coordinator, observed, batch).await)
+    }
+
+    /// Starts a migration and runs it to its end. [`MigrationHandle::end`] reports a refusal.
+    pub fn start(&self, topic: &TopicName, options: MigrationOptions) -> MigrationHandle {
+        self.start_in(topic, options, Arc::default())
+    }
+
+    pub(super) fn start_in(
+        &self,
+        topic: &TopicName,
+        options: MigrationOptions,
+        batch: Arc<DrainCache>,
+    ) -> MigrationHandle {
+        let task = Task::Move(options.to_request());
+        let coordinator = self
+            .coordinator(topic, task, options.overrides.clone())
+            .choosing_fence(options.fence)
+            .copy_history(options.copies_history);
+        let (results, preflight) = watch::channel(None);
+        let gate = PreflightGate { options, batch, results };
+        let driver =
+            |progress| Driver::new(Arc::clone(&self.shared), topic, coordinator, progress).gated(gate);
+        MigrationHandle::begin(self, topic, driver).with_preflight(preflight)
+    }
+
+    /// Resumes the topic's running migration, whichever process started it. `overrides` apply to this run
+    /// only.
+    pub fn resume(&self, topic: &TopicName, overrides: SafetyOverrides) -> MigrationHandle {
+        self.resume_without_offsets(topic, overrides, Vec::new())
+    }
+
+    /// Like [`resume`](Self::resume), but `groups` switch without start offsets on the target. Use it when the target refuses
+    /// access to those groups. A consumer that has no offset there starts by its own reset policy.
+    pub fn resume_without_offsets(
+        &self,
+        topic: &TopicName,
+        overrides: SafetyOverrides,
+        groups: Vec<GroupName>,
+    ) -> MigrationHandle {
+        self.run(topic, self.coordinator(topic, Task::Resume, overrides).without_offsets(groups))
+    }
+
+    /// Aborts the topic's running migration. This is refused after the cutover; migrate the topic back
+    /// instead.
+    pub fn abort(&self, topic: &TopicName) -> MigrationHandle {
+        self.run(topic, self.coordinator(topic, Task::Abort, SafetyOverrides::default()))
+    }
+
+    /// Returns the progress of the topic's current or latest migration, or `None` if it was never migrated.
+    /// Writes nothing. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn status(&self, topic: &TopicName) -> Result<Option<MigrationProgress>, MigrationError> {
+        let mut observed = self.reader().read(topic).await?;
+        let was_never_migrated = observed.current().is_none_or(|record| record.value.id.is_empty());
+        if was_never_migrated && !observed.unreadable.contains_key(&path::migration(topic)) {
+            return Ok(None);
+        }
+        let mut coordinator =
+            self.coordinator(topic, Task::Resume, SafetyOverrides::default()).without_copier();
+        loop {
+            match coordinator.step(self.shared.now(), &observed) {
+                Step::Look(queries) => {
+                    queries::look_up(&self.shared.clusters, topic, queries, &mut coordinator, &mut observed)
+                        .await;
+                }
+                step => return Ok(Some(MigrationProgress::new(topic, &observed, &step))),
+            }
+        }
+    }
+
+    /// Returns the progress of every running migration. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn running(&self) -> Result<Vec<MigrationProgress>, MigrationError> {
+        let mut found = Vec::new();
+        for name in self.shared.registry.children(path::MIGRATIONS).await?.unwrap_or_default() {
+            let Ok(topic) = TopicName::new(&name) else { continue };
+            let is_idle = match self.record(&topic).await {
+                Ok(record) => record.is_some_and(|record| !record.value.is_running()),
+                // The status reports the parse error, without hiding the other topics.
+                Err(MigrationError::Unreadable(_)) => false,
+                Err(error) => return Err(error),
+            };
+            if !is_idle {
+                found.extend(self.status(&topic).await?);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns the topic's last twelve finished migrations, oldest first. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`], [`MigrationError::Unreadable`].
+    pub async fn history(&self, topic: &TopicName) -> Result<Vec<PastMigration>, MigrationError> {
+        let Some(record) = self.record(topic).await? else { return Ok(Vec::new()) };
+        let path = path::migration_history(topic);
+        let node = self.shared.registry.read(&path).await?;
+        // The history only adds cluster names, so a parse error is ignored.
+        let history = node.and_then(|node| History::parse(&path, &node.data).ok().flatten());
+        Ok(history::past_migrations(&record.value, &history.unwrap_or_default()))
+    }
+
+    /// Migrates every topic of a cluster to another cluster, several at a time.
+    pub fn drain_cluster(&self, from: &ClusterName, options: DrainOptions) -> ClusterDrain {
+        ClusterDrain::begin(self.clone(), from.clone(), options)
+    }
+
+    /// Returns the dry run of [`drain_cluster`](Self::drain_cluster), sorted by topic. Writes nothing. Cancel
+    /// safe.
+    ///
+    /// # Errors
+    /// Fails if the cluster's topics cannot be listed, or the registry is unavailable.
+    pub async fn plan_drain(
+        &self,
+        from: &ClusterName,
+        each: &MigrationOptions,
+    ) -> Result<Vec<TopicPlan>, MigrationError> {
+        Ok(self.preflight_drain(from, each).await?.into_iter().map(|(plan, _)| plan).collect())
+    }
+
+    /// Like [`plan_drain`](Self::plan_drain), with the results of each topic's checks. Cancel safe.
+    ///
+    /// # Errors
+    /// The same as those of `plan_drain`.
+    pub async fn preflight_drain(
+        &self,
+        from: &ClusterName,
+        each: &MigrationOptions,
+    ) -> Result<Vec<(TopicPlan, Preflight)>, MigrationError> {
+        drain::plan(self, from, each).await
+    }
+
+    /// Compares a cluster's topics and groups with the registry. A drain migrates only registered topics, so call this
+    /// before you switch a cluster off. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`]. Broker failures are in [`Inventory::unknown`].
+    pub async fn inventory(&self, cluster: &ClusterName) -> Result<Inventory, MigrationError> {
+        inventory::read(self, cluster).await
+    }
+
+    fn run(&self, topic: &TopicName, coordinator: Coordinator) -> MigrationHandle {
+        MigrationHandle::begin(self, topic, |progress| {
+            Driver::new(Arc::clone(&self.shared), topic, coordinator, progress)
+        })
+    }
+
+    fn coordinator(&self, topic: &TopicName, task: Task, overrides: SafetyOverrides) -> Coordinator {
+        Coordinator::new(topic.clone(), task, self.shared.settings.clone())
+            .with(overrides)
+            .choosing_fence(None)
+            .with_copier(self.copy_rate)
+    }
+
+    pub(super) fn reader(&self) -> Reader<'_> {
+        Reader::new(&self.shared.registry, &self.shared.groups, None)
+    }
+
+    pub(super) async fn record(
+        &self,
+        topic: &TopicName,
+    ) -> Result<Option<Versioned<Record>>, MigrationError> {
+        let path = path::migration(topic);
+        let Some(node) = self.shared.registry.read(&path).await? else { return Ok(None) };
+        Ok(Record::parse(&path, &node.data)?.map(|record| Versioned::new(record, node.version)))
+    }
+}

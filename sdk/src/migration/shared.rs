@@ -1,0 +1,51 @@
+//! The clients, caches and limits that concurrent migrations share.
+
+use std::{
+    sync::Arc,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use tokio::{sync::Semaphore, time::Instant};
+use zms_core::migration::{CoordinatorConfig, Now};
+
+use super::{clusters::Clusters, copy::CopyLimits, groups::Groups, inventory::ScanCache};
+use crate::{engine::Engines, registry::port::SharedRegistry};
+
+/// The maximum number of topics whose producers one process pauses at a time. A pause takes a few tenths of a
+/// second, during which held records use buffer memory.
+const MAX_PAUSED_TOPICS: usize = 8;
+
+/// The state that all migrations of a [`Migrator`](super::Migrator) and its clones share.
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) registry: SharedRegistry,
+    pub(super) clusters: Clusters,
+    pub(super) groups: Groups,
+    pub(super) scans: ScanCache,
+    /// The permits to pause a topic's producers.
+    pub(super) pauses: Arc<Semaphore>,
+    pub(super) copies: CopyLimits,
+    pub(super) settings: CoordinatorConfig,
+    begun: Instant,
+}
+
+impl Shared {
+    pub(super) fn new(registry: SharedRegistry, engines: Engines, settings: CoordinatorConfig) -> Self {
+        Self {
+            clusters: Clusters::new(Arc::clone(&registry), engines),
+            groups: Groups::new(Arc::clone(&registry)),
+            registry,
+            scans: ScanCache::default(),
+            pauses: Arc::new(Semaphore::new(MAX_PAUSED_TOPICS)),
+            copies: CopyLimits::new(),
+            settings,
+            begun: Instant::now(),
+        }
+    }
+
+    /// Returns the current time for a coordinator step.
+    pub(super) fn now(&self) -> Now {
+        let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Now { monotonic: self.begun.elapsed(), unix_ms: u64::try_from(unix.as_millis()).unwrap_or(u64::MAX) }
+    }
+}
