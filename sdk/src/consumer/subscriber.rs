@@ -38,7 +38,7 @@ use super::{
     subscription::Subscription,
     worker::{
         dead_letter_publisher::DeadLetterPublisher,
-        handlers::{BatchSize, Batches, Each},
+        handlers::{BatchSize, PerBatch, PerMessage},
         limiter::HandlerLimiter,
         outcome_processor::OutcomeProcessor,
         pool::PoolConfig,
@@ -257,10 +257,10 @@ impl Subscriber {
         F: Future<Output = O> + Send + 'static,
         O: IntoOutcome + 'static,
     {
-        let enrolment = self.pending.resolve(&self.options.mode).await?;
-        let runtime = runtime_of(&enrolment)?;
-        let runner = Tasks { runtime, handler: Arc::new(Each(handler)) };
-        begin(enrolment, self.options, BatchSize::One, Arc::new(runner))
+        let binding = self.pending.resolve(&self.options.mode).await?;
+        let runtime = runtime_of(&binding)?;
+        let runner = Tasks { runtime, handler: Arc::new(PerMessage(handler)) };
+        begin(binding, self.options, BatchSize::One, Arc::new(runner))
     }
 
     /// Begins, with a handler that blocks; each worker is a thread. Otherwise as [`handle`](Self::handle).
@@ -272,9 +272,9 @@ impl Subscriber {
         H: Fn(Delivery) -> O + Send + Sync + 'static,
         O: IntoOutcome + 'static,
     {
-        let enrolment = self.pending.resolve(&self.options.mode).await?;
-        let runner = Threads { name: thread_name(&enrolment), handler: Arc::new(Each(handler)) };
-        begin(enrolment, self.options, BatchSize::One, Arc::new(runner))
+        let binding = self.pending.resolve(&self.options.mode).await?;
+        let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerMessage(handler)) };
+        begin(binding, self.options, BatchSize::One, Arc::new(runner))
     }
 
     /// Begins, with a handler that is a future and takes up to `max` messages at once: those of one partition that are
@@ -293,11 +293,11 @@ impl Subscriber {
         F: Future<Output = O> + Send + 'static,
         O: IntoOutcomes + 'static,
     {
-        let enrolment = self.pending.resolve(&self.options.mode).await?;
-        let portion = portion_of(&enrolment, max)?;
-        let runtime = runtime_of(&enrolment)?;
-        let runner = Tasks { runtime, handler: Arc::new(Batches(handler)) };
-        begin(enrolment, self.options, portion, Arc::new(runner))
+        let binding = self.pending.resolve(&self.options.mode).await?;
+        let batch_size = batch_size_of(&binding, max)?;
+        let runtime = runtime_of(&binding)?;
+        let runner = Tasks { runtime, handler: Arc::new(PerBatch(handler)) };
+        begin(binding, self.options, batch_size, Arc::new(runner))
     }
 
     /// As [`handle_batch`](Self::handle_batch), with a handler that blocks; each worker is a thread.
@@ -313,10 +313,10 @@ impl Subscriber {
         H: Fn(Batch) -> O + Send + Sync + 'static,
         O: IntoOutcomes + 'static,
     {
-        let enrolment = self.pending.resolve(&self.options.mode).await?;
-        let portion = portion_of(&enrolment, max)?;
-        let runner = Threads { name: thread_name(&enrolment), handler: Arc::new(Batches(handler)) };
-        begin(enrolment, self.options, portion, Arc::new(runner))
+        let binding = self.pending.resolve(&self.options.mode).await?;
+        let batch_size = batch_size_of(&binding, max)?;
+        let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerBatch(handler)) };
+        begin(binding, self.options, batch_size, Arc::new(runner))
     }
 
     /// Where a group without offsets on the topic starts. A partition that is added later starts at its beginning.
@@ -424,30 +424,29 @@ impl Subscriber {
     }
 }
 
-fn runtime_of(enrolment: &GroupBinding) -> Result<tokio::runtime::Handle, SubscribeError> {
+fn runtime_of(binding: &GroupBinding) -> Result<tokio::runtime::Handle, SubscribeError> {
     tokio::runtime::Handle::try_current()
-        .map_err(|_| SubscribeError::NoRuntime { group: enrolment.group.clone() })
+        .map_err(|_| SubscribeError::NoRuntime { group: binding.group.clone() })
 }
 
-fn thread_name(enrolment: &GroupBinding) -> String {
-    format!("zms-{}", enrolment.group)
+fn thread_name(binding: &GroupBinding) -> String {
+    format!("zms-{}", binding.group)
 }
 
-fn portion_of(enrolment: &GroupBinding, max: usize) -> Result<BatchSize, SubscribeError> {
+fn batch_size_of(binding: &GroupBinding, max: usize) -> Result<BatchSize, SubscribeError> {
     NonZeroUsize::new(max).map(BatchSize::UpTo).ok_or_else(|| SubscribeError::Option {
-        group: enrolment.group.clone(),
+        group: binding.group.clone(),
         reason: "a batch of at most 0 messages; at least 1 is needed".to_owned(),
     })
 }
 
 fn begin(
-    enrolment: GroupBinding,
+    binding: GroupBinding,
     options: Options,
-    portion: BatchSize,
+    batch_size: BatchSize,
     runner: Arc<dyn Runner>,
 ) -> Result<Subscription, SubscribeError> {
-    let GroupBinding { group, engine, route, answering, dead_letters, registry, peers, membership } =
-        enrolment;
+    let GroupBinding { group, engine, route, answering, dead_letters, registry, peers, membership } = binding;
     let workers =
         options.check().map_err(|reason| SubscribeError::Option { group: group.clone(), reason })?;
     engine
@@ -459,22 +458,22 @@ fn begin(
         offset_stores.map_err(|reason| SubscribeError::Option { group: group.clone(), reason })?;
     let stats = Arc::new(Stats::default());
     let sender = options.dead_letters.clone().or(dead_letters);
-    let burials = DeadLetterPublisher::new(sender, &options.retry, &group, Arc::clone(&stats));
-    if let Err(reason) = burials.check(&options.retry, &first.topic) {
+    let publisher = DeadLetterPublisher::new(sender, &options.retry, &group, Arc::clone(&stats));
+    if let Err(reason) = publisher.check(&options.retry, &first.topic) {
         return Err(SubscribeError::Option { group, reason: format!("dead letters: {reason}") });
     }
     let refused = |reason| SubscribeError::Option { group: group.clone(), reason };
     let rate = options.rate().map_err(refused)?;
-    let governor = HandlerLimiter::new(rate, options.adaptive().map_err(refused)?.as_ref());
-    let sizer = PoolSizer::new(workers, governor.is_adaptive(), options.stuck_after);
-    let conduct = OutcomeProcessor::new(options.retry.clone(), burials, governor, Arc::clone(&stats));
-    let conduct = Arc::new(conduct);
-    let plan = PoolConfig {
+    let limiter = HandlerLimiter::new(rate, options.adaptive().map_err(refused)?.as_ref());
+    let sizer = PoolSizer::new(workers, limiter.is_adaptive(), options.stuck_after);
+    let processor = OutcomeProcessor::new(options.retry.clone(), publisher, limiter, Arc::clone(&stats));
+    let processor = Arc::new(processor);
+    let pool_config = PoolConfig {
         ordering: options.ordering,
         work_stealing: options.work_stealing,
-        portion,
+        batch_size,
         runner,
-        conduct,
+        processor,
     };
     let shared = SubscriptionShared {
         stats,
@@ -485,12 +484,12 @@ fn begin(
         offset_stores,
         tags: options.mode.tags.clone(),
         began: Instant::now(),
-        past: AssignmentHistory::default(),
+        history: AssignmentHistory::default(),
     };
     let context = Arc::new(Context::new(Arc::new(shared), Arc::new(sizer), &first, registry));
     membership.began(Ending(Arc::clone(&context)));
     let drop_limit = options.drain_limit * 2;
-    let driver = Driver::new(Arc::clone(&context), engine, (options, plan), route, peers);
+    let driver = Driver::new(Arc::clone(&context), engine, (options, pool_config), route, peers);
     let home = PrimaryConsumer::new(driver, answering);
     let last = ClosedAtLast::of(&context);
     thread::Builder::new()

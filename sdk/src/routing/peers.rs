@@ -65,7 +65,7 @@ async fn list(router: &Router, path: &str, known: &KnownPeers) -> Result<KnownPe
             return Ok(Some((name, *peer)));
         }
         let node = router.registry.read(&format!("{path}/{name}")).await?;
-        Ok(node.map(|node| (name, Peer::of(&node.data))))
+        Ok(node.map(|node| (name, zms_core::migration::registration::classify_consumer(&node.data))))
     };
     let listed: Result<Vec<_>, RegistryError> =
         stream::iter(names).map(classify).buffer_unordered(CONCURRENT_READS).try_collect().await;

@@ -1,20 +1,20 @@
-//! Back-pressure marks: when a partition stops being fetched, and when it goes on.
+//! Watermarks that decide when a partition is paused and resumed.
 
 // Names of version 0.1.0.
 #[doc(hidden)]
-pub use self::Backpressure as Valve;
+pub use self::{Backpressure as Valve, Watermarks as Marks};
 
-/// An amount of messages held in memory, or a limit on it.
+/// A number of buffered messages and their size, or a limit on both.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Load {
     /// Number of messages.
     pub messages: usize,
-    /// Their bytes.
+    /// Total size in bytes.
     pub bytes: usize,
 }
 
 impl Load {
-    /// This limit divided among `parts`; each gets at least one message and one byte.
+    /// Divides this limit into `parts` shares of at least one message and one byte.
     #[must_use]
     pub fn share(self, parts: usize) -> Self {
         let parts = parts.max(1);
@@ -30,57 +30,56 @@ impl Load {
     }
 }
 
-/// Closes when the load reaches the high mark and opens when it has fallen to half of it. The gap is wide because
-/// closing may be costly: an engine may throw away what it fetched ahead of a paused partition.
+/// Pauses at the high watermark and resumes at half of it. The gap is wide because pausing can be expensive: the client
+/// may discard what it has prefetched.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Backpressure {
-    closed: bool,
+    paused: bool,
 }
 
 impl Backpressure {
-    /// Takes in the present load; whether the valve is open now.
+    /// Updates the state with the current load. Returns `true` if the partition may fetch.
     pub fn update(&mut self, load: Load, high: Load) -> bool {
-        self.turn(load.reaches(high), load.within_half_of(high))
+        self.apply(load.reaches(high), load.within_half_of(high))
     }
 
-    /// As [`update`](Self::update), by a count with a high mark of its own.
+    /// Like [`update`](Self::update), for a plain count.
     pub fn update_count(&mut self, count: usize, high: usize) -> bool {
-        self.turn(count >= high, count <= high / 2)
+        self.apply(count >= high, count <= high / 2)
     }
 
-    fn turn(&mut self, close: bool, open: bool) -> bool {
-        self.closed = close || (self.closed && !open);
-        !self.closed
+    fn apply(&mut self, pause: bool, resume: bool) -> bool {
+        self.paused = pause || (self.paused && !resume);
+        !self.paused
     }
 }
 
-/// The part of a total limit that each of several partitions may use.
+/// Divides a subscription's buffer among its partitions.
 ///
-/// A third of a partition's share is kept for the batch that arrives before a pause takes hold, so that all partitions
-/// together stay within the total, and one that is stuck leaves the shares of the others alone.
+/// A third of each share is reserved for the batch that arrives before a pause takes effect. The partitions therefore
+/// stay within the total, and a stuck one cannot use the shares of the others.
 #[derive(Debug, Clone, Copy)]
-pub struct Marks {
+pub struct Watermarks {
     total: Load,
     share: Load,
 }
 
-impl Marks {
+impl Watermarks {
     /// Divides `total` among `partitions`.
     pub fn new(total: Load, partitions: usize) -> Self {
         Self { total, share: total.share(partitions) }
     }
 
-    /// The load at which a partition is paused.
+    /// Returns the load at which a partition is paused.
     pub fn high(&self) -> Load {
         Load { messages: (self.share.messages * 2 / 3).max(1), bytes: (self.share.bytes / 3 * 2).max(1) }
     }
 
-    /// What counts of a partition: its messages that are not finished, or all that it has in memory, while `all` partitions
-    /// have a third of the total or more.
+    /// Returns the load to compare with [`high`](Self::high): the partition's unfinished messages, or everything that
+    /// it keeps in memory once `all` partitions together use a third of the buffer.
     ///
-    /// Messages are freed together with those that they were fetched with. One key that never gets done can keep most of what
-    /// was fetched since, though nearly all of that is finished. It may, where nobody else has use for the room; but then the others'
-    /// shares must be left for them, or that key would stop every partition.
+    /// Memory is freed per batch, so one stuck key can pin most of what was fetched after it even though nearly all of
+    /// that is done. That is harmless in a mostly empty buffer, but in a full one it would stop every partition.
     pub fn counted(&self, unfinished: Load, in_memory: Load, all: Load) -> Load {
         if !all.reaches(Load { messages: self.total.messages / 3, bytes: self.total.bytes / 3 }) {
             return unfinished;
@@ -91,25 +90,23 @@ impl Marks {
         }
     }
 
-    /// How far a partition's work may be ahead of its position, in messages, before it is paused: those done above an
-    /// unfinished one count too. `most`, or less where many partitions share the total.
+    /// Returns the tracker window size at which a partition is paused: ten times its share, and at most `max`.
     ///
-    /// One that is done leaves its payload behind but not its place in the books, so that a message which is never
-    /// finished would let them grow for ever. Ten times a partition's share is allowed, as a place is small beside a
-    /// message. May be exceeded by one batch.
-    pub fn ahead(&self, most: usize) -> usize {
-        self.share.messages.saturating_mul(10).min(most).max(1)
+    /// A done message frees its payload but stays in the window, so one stuck message would let the window grow
+    /// forever. An entry is much smaller than a message, hence the factor of ten. One batch may exceed the limit.
+    pub fn ahead(&self, max: usize) -> usize {
+        self.share.messages.saturating_mul(10).min(max).max(1)
     }
 
-    /// How many messages of about `typical_bytes` may be fetched at once, at most `max`, while `load` is in memory.
-    /// At least 1, so that one message larger than the limit still gets through.
+    /// Returns how many messages of about `typical_bytes` to poll while `load` is buffered, at most `max`. The result
+    /// is at least 1, so a message larger than the buffer still gets through.
     pub fn batch(&self, load: Load, typical_bytes: usize, max: usize) -> usize {
         let messages = self.total.messages.saturating_sub(load.messages).min(self.share.messages / 3);
         let bytes = self.total.bytes.saturating_sub(load.bytes).min(self.share.bytes / 3);
         messages.min(bytes / typical_bytes.max(1)).clamp(1, max.max(1))
     }
 
-    /// Whether the total leaves room for more.
+    /// Returns `true` if `load` is below the total limit.
     pub fn has_room(&self, load: Load) -> bool {
         !load.reaches(self.total)
     }
@@ -128,44 +125,44 @@ mod tests {
     }
 
     #[test]
-    fn either_measure_closes_and_both_must_fall_to_open() {
-        let mut valve = Backpressure::default();
-        assert!(valve.update(load(9, 999), HIGH));
-        assert!(!valve.update(load(1, 1000), HIGH));
-        assert!(!valve.update(load(6, 0), HIGH), "stays closed between the marks");
-        assert!(valve.update(load(5, 500), HIGH));
-        assert!(!valve.update(load(10, 0), HIGH));
+    fn either_limit_pauses_and_both_must_fall_to_resume() {
+        let mut backpressure = Backpressure::default();
+        assert!(backpressure.update(load(9, 999), HIGH));
+        assert!(!backpressure.update(load(1, 1000), HIGH));
+        assert!(!backpressure.update(load(6, 0), HIGH), "stays closed between the marks");
+        assert!(backpressure.update(load(5, 500), HIGH));
+        assert!(!backpressure.update(load(10, 0), HIGH));
     }
 
     #[test]
     fn a_limit_of_one_message_opens_when_empty() {
-        let mut valve = Backpressure::default();
+        let mut backpressure = Backpressure::default();
         let one = load(1, 1);
-        assert!(!valve.update(load(1, 50), one));
-        assert!(valve.update(load(0, 0), one));
+        assert!(!backpressure.update(load(1, 50), one));
+        assert!(backpressure.update(load(0, 0), one));
     }
 
     #[test]
     fn batches_shrink_with_large_messages_but_never_to_nothing() {
-        let marks = Marks::new(load(90, 9000), 3);
-        assert_eq!(marks.batch(load(0, 0), 1, 500), 10);
-        assert_eq!(marks.batch(load(0, 0), 500, 500), 2);
-        assert_eq!(marks.batch(load(0, 0), 1, 3), 3);
-        assert_eq!(marks.batch(load(89, 0), 1, 500), 1);
-        assert_eq!(marks.batch(load(900, 90_000), 500, 500), 1);
+        let watermarks = Watermarks::new(load(90, 9000), 3);
+        assert_eq!(watermarks.batch(load(0, 0), 1, 500), 10);
+        assert_eq!(watermarks.batch(load(0, 0), 500, 500), 2);
+        assert_eq!(watermarks.batch(load(0, 0), 1, 3), 3);
+        assert_eq!(watermarks.batch(load(89, 0), 1, 500), 1);
+        assert_eq!(watermarks.batch(load(900, 90_000), 500, 500), 1);
     }
 
     #[test]
-    fn work_may_be_ahead_by_ten_shares_and_never_by_more_than_the_most() {
-        assert_eq!(Marks::new(load(1000, 1), 10).ahead(20_000), 1000);
-        assert_eq!(Marks::new(load(50_000, 1), 1).ahead(20_000), 20_000);
-        assert_eq!(Marks::new(load(1, 1), 10).ahead(0), 1);
+    fn the_window_is_ten_shares_up_to_the_maximum() {
+        assert_eq!(Watermarks::new(load(1000, 1), 10).ahead(20_000), 1000);
+        assert_eq!(Watermarks::new(load(50_000, 1), 1).ahead(20_000), 20_000);
+        assert_eq!(Watermarks::new(load(1, 1), 10).ahead(0), 1);
     }
 
     #[test]
-    fn a_count_has_marks_of_the_same_width() {
-        let mut valve = Backpressure::default();
-        let states = [9, 10, 6, 5, 9].map(|count| valve.update_count(count, 10));
+    fn a_count_uses_the_same_hysteresis() {
+        let mut backpressure = Backpressure::default();
+        let states = [9, 10, 6, 5, 9].map(|count| backpressure.update_count(count, 10));
         assert_eq!(states, [true, false, false, true, true]);
     }
 
@@ -178,24 +175,24 @@ mod tests {
 
         #[test]
         fn an_empty_partition_always_flows(loads in proptest::collection::vec((0_usize..30, 0_usize..3000), 0..50)) {
-            let mut valve = Backpressure::default();
+            let mut backpressure = Backpressure::default();
             for (messages, bytes) in loads {
-                valve.update(load(messages, bytes), HIGH);
+                backpressure.update(load(messages, bytes), HIGH);
             }
-            prop_assert!(valve.update(Load::default(), HIGH));
+            prop_assert!(backpressure.update(Load::default(), HIGH));
         }
 
-        /// Partitions are fetched in batches of random mixture and never handled: the worst case.
+        /// The worst case: partitions are fetched in random order and never handled.
         #[test]
         fn stuck_partitions_stay_within_the_total(total in 30_usize..5000, parts in 1_usize..10, picks in proptest::collection::vec(0_usize..10, 0..300)) {
             let total = load(total, usize::MAX);
-            let marks = Marks::new(total, parts);
+            let watermarks = Watermarks::new(total, parts);
             let mut held = vec![0; parts];
-            let mut valves = vec![Backpressure::default(); parts];
+            let mut backpressures = vec![Backpressure::default(); parts];
             for pick in picks {
                 let part = pick % parts;
-                if valves[part].update(load(held[part], 0), marks.high()) {
-                    held[part] += marks.batch(load(held.iter().sum(), 0), 1, 500);
+                if backpressures[part].update(load(held[part], 0), watermarks.high()) {
+                    held[part] += watermarks.batch(load(held.iter().sum(), 0), 1, 500);
                 }
                 prop_assert!(held[part] <= total.share(parts).messages);
             }

@@ -1,34 +1,33 @@
-//! How many handlers to run at a time, found out from how long they take.
+//! An adaptive concurrency limit based on handler latency.
 
 use std::{num::NonZeroU32, time::Duration};
 
-/// A limit on concurrency that follows the handlers' latency.
+/// A concurrency limit that adapts to handler latency.
 ///
-/// Below some number of handlers at a time (the *knee*) one more handler adds throughput and costs no latency; above it,
-/// it only makes all wait for one another. The limit looks for the knee: it grows while latency does not, shrinks when
-/// latency grows, and stays between its bounds. It grows only while it is used: of handlers that never run, nothing is
-/// known.
+/// Below a certain concurrency, the *knee*, another handler adds throughput without adding latency. Above it, handlers
+/// only queue behind each other. The limit searches for the knee within its bounds: it grows while latency is flat and
+/// shrinks when latency rises. It grows only while it is fully used.
 ///
 /// # Use
 ///
-/// Call [`sample`](Self::sample) for each run of a handler; keep at most [`limit`](Self::limit) of them running, which
-/// changes at the end of a window of samples. Times are what has passed since any fixed moment.
+/// Call [`sample`](Self::sample) after each handler call, and run at most [`limit`](Self::limit) calls at once. The
+/// limit changes at the end of a window of samples. Times are durations since any fixed instant.
 ///
 /// # How it works
 ///
-/// The rule is that of Netflix's `Gradient2` (concurrency-limits), itself a kin of TCP Vegas: at the end of each window
-/// `limit = limit * gradient + sqrt(limit)`, smoothed, where the gradient is a baseline latency over the present one. The limit
-/// settles where the handlers beyond the knee are about as many as its square root. Three things differ, because a
-/// consumer with a backlog always uses its whole limit, for hours:
+/// The algorithm is Netflix's `Gradient2` (concurrency-limits), a relative of TCP Vegas. After each window it computes
+/// `limit = limit * gradient + sqrt(limit)` and smooths the result, where the gradient is the baseline latency divided
+/// by the current one. The limit settles about its own square root above the knee. There are three differences, because
+/// a consumer with a backlog uses its whole limit for hours:
 ///
-/// - The baseline is *measured*, at half the limit or `min`, in one window of [`PROBE_EVERY`] (as TCP BBR does). Netflix's is a
-///   long average, which in steady overload becomes the overloaded latency itself, and the limit grows without end;
-///   Vegas's is the least latency ever seen, which a handler that has become slower for reasons of its own never reaches again.
-///   When the limit has fallen by a third since the last measurement, the next one comes at once, to tell overload from a
-///   handler that is slower now.
-/// - A window's latency is the mean of *logarithms*: a sample of a thousand times the usual moves a window of 32 by a quarter, where it
-///   would move the plain mean by thirty times.
-/// - A sample counts only in the window in which its run began, since it tells of the concurrency it ran under.
+/// - As in TCP BBR, the baseline is measured: one window in [`PROBE_EVERY`] runs at half the limit, or at `min`.
+///   Netflix uses a long average, which under sustained overload becomes the overloaded latency, so the limit grows
+///   forever. Vegas uses the minimum ever seen, which a handler that has become slower never reaches again. If the
+///   limit has fallen by a third since the last probe, the next probe runs immediately, to distinguish overload from a
+///   slower handler.
+/// - A window's latency is the geometric mean. One sample of 1,000 times the usual latency raises a window of 32 by a
+///   quarter, but would raise its arithmetic mean thirtyfold.
+/// - A sample counts only in the window in which its call started, because it reflects that window's concurrency.
 #[derive(Debug, Clone)]
 pub struct Gradient {
     min: f64,
@@ -42,14 +41,14 @@ pub struct Gradient {
     window: Window,
 }
 
-/// A run of a handler that has ended.
+/// A finished handler call.
 #[derive(Debug, Clone, Copy)]
 pub struct Sample {
-    /// When it began.
+    /// The start time.
     pub began: Duration,
-    /// When it ended.
+    /// The end time.
     pub ended: Duration,
-    /// How many ran when it began, itself included.
+    /// The number of calls in flight at the start, including this one.
     pub in_flight: u32,
 }
 
@@ -57,63 +56,61 @@ pub struct Sample {
 struct Window {
     began: Duration,
     /// Measures the baseline.
-    probes: bool,
+    is_probe: bool,
     samples: u32,
     sum: f64,
     peak: u32,
 }
 
-/// Of this many windows one runs at half the limit. Each such window costs at most half of its throughput.
+/// One window in this many runs at half the limit, which costs at most half of that window's throughput.
 pub const PROBE_EVERY: u32 = 32;
-/// The fewest samples of a window.
-const SAMPLES: f64 = 32.0;
-/// The shortest window.
-const SHORTEST: Duration = Duration::from_millis(50);
-/// Latencies below this are not told apart: a clock and a scheduler say more about them than a handler.
-const LEAST: f64 = 1e-6;
-/// How much of a new limit is taken over in each window.
+const MIN_SAMPLES: f64 = 32.0;
+const MIN_WINDOW: Duration = Duration::from_millis(50);
+/// Latencies below this many seconds are clock and scheduler noise.
+const MIN_LATENCY: f64 = 1e-6;
+/// The weight of each window's new limit.
 const SMOOTHING: f64 = 0.3;
-/// How much of a new baseline is taken over in each measurement.
+/// The weight of each probe's new baseline.
 const BASELINE_SMOOTHING: f64 = 0.5;
 
 impl Gradient {
-    /// Begins at `min`, at the time `now`. A `max` below `min` is taken as `min`.
+    /// Creates a limit that starts at `min`. A `max` below `min` is raised to `min`.
     pub fn new(min: NonZeroU32, max: NonZeroU32, now: Duration) -> Self {
         let (min, max) = bounds(min, max);
-        let window = Window { began: now, probes: true, ..Window::default() };
+        let window = Window { began: now, is_probe: true, ..Window::default() };
         Self { min, max, limit: min, baseline: None, measured_at: min, windows_since: 0, window }
     }
 
-    /// How many handlers may run now.
+    /// Returns the current limit.
     pub fn limit(&self) -> u32 {
-        whole(if self.window.probes { (self.limit / 2.0).max(self.min) } else { self.limit })
+        whole(if self.window.is_probe { (self.limit / 2.0).max(self.min) } else { self.limit })
     }
 
-    /// Other bounds; the limit moves to the nearer one if it lies outside.
+    /// Changes the bounds and clamps the limit to them.
     pub fn set_bounds(&mut self, min: NonZeroU32, max: NonZeroU32) {
         (self.min, self.max) = bounds(min, max);
         self.limit = self.limit.clamp(self.min, self.max);
     }
 
-    /// A run has ended. The new limit, when a window ends with it and the limit changes.
+    /// Adds a sample. Returns the new limit if the sample ends a window and the limit changes.
     pub fn sample(&mut self, sample: Sample) -> Option<u32> {
         if sample.began < self.window.began {
             return None;
         }
         let before = self.limit();
         self.window.add(sample);
-        let wanted = SAMPLES.max(2.0 * f64::from(before));
+        let wanted = MIN_SAMPLES.max(2.0 * f64::from(before));
         let ended = sample.ended.saturating_sub(self.window.began);
-        if f64::from(self.window.samples) < wanted || ended < SHORTEST {
+        if f64::from(self.window.samples) < wanted || ended < MIN_WINDOW {
             return None;
         }
         let window = self.window;
-        if window.probes {
+        if window.is_probe {
             self.measure(window.mean());
         } else if window.peak >= before {
             self.adjust(window.mean());
         }
-        // A limit that is not used says nothing about itself: it stays.
+        // A window that did not reach the limit leaves it unchanged.
         self.begin_window(sample.ended);
         let limit = self.limit();
         (limit != before).then_some(limit)
@@ -128,7 +125,7 @@ impl Gradient {
 
     fn adjust(&mut self, mean: f64) {
         let baseline = self.baseline.unwrap_or(mean);
-        // Not more than half at a time: a window may be an outlier as a whole.
+        // At most halve the limit, because a whole window can be an outlier.
         let gradient = (baseline - mean).exp().clamp(0.5, 1.0);
         let wanted = self.limit * gradient + self.limit.sqrt();
         self.limit = (self.limit + (wanted - self.limit) * SMOOTHING).clamp(self.min, self.max);
@@ -137,8 +134,8 @@ impl Gradient {
     fn begin_window(&mut self, now: Duration) {
         self.windows_since += 1;
         let has_fallen = self.limit < self.measured_at * (2.0 / 3.0);
-        let probes = !self.window.probes && (self.windows_since >= PROBE_EVERY || has_fallen);
-        self.window = Window { began: now, probes, ..Window::default() };
+        let is_probe = !self.window.is_probe && (self.windows_since >= PROBE_EVERY || has_fallen);
+        self.window = Window { began: now, is_probe, ..Window::default() };
     }
 }
 
@@ -146,7 +143,7 @@ impl Window {
     fn add(&mut self, sample: Sample) {
         let latency = sample.ended.saturating_sub(sample.began).as_secs_f64();
         self.samples = self.samples.saturating_add(1);
-        self.sum += latency.max(LEAST).ln();
+        self.sum += latency.max(MIN_LATENCY).ln();
         self.peak = self.peak.max(sample.in_flight);
     }
 
@@ -177,10 +174,10 @@ mod tests {
         NonZeroU32::new(n).unwrap()
     }
 
-    /// Numbers that look random, the same for each seed.
-    struct Chance(u64);
+    /// A deterministic random number generator.
+    struct Rng(u64);
 
-    impl Chance {
+    impl Rng {
         /// From 0 to below 1.
         fn next(&mut self) -> f64 {
             self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -188,13 +185,13 @@ mod tests {
         }
     }
 
-    /// How long a handler works once its turn has come.
+    /// A handler's service time, without queuing.
     #[derive(Debug, Clone, Copy)]
     enum Work {
         Steady(f64),
         /// Exponentially distributed, with this mean.
         Random(f64),
-        /// Nearly all as quick as this, a few of a hundred times that.
+        /// Usually this fast, and a hundred times slower in 2% of calls.
         Mixed(f64),
     }
 
@@ -206,25 +203,25 @@ mod tests {
             }
         }
 
-        fn draw(self, chance: &mut Chance) -> f64 {
+        fn draw(self, rng: &mut Rng) -> f64 {
             match self {
                 Self::Steady(mean) => mean,
-                Self::Random(mean) => -mean * (1.0 - chance.next()).ln(),
-                Self::Mixed(quick) if chance.next() < 0.02 => quick * 100.0,
+                Self::Random(mean) => -mean * (1.0 - rng.next()).ln(),
+                Self::Mixed(quick) if rng.next() < 0.02 => quick * 100.0,
                 Self::Mixed(quick) => quick,
             }
         }
     }
 
-    /// A server of some places in virtual time, kept busy by as many runs as the limit allows.
+    /// A server with a fixed capacity, in virtual time, kept as busy as the limit allows.
     struct Server {
         gradient: Gradient,
         work: Work,
-        chance: Chance,
+        rng: Rng,
         now: f64,
         /// When each place is free, in nanoseconds.
         places: BinaryHeap<Reverse<u64>>,
-        /// Ends of runs, with their begin and the number that ran then.
+        /// Each call's end, start and in-flight count.
         running: BinaryHeap<Reverse<(u64, u64, u32)>>,
         handled: f64,
     }
@@ -237,25 +234,25 @@ mod tests {
         fn new(places: usize, work: Work) -> Self {
             let gradient = Gradient::new(number(1), number(1000), Duration::ZERO);
             let (places, running) = (vec![Reverse(0); places].into(), BinaryHeap::new());
-            Self { gradient, work, chance: Chance(7), now: 0.0, places, running, handled: 0.0 }
+            Self { gradient, work, rng: Rng(7), now: 0.0, places, running, handled: 0.0 }
         }
 
-        fn begin(&mut self, most: u32) {
+        fn begin(&mut self, max: u32) {
             let begun = nanos(self.now);
-            while self.running.len() < self.gradient.limit().min(most) as usize {
+            while self.running.len() < self.gradient.limit().min(max) as usize {
                 let Reverse(free) = self.places.pop().unwrap();
-                let end = free.max(begun) + nanos(self.work.draw(&mut self.chance));
+                let end = free.max(begun) + nanos(self.work.draw(&mut self.rng));
                 self.places.push(Reverse(end));
                 let in_flight = u32::try_from(self.running.len() + 1).unwrap();
                 self.running.push(Reverse((end, begun, in_flight)));
             }
         }
 
-        /// Handles for so many seconds, with never more than `most` to do at a time. The mean limit meanwhile.
-        fn run(&mut self, seconds: f64, most: u32) -> f64 {
+        /// Runs for `seconds` with at most `max` calls available at once. Returns the mean limit.
+        fn run(&mut self, seconds: f64, max: u32) -> f64 {
             let (mut sum, from) = (0.0, self.now);
             while self.now < from + seconds {
-                self.begin(most);
+                self.begin(max);
                 let Reverse((ended, began, in_flight)) = self.running.pop().unwrap();
                 let ended = Duration::from_nanos(ended);
                 sum += f64::from(self.gradient.limit()) * (ended.as_secs_f64() - self.now);
@@ -305,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handler_that_is_slower_for_reasons_of_its_own_is_not_taken_for_overload() {
+    fn a_slower_handler_is_not_mistaken_for_overload() {
         let mut server = Server::new(64, Work::Random(0.01));
         server.run(20.0, u32::MAX);
         server.work = Work::Random(0.05);
@@ -329,21 +326,21 @@ mod tests {
         assert!(unused < 8.0, "{unused}");
     }
 
-    /// Windows of samples of a millisecond, all with the limit in use; the last one is `last` long.
+    /// Feeds full windows of 1 ms samples. The very last sample takes `last`.
     fn windows(gradient: &mut Gradient, count: u32, last: Duration) {
         for window in 1..=count {
             let began = gradient.window.began;
             let samples = 32.max(2 * gradient.limit());
             for n in 1..=samples {
                 let takes = if window == count && n == samples { last } else { Duration::from_millis(1) };
-                let began = began + SHORTEST;
+                let began = began + MIN_WINDOW;
                 gradient.sample(Sample { began, ended: began + takes, in_flight: gradient.limit() });
             }
         }
     }
 
     #[test]
-    fn one_outlier_does_not_turn_it_back() {
+    fn one_outlier_does_not_lower_the_limit() {
         let mut gradient = Gradient::new(number(1), number(1000), Duration::ZERO);
         windows(&mut gradient, 30, Duration::from_millis(1));
         let before = gradient.limit;
@@ -375,11 +372,11 @@ mod tests {
                     gradient.set_bounds(number(other.0), number(other.1));
                 }
                 let (began, ended) = (Duration::from_nanos(now), Duration::from_nanos(now + (latency >> (index % 62))));
-                let told = gradient.sample(Sample { began, ended, in_flight });
-                let (least, most) = if index < 1000 { (min, max.max(min)) } else { (other.0, other.1.max(other.0)) };
+                let changed = gradient.sample(Sample { began, ended, in_flight });
+                let (min, max) = if index < 1000 { (min, max.max(min)) } else { (other.0, other.1.max(other.0)) };
                 let limit = gradient.limit();
-                prop_assert!(limit >= least && limit <= most, "{limit} not within {least} to {most}");
-                prop_assert!(told.is_none_or(|told| told == limit));
+                prop_assert!(limit >= min && limit <= max, "{limit} not within {min} to {max}");
+                prop_assert!(changed.is_none_or(|changed| changed == limit));
             }
         }
     }

@@ -1,8 +1,8 @@
-//! A limit on how often something may happen.
+//! A token bucket rate limiter.
 
 use std::{num::NonZeroU32, time::Duration};
 
-/// So many per period, and so many at once after a pause.
+/// A number of permits per period, and a burst size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rate {
     permits: NonZeroU32,
@@ -11,35 +11,34 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// `permits` per second, and a burst of as many.
+    /// Creates a rate of `permits` per second, with a burst of the same size.
     pub const fn per_second(permits: NonZeroU32) -> Self {
         Self { permits, period_ns: 1_000_000_000, burst: permits }
     }
 
-    /// `permits` in each `period`, and a burst of as many. A period of nothing is taken as a nanosecond.
+    /// Creates a rate of `permits` per `period`, with a burst of the same size. A zero period counts as one nanosecond.
     pub const fn per(permits: NonZeroU32, period: Duration) -> Self {
         let nanos = period.as_nanos();
         Self { permits, period_ns: if nanos == 0 { 1 } else { nanos }, burst: permits }
     }
 
-    /// How many may come at once when none came for long.
+    /// Sets the number of permits that can accumulate while idle.
     #[must_use]
     pub const fn burst(mut self, burst: NonZeroU32) -> Self {
         self.burst = burst;
         self
     }
 
-    /// The most that may be saved up.
-    fn cap(&self) -> u128 {
+    /// Returns the bucket's capacity in credit.
+    fn capacity(&self) -> u128 {
         u128::from(self.burst.get()) * self.period_ns
     }
 }
 
-/// A token bucket: in any span of time `t` it grants at most `burst + rate * t` permits, exactly; and it grants whenever
-/// that allows it. Begins full.
+/// A token bucket that starts full. In any interval `t` it grants at most `burst + rate * t` permits, and it never
+/// refuses a permit within that bound.
 ///
-/// Times are what has passed since any fixed moment. One that lies before an earlier one is taken for the
-/// earlier one.
+/// Times are durations since any fixed instant. If time goes backwards, the latest time seen is used.
 ///
 /// ```
 /// use std::{num::NonZeroU32, time::Duration};
@@ -55,62 +54,62 @@ impl Rate {
 #[derive(Debug, Clone)]
 pub struct Bucket {
     rate: Rate,
-    /// What is saved up. A permit costs `period_ns`, and each nanosecond brings `permits`: whole numbers, so that nothing is
-    /// lost to rounding however slow the rate or long the run.
-    saved: u128,
+    /// A permit costs `period_ns` of credit and each nanosecond adds `permits`. Integer arithmetic avoids rounding
+    /// errors at any rate and over any length of time.
+    credit: u128,
     at: Duration,
 }
 
 impl Bucket {
-    /// A full bucket at the time `now`.
+    /// Creates a full bucket.
     pub fn new(rate: Rate, now: Duration) -> Self {
-        Self { rate, saved: rate.cap(), at: now }
+        Self { rate, credit: rate.capacity(), at: now }
     }
 
-    /// The present rate.
+    /// Returns the current rate.
     pub fn rate(&self) -> Rate {
         self.rate
     }
 
-    /// Takes a permit, or tells how long it is until there will be one if nobody else takes it.
+    /// Takes one permit.
     ///
     /// # Errors
-    /// The wait, never zero.
+    /// Returns the non-zero time until the next permit.
     pub fn take(&mut self, now: Duration) -> Result<(), Duration> {
         self.take_up_to(now, NonZeroU32::MIN).map(drop)
     }
 
-    /// Takes as many permits as there are, at most `most`; how many, at least one.
+    /// Takes between one and `max` permits and returns their number.
     ///
     /// # Errors
-    /// The wait until there is one, never zero.
-    pub fn take_up_to(&mut self, now: Duration, most: NonZeroU32) -> Result<NonZeroU32, Duration> {
-        self.save_until(now);
+    /// Returns the non-zero time until the next permit.
+    pub fn take_up_to(&mut self, now: Duration, max: NonZeroU32) -> Result<NonZeroU32, Duration> {
+        self.refill(now);
         let cost = self.rate.period_ns;
-        let there = u32::try_from(self.saved / cost).unwrap_or(u32::MAX);
-        let Some(taken) = NonZeroU32::new(there.min(most.get())) else {
-            let nanos = (cost - self.saved).div_ceil(u128::from(self.rate.permits.get()));
+        let available = u32::try_from(self.credit / cost).unwrap_or(u32::MAX);
+        let Some(taken) = NonZeroU32::new(available.min(max.get())) else {
+            let nanos = (cost - self.credit).div_ceil(u128::from(self.rate.permits.get()));
             return Err(from_nanos(nanos));
         };
-        self.saved -= u128::from(taken.get()) * cost;
+        self.credit -= u128::from(taken.get()) * cost;
         Ok(taken)
     }
 
-    /// Another rate from `now` on. What was saved up is kept, as many permits as before but at most the new burst.
+    /// Changes the rate. Accumulated permits are kept, up to the new burst size.
     pub fn set_rate(&mut self, now: Duration, rate: Rate) {
-        self.save_until(now);
+        self.refill(now);
         let (old, new) = (self.rate.period_ns, rate.period_ns);
-        // Whole permits and the rest apart: their product could be too large for the type.
-        let (whole, rest) = (self.saved / old, self.saved % old);
+        // Scale whole permits and the remainder separately to avoid overflow.
+        let (whole, rest) = (self.credit / old, self.credit % old);
         let rest = rest.checked_mul(new).map_or(0, |product| product / old);
-        self.saved = whole.saturating_mul(new).saturating_add(rest).min(rate.cap());
+        self.credit = whole.saturating_mul(new).saturating_add(rest).min(rate.capacity());
         self.rate = rate;
     }
 
-    fn save_until(&mut self, now: Duration) {
-        let passed = now.saturating_sub(self.at).as_nanos();
-        let gain = passed.saturating_mul(u128::from(self.rate.permits.get()));
-        self.saved = self.saved.saturating_add(gain).min(self.rate.cap());
+    fn refill(&mut self, now: Duration) {
+        let elapsed = now.saturating_sub(self.at).as_nanos();
+        let gain = elapsed.saturating_mul(u128::from(self.rate.permits.get()));
+        self.credit = self.credit.saturating_add(gain).min(self.rate.capacity());
         self.at = self.at.max(now);
     }
 }
@@ -131,7 +130,7 @@ mod tests {
         NonZeroU32::new(n).unwrap()
     }
 
-    /// Remembers every permit, and grants another one when no span that ends now would hold too many.
+    /// Records every permit, and grants another if no interval that ends now would exceed the bound.
     struct Oracle {
         granted: Vec<u128>,
         permits: u128,
@@ -183,38 +182,38 @@ mod tests {
         }
 
         #[test]
-        fn many_at_once_are_as_many_one_by_one(
+        fn taking_many_equals_taking_them_one_by_one(
             burst in 1_u32..20,
             takes in prop::collection::vec((0_u64..30, 1_u32..30), 1..60),
         ) {
             let rate = Rate::per(number(3), nanos(10)).burst(number(burst));
             let (mut one, mut many) = (Bucket::new(rate, Duration::ZERO), Bucket::new(rate, Duration::ZERO));
             let mut now = Duration::ZERO;
-            for (step, most) in takes {
+            for (step, max) in takes {
                 now += nanos(step);
-                let singly = (0..most).take_while(|_| one.take(now).is_ok()).count();
-                let taken = many.take_up_to(now, number(most)).map_or(0, NonZeroU32::get);
+                let singly = (0..max).take_while(|_| one.take(now).is_ok()).count();
+                let taken = many.take_up_to(now, number(max)).map_or(0, NonZeroU32::get);
                 prop_assert_eq!(taken as usize, singly);
             }
         }
 
         #[test]
-        fn a_change_of_rate_gives_nothing_away(
+        fn changing_the_rate_grants_no_extra_permits(
             changes in prop::collection::vec((1_u32..9, 1_u64..40, 1_u32..6, prop::collection::vec(0_u64..20, 0..20)), 1..12),
         ) {
             let mut now = 0;
             let mut bucket = Bucket::new(Rate::per(number(1), nanos(10)), Duration::ZERO);
-            // The largest burst, and what each rate brought while it held: never more than that.
-            let (mut most, mut taken) = (1.0_f64, 0.0);
+            // The bound is the largest burst plus what each rate added while it applied.
+            let (mut max, mut taken) = (1.0_f64, 0.0);
             let mut brought = 0.0;
             for (permits, period, burst, steps) in changes {
                 bucket.set_rate(nanos(now), Rate::per(number(permits), nanos(period)).burst(number(burst)));
-                most = most.max(f64::from(burst));
+                max = max.max(f64::from(burst));
                 for step in steps {
                     now += step;
                     brought += f64::from(permits) / f64::from(u32::try_from(period).unwrap()) * f64::from(u32::try_from(step).unwrap());
                     taken += if bucket.take(nanos(now)).is_ok() { 1.0 } else { 0.0 };
-                    prop_assert!(taken <= most + brought + 1e-6, "{taken} > {most} + {brought}");
+                    prop_assert!(taken <= max + brought + 1e-6, "{taken} > {max} + {brought}");
                 }
             }
         }
@@ -236,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn another_rate_holds_at_once() {
+    fn a_new_rate_applies_immediately() {
         let mut bucket = Bucket::new(Rate::per(number(1), Duration::from_secs(3600)), Duration::ZERO);
         assert_eq!(bucket.take(Duration::ZERO), Ok(()));
         assert_eq!(bucket.take(Duration::ZERO), Err(Duration::from_secs(3600)));
@@ -251,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_goes_back_brings_nothing_and_takes_nothing() {
+    fn a_clock_that_goes_back_changes_nothing() {
         let mut bucket = Bucket::new(Rate::per_second(number(1)), Duration::from_secs(10));
         assert_eq!(bucket.take(Duration::from_secs(9)), Ok(()));
         assert_eq!(bucket.take(Duration::from_secs(5)), Err(Duration::from_secs(1)));

@@ -53,13 +53,13 @@ mod producer;
 mod record;
 pub mod registration;
 mod rollback;
-mod start;
 mod view;
 mod write;
 mod write_fence;
 
 pub use self::cutover_offsets::{CutoverOffsets, History, PastCutoverOffsets};
 pub use self::group_record::{GroupKind, GroupRecord, GroupState};
+pub use crate::consumer::start_offset::StartRule;
 pub use ack::{Ack, AckPhase, Round};
 pub use check::{Check, CheckStatus, Risk};
 pub use codec::OtherFields;
@@ -76,7 +76,6 @@ pub use member::{ConsumerParticipant, MemberEffect, Membership, Watch};
 pub use phase::{Mode, Phase};
 pub use producer::{ProducerEffect, ProducerParticipant};
 pub use record::{ClosedCluster, FinishedMigration, PastOutcome, Record};
-pub use start::StartRule;
 pub use view::{
     ActiveMigration, ClusterPlacement, GroupView, Placement, ProducerRoute, TopicView, member_plan,
     producer_route,

@@ -8,6 +8,7 @@ use std::fmt;
 use jiff::{Timestamp, tz::Offset};
 
 use crate::{
+    consumer::assignor::Peer,
     metadata::json_tree::{Map, Value, parse_object},
     migration::{Ack, PROTO},
 };
@@ -238,6 +239,16 @@ impl RegistrationData {
     }
 }
 
+/// Classifies a consumer by its registration data. Returns `None` for a consumer that does not join the group.
+pub fn classify_consumer(registration: &[u8]) -> Option<Peer> {
+    match RegistrationData::parse(registration) {
+        None => Some(Peer::RangeOnly),
+        Some(data) if data.broadcast => None,
+        Some(data) if data.proto < super::COPY_PROTO => Some(Peer::CooperativeOnly),
+        Some(_) => Some(Peer::Negotiating),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -331,6 +342,14 @@ mod tests {
         );
         assert_eq!(data.to_json(), text);
         assert_eq!(RegistrationData::parse(text.as_bytes()), Some(data));
+    }
+
+    #[test]
+    fn registrations_identify_the_client() {
+        assert_eq!(classify_consumer(b""), Some(Peer::RangeOnly));
+        assert_eq!(classify_consumer(br#"{"proto":1,"role":"member"}"#), Some(Peer::CooperativeOnly));
+        assert_eq!(classify_consumer(br#"{"proto":2,"role":"member"}"#), Some(Peer::Negotiating));
+        assert_eq!(classify_consumer(br#"{"proto":1,"role":"member","broadcast":true}"#), None);
     }
 
     proptest! {

@@ -108,7 +108,7 @@ impl Context {
     fn view_of(&self, held: &Held, now: u64) -> PartitionView {
         let book = held.assignment.as_ref().map(|assignment| assignment.progress());
         let tracker = book.as_ref().map(|book| &book.tracker);
-        let trouble = book.as_ref().and_then(|book| book.trouble.clone());
+        let trouble = book.as_ref().and_then(|book| book.failing.clone());
         let load = tracker.map(Tracker::load).unwrap_or_default();
         let oldest = tracker.and_then(|tracker| Some((tracker.epoch(), tracker.oldest()?)));
         let oldest = oldest.map(|(epoch, oldest)| {

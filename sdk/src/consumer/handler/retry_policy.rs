@@ -49,17 +49,17 @@ pub enum Exhausted {
 pub(crate) const DEAD_LETTER_PREFIX: &str = "dlq.";
 
 /// Longer delays than this are cut, so that adding one to a clock cannot overflow.
-const LONGEST_DELAY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const MAX_DELAY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// What to do after a run of a handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum RetryDecision {
     Done,
     Skip,
     /// Send it to the dead-letter topic.
-    Bury,
+    DeadLetter,
     /// Run it again after the delay; `blocks` is true at the one run that used up the attempts.
-    Again {
+    Retry {
         delay: Duration,
         blocks: bool,
     },
@@ -114,7 +114,7 @@ impl RetryPolicy {
     }
 
     /// Where the dead letters of `group` go, and whether that was said or is the default.
-    pub(crate) fn grave(&self, group: &GroupName) -> Result<(TopicName, bool), NameError> {
+    pub(crate) fn dead_letter_topic_for(&self, group: &GroupName) -> Result<(TopicName, bool), NameError> {
         match &self.dead_letter_topic {
             Some(topic) => Ok((TopicName::new(topic)?, true)),
             None => Ok((TopicName::new(format!("{DEAD_LETTER_PREFIX}{group}"))?, false)),
@@ -122,33 +122,33 @@ impl RetryPolicy {
     }
 
     /// Whether messages may be buried without their handler asking for it.
-    pub(crate) fn buries(&self) -> bool {
+    pub(crate) fn uses_dead_letters(&self) -> bool {
         self.exhausted == Exhausted::DeadLetter || self.dead_letter_topic.is_some()
     }
 
     /// The wait before a dead letter is sent again that has failed to go out `failures` times.
-    pub(crate) fn burial_delay(&self, failures: u32, random: u64) -> Duration {
-        self.backoff.delay(failures, random).min(LONGEST_DELAY)
+    pub(crate) fn dead_letter_delay(&self, failures: u32, random: u64) -> Duration {
+        self.backoff.delay(failures, random).min(MAX_DELAY)
     }
 
     /// Judges the `attempt`-th run, counted from 1. `random` spreads the delay.
-    pub(crate) fn judge(&self, attempt: u32, outcome: &Outcome, random: u64) -> Verdict {
-        let asked = match outcome {
-            Outcome::Done => return Verdict::Done,
-            Outcome::DeadLetter(_) => return Verdict::Bury,
+    pub(crate) fn decide(&self, attempt: u32, outcome: &Outcome, random: u64) -> RetryDecision {
+        let requested = match outcome {
+            Outcome::Done => return RetryDecision::Done,
+            Outcome::DeadLetter(_) => return RetryDecision::DeadLetter,
             Outcome::Retry => None,
             Outcome::RetryAfter(delay) => Some(*delay),
         };
         let last = self.attempts.max(1);
         if attempt >= last {
             match self.exhausted {
-                Exhausted::Skip => return Verdict::Skip,
-                Exhausted::DeadLetter => return Verdict::Bury,
+                Exhausted::Skip => return RetryDecision::Skip,
+                Exhausted::DeadLetter => return RetryDecision::DeadLetter,
                 Exhausted::Block => {}
             }
         }
-        let delay = asked.unwrap_or_else(|| self.backoff.delay(attempt, random)).min(LONGEST_DELAY);
-        Verdict::Again { delay, blocks: attempt == last }
+        let delay = requested.unwrap_or_else(|| self.backoff.delay(attempt, random)).min(MAX_DELAY);
+        RetryDecision::Retry { delay, blocks: attempt == last }
     }
 }
 
@@ -159,53 +159,55 @@ mod tests {
     const POLICY: RetryPolicy =
         RetryPolicy::new().attempts(2).backoff(Duration::from_millis(10), Duration::from_millis(40));
 
-    fn again(millis: u64, blocks: bool) -> Verdict {
-        Verdict::Again { delay: Duration::from_millis(millis), blocks }
+    fn retry(millis: u64, blocks: bool) -> RetryDecision {
+        RetryDecision::Retry { delay: Duration::from_millis(millis), blocks }
     }
 
     #[test]
     fn a_blocked_message_is_tried_for_ever_at_the_longest_delay() {
-        assert_eq!(POLICY.judge(1, &Outcome::Retry, 0), again(5, false));
-        assert_eq!(POLICY.judge(2, &Outcome::Retry, 0), again(10, true));
-        assert_eq!(POLICY.judge(1000, &Outcome::Retry, 0), again(20, false));
-        assert_eq!(POLICY.judge(1001, &Outcome::Done, 0), Verdict::Done);
+        assert_eq!(POLICY.decide(1, &Outcome::Retry, 0), retry(5, false));
+        assert_eq!(POLICY.decide(2, &Outcome::Retry, 0), retry(10, true));
+        assert_eq!(POLICY.decide(1000, &Outcome::Retry, 0), retry(20, false));
+        assert_eq!(POLICY.decide(1001, &Outcome::Done, 0), RetryDecision::Done);
     }
 
     #[test]
     fn skipping_comes_after_the_last_attempt() {
         let policy = POLICY.clone().then(Exhausted::Skip);
-        assert_eq!(policy.judge(1, &Outcome::Retry, 0), again(5, false));
-        assert_eq!(policy.judge(2, &Outcome::Retry, 0), Verdict::Skip);
-        assert_eq!(policy.attempts(0).judge(1, &Outcome::Retry, 0), Verdict::Skip);
+        assert_eq!(policy.decide(1, &Outcome::Retry, 0), retry(5, false));
+        assert_eq!(policy.decide(2, &Outcome::Retry, 0), RetryDecision::Skip);
+        assert_eq!(policy.attempts(0).decide(1, &Outcome::Retry, 0), RetryDecision::Skip);
     }
 
     #[test]
     fn a_message_is_buried_after_the_last_attempt_or_when_its_handler_says_so() {
         let policy = POLICY.then(Exhausted::DeadLetter);
-        assert_eq!(policy.judge(1, &Outcome::Retry, 0), again(5, false));
-        assert_eq!(policy.judge(2, &Outcome::Retry, 0), Verdict::Bury);
-        assert_eq!(policy.judge(2, &Outcome::RetryAfter(Duration::ZERO), 0), Verdict::Bury);
+        assert_eq!(policy.decide(1, &Outcome::Retry, 0), retry(5, false));
+        assert_eq!(policy.decide(2, &Outcome::Retry, 0), RetryDecision::DeadLetter);
+        assert_eq!(policy.decide(2, &Outcome::RetryAfter(Duration::ZERO), 0), RetryDecision::DeadLetter);
         for any in [POLICY, POLICY.then(Exhausted::Skip), policy] {
-            assert_eq!(any.judge(1, &Outcome::dead_letter("no"), 0), Verdict::Bury);
+            assert_eq!(any.decide(1, &Outcome::dead_letter("no"), 0), RetryDecision::DeadLetter);
         }
     }
 
     #[test]
     fn dead_letters_go_to_the_groups_topic_or_the_one_chosen() {
         let group = GroupName::new("billing").unwrap();
-        let grave = |policy: RetryPolicy| policy.grave(&group).map(|(topic, said)| (topic.to_string(), said));
-        assert_eq!(grave(POLICY), Ok(("dlq.billing".to_owned(), false)));
-        assert_eq!(grave(POLICY.dead_letter_topic("lost")), Ok(("lost".to_owned(), true)));
-        assert!(grave(POLICY.dead_letter_topic("not a name")).is_err());
+        let dead_letter_topic_for = |policy: RetryPolicy| {
+            policy.dead_letter_topic_for(&group).map(|(topic, is_explicit)| (topic.to_string(), is_explicit))
+        };
+        assert_eq!(dead_letter_topic_for(POLICY), Ok(("dlq.billing".to_owned(), false)));
+        assert_eq!(dead_letter_topic_for(POLICY.dead_letter_topic("lost")), Ok(("lost".to_owned(), true)));
+        assert!(dead_letter_topic_for(POLICY.dead_letter_topic("not a name")).is_err());
     }
 
     #[test]
     fn a_delay_asked_for_is_kept() {
         assert_eq!(
-            POLICY.judge(1, &Outcome::RetryAfter(Duration::from_secs(7)), u64::MAX),
-            again(7000, false)
+            POLICY.decide(1, &Outcome::RetryAfter(Duration::from_secs(7)), u64::MAX),
+            retry(7000, false)
         );
-        let endless = POLICY.judge(1, &Outcome::RetryAfter(Duration::MAX), 0);
-        assert_eq!(endless, Verdict::Again { delay: LONGEST_DELAY, blocks: false });
+        let endless = POLICY.decide(1, &Outcome::RetryAfter(Duration::MAX), 0);
+        assert_eq!(endless, RetryDecision::Retry { delay: MAX_DELAY, blocks: false });
     }
 }

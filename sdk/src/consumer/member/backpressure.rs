@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use tracing::debug;
-use zms_core::consumer::backpressure::{Load, Marks};
+use zms_core::consumer::backpressure::{Load, Watermarks};
 
 use super::{BRIEF_POLL, FULL_POLL, IDLE_POLL, MOVING_POLL, Member, QUESTION_LIMIT};
 use crate::{
@@ -34,7 +34,7 @@ impl Member {
     pub(super) fn regulate(&mut self, directive: PollDirective) {
         self.move_back();
         let mut slots = self.assigned.states();
-        let marks = Marks::new(self.limits.buffer, slots.len());
+        let marks = Watermarks::new(self.limits.buffer, slots.len());
         let all = self.assigned.shared.gauge.load();
         let hold = directive.hold(!marks.has_room(all));
         let paused = self.assigned.shared.pauses.now();
@@ -104,7 +104,7 @@ impl PartitionState {
     fn reason(
         &mut self,
         hold: Option<PauseReason>,
-        (marks, all): (Marks, Load),
+        (marks, all): (Watermarks, Load),
         ahead: usize,
     ) -> Option<PauseReason> {
         let tracked = self.assignment.as_ref().map(|assignment| {
@@ -112,7 +112,7 @@ impl PartitionState {
             (marks.counted(tracker.load(), assignment.held(), all), tracker.span())
         });
         let (load, span) = tracked.unwrap_or_default();
-        let open = self.valve.update(load, marks.high());
+        let open = self.buffer_backpressure.update(load, marks.high());
         let near = self.ahead.update_count(span, marks.ahead(ahead));
         match () {
             () if tracked.is_none() || self.seek => Some(PauseReason::Starting),

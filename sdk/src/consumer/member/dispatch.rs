@@ -43,7 +43,7 @@ impl Member {
             self.assigned.shared.stats.dropped.add(dropped);
         }
         drop(slots);
-        self.pool.send();
+        self.pool.submit();
         for (partition, gaps) in gaps {
             self.assigned.report_gaps(partition, &gaps, self.log_start(partition));
         }
@@ -71,8 +71,8 @@ fn deliver(
         let load = Load { messages: records.len(), bytes: booked.bytes };
         // Before the workers see it: an item must not give back what was not taken yet.
         assignment.take(load);
-        let parcel = RecordBatch::new(Arc::clone(&assignment.origin), records);
-        pool.add(BufferedBatch { assignment, parcel, load });
+        let records = RecordBatch::new(Arc::clone(&assignment.origin), records);
+        pool.add(BufferedBatch { assignment, records, load });
     }
     if let Some(offset) = booked.backwards {
         assigned.rewind(slot, partition, offset);

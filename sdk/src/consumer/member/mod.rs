@@ -19,7 +19,7 @@ use std::{
 
 use crossbeam_channel::TryRecvError;
 use tracing::{debug, info, warn};
-use zms_core::{consumer::backpressure::Marks, migration::ClusterPlacement, routing::route::GroupRoute};
+use zms_core::{consumer::backpressure::Watermarks, migration::ClusterPlacement, routing::route::GroupRoute};
 
 use self::{
     connect::OpenedClient,
@@ -30,7 +30,7 @@ use super::{
     options::MemberLimits,
     partition::{
         assigned::AssignedPartitions,
-        commit::{CommitScheduler, unanswered},
+        commit::{CommitScheduler, commit_timed_out},
         epoch::PartitionEpoch,
         timer::{ErrorStreak, Timer},
     },
@@ -152,7 +152,7 @@ impl Member {
 
     fn serve(&mut self, directive: PollDirective) -> Result<(), EngineError> {
         let load = self.assigned.shared.gauge.load();
-        let marks = Marks::new(self.limits.buffer, self.assigned.states().len());
+        let marks = Watermarks::new(self.limits.buffer, self.assigned.states().len());
         let batch = marks.batch(load, self.typical, self.limits.batch);
         self.assigned.hold(directive.hold(!marks.has_room(load)));
         let polled = self.client.poll(self.poll_limit, batch, &mut self.records);
@@ -163,7 +163,7 @@ impl Member {
         self.fetched = !self.records.is_empty();
         self.dispatch();
         self.note(polled)?;
-        if self.assigned.take_untidy() {
+        if self.assigned.take_purge_request() {
             let dropped = self.pool.purge();
             self.assigned.shared.stats.dropped.add(dropped);
         }
@@ -216,7 +216,7 @@ impl Member {
                 }
                 Some(Err(error)) if error.kind != FailureKind::Superseded || !in_time => break error,
                 None if waited > LAST_CHANCE && (!in_time || self.failure().is_some()) => {
-                    break unanswered(waited);
+                    break commit_timed_out(waited);
                 }
                 Some(Err(_)) | None => {}
             }
@@ -275,7 +275,7 @@ impl Member {
     /// answers what it is asked.
     fn look_for_recovery(&mut self) {
         let now = Instant::now();
-        if !self.polls.is_quiet(now) || !self.recovery.is_due(now) || self.commits.are_failing() {
+        if !self.polls.is_quiet(now) || !self.recovery.is_due(now) || self.commits.is_failing() {
             return;
         }
         match self.ask() {
@@ -345,7 +345,7 @@ impl Member {
         for assignment in self.assigned.assignments() {
             let partition = assignment.partition;
             if let Some(end) = self.client.known_end(partition) {
-                assignment.note_end(end);
+                assignment.set_log_end(end);
             }
             let (fetched, log_start) = (self.client.fetch_position(partition), self.log_start(partition));
             // Until a pending seek is done, the client's position is unrelated to the assignment's.
@@ -377,7 +377,7 @@ impl Member {
             // The last one may have set the next to a time that nobody had to wait for yet.
             self.commits.not_later_than(Instant::now() + interval);
         }
-        self.commits.turn(&mut *self.client, &self.assigned, interval);
+        self.commits.tick(&mut *self.client, &self.assigned, interval);
     }
 
     fn commit_interval(&self, directive: PollDirective) -> Duration {

@@ -85,7 +85,7 @@ impl AssignedPartitions {
         }
         slot.assignment = Some(self.open(partition, StartOffset::uncommitted(offset)));
         slot.seek = true;
-        self.mark_untidy();
+        self.request_purge();
         true
     }
 }

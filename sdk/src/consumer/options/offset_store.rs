@@ -1,11 +1,8 @@
 //! Positions that are kept in this process and nowhere else.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use zms_core::metadata::name::ClusterName;
 
 use crate::engine::{
@@ -22,13 +19,13 @@ pub(crate) struct OffsetStores(Mutex<BTreeMap<ClusterName, Arc<InMemoryOffsetSto
 
 impl OffsetStores {
     pub(crate) fn of(&self, cluster: &ClusterName) -> Arc<InMemoryOffsetStore> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         Arc::clone(all.entry(cluster.clone()).or_default())
     }
 
     /// Forgets all offsets. They do not apply to another topic.
     pub(crate) fn clear(&self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.0.lock().clear();
     }
 }
 
@@ -44,7 +41,7 @@ impl InMemoryOffsetStore {
 
     // Short: positions are copied in and out.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<i32, CommittedOffset>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,24 +1,22 @@
-//! The partitions that a member holds, as the broker gives and takes them.
+//! The partitions assigned to one client, and the rebalance listener that maintains them.
 
 use std::{
     collections::BTreeMap,
     ops::Range,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
-use zms_core::{
-    consumer::{
-        backpressure::Backpressure,
-        commit_metadata::{StartTag, TopicId},
-        start_offset::StartOffset,
-        tracker::{Epoch, Tracker},
-    },
-    migration::StartRule,
+use zms_core::consumer::{
+    backpressure::Backpressure,
+    commit_metadata::{StartTag, TopicId},
+    start_offset::{StartOffset, StartRule},
+    tracker::{Epoch, Tracker},
 };
 
 use super::{
@@ -37,21 +35,20 @@ use crate::{
     engine::{AssignmentListener, ConsumerControl, EngineError, FailureKind, Start},
 };
 
-/// What all memberships of a subscription share.
+/// State that all clients of a subscription share.
 pub(crate) struct SubscriptionShared {
     pub(crate) stats: Arc<Stats>,
     pub(crate) gauge: Arc<Gauge>,
     pub(crate) epochs: AtomicU64,
     pub(crate) drain_limit: Duration,
     pub(crate) pauses: Pauses,
-    /// For positions that are not kept at the broker.
+    /// For offsets that are not committed to the broker.
     pub(crate) offset_stores: OffsetStores,
-    /// Messages wanted; `None`: all.
+    /// The tag filter, if any.
     pub(crate) tags: Option<Tags>,
-    /// Ages are counted from here.
+    /// The origin of [`now_ms`](Self::now_ms).
     pub(crate) began: Instant,
-    /// What was assigned of the topic so far.
-    pub(crate) past: AssignmentHistory,
+    pub(crate) history: AssignmentHistory,
 }
 
 impl SubscriptionShared {
@@ -60,42 +57,42 @@ impl SubscriptionShared {
     }
 }
 
-/// The partitions held through one client. A client that is replaced keeps its own, so that its last calls cannot
-/// touch those of its successor.
+/// The partitions assigned to one client. A replacement client gets a new instance, so late callbacks of the old client
+/// cannot affect it.
 pub(crate) struct AssignedPartitions {
     pub(crate) origin: Arc<Origin>,
     pub(crate) shared: Arc<SubscriptionShared>,
     pub(crate) committer: OffsetCommitter,
     /// Set once the topic has been recreated. The client must then be replaced.
     pub(crate) new_topic_id: OnceLock<TopicId>,
-    /// How long handlers are waited for when partitions are taken.
+    /// How long a revocation waits for running handlers.
     drain_limit: Duration,
-    /// Copied out: whoever follows it asks the cluster.
+    /// Cloned before use, because applying it queries the cluster.
     policy: Mutex<StartOffsetPolicy>,
-    /// Why nothing at all may flow now; partitions that are given meanwhile must not flow for an instant.
+    /// Why all partitions are paused. Newly assigned partitions are paused before they can fetch.
     hold: Mutex<Option<PauseReason>>,
     // Never held across a call to the client: such calls block, and call back into this listener.
-    slots: Mutex<BTreeMap<i32, PartitionState>>,
+    states: Mutex<BTreeMap<i32, PartitionState>>,
     joined: AtomicBool,
     revision: AtomicU64,
-    untidy: AtomicBool,
+    needs_purge: AtomicBool,
     last_error: Mutex<Option<EngineError>>,
 }
 
-/// One partition held.
+/// The poll thread's state for one assigned partition.
 pub(crate) struct PartitionState {
-    /// `None` until it is known where to start.
+    /// `None` until the start offset is known.
     pub(crate) assignment: Option<Arc<PartitionEpoch>>,
-    /// Assigned during the present poll. Records in that poll's batch may stem from before the assignment.
+    /// Assigned during the current poll, whose records may therefore predate the assignment.
     pub(crate) fresh: bool,
-    /// Records were dropped: the client has to move back before it goes on.
+    /// The client must seek to the tracker's next offset before it fetches again.
     pub(crate) seek: bool,
     /// The log start offset that the client last reported.
     pub(crate) log_start: i64,
-    pub(crate) valve: Backpressure,
-    /// Closes when the work is too far ahead of the position.
+    pub(crate) buffer_backpressure: Backpressure,
+    /// Pauses the partition when handling gets too far ahead of the committable offset.
     pub(crate) ahead: Backpressure,
-    /// As the client was last told. It lets flow what it assigns, unless told otherwise within the assignment.
+    /// The pause state last applied to the client. A new partition fetches unless the listener pauses it.
     pub(crate) paused: Option<PauseReason>,
 }
 
@@ -107,7 +104,7 @@ impl PartitionState {
             fresh: true,
             seek: false,
             log_start: 0,
-            valve: Backpressure::default(),
+            buffer_backpressure: Backpressure::default(),
             ahead: Backpressure::default(),
             paused,
         }
@@ -115,16 +112,16 @@ impl PartitionState {
 }
 
 impl AssignedPartitions {
-    /// `expelled`: after how long without a poll the group takes the member for dead.
+    /// `max_poll_interval` is the client's effective poll timeout.
     pub(crate) fn new(
         origin: Arc<Origin>,
         shared: Arc<SubscriptionShared>,
         policy: StartOffsetPolicy,
-        expelled: Duration,
+        max_poll_interval: Duration,
     ) -> Self {
         let committer = OffsetCommitter::new(Arc::clone(&shared.stats));
-        // What the registry says of the group may be stricter than what the application has set.
-        let drain_limit = shared.drain_limit.min(expelled / 2);
+        // The registry may set a shorter poll interval than the application's options assume.
+        let drain_limit = shared.drain_limit.min(max_poll_interval / 2);
         Self {
             origin,
             shared,
@@ -133,72 +130,73 @@ impl AssignedPartitions {
             drain_limit,
             policy: Mutex::new(policy),
             hold: Mutex::default(),
-            slots: Mutex::default(),
+            states: Mutex::default(),
             joined: AtomicBool::new(false),
             revision: AtomicU64::new(0),
-            untidy: AtomicBool::new(false),
+            needs_purge: AtomicBool::new(false),
             last_error: Mutex::default(),
         }
     }
 
     pub(crate) fn states(&self) -> MutexGuard<'_, BTreeMap<i32, PartitionState>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        self.states.lock()
     }
 
     pub(crate) fn policy(&self) -> MutexGuard<'_, StartOffsetPolicy> {
-        self.policy.lock().unwrap_or_else(PoisonError::into_inner)
+        self.policy.lock()
     }
 
-    /// What a move has fixed for partitions that come from now on; nothing when it is over.
+    /// Sets the start rule for partitions that are assigned from now on.
     pub(crate) fn set_start_rule(&self, start: Option<StartRule>) {
         self.policy().migration = start;
     }
 
-    /// Sets why nothing at all may flow.
+    /// Sets the reason why all partitions are paused.
     pub(crate) fn hold(&self, reason: Option<PauseReason>) {
-        *self.hold.lock().unwrap_or_else(PoisonError::into_inner) = reason;
+        *self.hold.lock() = reason;
     }
 
-    /// Whether the group has answered with an assignment.
+    /// Returns `true` once the client has received an assignment, even an empty one.
     pub(crate) fn is_joined(&self) -> bool {
         self.joined.load(Relaxed)
     }
 
-    /// Whether the start of everything that is held is committed, as the move of this name has fixed it.
+    /// Returns `true` if every partition has committed its start under the rule with this tag.
     pub(crate) fn has_started(&self, tag: &StartTag) -> bool {
-        let is_of_it = self.policy().migration.as_ref().is_some_and(|start| start.tag == *tag);
-        let is_committed = |slot: &PartitionState| {
-            slot.assignment
+        let has_tag = self.policy().migration.as_ref().is_some_and(|start| start.tag == *tag);
+        let is_committed = |state: &PartitionState| {
+            state
+                .assignment
                 .as_ref()
                 .is_some_and(|assignment| assignment.progress().tracker.committed().is_some())
         };
-        is_of_it && self.is_joined() && (self.awaits_cutover() || self.states().values().all(is_committed))
+        has_tag && self.is_joined() && (self.awaits_cutover() || self.states().values().all(is_committed))
     }
 
-    /// Whether everything that is held is handled, and committed, up to these marks.
-    pub(crate) fn has_committed(&self, marks: &[i64]) -> bool {
-        let is_past = |(&partition, slot): (&i32, &PartitionState)| {
+    /// Returns `true` if every assigned partition is committed up to its offset in `targets`.
+    pub(crate) fn has_committed(&self, targets: &[i64]) -> bool {
+        let has_reached = |(&partition, state): (&i32, &PartitionState)| {
             let committed =
-                slot.assignment.as_ref().and_then(|assignment| assignment.progress().tracker.committed());
-            committed >= mark_of(marks, partition)
+                state.assignment.as_ref().and_then(|assignment| assignment.progress().tracker.committed());
+            committed >= target_of(targets, partition)
         };
-        self.states().iter().all(is_past)
+        self.states().iter().all(has_reached)
     }
 
-    /// The partitions that are not handled up to these marks.
-    pub(crate) fn drain_lag(&self, marks: &[i64]) -> Vec<DrainLag> {
-        let behind = |(&partition, slot): (&i32, &PartitionState)| {
-            let (mark, assignment) = (mark_of(marks, partition)?, slot.assignment.as_ref()?);
+    /// Returns the partitions that have not been handled up to `targets`.
+    pub(crate) fn drain_lag(&self, targets: &[i64]) -> Vec<DrainLag> {
+        let lag = |(&partition, state): (&i32, &PartitionState)| {
+            let (mark, assignment) = (target_of(targets, partition)?, state.assignment.as_ref()?);
             let tracker = &assignment.progress().tracker;
             let (position, has_in_flight) = (tracker.position(), tracker.span() > 0);
             (position < mark).then_some(DrainLag { partition, position, mark, has_in_flight })
         };
-        self.states().iter().filter_map(behind).collect()
+        self.states().iter().filter_map(lag).collect()
     }
 
-    /// There is no message in this stretch: a position at its beginning goes to its end.
+    /// Advances a partition over `gap`, which holds no records, if it is at the start of the gap.
     pub(crate) fn skip_gap(&self, partition: i32, gap: &Range<i64>) {
-        let assignment = self.states().get(&partition).and_then(|slot| slot.assignment.clone());
+        let assignment = self.states().get(&partition).and_then(|state| state.assignment.clone());
         if let Some(assignment) = assignment {
             let tracker = &mut assignment.progress().tracker;
             if tracker.position() == gap.start {
@@ -207,81 +205,80 @@ impl AssignedPartitions {
         }
     }
 
-    /// The same of one that takes all partitions itself.
-    pub(crate) fn has_committed_all(&self, marks: &[i64]) -> bool {
-        !marks.is_empty() && self.states().len() >= marks.len() && self.has_committed(marks)
+    /// Like [`has_committed`](Self::has_committed), but all partitions in `targets` must be assigned.
+    pub(crate) fn has_committed_all(&self, targets: &[i64]) -> bool {
+        !targets.is_empty() && self.states().len() >= targets.len() && self.has_committed(targets)
     }
 
-    /// Whether workers may hold items of ended assignments; asking resets it.
-    pub(crate) fn take_untidy(&self) -> bool {
-        self.untidy.swap(false, Relaxed)
+    /// Returns and clears the flag that [`request_purge`](Self::request_purge) sets.
+    pub(crate) fn take_purge_request(&self) -> bool {
+        self.needs_purge.swap(false, Relaxed)
     }
 
-    /// Lanes may hold items of ended assignments.
-    pub(crate) fn mark_untidy(&self) {
-        self.untidy.store(true, Relaxed);
+    /// Notes that the pool may hold messages of ended assignments.
+    pub(crate) fn request_purge(&self) {
+        self.needs_purge.store(true, Relaxed);
     }
 
-    /// What went wrong while an assignment was taken in or given back, once.
+    /// Takes the last error that occurred outside a poll, such as in a rebalance callback.
     pub(crate) fn take_error(&self) -> Option<EngineError> {
-        self.last_error.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.last_error.lock().take()
     }
 
     pub(crate) fn assignments(&self) -> Vec<Arc<PartitionEpoch>> {
-        self.states().values().filter_map(|slot| slot.assignment.clone()).collect()
+        self.states().values().filter_map(|state| state.assignment.clone()).collect()
     }
 
-    /// The positions of all that is held.
+    /// Returns each partition's committable offset.
     pub(crate) fn positions(&self) -> BTreeMap<i32, i64> {
         let assignments = self.assignments();
-        assignments.iter().map(|held| (held.partition, held.progress().tracker.position())).collect()
+        assignments.iter().map(|epochs| (epochs.partition, epochs.progress().tracker.position())).collect()
     }
 
-    /// Partitions without a start yet.
+    /// Returns the partitions whose start offset is not known yet.
     pub(crate) fn unresolved(&self) -> Vec<i32> {
-        self.states().iter().filter(|(_, slot)| slot.assignment.is_none()).map(|(p, _)| *p).collect()
+        self.states().iter().filter(|(_, state)| state.assignment.is_none()).map(|(p, _)| *p).collect()
     }
 
-    /// Partitions that had no start begin: the client has to move there before they flow. One that was sought meanwhile
-    /// stays where it was put.
-    pub(crate) fn begin_late(&self, begins: BTreeMap<i32, StartOffset>) {
-        let mut slots = self.states();
-        for (partition, begin) in begins {
-            if let Some(slot) = slots.get_mut(&partition).filter(|slot| slot.assignment.is_none()) {
-                self.report_starts([(&partition, &begin)]);
-                slot.assignment = Some(self.open(partition, begin));
-                slot.seek = true;
+    /// Starts partitions whose lookup finished after the rebalance. A seek in the meantime takes precedence.
+    pub(crate) fn begin_late(&self, starts: BTreeMap<i32, StartOffset>) {
+        let mut states = self.states();
+        for (partition, start) in starts {
+            if let Some(state) = states.get_mut(&partition).filter(|state| state.assignment.is_none()) {
+                self.report_starts([(&partition, &start)]);
+                state.assignment = Some(self.open(partition, start));
+                state.seek = true;
             }
         }
     }
 
-    /// Changes whenever partitions are given or taken.
+    /// Returns a number that changes with every assignment and revocation.
     pub(crate) fn revision(&self) -> u64 {
         self.revision.load(Relaxed)
     }
 
-    /// Nothing begins any more.
+    /// Prevents new handler calls on all partitions.
     pub(crate) fn stop_all(&self) {
         for assignment in self.assignments() {
             assignment.stop();
         }
     }
 
-    /// Ends all assignments without a commit; those whose handlers still run.
+    /// Ends all assignments without committing. Returns those that still have running handlers.
     pub(crate) fn abandon(&self) -> Vec<Arc<PartitionEpoch>> {
-        let slots = std::mem::take(&mut *self.states());
-        let mut held: Vec<_> = slots.into_values().filter_map(|slot| slot.assignment).collect();
-        Self::end(&held);
-        self.untidy.store(true, Relaxed);
-        held.retain(|assignment| assignment.running() > 0);
-        held
+        let states = std::mem::take(&mut *self.states());
+        let mut epochs: Vec<_> = states.into_values().filter_map(|state| state.assignment).collect();
+        Self::end(&epochs);
+        self.needs_purge.store(true, Relaxed);
+        epochs.retain(|assignment| assignment.running() > 0);
+        epochs
     }
 
-    pub(crate) fn open(&self, partition: i32, begin: StartOffset) -> Arc<PartitionEpoch> {
+    pub(crate) fn open(&self, partition: i32, start: StartOffset) -> Arc<PartitionEpoch> {
         let epoch = Epoch(self.shared.epochs.fetch_add(1, Relaxed));
-        let mut tracker = Tracker::new(epoch, begin.offset, begin.committed);
-        tracker.resume(begin.done);
-        if let Some(tag) = begin.tag {
+        let mut tracker = Tracker::new(epoch, start.offset, start.committed);
+        tracker.resume(start.done);
+        if let Some(tag) = start.tag {
             tracker.started_by(tag);
         }
         Arc::new(PartitionEpoch::new(
@@ -292,16 +289,16 @@ impl AssignedPartitions {
         ))
     }
 
-    /// Takes partitions out, stopped already: once they are no longer shown, none of their queued work begins.
+    /// Stops and removes partitions under one lock, so no queued work starts once they are gone from inspections.
     fn take(&self, partitions: &[i32]) -> Vec<Arc<PartitionEpoch>> {
-        let mut slots = self.states();
-        let held = partitions.iter().filter_map(|partition| slots.get(partition)?.assignment.clone());
-        let held: Vec<_> = held.inspect(|assignment| assignment.stop()).collect();
-        slots.retain(|partition, _| !partitions.contains(partition));
-        held
+        let mut states = self.states();
+        let epochs = partitions.iter().filter_map(|partition| states.get(partition)?.assignment.clone());
+        let epochs: Vec<_> = epochs.inspect(|assignment| assignment.stop()).collect();
+        states.retain(|partition, _| !partitions.contains(partition));
+        epochs
     }
 
-    /// Stops and closes: what still runs completes too late.
+    /// Stops the assignments and ignores any later completions.
     fn end(assignments: &[Arc<PartitionEpoch>]) {
         for assignment in assignments {
             assignment.stop();
@@ -319,7 +316,7 @@ impl AssignedPartitions {
 
     pub(crate) fn store_error(&self, error: Option<EngineError>) {
         if error.is_some() {
-            *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = error;
+            *self.last_error.lock() = error;
         }
     }
 }
@@ -329,58 +326,58 @@ impl AssignmentListener for AssignedPartitions {
         self.revision.fetch_add(1, Relaxed);
         self.shared.stats.assignments.increment();
         if partitions.is_empty() {
-            self.shared.past.record_assignment(&self.origin.topic);
+            self.shared.history.record_assignment(&self.origin.topic);
             self.joined.store(true, Relaxed);
             return Vec::new();
         }
-        // Given without having been taken: what was in work under the earlier assignment must not count in this one.
+        // A partition can be assigned again without a revocation. Earlier work must not count in the new epoch.
         Self::end(&self.take(partitions));
-        let begins = self.start_offsets(control, partitions, self.drain_limit);
-        self.report_starts(&begins);
-        let hold = *self.hold.lock().unwrap_or_else(PoisonError::into_inner);
+        let starts = self.start_offsets(control, partitions, self.drain_limit);
+        self.report_starts(&starts);
+        let hold = *self.hold.lock();
         let paused = self.shared.pauses.now();
         let (mut assignments, mut pause) = (Vec::new(), Vec::new());
         for &partition in partitions {
-            let assignment = begins.get(&partition).map(|begin| self.open(partition, begin.clone()));
+            let assignment = starts.get(&partition).map(|start| self.open(partition, start.clone()));
             assignments.extend(assignment.clone());
-            let slot = PartitionState::new(assignment, hold.or_else(|| paused.reason(partition)));
-            pause.extend(slot.paused.map(|_| partition));
-            self.states().insert(partition, slot);
+            let state = PartitionState::new(assignment, hold.or_else(|| paused.reason(partition)));
+            pause.extend(state.paused.map(|_| partition));
+            self.states().insert(partition, state);
         }
         if !pause.is_empty() {
             control.pause(&pause);
         }
-        // A start that was chosen is committed at once: a group that begins at the end would otherwise begin at a
-        // later end after a crash, and skip what came between.
+        // Commit the chosen start offsets now. Otherwise a group that starts at the log end would start at a later end
+        // after a crash, and skip the records in between.
         self.commit(control, &assignments);
         self.joined.store(true, Relaxed);
-        begins.into_iter().map(|(partition, begin)| (partition, Start::At(begin.offset))).collect()
+        starts.into_iter().map(|(partition, start)| (partition, Start::At(start.offset))).collect()
     }
 
     fn revoked(&self, control: &dyn ConsumerControl, partitions: &[i32], lost: bool) {
         self.revision.fetch_add(1, Relaxed);
         let stats = &self.shared.stats;
-        let taken = self.take(partitions);
+        let revoked = self.take(partitions);
         stats.revocations.increment();
         if lost {
             stats.losses.increment();
         } else {
             let deadline = Instant::now() + self.drain_limit;
             let busy: Vec<i32> =
-                taken.iter().filter(|a| !a.drained_by(deadline)).map(|a| a.partition).collect();
+                revoked.iter().filter(|a| !a.drained_by(deadline)).map(|a| a.partition).collect();
             if !busy.is_empty() {
                 stats.drain_timeouts.increment();
                 warn!(group = %self.origin.group, cluster = %self.origin.cluster, topic = %self.origin.topic,
                       partitions = ?busy, limit = ?self.drain_limit,
-                      "handlers still run while their partitions are taken; their messages will be handled again");
+                      "partitions were revoked while handlers were still running; their messages will be handled again");
             }
-            self.commit(control, &taken);
+            self.commit(control, &revoked);
         }
-        Self::end(&taken);
-        self.untidy.store(true, Relaxed);
+        Self::end(&revoked);
+        self.needs_purge.store(true, Relaxed);
     }
 }
 
-fn mark_of(marks: &[i64], partition: i32) -> Option<i64> {
-    marks.get(usize::try_from(partition).ok()?).copied()
+fn target_of(targets: &[i64], partition: i32) -> Option<i64> {
+    targets.get(usize::try_from(partition).ok()?).copied()
 }

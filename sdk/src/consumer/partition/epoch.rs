@@ -1,14 +1,15 @@
-//! One assignment of one partition, as the poll thread and the workers share it.
+//! One assignment of one partition, shared by the poll thread and the workers.
 
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Condvar, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicI64, Ordering::Relaxed},
     },
     time::Instant,
 };
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use zms_core::{
     consumer::{
         backpressure::Load,
@@ -22,30 +23,32 @@ use crate::consumer::{
     status::{counts::Gauge, inspection::FailingRecord},
 };
 
-/// Work items hold the assignment that they were delivered under, so that a partition that is taken and given back is
-/// never confused with itself: its earlier work completes into the earlier book, which is closed.
+/// One period of ownership of a partition, from its assignment to its revocation.
+///
+/// Each batch refers to the epoch in which it was fetched. If the partition is revoked and assigned again, older work
+/// completes into the old epoch's closed tracker and cannot affect the new one.
 pub(crate) struct PartitionEpoch {
     pub(crate) origin: Arc<Origin>,
     pub(crate) partition: i32,
     pub(crate) epoch: Epoch,
-    /// Of all assignments, and of this one: what is in memory, whatever is done of it.
+    /// The buffered messages of the whole subscription, and of this epoch.
     gauge: Arc<Gauge>,
     held: Gauge,
-    // A plain lock: held for a few instructions by the poll thread once per batch and by a worker once per message.
-    book: Mutex<Progress>,
-    /// Counts the runs, and holds new ones back for good once the assignment is stopped. A run enters the gate before it
-    /// calls a handler, so that whoever stops the assignment and then sees no run knows that none will begin.
+    // Locked briefly: by the poll thread once per batch, and by a worker once per message.
+    progress: Mutex<Progress>,
+    /// Counts the runs in progress and rejects new ones after [`stop`](Self::stop). A run enters the gate before it
+    /// calls a handler, so a thread that stops the epoch and then sees no run knows that none will start.
     runs: TopicGate,
-    /// Signalled from the stop on by each run that ends.
-    changed: Condvar,
-    /// The end of the log as far as it is known; negative while it is not.
+    /// Signalled when a run ends after the stop.
+    run_ended: Condvar,
+    /// The last known log end offset, or -1.
     end: AtomicI64,
 }
 
 pub(crate) struct Progress {
     pub(crate) tracker: Tracker,
-    pub(crate) trouble: Option<FailingRecord>,
-    /// Messages that have used up their attempts and are tried on.
+    pub(crate) failing: Option<FailingRecord>,
+    /// The offsets of messages that have exhausted their attempts and are still being retried.
     pub(crate) blocked: BTreeSet<i64>,
 }
 
@@ -59,14 +62,14 @@ impl PartitionEpoch {
             epoch: tracker.epoch(),
             gauge,
             held: Gauge::default(),
-            book: Mutex::new(Progress { tracker, trouble: None, blocked: BTreeSet::new() }),
+            progress: Mutex::new(Progress { tracker, failing: None, blocked: BTreeSet::new() }),
             runs,
-            changed: Condvar::new(),
+            run_ended: Condvar::new(),
             end: AtomicI64::new(-1),
         }
     }
 
-    /// Messages were taken into memory.
+    /// Counts messages as buffered.
     pub(crate) fn take(&self, load: Load) {
         self.gauge.take(load);
         self.held.take(load);
@@ -77,13 +80,12 @@ impl PartitionEpoch {
         self.held.give_back(load);
     }
 
-    /// What it has in memory: also what is done of messages that were fetched together with one that is not.
+    /// Returns the buffered messages, including finished ones whose batch is still alive.
     pub(crate) fn held(&self) -> Load {
         self.held.load()
     }
 
-    /// How far the log reaches.
-    pub(crate) fn note_end(&self, end: i64) {
+    pub(crate) fn set_log_end(&self, end: i64) {
         self.end.store(end, Relaxed);
     }
 
@@ -92,43 +94,40 @@ impl PartitionEpoch {
     }
 
     pub(crate) fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+        self.progress.lock()
     }
 
-    /// Starts a run, unless the assignment is stopped.
-    pub(crate) fn begin(self: &Arc<Self>) -> Option<Run> {
-        self.runs.enter().then(|| Run(Arc::clone(self)))
+    /// Starts a run, unless the epoch is stopped.
+    pub(crate) fn begin(self: &Arc<Self>) -> Option<RunGuard> {
+        self.runs.enter().then(|| RunGuard(Arc::clone(self)))
     }
 
-    /// Runs that have begun and not ended.
+    /// Returns the number of runs in progress.
     pub(crate) fn running(&self) -> usize {
         self.runs.in_flight()
     }
 
-    pub(crate) fn note_trouble(&self, trouble: FailingRecord) {
-        self.progress().trouble = Some(trouble);
+    pub(crate) fn set_failing(&self, failing: FailingRecord) {
+        self.progress().failing = Some(failing);
     }
 
-    /// This message is tried on although it has used up its attempts.
-    pub(crate) fn note_blocked(&self, offset: i64) {
+    pub(crate) fn mark_blocked(&self, offset: i64) {
         self.progress().blocked.insert(offset);
     }
 
-    /// Queued work is skipped from now on, running handlers go on.
+    /// Skips all queued work from now on. Running handlers continue.
     pub(crate) fn stop(&self) {
         self.progress().tracker.stop();
         self.runs.hold();
     }
 
-    /// Waits until no handler runs; whether that came true before `deadline`. Only after [`stop`](Self::stop).
+    /// Waits for running handlers after [`stop`](Self::stop). Returns `false` if `deadline` passes first.
     pub(crate) fn drained_by(&self, deadline: Instant) -> bool {
-        let mut book = self.progress();
+        let mut progress = self.progress();
         while self.running() > 0 {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                return false;
+            if self.run_ended.wait_until(&mut progress, deadline).timed_out() {
+                return self.running() == 0;
             }
-            book = self.changed.wait_timeout(book, left).unwrap_or_else(PoisonError::into_inner).0;
         }
         true
     }
@@ -138,43 +137,42 @@ impl PartitionEpoch {
     }
 
     fn complete(&self, offset: i64) -> Completed {
-        let mut book = self.progress();
-        if book.trouble.as_ref().is_some_and(|trouble| trouble.offset == offset) {
-            book.trouble = None;
+        let mut progress = self.progress();
+        if progress.failing.as_ref().is_some_and(|failing| failing.offset == offset) {
+            progress.failing = None;
         }
-        if !book.blocked.is_empty() {
-            book.blocked.remove(&offset);
+        if !progress.blocked.is_empty() {
+            progress.blocked.remove(&offset);
         }
-        book.tracker.complete(offset)
+        progress.tracker.complete(offset)
     }
 
     fn end_run(&self) {
         if self.runs.leave() {
-            // Whoever waits looks at the count under this lock; without it the signal could come between the look and
-            // the wait.
+            // `drained_by` checks the count under this lock. Taking it here keeps the signal from arriving between that
+            // check and the wait.
             drop(self.progress());
-            self.changed.notify_all();
+            self.run_ended.notify_all();
         }
     }
 }
 
-/// Some messages of one assignment being handled, one after the other or in one call. While it lives they count as
-/// running; dropped, those not completed end without an outcome, also when their task is cancelled.
-pub(crate) struct Run(Arc<PartitionEpoch>);
+/// Counts a worker's run as in progress until it is dropped, which includes the cancellation of its task.
+pub(crate) struct RunGuard(Arc<PartitionEpoch>);
 
-impl Run {
-    /// A message is done.
+impl RunGuard {
+    /// Marks a message as done.
     pub(crate) fn complete(&self, offset: i64) -> Completed {
         self.0.complete(offset)
     }
 
-    /// Whether nothing more may begin in this run.
+    /// Returns `true` if the run must not start another handler call.
     pub(crate) fn is_stopped(&self) -> bool {
         self.0.is_stopped()
     }
 }
 
-impl Drop for Run {
+impl Drop for RunGuard {
     fn drop(&mut self) {
         self.0.end_run();
     }

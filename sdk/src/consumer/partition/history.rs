@@ -2,10 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, PoisonError},
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use parking_lot::Mutex;
 use zms_core::{
     consumer::commit_metadata::TopicId,
     metadata::name::{ClusterName, TopicName},
@@ -34,13 +34,13 @@ pub(crate) struct FirstAssignment {
 
 impl AssignmentHistory {
     pub(crate) fn record_assignment(&self, topic: &TopicName) -> FirstAssignment {
-        let mut past = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(history) = past.as_ref().filter(|history| history.topic == *topic) {
+        let mut history = self.0.lock();
+        if let Some(history) = history.as_ref().filter(|history| history.topic == *topic) {
             return FirstAssignment { timestamp_ms: history.first_assigned_ms, is_current: false };
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let timestamp_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
-        *past = Some(TopicHistory {
+        *history = Some(TopicHistory {
             topic: topic.clone(),
             first_assigned_ms: timestamp_ms,
             topic_ids: BTreeMap::new(),
@@ -50,8 +50,9 @@ impl AssignmentHistory {
 
     /// Records the topic's id on a cluster. Returns whether it replaces a different one.
     pub(crate) fn record_topic_id(&self, origin: &Origin, id: TopicId) -> bool {
-        let mut past = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        past.as_mut()
+        let mut history = self.0.lock();
+        history
+            .as_mut()
             .filter(|history| history.topic == origin.topic)
             .and_then(|history| history.topic_ids.insert(origin.cluster.clone(), id))
             .is_some_and(|previous| previous != id)

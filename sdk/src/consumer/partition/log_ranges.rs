@@ -1,4 +1,4 @@
-//! Asking for the logs of many partitions, of which some may not answer.
+//! Looks up log start and end offsets, tolerating unavailable partitions.
 
 use std::{
     collections::BTreeMap,
@@ -7,34 +7,33 @@ use std::{
 
 use crate::engine::{ConsumerControl, EngineError, LogRange};
 
-/// One partition without a leader must not use up the time of all others. Where there is much time, each gets a share.
-const ONE_LIMIT: Duration = Duration::from_secs(2);
+/// The minimum timeout per request, which keeps one leaderless partition from using up the whole timeout.
+const MIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The logs of `partitions`, for about `limit` at most. Those that do not answer are left out; the last error tells
-/// why.
+/// Returns the log ranges that could be read within about `timeout`, and the last error.
 ///
-/// All at once first: on a connection that also fetches, each question may wait behind a fetch that the broker holds
-/// open. If that fails, one by one, so that those with a leader still get their answer.
+/// Tries a single request first, because each request may queue behind a long-polling fetch on the same connection.
+/// Then retries the missing partitions individually, so that those with a leader still succeed.
 pub(crate) fn log_ranges(
     control: &dyn ConsumerControl,
     partitions: &[i32],
-    limit: Duration,
+    timeout: Duration,
 ) -> (BTreeMap<i32, LogRange>, Option<EngineError>) {
-    let (until, one_limit) = (Instant::now() + limit, ONE_LIMIT.max(limit / 4));
+    let (deadline, request_timeout) = (Instant::now() + timeout, MIN_REQUEST_TIMEOUT.max(timeout / 4));
     let mut found = BTreeMap::new();
-    if let Ok(all) = control.log_ranges(partitions, one_limit.min(limit)) {
+    if let Ok(all) = control.log_ranges(partitions, request_timeout.min(timeout)) {
         found.extend(all);
     }
     let mut failure = None;
     for &partition in partitions {
-        let left = until.saturating_duration_since(Instant::now());
-        if left.is_zero() {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        if remaining.is_zero() {
             break;
         }
         if found.contains_key(&partition) {
             continue;
         }
-        match control.log_ranges(&[partition], left.min(one_limit)) {
+        match control.log_ranges(&[partition], remaining.min(request_timeout)) {
             Ok(one) => found.extend(one),
             Err(error) => failure = Some(error),
         }

@@ -69,8 +69,8 @@ impl AssignedPartitions {
     }
 
     /// Restarts a partition whose client has gone back to `refetched` because the log was truncated or replaced.
-    pub(crate) fn rewind(&self, slot: &mut PartitionState, partition: i32, refetched: i64) {
-        let Some(old) = slot.assignment.take() else { return };
+    pub(crate) fn rewind(&self, state: &mut PartitionState, partition: i32, refetched: i64) {
+        let Some(old) = state.assignment.take() else { return };
         old.stop();
         let (position, next) = {
             let tracker = &mut old.progress().tracker;
@@ -87,10 +87,10 @@ impl AssignedPartitions {
         let Origin { group, cluster, topic } = &*self.origin;
         warn!(%group, %cluster, %topic, partition, offset, expected = next, records,
               "the log was truncated or replaced; resetting the offset, and its removed records are not handled");
-        slot.assignment = Some(self.open(partition, StartOffset::uncommitted(offset)));
+        state.assignment = Some(self.open(partition, StartOffset::uncommitted(offset)));
         // The seek also clears the client's own position, which never decreases by itself.
-        (slot.fresh, slot.seek) = (true, true);
-        self.mark_untidy();
+        (state.fresh, state.seek) = (true, true);
+        self.request_purge();
     }
 
     /// Compares `current` with the topic id that this client started with. Returns whether it has ever differed.

@@ -1,13 +1,12 @@
-//! Partitions that the application has paused.
+//! The partitions that the application has paused.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeSet;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::consumer::status::inspection::PauseReason;
 
-/// Partitions that the application has paused.
+/// The partitions that the application has paused.
 #[derive(Debug, Default)]
 pub(crate) struct Pauses(Mutex<Paused>);
 
@@ -18,24 +17,24 @@ pub(crate) struct Paused {
 }
 
 impl Pauses {
-    /// As they are now.
+    /// Returns a snapshot.
     pub(crate) fn now(&self) -> Paused {
         self.lock().clone()
     }
 
-    // Short: a set of numbers is changed or copied, which is nearly always empty.
+    // Held only to change or clone the set, which is nearly always empty.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Paused> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
 impl Paused {
-    /// Why this partition must not flow.
+    /// Returns the pause reason if `partition` is paused.
     pub(crate) fn reason(&self, partition: i32) -> Option<PauseReason> {
         (self.all || self.partitions.contains(&partition)).then_some(PauseReason::Requested)
     }
 
-    /// Whether something may be held up.
+    /// Returns `true` if any partition is paused.
     pub(crate) fn is_any(&self) -> bool {
         self.all || !self.partitions.is_empty()
     }

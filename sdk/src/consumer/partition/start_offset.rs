@@ -8,10 +8,9 @@ use std::{
 use zms_core::{
     consumer::{
         commit_metadata::{CommitContext, GroupStart, TopicId},
-        start_offset::{GroupHistory, ObservedCommit, StartOffset, StartQuery},
+        start_offset::{GroupHistory, ObservedCommit, StartOffset, StartQuery, StartRule},
     },
     metadata::ConsumeFrom,
-    migration::StartRule,
 };
 
 use super::{assigned::AssignedPartitions, history::FirstAssignment, log_ranges::log_ranges};
@@ -73,7 +72,7 @@ impl AssignedPartitions {
         deadline: Instant,
     ) -> Result<BTreeMap<i32, StartOffset>, EngineError> {
         let remaining = || deadline.saturating_duration_since(Instant::now());
-        let first = self.shared.past.record_assignment(&self.origin.topic);
+        let first = self.shared.history.record_assignment(&self.origin.topic);
         let topic = control.topic_metadata(remaining())?;
         let (topic_id, partition_count) =
             (topic.and_then(|topic| topic.id), topic.map(|topic| topic.partitions));
@@ -83,7 +82,7 @@ impl AssignedPartitions {
         }
         if let Some(id) = topic_id {
             self.committer.context().topic_id = Some(id);
-            self.policy().topic_recreated |= self.shared.past.record_topic_id(&self.origin, id);
+            self.policy().topic_recreated |= self.shared.history.record_topic_id(&self.origin, id);
         }
         let policy = self.policy().clone();
         let mut commits = control.committed(partitions, remaining())?;

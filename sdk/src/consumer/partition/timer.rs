@@ -1,4 +1,4 @@
-//! When something is done again, and what is a streak of errors.
+//! Timing for the poll thread's periodic work, and streaks of client errors.
 
 use std::time::{Duration, Instant};
 
@@ -6,10 +6,10 @@ use zms_core::backoff::Backoff;
 
 use crate::engine::EngineError;
 
-/// After failures; keeps a dead broker from holding the poll thread all the time.
-const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
+/// Keeps an unreachable broker from occupying the poll thread.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 
-/// When something is to be done next; later after failures.
+/// The next due time of a periodic task, with backoff after failures.
 pub(crate) struct Timer {
     at: Instant,
     failures: u32,
@@ -44,11 +44,11 @@ impl Timer {
 
     pub(crate) fn fail(&mut self, now: Instant) {
         self.failures = self.failures.saturating_add(1);
-        self.at = now + RECONNECT_BACKOFF.delay(self.failures, u64::MAX);
+        self.at = now + RETRY_BACKOFF.delay(self.failures, u64::MAX);
     }
 }
 
-/// Errors in a row.
+/// Consecutive errors from a client.
 #[derive(Default)]
 pub(crate) struct ErrorStreak {
     error: Option<EngineError>,
@@ -58,35 +58,37 @@ pub(crate) struct ErrorStreak {
 }
 
 impl ErrorStreak {
-    /// A client reports an outage every few seconds, not with every poll, and a refusal only once. Without a report for
-    /// this long it may be over.
+    /// A client reports an outage every few seconds and a rejection only once. After this long without a report, the
+    /// cause may be gone.
     const QUIET: Duration = Duration::from_secs(10);
 
-    /// Counts an error; whether it is news: the first of a streak, or the first that will not pass.
+    /// Records an error. Returns `true` if it should be logged: it is the streak's first error, or its first persistent
+    /// one.
     pub(crate) fn take(&mut self, error: &EngineError, now: Instant) -> bool {
-        let lasts = |error: &EngineError| error.kind.is_lasting();
-        let news = !self.error.as_ref().is_some_and(|present| lasts(present) || !lasts(error));
-        // A client that is refused reports that no broker is left, too: that is not the cause.
-        if !self.error.as_ref().is_some_and(lasts) || lasts(error) {
+        let is_persistent = |error: &EngineError| error.kind.is_lasting();
+        let should_log =
+            !self.error.as_ref().is_some_and(|present| is_persistent(present) || !is_persistent(error));
+        // A rejected client also reports that all brokers are down, which must not hide the cause.
+        if !self.error.as_ref().is_some_and(is_persistent) || is_persistent(error) {
             self.error = Some(error.clone());
         }
         self.count += 1;
         self.first.get_or_insert(now);
         self.last = Some(now);
-        news
+        should_log
     }
 
-    /// The error that tells most, and when the streak began.
+    /// Returns the most informative error and the start of the streak.
     pub(crate) fn present(&self) -> Option<(&EngineError, Instant)> {
         self.error.as_ref().zip(self.first)
     }
 
-    /// Whether nothing was reported for some time.
+    /// Returns `true` if the last error is older than [`QUIET`](Self::QUIET).
     pub(crate) fn is_quiet(&self, now: Instant) -> bool {
         self.last.is_some_and(|last| now.saturating_duration_since(last) >= Self::QUIET)
     }
 
-    /// It is over: the last error, and how many there were.
+    /// Ends the streak and returns its error and length.
     pub(crate) fn end(&mut self) -> Option<(EngineError, u64)> {
         let ended = std::mem::take(self);
         Some((ended.error?, ended.count))
@@ -103,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_not_hidden_by_what_follows_from_it() {
+    fn a_rejection_is_not_hidden_by_the_errors_that_it_causes() {
         let (mut streak, now) = (ErrorStreak::default(), Instant::now());
         assert!(streak.take(&error(FailureKind::Unreachable), now));
         assert!(!streak.take(&error(FailureKind::UnknownTopic), now), "one line for a streak");

@@ -1,4 +1,4 @@
-//! Messages on their way to their handler.
+//! Fetched batches, and the slices of them that are queued for workers.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use crate::consumer::{
     partition::epoch::PartitionEpoch,
 };
 
-/// Messages of one partition as they were fetched. Dropping it returns what they took of the buffer limits: all at once,
-/// because that is how their memory is freed.
+/// Messages fetched together from one partition. They share one allocation, so they count against the buffer limits
+/// until the whole batch is dropped.
 pub(crate) struct BufferedBatch {
     pub(crate) assignment: Arc<PartitionEpoch>,
-    pub(crate) parcel: RecordBatch,
+    pub(crate) records: RecordBatch,
     pub(crate) load: Load,
 }
 
@@ -23,158 +23,160 @@ impl Drop for BufferedBatch {
     }
 }
 
-/// Some messages of an item that follow one another. The item lives until its last piece is gone.
+/// Consecutive messages of a batch. The batch lives until its last slice is dropped.
 #[derive(Clone)]
 pub(crate) struct BatchSlice {
-    item: Arc<BufferedBatch>,
+    batch: Arc<BufferedBatch>,
     from: u32,
     to: u32,
-    /// Which attempt at the first message comes next; all others have had none.
+    /// The next attempt number of the first message. The others have not been attempted.
     attempt: u32,
-    /// The first message is given up.
-    grave: Option<Box<PendingDeadLetter>>,
+    /// Set if the first message must be dead-lettered.
+    dead_letter: Option<Box<PendingDeadLetter>>,
 }
 
-/// Why a message is given up, and how often the sending of its letter has failed.
+/// Why a message is dead-lettered, and how often publishing it has failed.
 #[derive(Debug, Clone)]
 pub(super) struct PendingDeadLetter {
     pub(super) reason: String,
     pub(super) failures: u32,
 }
 
-/// One message and the attempt at it.
+/// A message in a slice, with its attempt number.
 #[derive(Clone, Copy)]
-pub(crate) struct Queued<'a> {
-    item: &'a BufferedBatch,
+pub(crate) struct QueuedMessage<'a> {
+    batch: &'a BufferedBatch,
     index: u32,
     pub(crate) attempt: u32,
 }
 
-impl<'a> Queued<'a> {
+impl<'a> QueuedMessage<'a> {
     pub(crate) fn assignment(self) -> &'a Arc<PartitionEpoch> {
-        &self.item.assignment
+        &self.batch.assignment
     }
 
     pub(crate) fn offset(self) -> i64 {
-        self.item.parcel.offset(self.index as usize)
+        self.batch.records.offset(self.index as usize)
     }
 
     pub(crate) fn delivery(self) -> Delivery {
-        self.item.parcel.delivery(self.index as usize, self.attempt)
+        self.batch.records.delivery(self.index as usize, self.attempt)
     }
 }
 
 impl BatchSlice {
-    /// All messages of an item.
-    pub(super) fn whole(item: &Arc<BufferedBatch>) -> Self {
-        // A parcel has some dozens of messages.
-        let to = u32::try_from(item.parcel.len()).unwrap_or(u32::MAX);
-        Self { item: Arc::clone(item), from: 0, to, attempt: 1, grave: None }
+    /// Returns a slice of the whole batch.
+    pub(super) fn whole(batch: &Arc<BufferedBatch>) -> Self {
+        // A batch has a few dozen messages.
+        let to = u32::try_from(batch.records.len()).unwrap_or(u32::MAX);
+        Self { batch: Arc::clone(batch), from: 0, to, attempt: 1, dead_letter: None }
     }
 
-    /// Each message of an item by itself.
-    pub(super) fn singles(item: &Arc<BufferedBatch>) -> impl Iterator<Item = Self> {
-        let Self { from, to, .. } = Self::whole(item);
-        (from..to).map(|index| Self { from: index, to: index + 1, ..Self::whole(item) })
+    /// Returns one slice per message.
+    pub(super) fn singles(batch: &Arc<BufferedBatch>) -> impl Iterator<Item = Self> {
+        let Self { from, to, .. } = Self::whole(batch);
+        (from..to).map(|index| Self { from: index, to: index + 1, ..Self::whole(batch) })
     }
 
     pub(super) fn assignment(&self) -> &Arc<PartitionEpoch> {
-        &self.item.assignment
+        &self.batch.assignment
     }
 
-    /// The key of the first message.
+    /// Returns the key of the first message.
     pub(super) fn key(&self) -> Option<&[u8]> {
-        self.item.parcel.key(self.from as usize)
+        self.batch.records.key(self.from as usize)
     }
 
     pub(super) fn len(&self) -> usize {
         (self.to - self.from) as usize
     }
 
-    /// Whether its first message has failed before.
+    /// Returns `true` if the first message has failed before.
     pub(super) fn is_retry(&self) -> bool {
         self.attempt > 1
     }
 
-    /// Whether its first message is given up, and waits for its letter to be sent.
-    pub(super) fn is_given_up(&self) -> bool {
-        self.grave.is_some()
+    /// Returns `true` if the first message is waiting to be dead-lettered.
+    pub(super) fn has_dead_letter(&self) -> bool {
+        self.dead_letter.is_some()
     }
 
-    /// Gives the first message up.
-    pub(super) fn give_up(&mut self, grave: PendingDeadLetter) {
-        self.grave = Some(Box::new(grave));
+    /// Marks the first message for the dead-letter topic.
+    pub(super) fn set_dead_letter(&mut self, dead_letter: PendingDeadLetter) {
+        self.dead_letter = Some(Box::new(dead_letter));
     }
 
-    /// Takes the first message out if it is given up; what is left then.
-    pub(super) fn dig(mut self) -> Result<(Self, Box<PendingDeadLetter>, Option<Self>), Self> {
-        let Some(grave) = self.grave.take() else { return Err(self) };
+    /// Splits into the first message, its dead letter and the remainder. Fails if no dead letter is pending.
+    pub(super) fn split_dead_letter(mut self) -> Result<(Self, Box<PendingDeadLetter>, Option<Self>), Self> {
+        let Some(dead_letter) = self.dead_letter.take() else { return Err(self) };
         Ok(match self.split(1) {
-            Some(first) => (first, grave, Some(self)),
-            None => (self, grave, None),
+            Some(first) => (first, dead_letter, Some(self)),
+            None => (self, dead_letter, None),
         })
     }
 
-    /// The first message.
-    pub(super) fn first(&self) -> Queued<'_> {
-        Queued { item: &self.item, index: self.from, attempt: self.attempt }
+    pub(super) fn first(&self) -> QueuedMessage<'_> {
+        QueuedMessage { batch: &self.batch, index: self.from, attempt: self.attempt }
     }
 
-    /// Each message.
-    pub(super) fn messages(&self) -> impl Iterator<Item = Queued<'_>> {
+    pub(super) fn messages(&self) -> impl Iterator<Item = QueuedMessage<'_>> {
         let attempt = |index| if index == self.from { self.attempt } else { 1 };
-        (self.from..self.to).map(move |index| Queued { item: &self.item, index, attempt: attempt(index) })
+        (self.from..self.to).map(move |index| QueuedMessage {
+            batch: &self.batch,
+            index,
+            attempt: attempt(index),
+        })
     }
 
-    /// Drops the first message; whether any is left.
+    /// Drops the first message. Returns `false` if the slice is now empty.
     pub(super) fn advance(&mut self) -> bool {
         self.from += 1;
         self.attempt = 1;
         self.from < self.to
     }
 
-    /// The first message has failed.
+    /// Counts a failed attempt of the first message.
     pub(super) fn fail(&mut self) {
         self.attempt = self.attempt.saturating_add(1);
     }
 
-    /// One of its messages by itself.
+    /// Returns a slice of only the `nth` message.
     pub(super) fn nth(&self, nth: usize) -> Self {
         let index = self.from + u32::try_from(nth).unwrap_or(0);
         let attempt = if nth == 0 { self.attempt } else { 1 };
-        Self { item: Arc::clone(&self.item), from: index, to: index + 1, attempt, grave: None }
+        Self { batch: Arc::clone(&self.batch), from: index, to: index + 1, attempt, dead_letter: None }
     }
 
-    /// Splits the first `count` messages off, when there are more.
+    /// Splits off the first `count` messages, or returns `None` if that would leave nothing.
     pub(super) fn split(&mut self, count: usize) -> Option<Self> {
         let at = self.from + u32::try_from(count).ok()?;
         if at >= self.to {
             return None;
         }
         let first = Self { to: at, ..self.clone() };
-        (self.from, self.attempt, self.grave) = (at, 1, None);
+        (self.from, self.attempt, self.dead_letter) = (at, 1, None);
         Some(first)
     }
 }
 
-/// What a worker takes from the run queue.
+/// An entry of the run queue.
 pub(super) enum Entry {
-    /// A strand that is ready, under its ticket.
-    Strand(Lane, u32),
-    /// A message without an order.
+    /// A lane that has messages to handle, and its ticket.
+    Lane(Lane, u32),
+    /// An unordered message.
     One(BatchSlice),
-    /// Messages of one assignment without an order, for one call.
-    Some(Vec<BatchSlice>),
+    /// Unordered messages of one assignment, for one call of a batch handler.
+    Many(Vec<BatchSlice>),
 }
 
-/// Which messages run one at a time.
+/// Identifies a sequence of messages that are handled one at a time, in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lane {
-    /// Those of a partition.
+    /// A partition that is bound to one worker.
     Partition(u64),
-    /// Those of a partition that any worker may run.
+    /// A partition that any worker may handle.
     StealablePartition(u64),
-    /// Those of whose partition and key this is the hash.
+    /// The hash of a partition and a key.
     Key(u64),
 }
 
@@ -189,10 +191,8 @@ impl Lane {
 impl Homed for Entry {
     fn home(&self) -> Option<usize> {
         match self {
-            Self::Strand(Lane::Partition(partition), _) => Some(usize::try_from(*partition).unwrap_or(0)),
-            Self::Strand(Lane::StealablePartition(_) | Lane::Key(_), _) | Self::One(_) | Self::Some(_) => {
-                None
-            }
+            Self::Lane(Lane::Partition(partition), _) => Some(usize::try_from(*partition).unwrap_or(0)),
+            Self::Lane(Lane::StealablePartition(_) | Lane::Key(_), _) | Self::One(_) | Self::Many(_) => None,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! How a subscription gives messages up: from the verdict to the acknowledged letter.
+//! Publishes dead letters and reports the result.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -20,49 +20,49 @@ use crate::{
     util::{log_throttle::LogThrottle, panic::panic_message},
 };
 
-/// Sends a subscription's dead letters, counts and logs them.
+/// Publishes, counts and logs the dead letters of one subscription.
 pub(crate) struct DeadLetterPublisher {
     sink: Option<Arc<dyn DeadLetterSink>>,
-    grave: DeadLetterTopic,
+    target: DeadLetterTopic,
     stats: Arc<Stats>,
-    buried: LogThrottle,
-    failed: Arc<LogThrottle>,
+    published_log: LogThrottle,
+    failure_log: Arc<LogThrottle>,
 }
 
-/// One attempt to send one letter.
+/// One attempt to publish a dead letter.
 pub(crate) struct DeadLetterAttempt<'a> {
     pub(crate) delivery: &'a Delivery,
-    /// Why the message is given up.
+    /// Why the message is dead-lettered.
     pub(crate) reason: &'a str,
-    /// Attempts to send this letter that have failed before.
+    /// The number of earlier attempts that failed.
     pub(crate) failures: u32,
 }
 
-/// Where letters go, or why there is no such place.
+/// The dead-letter topic, or the reason why its name is invalid.
 struct DeadLetterTopic {
     topic: Result<TopicName, String>,
-    is_chosen: bool,
+    is_explicit: bool,
 }
 
 impl DeadLetterTopic {
-    fn of(policy: &RetryPolicy, group: &GroupName) -> Self {
-        match policy.grave(group) {
-            Ok((topic, is_chosen)) => Self { topic: Ok(topic), is_chosen },
+    fn new(policy: &RetryPolicy, group: &GroupName) -> Self {
+        match policy.dead_letter_topic_for(group) {
+            Ok((topic, is_explicit)) => Self { topic: Ok(topic), is_explicit },
             Err(error) => Self {
                 topic: Err(format!("{error}; choose a name with RetryPolicy::dead_letter_topic")),
-                is_chosen: false,
+                is_explicit: false,
             },
         }
     }
 
-    /// The topic for letters about messages of `source`.
+    /// Returns the topic for dead letters from `source`.
     fn topic(&self, source: &TopicName) -> Result<&TopicName, String> {
         let topic = self.topic.as_ref().map_err(Clone::clone)?;
-        let goes_round = topic == source;
-        let is_letter = !self.is_chosen && source.as_str().starts_with(DEAD_LETTER_PREFIX);
-        if goes_round || is_letter {
+        let is_same_topic = topic == source;
+        let is_dead_letter_topic = !self.is_explicit && source.as_str().starts_with(DEAD_LETTER_PREFIX);
+        if is_same_topic || is_dead_letter_topic {
             return Err(format!(
-                "{source} is a dead-letter topic itself, and letters about letters would go on for ever; \
+                "{source} is a dead-letter topic itself, so dead letters could loop forever; \
                  choose another topic with RetryPolicy::dead_letter_topic, or let the message block or be skipped"
             ));
         }
@@ -77,67 +77,67 @@ impl DeadLetterPublisher {
         group: &GroupName,
         stats: Arc<Stats>,
     ) -> Self {
-        let grave = DeadLetterTopic::of(policy, group);
-        Self { sink, grave, stats, buried: LogThrottle::default(), failed: Arc::default() }
+        let target = DeadLetterTopic::new(policy, group);
+        Self { sink, target, stats, published_log: LogThrottle::default(), failure_log: Arc::default() }
     }
 
-    /// Whether a subscription that may bury by policy can; `source` is the topic that it begins with.
+    /// Checks that messages from `source` can be dead-lettered, if the policy calls for it.
     pub(crate) fn check(&self, policy: &RetryPolicy, source: &TopicName) -> Result<(), String> {
-        if !policy.buries() {
+        if !policy.uses_dead_letters() {
             return Ok(());
         }
         if self.sink.is_none() {
             return Err(NO_SINK.to_owned());
         }
-        self.grave.topic(source).map(drop)
+        self.target.topic(source).map(drop)
     }
 
-    /// Sends a letter and calls back exactly once with the result, on any thread, possibly before it returns. Never blocks.
-    pub(crate) fn bury(
+    /// Publishes a dead letter without blocking. Calls `done` exactly once, on any thread, possibly before returning.
+    pub(crate) fn publish(
         &self,
-        burial: &DeadLetterAttempt<'_>,
+        attempt: &DeadLetterAttempt<'_>,
         done: impl FnOnce(Result<(), DeadLetterError>) + Send + 'static,
     ) {
-        let done = self.booked(burial, done);
-        let topic = match self.grave.topic(burial.delivery.topic()) {
+        let done = self.instrument(attempt, done);
+        let topic = match self.target.topic(attempt.delivery.topic()) {
             Ok(topic) => topic.clone(),
             Err(reason) => return done(Err(DeadLetterError::new(reason))),
         };
         let Some(sink) = &self.sink else { return done(Err(DeadLetterError::new(NO_SINK))) };
-        if burial.failures == 0
-            && let Some(not_logged) = self.buried.pass()
+        if attempt.failures == 0
+            && let Some(not_logged) = self.published_log.pass()
         {
-            let reason = burial.reason;
-            log_of!(warn, burial.delivery, to = %topic, reason, not_logged, "message goes to the dead-letter topic");
+            let reason = attempt.reason;
+            log_of!(warn, attempt.delivery, to = %topic, reason, not_logged, "sending the message to the dead-letter topic");
         }
-        let letter = DeadLetter::new(topic, burial.delivery, burial.reason);
+        let letter = DeadLetter::new(topic, attempt.delivery, attempt.reason);
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| sink.bury(letter, done))) {
-            // Its callback went with it, and has reported the failure.
-            warn!(group = %burial.delivery.group(), panic = panic_message(panic), "the sender of dead letters panicked");
+            // Unwinding dropped the callback, which reported the failure.
+            warn!(group = %attempt.delivery.group(), panic = panic_message(panic), "the dead-letter sink panicked");
         }
     }
 
-    /// Counts and logs the result on its way to `done`; a callback that is dropped uncalled becomes a failure.
-    fn booked(
+    /// Wraps `done` to count and log the result. Dropping the callback without calling it reports a failure.
+    fn instrument(
         &self,
-        burial: &DeadLetterAttempt<'_>,
+        attempt: &DeadLetterAttempt<'_>,
         done: impl FnOnce(Result<(), DeadLetterError>) + Send + 'static,
     ) -> DeadLetterCallback {
-        let (stats, throttle) = (Arc::clone(&self.stats), Arc::clone(&self.failed));
-        let (delivery, first) = (burial.delivery.clone(), burial.failures == 0);
-        let once = Once(Some(Box::new(move |result: Result<(), DeadLetterError>| {
+        let (stats, throttle) = (Arc::clone(&self.stats), Arc::clone(&self.failure_log));
+        let (delivery, first) = (attempt.delivery.clone(), attempt.failures == 0);
+        let once = CallOnDrop(Some(Box::new(move |result: Result<(), DeadLetterError>| {
             match &result {
                 Ok(()) => stats.dead_lettered.increment(),
                 Err(reason) => {
                     stats.dead_letter_failures.increment();
-                    // Once for each message, and not for each of a flood.
+                    // Log only a message's first failure.
                     if first && let Some(not_logged) = throttle.pass() {
                         log_of!(error, &delivery, %reason, not_logged,
-                               "dead letter not sent; the message waits, and the sending is repeated");
+                               "dead letter not sent; retrying, and the message stays blocked until then");
                     }
                 }
             }
-            // What the delivery shares with its neighbours is not kept longer than that.
+            // Release the batch's memory before the lane continues.
             drop(delivery);
             done(result);
         })));
@@ -145,12 +145,12 @@ impl DeadLetterPublisher {
     }
 }
 
-const NO_SINK: &str = "dead letters have no way out: this subscription was made without a ZMS handle; \
-                       give it a sender with Subscriber::dead_letters, or let messages block or be skipped";
+const NO_SINK: &str = "no dead-letter sink: this subscription was created without a ZMS handle; \
+                       set one with Subscriber::dead_letters, or let messages block or be skipped";
 
-/// What an inspection shows of a message whose letter did not go out.
-pub(crate) fn trouble_of(burial: &DeadLetterAttempt<'_>, failure: &DeadLetterError) -> FailingRecord {
-    let DeadLetterAttempt { delivery, reason, failures } = burial;
+/// Describes a failed attempt for `Subscription::inspect`.
+pub(crate) fn describe_failure(attempt: &DeadLetterAttempt<'_>, failure: &DeadLetterError) -> FailingRecord {
+    let DeadLetterAttempt { delivery, reason, failures } = attempt;
     let reason = format!(
         "not dead-lettered ({} attempts): {failure}. The handler's failure: {reason}",
         failures.saturating_add(1)
@@ -158,10 +158,10 @@ pub(crate) fn trouble_of(burial: &DeadLetterAttempt<'_>, failure: &DeadLetterErr
     FailingRecord { offset: delivery.offset(), attempts: delivery.attempt(), reason }
 }
 
-/// A callback that is called when it is dropped, if it was not before.
-struct Once(Option<DeadLetterCallback>);
+/// Calls the callback with an error if it is dropped before it was called.
+struct CallOnDrop(Option<DeadLetterCallback>);
 
-impl Once {
+impl CallOnDrop {
     fn call(mut self, result: Result<(), DeadLetterError>) {
         if let Some(done) = self.0.take() {
             done(result);
@@ -169,11 +169,11 @@ impl Once {
     }
 }
 
-impl Drop for Once {
+impl Drop for CallOnDrop {
     fn drop(&mut self) {
         if let Some(done) = self.0.take() {
             done(Err(DeadLetterError::new(
-                "the sender of dead letters gave no result; the letter may have been sent",
+                "the dead-letter sink reported no result; the dead letter may have been sent",
             )));
         }
     }

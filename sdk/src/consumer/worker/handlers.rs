@@ -1,4 +1,4 @@
-//! The kinds of handlers.
+//! Calls the four kinds of handler: blocking or async, per message or per batch.
 
 use std::{
     future::Future,
@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 
 use super::{
     outcome_processor::HandlerResult,
-    run::{Ended, WorkerRun},
+    run::{CallResult, WorkerRun},
 };
 use crate::{
     consumer::handler::{
@@ -22,23 +22,23 @@ use crate::{
     trace::{ConsumedRecord, ProcessSpan},
 };
 
-/// A handler that a thread calls.
-pub(crate) trait Blocking: Send + Sync + 'static {
-    /// Works a turn off.
-    fn handle(&self, turn: &mut WorkerRun);
+/// A handler that runs on a worker thread.
+pub(crate) trait BlockingHandler: Send + Sync + 'static {
+    /// Handles the messages of a run.
+    fn handle(&self, run: &mut WorkerRun);
 }
 
-/// A handler that is a future.
-pub(crate) trait Waiting: Send + Sync + 'static {
-    /// Works a turn off.
-    fn handle(&self, turn: &mut WorkerRun) -> impl Future<Output = ()> + Send;
+/// A handler that runs on a Tokio task.
+pub(crate) trait AsyncHandler: Send + Sync + 'static {
+    /// Handles the messages of a run.
+    fn handle(&self, run: &mut WorkerRun) -> impl Future<Output = ()> + Send;
 }
 
-/// Calls for one message each.
-pub(crate) struct Each<H>(pub(crate) H);
+/// A handler that takes one message.
+pub(crate) struct PerMessage<H>(pub(crate) H);
 
-/// Calls for several messages, so many at most.
-pub(crate) struct Batches<H>(pub(crate) H);
+/// A handler that takes a batch.
+pub(crate) struct PerBatch<H>(pub(crate) H);
 
 /// How many messages a handler takes at once.
 #[derive(Debug, Clone, Copy)]
@@ -48,7 +48,10 @@ pub(crate) enum BatchSize {
 }
 
 /// The `error.type` and status description for the span of a failed call.
-fn failure<T>(ended: &Ended<T>, said: impl FnOnce(&T) -> HandlerResult) -> Option<(&'static str, String)> {
+fn failure<T>(
+    ended: &CallResult<T>,
+    said: impl FnOnce(&T) -> HandlerResult,
+) -> Option<(&'static str, String)> {
     let Ok((outcome, reason)) = ended.as_ref().map(said) else {
         return Some(("panic", "the handler panicked".to_owned()));
     };
@@ -60,70 +63,70 @@ fn failure<T>(ended: &Ended<T>, said: impl FnOnce(&T) -> HandlerResult) -> Optio
     Some((error_type, reason.unwrap_or_else(|| format!("{outcome:?}"))))
 }
 
-impl<H, O> Blocking for Each<H>
+impl<H, O> BlockingHandler for PerMessage<H>
 where
     H: Fn(Delivery) -> O + Send + Sync + 'static,
     O: IntoOutcome + 'static,
 {
-    fn handle(&self, turn: &mut WorkerRun) {
-        while let Some(delivery) = turn.next() {
+    fn handle(&self, run: &mut WorkerRun) {
+        while let Some(delivery) = run.next() {
             let trace = ProcessSpan::begin(from_ref(&delivery), traced);
             let ended = catch_unwind(AssertUnwindSafe(|| {
                 trace.call(|| (self.0)(delivery).into_outcome_with_causes())
             }));
             trace.end(|| failure(&ended, HandlerResult::clone));
-            turn.end(ended);
+            run.end(ended);
         }
     }
 }
 
-impl<H, O> Blocking for Batches<H>
+impl<H, O> BlockingHandler for PerBatch<H>
 where
     H: Fn(Batch) -> O + Send + Sync + 'static,
     O: IntoOutcomes + 'static,
 {
-    fn handle(&self, turn: &mut WorkerRun) {
-        if let Some(batch) = turn.batch() {
+    fn handle(&self, run: &mut WorkerRun) {
+        if let Some(batch) = run.batch() {
             let trace = ProcessSpan::begin(batch.as_slice(), traced);
             let ended =
                 catch_unwind(AssertUnwindSafe(|| trace.call(|| (self.0)(batch).into_outcomes_with_causes())));
             trace.end(|| failure(&ended, Outcomes::worst));
-            turn.end_batch(ended);
+            run.end_batch(ended);
         }
     }
 }
 
-impl<H, F, O> Waiting for Each<H>
+impl<H, F, O> AsyncHandler for PerMessage<H>
 where
     H: Fn(Delivery) -> F + Send + Sync + 'static,
     F: Future<Output = O> + Send,
     O: IntoOutcome + 'static,
 {
-    async fn handle(&self, turn: &mut WorkerRun) {
-        while let Some(delivery) = turn.next() {
-            // The call itself may panic too, so that it belongs inside.
+    async fn handle(&self, run: &mut WorkerRun) {
+        while let Some(delivery) = run.next() {
+            // The handler can panic before it returns a future, so it is called inside the async block.
             let trace = ProcessSpan::begin(from_ref(&delivery), traced);
             let call = async { (self.0)(delivery).await.into_outcome_with_causes() };
             let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
             trace.end(|| failure(&ended, HandlerResult::clone));
-            turn.end(ended);
+            run.end(ended);
         }
     }
 }
 
-impl<H, F, O> Waiting for Batches<H>
+impl<H, F, O> AsyncHandler for PerBatch<H>
 where
     H: Fn(Batch) -> F + Send + Sync + 'static,
     F: Future<Output = O> + Send,
     O: IntoOutcomes + 'static,
 {
-    async fn handle(&self, turn: &mut WorkerRun) {
-        if let Some(batch) = turn.batch() {
+    async fn handle(&self, run: &mut WorkerRun) {
+        if let Some(batch) = run.batch() {
             let trace = ProcessSpan::begin(batch.as_slice(), traced);
             let call = async { (self.0)(batch).await.into_outcomes_with_causes() };
             let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
             trace.end(|| failure(&ended, Outcomes::worst));
-            turn.end_batch(ended);
+            run.end_batch(ended);
         }
     }
 }

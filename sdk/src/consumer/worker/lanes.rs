@@ -1,45 +1,46 @@
-//! Strands: messages that run one at a time, in order.
+//! Lanes: queues of messages that are handled one at a time, in order.
 
 use std::{
     collections::{HashMap, VecDeque},
     hash::{BuildHasherDefault, Hasher},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     batch_slice::{BatchSlice, Entry, Lane},
-    slice_queues::{Ends, Slab},
+    slice_queues::{Ends, SliceQueues},
 };
 
-/// The strands of one topic on one cluster, by partition or by the hash of partition and key. A strand exists only while
-/// a message of it is queued, running or waiting for a retry.
+/// The lanes of one topic on one cluster. A lane exists only while it has a message that is queued, running or waiting
+/// for a retry.
 ///
-/// A strand that has messages and is not running lies elsewhere under a ticket: in a run queue, or parked there until a
-/// retry is due. Each time it gets there it has a new ticket; an old one is worth nothing.
+/// A lane that is not running has an entry in the run queue, either ready or parked until a retry is due. The entry
+/// carries a ticket. A lane gets a new ticket each time it is queued, and entries with an older ticket are ignored.
 pub(super) struct Lanes {
     kind: fn(u64) -> Lane,
     shards: Box<[Mutex<Shard>]>,
 }
 
-/// How much of a strand is taken at once.
+/// How much of a lane a worker takes at once.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Grab {
-    /// One piece.
-    Piece,
-    /// So many messages of one assignment; those that have failed before by themselves.
+pub(super) enum TakeLimit {
+    Slice,
+    /// Up to this many messages of one assignment. Retries are not mixed with first attempts.
     Messages(usize),
 }
 
 #[derive(Default)]
 struct Shard {
-    strands: HashMap<u64, Queue, BuildHasherDefault<AsIs>>,
-    slab: Slab,
+    lanes: HashMap<u64, Queue, BuildHasherDefault<IdentityHasher>>,
+    queues: SliceQueues,
     tickets: u32,
 }
 
 #[derive(Default)]
 struct Queue {
-    pieces: Ends,
+    slices: Ends,
     state: State,
 }
 
@@ -51,17 +52,17 @@ enum State {
     Parked(u32),
 }
 
-/// Ids are hashes, or few.
+/// Lane ids are either hashes already or small in number, so they are not hashed again.
 #[derive(Default)]
-struct AsIs(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for AsIs {
+impl Hasher for IdentityHasher {
     fn finish(&self) -> u64 {
         self.0
     }
 
     fn write(&mut self, bytes: &[u8]) {
-        // Ids are `u64`; whatever else came would still be told apart.
+        // Unused, because ids are `u64`.
         for byte in bytes {
             self.0 = self.0.rotate_left(8) ^ u64::from(*byte);
         }
@@ -73,150 +74,145 @@ impl Hasher for AsIs {
 }
 
 impl Lanes {
-    /// Of one kind, spread over at least so many locks.
+    /// Creates lanes of one kind, spread over at least `shards` locks.
     pub(super) fn new(kind: fn(u64) -> Lane, shards: usize) -> Self {
         Self { kind, shards: (0..shards.next_power_of_two()).map(|_| Mutex::default()).collect() }
     }
 
     fn shard(&self, id: u64) -> MutexGuard<'_, Shard> {
-        // The map uses the uppermost and the lowest bits.
+        // `HashMap` uses the highest and lowest bits of the id, so shard by the middle ones.
         let middle = usize::try_from((id >> 32) & 0xffff).unwrap_or(0);
-        lock(&self.shards[middle & (self.shards.len() - 1)])
+        self.shards[middle & (self.shards.len() - 1)].lock()
     }
 
-    /// Adds to a strand's end. It is ready when there was nothing to it before.
-    pub(super) fn append(&self, id: u64, piece: BatchSlice) -> Option<Entry> {
+    /// Appends to a lane. Returns an entry for the run queue if the lane is new.
+    pub(super) fn append(&self, id: u64, slice: BatchSlice) -> Option<Entry> {
         let shard = &mut *self.shard(id);
-        let mut fresh = false;
-        let strand = shard.strands.entry(id).or_insert_with(|| {
-            fresh = true;
+        let mut is_new = false;
+        let lane = shard.lanes.entry(id).or_insert_with(|| {
+            is_new = true;
             Queue::default()
         });
-        shard.slab.push_back(&mut strand.pieces, piece);
-        if !fresh {
+        shard.queues.push_back(&mut lane.slices, slice);
+        if !is_new {
             return None;
         }
         shard.tickets = shard.tickets.wrapping_add(1);
-        strand.state = State::Ready(shard.tickets);
-        Some(Entry::Strand((self.kind)(id), shard.tickets))
+        lane.state = State::Ready(shard.tickets);
+        Some(Entry::Lane((self.kind)(id), shard.tickets))
     }
 
-    /// Begins to run a strand: takes its first pieces. None when the ticket is worth nothing any more.
-    pub(super) fn take(&self, strand: Lane, ticket: u32, grab: Grab, into: &mut VecDeque<BatchSlice>) {
-        let shard = &mut *self.shard(strand.id());
-        let Some(strand) = shard.strands.get_mut(&strand.id()).filter(|strand| strand.waits_under(ticket))
-        else {
+    /// Marks a lane as running and takes its first slices. Takes nothing if the ticket is stale.
+    pub(super) fn take(
+        &self,
+        lane: Lane,
+        ticket: u32,
+        take_limit: TakeLimit,
+        into: &mut VecDeque<BatchSlice>,
+    ) {
+        let shard = &mut *self.shard(lane.id());
+        let Some(lane) = shard.lanes.get_mut(&lane.id()).filter(|lane| lane.has_ticket(ticket)) else {
             return;
         };
-        strand.state = State::Running;
-        let mut left = match grab {
-            Grab::Piece => {
-                into.extend(shard.slab.pop_front(&mut strand.pieces));
+        lane.state = State::Running;
+        let mut left = match take_limit {
+            TakeLimit::Slice => {
+                into.extend(shard.queues.pop_front(&mut lane.slices));
                 return;
             }
-            Grab::Messages(limit) => limit,
+            TakeLimit::Messages(limit) => limit,
         };
-        while let Some(piece) = shard.slab.front_mut(strand.pieces).filter(|_| left > 0) {
-            if into.back().is_some_and(|last| !belong_together(last, piece)) {
+        while let Some(slice) = shard.queues.front_mut(lane.slices).filter(|_| left > 0) {
+            if into.back().is_some_and(|last| !can_batch(last, slice)) {
                 return;
             }
-            if let Some(part) = piece.split(left) {
+            if let Some(part) = slice.split(left) {
                 into.push_back(part);
                 return;
             }
-            left -= piece.len();
-            into.extend(shard.slab.pop_front(&mut strand.pieces));
+            left -= slice.len();
+            into.extend(shard.queues.pop_front(&mut lane.slices));
         }
     }
 
-    /// Puts pieces that were taken back to the front. The run goes on.
-    pub(super) fn put_back(&self, strand: Lane, rest: &mut VecDeque<BatchSlice>) {
-        let shard = &mut *self.shard(strand.id());
-        if let Some(strand) = shard.strands.get_mut(&strand.id()) {
-            while let Some(piece) = rest.pop_back() {
-                shard.slab.push_front(&mut strand.pieces, piece);
+    /// Returns slices to the front of a lane, which stays running.
+    pub(super) fn put_back(&self, lane: Lane, rest: &mut VecDeque<BatchSlice>) {
+        let shard = &mut *self.shard(lane.id());
+        if let Some(lane) = shard.lanes.get_mut(&lane.id()) {
+            while let Some(slice) = rest.pop_back() {
+                shard.queues.push_front(&mut lane.slices, slice);
             }
         }
     }
 
-    /// Ends a run. `rest` was taken and is not done: it goes back to the front. A ticket when there is more to run.
-    pub(super) fn give_back(
-        &self,
-        strand: Lane,
-        rest: &mut VecDeque<BatchSlice>,
-        parked: bool,
-    ) -> Option<u32> {
-        let id = strand.id();
+    /// Ends a lane's run and returns the unfinished slices to its front. Returns a new ticket unless the lane is empty.
+    pub(super) fn give_back(&self, lane: Lane, rest: &mut VecDeque<BatchSlice>, parked: bool) -> Option<u32> {
+        let id = lane.id();
         let shard = &mut *self.shard(id);
-        let strand = shard.strands.get_mut(&id)?;
-        while let Some(piece) = rest.pop_back() {
-            shard.slab.push_front(&mut strand.pieces, piece);
+        let lane = shard.lanes.get_mut(&id)?;
+        while let Some(slice) = rest.pop_back() {
+            shard.queues.push_front(&mut lane.slices, slice);
         }
-        if strand.pieces.is_none() {
-            shard.strands.remove(&id);
+        if lane.slices.is_none() {
+            shard.lanes.remove(&id);
             return None;
         }
         shard.tickets = shard.tickets.wrapping_add(1);
-        strand.state = if parked { State::Parked(shard.tickets) } else { State::Ready(shard.tickets) };
+        lane.state = if parked { State::Parked(shard.tickets) } else { State::Ready(shard.tickets) };
         Some(shard.tickets)
     }
 
-    /// Drops queued pieces of assignments that are stopped; how many messages. Strands that waited for the retry of such a
-    /// one and have others are ready.
+    /// Drops the queued messages of stopped assignments and returns their number. A lane that was parked for the retry
+    /// of such a message is added to `ready` if it has others.
     pub(super) fn purge(&self, ready: &mut Vec<Entry>) -> usize {
-        let mut add = |id, ticket| ready.push(Entry::Strand((self.kind)(id), ticket));
-        self.shards.iter().map(|shard| lock(shard).purge(&mut add)).sum()
+        let mut add = |id, ticket| ready.push(Entry::Lane((self.kind)(id), ticket));
+        self.shards.iter().map(|shard| shard.lock().purge(&mut add)).sum()
     }
 
-    /// Whether a strand waits under this ticket.
-    pub(super) fn is_waiting(&self, strand: Lane, ticket: u32) -> bool {
-        self.shard(strand.id()).strands.get(&strand.id()).is_some_and(|strand| strand.waits_under(ticket))
+    /// Returns `true` if `ticket` is the lane's current ticket.
+    pub(super) fn is_waiting(&self, lane: Lane, ticket: u32) -> bool {
+        self.shard(lane.id()).lanes.get(&lane.id()).is_some_and(|lane| lane.has_ticket(ticket))
     }
 
-    /// How many strands have a message.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
-        self.shards.iter().map(|shard| lock(shard).strands.len()).sum()
+        self.shards.iter().map(|shard| shard.lock().lanes.len()).sum()
     }
 }
 
-fn lock(shard: &Mutex<Shard>) -> MutexGuard<'_, Shard> {
-    shard.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Whether two pieces may be handled by one call.
-fn belong_together(one: &BatchSlice, next: &BatchSlice) -> bool {
-    let given_up = one.is_given_up() || next.is_given_up();
-    Arc::ptr_eq(one.assignment(), next.assignment()) && one.is_retry() == next.is_retry() && !given_up
+/// Returns `true` if two slices may go into one handler call.
+fn can_batch(one: &BatchSlice, next: &BatchSlice) -> bool {
+    let has_dead_letter = one.has_dead_letter() || next.has_dead_letter();
+    Arc::ptr_eq(one.assignment(), next.assignment()) && one.is_retry() == next.is_retry() && !has_dead_letter
 }
 
 impl Queue {
-    fn waits_under(&self, ticket: u32) -> bool {
+    fn has_ticket(&self, ticket: u32) -> bool {
         self.state == State::Ready(ticket) || self.state == State::Parked(ticket)
     }
 }
 
 impl Shard {
     fn purge(&mut self, ready: &mut impl FnMut(u64, u32)) -> usize {
-        let Self { strands, slab, tickets } = self;
+        let Self { lanes, queues, tickets } = self;
         let mut purged = 0;
-        strands.retain(|id, strand| {
+        lanes.retain(|id, lane| {
             let mut kept = None;
-            let first_goes = slab.front_mut(strand.pieces).is_some_and(|p| p.assignment().is_stopped());
-            while let Some(piece) = slab.pop_front(&mut strand.pieces) {
-                if piece.assignment().is_stopped() {
-                    purged += piece.len();
+            let head_is_stopped = queues.front_mut(lane.slices).is_some_and(|p| p.assignment().is_stopped());
+            while let Some(slice) = queues.pop_front(&mut lane.slices) {
+                if slice.assignment().is_stopped() {
+                    purged += slice.len();
                 } else {
-                    slab.push_back(&mut kept, piece);
+                    queues.push_back(&mut kept, slice);
                 }
             }
-            strand.pieces = kept;
+            lane.slices = kept;
             if kept.is_none() {
-                return strand.state == State::Running;
+                return lane.state == State::Running;
             }
-            if first_goes && matches!(strand.state, State::Parked(_)) {
+            if head_is_stopped && matches!(lane.state, State::Parked(_)) {
                 *tickets = tickets.wrapping_add(1);
-                strand.state = State::Ready(*tickets);
+                lane.state = State::Ready(*tickets);
                 ready(*id, *tickets);
             }
             true

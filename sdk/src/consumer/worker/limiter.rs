@@ -1,38 +1,35 @@
-//! How fast messages are handled, and how many at a time.
+//! Limits the rate and the concurrency of handler calls.
 
 use std::{
     num::{NonZeroU32, NonZeroUsize},
     ops::RangeInclusive,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use zms_core::consumer::{
     gradient::{Gradient, Sample},
     rate::{Bucket, Rate},
 };
 
-/// Asked before each call of a handler, and told of its end. Costs nothing where there is neither a rate limit nor a
-/// number of workers to find out.
+/// Consulted before and after each handler call. Costs nothing without a rate limit or adaptive concurrency.
 pub(crate) struct HandlerLimiter {
-    /// Times are counted from here.
+    /// The origin of the times passed to the bucket and the gradient.
     began: Instant,
     bucket: Option<Mutex<Bucket>>,
     adaptive: Option<Adaptive>,
     running: AtomicU32,
 }
 
-/// A number of workers that is found out.
+/// The state of adaptive concurrency.
 struct Adaptive {
     gradient: Mutex<Gradient>,
-    /// What it has come to. Changes under the lock above only.
+    /// A copy of the gradient's limit, written only while `gradient` is locked.
     workers: AtomicUsize,
 }
 
-/// A call that runs.
+/// A handler call that is being measured.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Call {
     began: Duration,
@@ -54,25 +51,21 @@ impl HandlerLimiter {
         }
     }
 
-    /// How many of `most` messages may be handled now.
-    ///
-    /// # Errors
-    /// None; when it is worth asking again.
-    pub(super) fn permits(&self, most: usize) -> Result<usize, Instant> {
-        let Some(bucket) = &self.bucket else { return Ok(most) };
-        let wanted = NonZeroU32::new(u32::try_from(most).unwrap_or(u32::MAX)).unwrap_or(NonZeroU32::MIN);
-        match lock(bucket).take_up_to(self.began.elapsed(), wanted) {
+    /// Returns how many of `max` messages may be handled now, or else the time of the next permit.
+    pub(super) fn permits(&self, max: usize) -> Result<usize, Instant> {
+        let Some(bucket) = &self.bucket else { return Ok(max) };
+        let wanted = NonZeroU32::new(u32::try_from(max).unwrap_or(u32::MAX)).unwrap_or(NonZeroU32::MIN);
+        match bucket.lock().take_up_to(self.began.elapsed(), wanted) {
             Ok(permits) => Ok(permits.get() as usize),
             Err(wait) => Err(Instant::now() + wait),
         }
     }
 
-    /// Whether the number of workers is found out here.
     pub(crate) fn is_adaptive(&self) -> bool {
         self.adaptive.is_some()
     }
 
-    /// How many workers there are to be, where that is found out here.
+    /// Returns the target number of workers, if concurrency is adaptive.
     pub(super) fn workers(&self) -> Option<NonZeroUsize> {
         NonZeroUsize::new(self.adaptive.as_ref()?.workers.load(Relaxed))
     }
@@ -83,19 +76,14 @@ impl HandlerLimiter {
         Some(Call { began: self.began.elapsed(), in_flight })
     }
 
-    /// A call has ended. Whether the number of workers changes with it.
+    /// Records the end of a call. Returns `true` if the target number of workers changed.
     pub(super) fn end(&self, call: Call) -> bool {
         self.running.fetch_sub(1, Relaxed);
         let Call { began, in_flight } = call;
         let sample = Sample { began, ended: self.began.elapsed(), in_flight };
         let Some(Adaptive { gradient, workers }) = &self.adaptive else { return false };
-        let mut gradient = lock(gradient);
+        let mut gradient = gradient.lock();
         let changed = gradient.sample(sample);
         changed.inspect(|limit| workers.store(*limit as usize, Relaxed)).is_some()
     }
-}
-
-// Plain locks: held for some arithmetic.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

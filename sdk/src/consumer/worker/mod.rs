@@ -14,5 +14,4 @@ pub(crate) mod runner;
 pub(crate) mod shared;
 mod slice_queues;
 mod stopwatch;
-mod waker;
 pub(crate) mod worker_status;

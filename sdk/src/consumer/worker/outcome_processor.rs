@@ -1,17 +1,12 @@
-//! What happens around a handler, the same for all kinds.
+//! Applies the retry policy to a handler's outcome: complete, retry, skip or dead-letter.
 
-use std::{
-    any::Any,
-    hash::{BuildHasher, RandomState},
-    sync::Arc,
-    time::Duration,
-};
+use std::{any::Any, sync::Arc, time::Duration};
 
 use zms_core::consumer::tracker::Completed;
 
 use super::{
-    batch_slice::Queued,
-    dead_letter_publisher::{DeadLetterAttempt, DeadLetterPublisher, trouble_of},
+    batch_slice::QueuedMessage,
+    dead_letter_publisher::{DeadLetterAttempt, DeadLetterPublisher, describe_failure},
     limiter::HandlerLimiter,
 };
 use crate::{
@@ -19,36 +14,34 @@ use crate::{
         handler::{
             dead_letter::DeadLetterError,
             outcome::Outcome,
-            retry_policy::{RetryPolicy, Verdict},
+            retry_policy::{RetryDecision, RetryPolicy},
         },
-        partition::epoch::Run,
+        partition::epoch::RunGuard,
         status::{counts::Stats, inspection::FailingRecord},
     },
     util::{log_throttle::LogThrottle, panic::panic_message},
 };
 
-/// What a handler said about a message, and in words why it failed.
+/// A handler's outcome and, for a failure, its reason.
 pub(crate) type HandlerResult = (Outcome, Option<String>);
 
-/// Stands for the reason where a handler gives none.
-const ASKED: &str = "the handler asked for a retry";
+/// The reason for a failure that the handler did not explain.
+const DEFAULT_REASON: &str = "the handler asked for a retry";
 
-/// What comes after a message's call.
+/// The next step for a message after a handler call.
 pub(crate) enum NextAction {
-    /// The message is over.
-    Nothing,
-    /// Another call after this delay.
-    Again(Duration),
-    /// A dead letter, for this reason; the message is over when that is acknowledged.
-    Bury(String),
+    Done,
+    /// Call the handler again after this delay.
+    Retry(Duration),
+    /// Publish a dead letter with this reason. The message completes when that is acknowledged.
+    DeadLetter(String),
 }
 
 pub(crate) struct OutcomeProcessor {
     pub(crate) stats: Arc<Stats>,
-    pub(crate) burials: DeadLetterPublisher,
-    pub(crate) governor: HandlerLimiter,
+    pub(crate) publisher: DeadLetterPublisher,
+    pub(crate) limiter: HandlerLimiter,
     retry: RetryPolicy,
-    random: RandomState,
     late: LogThrottle,
     skipped: LogThrottle,
     blocked: LogThrottle,
@@ -57,46 +50,36 @@ pub(crate) struct OutcomeProcessor {
 impl OutcomeProcessor {
     pub(crate) fn new(
         retry: RetryPolicy,
-        burials: DeadLetterPublisher,
-        governor: HandlerLimiter,
+        publisher: DeadLetterPublisher,
+        limiter: HandlerLimiter,
         stats: Arc<Stats>,
     ) -> Self {
         let throttle = LogThrottle::default;
-        let random = RandomState::new();
-        Self {
-            stats,
-            burials,
-            governor,
-            retry,
-            random,
-            late: throttle(),
-            skipped: throttle(),
-            blocked: throttle(),
-        }
+        Self { stats, publisher, limiter, retry, late: throttle(), skipped: throttle(), blocked: throttle() }
     }
 
-    /// What a panic says in place of a handler.
+    /// Converts a handler's panic into a failure.
     pub(crate) fn panicked(&self, panic: Box<dyn Any + Send>) -> HandlerResult {
         self.stats.panics.increment();
         (Outcome::Retry, Some(format!("the handler panicked: {}", panic_message(panic))))
     }
 
-    /// Books the end of a message's call by `worker`.
-    pub(crate) fn progress(
+    /// Processes the result of a handler call on `worker`.
+    pub(crate) fn process(
         &self,
-        message: Queued<'_>,
-        run: &Run,
+        message: QueuedMessage<'_>,
+        guard: &RunGuard,
         worker: usize,
         (outcome, reason): HandlerResult,
     ) -> NextAction {
         if outcome == Outcome::Done {
-            self.complete(message, run, worker);
-            return NextAction::Nothing;
+            self.complete(message, guard, worker);
+            return NextAction::Done;
         }
         self.stats.failures.increment();
-        match self.retry.judge(message.attempt, &outcome, self.chance(message, message.attempt)) {
-            Verdict::Done => self.complete(message, run, worker),
-            Verdict::Skip => {
+        match self.retry.decide(message.attempt, &outcome, fastrand::u64(..)) {
+            RetryDecision::Done => self.complete(message, guard, worker),
+            RetryDecision::Skip => {
                 self.stats.skipped.increment();
                 if let Some(not_logged) = self.skipped.pass() {
                     log_of!(
@@ -107,45 +90,41 @@ impl OutcomeProcessor {
                         "message skipped after its last attempt"
                     );
                 }
-                self.complete(message, run, worker);
+                self.complete(message, guard, worker);
             }
-            Verdict::Bury => {
-                let said = if let Outcome::DeadLetter(said) = outcome { Some(said) } else { reason };
-                return NextAction::Bury(said.unwrap_or_else(|| ASKED.to_owned()));
+            RetryDecision::DeadLetter => {
+                let result = if let Outcome::DeadLetter(result) = outcome { Some(result) } else { reason };
+                return NextAction::DeadLetter(result.unwrap_or_else(|| DEFAULT_REASON.to_owned()));
             }
-            Verdict::Again { delay, blocks } => {
-                // While the run counts as running its assignment cannot end under the note.
-                self.note(message, blocks, reason);
-                return NextAction::Again(delay);
+            RetryDecision::Retry { delay, blocks } => {
+                // The guard is still held, so the assignment cannot end before the failure is recorded.
+                self.record_failure(message, blocks, reason);
+                return NextAction::Retry(delay);
             }
         }
-        NextAction::Nothing
+        NextAction::Done
     }
 
-    /// Books an attempt to send a dead letter; the delay before the next one, or `None` when the message is over.
-    pub(crate) fn book_burial(
+    /// Processes the result of publishing a dead letter. Returns the retry delay if it failed.
+    pub(crate) fn process_dead_letter(
         &self,
-        message: Queued<'_>,
-        run: &Run,
-        burial: &DeadLetterAttempt<'_>,
-        buried: Result<(), DeadLetterError>,
+        message: QueuedMessage<'_>,
+        guard: &RunGuard,
+        attempt: &DeadLetterAttempt<'_>,
+        result: Result<(), DeadLetterError>,
     ) -> Option<Duration> {
-        let Err(failure) = buried else {
-            self.complete(message, run, 0);
+        let Err(failure) = result else {
+            self.complete(message, guard, 0);
             return None;
         };
-        message.assignment().note_trouble(trouble_of(burial, &failure));
-        message.assignment().note_blocked(message.offset());
-        let failures = burial.failures.saturating_add(1);
-        Some(self.retry.burial_delay(failures, self.chance(message, failures)))
+        message.assignment().set_failing(describe_failure(attempt, &failure));
+        message.assignment().mark_blocked(message.offset());
+        let failures = attempt.failures.saturating_add(1);
+        Some(self.retry.dead_letter_delay(failures, fastrand::u64(..)))
     }
 
-    fn chance(&self, message: Queued<'_>, attempt: u32) -> u64 {
-        self.random.hash_one((message.offset(), attempt))
-    }
-
-    fn complete(&self, message: Queued<'_>, run: &Run, worker: usize) {
-        match run.complete(message.offset()) {
+    fn complete(&self, message: QueuedMessage<'_>, guard: &RunGuard, worker: usize) {
+        match guard.complete(message.offset()) {
             Completed::Counted => self.stats.handled_by.one(worker),
             Completed::Late | Completed::Unknown => {
                 self.stats.late_completions.increment();
@@ -154,19 +133,19 @@ impl OutcomeProcessor {
                         warn,
                         message.delivery(),
                         not_logged,
-                        "handler ended after its assignment; not committed"
+                        "handler finished after its partition was revoked; the offset is not committed"
                     );
                 }
             }
         }
     }
 
-    fn note(&self, message: Queued<'_>, blocks: bool, reason: Option<String>) {
-        let reason = reason.unwrap_or_else(|| ASKED.to_owned());
+    fn record_failure(&self, message: QueuedMessage<'_>, blocks: bool, reason: Option<String>) {
+        let reason = reason.unwrap_or_else(|| DEFAULT_REASON.to_owned());
         log_of!(debug, message.delivery(), reason, "handler failed");
         if blocks {
             self.stats.blocked.increment();
-            message.assignment().note_blocked(message.offset());
+            message.assignment().mark_blocked(message.offset());
             if let Some(not_logged) = self.blocked.pass() {
                 log_of!(
                     warn,
@@ -174,11 +153,11 @@ impl OutcomeProcessor {
                     attempts = message.attempt,
                     reason,
                     not_logged,
-                    "attempts used up; what comes behind this message waits for it, and it is tried on: mend the handler"
+                    "retries exhausted; still retrying, and messages ordered after this one are blocked"
                 );
             }
         }
-        let trouble = FailingRecord { offset: message.offset(), attempts: message.attempt, reason };
-        message.assignment().note_trouble(trouble);
+        let failing = FailingRecord { offset: message.offset(), attempts: message.attempt, reason };
+        message.assignment().set_failing(failing);
     }
 }

@@ -1,4 +1,4 @@
-//! The way from the poll thread to the handlers, and the workers that call them.
+//! The poll thread's side of the worker pool: sorts fetched batches into lanes and queues them.
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -13,166 +13,171 @@ use zms_core::consumer::run_queue::RunQueue;
 use super::{
     batch_slice::{BatchSlice, BufferedBatch, Entry, Lane},
     handlers::BatchSize,
-    lanes::{Grab, Lanes},
+    lanes::{Lanes, TakeLimit},
     outcome_processor::OutcomeProcessor,
     runner::Runner,
-    shared::Shared,
+    shared::PoolState,
 };
 use crate::consumer::{options::ordering::Ordering, partition::epoch::PartitionEpoch};
 
-/// Spread of the keys' locks: enough that two workers seldom want the same one.
+/// Enough shards that two workers rarely contend for one.
 const KEY_SHARDS: usize = 64;
 
-/// What pools are made by.
+/// The settings of a subscription's pools.
 #[derive(Clone)]
 pub(crate) struct PoolConfig {
     pub(crate) ordering: Ordering,
     pub(crate) work_stealing: bool,
-    pub(crate) portion: BatchSize,
+    pub(crate) batch_size: BatchSize,
     pub(crate) runner: Arc<dyn Runner>,
-    pub(crate) conduct: Arc<OutcomeProcessor>,
+    pub(crate) processor: Arc<OutcomeProcessor>,
 }
 
-/// The workers of one topic on one cluster, and what waits for them. Outlives a client that is replaced, so that the
-/// order of a partition holds across the replacement, and is never shared with another cluster or topic.
+/// The workers and queued messages of one topic on one cluster. A pool outlives a replaced client, which preserves each
+/// partition's order across the replacement. It is never shared with another cluster or topic.
 ///
-/// Nothing here waits for a handler. What waits is bounded by the buffer limits: each item counts against them until it
-/// is dropped, and at the limits the poll thread pauses fetching.
+/// Queuing never waits for a handler. The buffer limits bound the queues instead: a batch counts against them until it
+/// is dropped, and the poll thread pauses fetching when they are reached.
 ///
-/// Locks are taken one at a time or in this order: run queue, strands, book of an assignment.
+/// Lock order: run queue, lanes, partition progress.
 pub(crate) struct Pool {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<PoolState>,
     ordering: Ordering,
-    portion: BatchSize,
-    keys: RandomState,
-    /// Filled during one dispatch, empty between.
-    items: Vec<BufferedBatch>,
+    batch_size: BatchSize,
+    key_hasher: RandomState,
+    /// Empty between dispatches.
+    batches: Vec<BufferedBatch>,
     ready: Vec<Entry>,
-    /// Messages without an order that wait for their batch to be full; empty between dispatches.
-    loose: Vec<BatchSlice>,
+    /// The batch of unordered messages being assembled. Empty between dispatches.
+    unordered: Vec<BatchSlice>,
     wake: Vec<usize>,
-    /// Of clients before, whose handlers ran on.
-    left: Vec<Arc<PartitionEpoch>>,
+    /// Assignments of earlier clients that still had running handlers.
+    orphans: Vec<Arc<PartitionEpoch>>,
 }
 
 impl Pool {
-    /// Starts `workers` workers.
-    pub(crate) fn start(plan: &PoolConfig, workers: NonZeroUsize) -> io::Result<Self> {
-        let (queue, strands) = match plan.ordering {
+    pub(crate) fn start(config: &PoolConfig, workers: NonZeroUsize) -> io::Result<Self> {
+        let (queue, lanes) = match config.ordering {
             Ordering::Key => (RunQueue::default(), Lanes::new(Lane::Key, KEY_SHARDS)),
-            // Order does not depend on the worker: a strand is either queued once or running, never both.
-            Ordering::Partition if plan.work_stealing => {
+            // Any worker preserves the order, because a lane is either queued once or running, never both.
+            Ordering::Partition if config.work_stealing => {
                 (RunQueue::unbatched(), Lanes::new(Lane::StealablePartition, 1))
             }
             Ordering::Partition | Ordering::Unordered => {
                 (RunQueue::default(), Lanes::new(Lane::Partition, 1))
             }
         };
-        let grab = match plan.portion {
-            BatchSize::One => Grab::Piece,
-            BatchSize::UpTo(limit) => Grab::Messages(limit.get()),
+        let take_limit = match config.batch_size {
+            BatchSize::One => TakeLimit::Slice,
+            BatchSize::UpTo(limit) => TakeLimit::Messages(limit.get()),
         };
-        let shared = Shared::new(Arc::clone(&plan.runner), Arc::clone(&plan.conduct), queue, strands, grab);
+        let shared = PoolState::new(
+            Arc::clone(&config.runner),
+            Arc::clone(&config.processor),
+            queue,
+            lanes,
+            take_limit,
+        );
         let pool = Self {
             shared,
-            ordering: plan.ordering,
-            portion: plan.portion,
-            keys: RandomState::new(),
-            items: Vec::new(),
+            ordering: config.ordering,
+            batch_size: config.batch_size,
+            key_hasher: RandomState::new(),
+            batches: Vec::new(),
             ready: Vec::new(),
-            loose: Vec::new(),
+            unordered: Vec::new(),
             wake: Vec::new(),
-            left: Vec::new(),
+            orphans: Vec::new(),
         };
         pool.shared.resize(workers)?;
         Ok(pool)
     }
 
-    /// Takes an item; [`send`](Self::send) hands over what was taken.
-    pub(crate) fn add(&mut self, item: BufferedBatch) {
-        self.items.push(item);
+    /// Adds a batch for the next [`submit`](Self::submit).
+    pub(crate) fn add(&mut self, batch: BufferedBatch) {
+        self.batches.push(batch);
     }
 
-    /// Hands over what was added.
-    pub(crate) fn send(&mut self) {
-        let mut items = std::mem::take(&mut self.items);
-        for item in items.drain(..) {
-            let item = Arc::new(item);
+    /// Queues the added batches and wakes workers.
+    pub(crate) fn submit(&mut self) {
+        let mut batches = std::mem::take(&mut self.batches);
+        for batch in batches.drain(..) {
+            let batch = Arc::new(batch);
             match self.ordering {
                 Ordering::Partition => {
-                    // A partition's number is not negative; one that is would have a strand of its own all the same.
-                    let id = u64::from(item.assignment.partition.unsigned_abs());
-                    self.ready.extend(self.shared.strands.append(id, BatchSlice::whole(&item)));
+                    // Partition numbers are never negative.
+                    let id = u64::from(batch.assignment.partition.unsigned_abs());
+                    self.ready.extend(self.shared.lanes.append(id, BatchSlice::whole(&batch)));
                 }
-                Ordering::Key => BatchSlice::singles(&item).for_each(|piece| self.add_by_key(piece)),
-                Ordering::Unordered => self.add_loose(&item),
+                Ordering::Key => BatchSlice::singles(&batch).for_each(|slice| self.add_by_key(slice)),
+                Ordering::Unordered => self.add_unordered(&batch),
             }
         }
-        self.items = items;
+        self.batches = batches;
         self.end_batch();
         if !self.ready.is_empty() {
             self.shared.queue.put(&mut self.ready, &mut self.wake);
-            self.shared.ring(&mut self.wake);
+            self.shared.wake(&mut self.wake);
         }
     }
 
-    /// Drops what waits of stopped assignments, which would hold memory until its turn comes. How many messages.
+    /// Frees the queued messages of stopped assignments and returns their number.
     pub(crate) fn purge(&self) -> usize {
         self.shared.purge()
     }
 
-    /// Handlers of these still run, and nobody else knows of them any more.
-    pub(crate) fn remember(&mut self, left: Vec<Arc<PartitionEpoch>>) {
-        self.left.retain(|assignment| assignment.running() > 0);
-        self.left.extend(left);
+    /// Takes over the assignments of a closed client whose handlers are still running.
+    pub(crate) fn remember(&mut self, orphans: Vec<Arc<PartitionEpoch>>) {
+        self.orphans.retain(|assignment| assignment.running() > 0);
+        self.orphans.extend(orphans);
     }
 
-    /// Whether handlers run that clients before have left.
+    /// Returns `true` while handlers of earlier clients are running.
     pub(crate) fn is_running(&self) -> bool {
-        self.left.iter().any(|assignment| assignment.running() > 0)
+        self.orphans.iter().any(|assignment| assignment.running() > 0)
     }
 
-    /// Waits for the handlers that clients before have left, until `deadline`; how many still run.
+    /// Waits until `deadline` for the handlers of earlier clients. Returns the number still running.
     pub(crate) fn drain(&self, deadline: Instant) -> usize {
-        let late = self.left.iter().filter(|assignment| !assignment.drained_by(deadline));
+        let late = self.orphans.iter().filter(|assignment| !assignment.drained_by(deadline));
         late.map(|assignment| assignment.running()).sum()
     }
 
-    /// Cancels handlers that run as tasks; those on threads run on.
+    /// Cancels async handlers. Blocking handlers cannot be cancelled.
     pub(crate) fn abort(&self) {
         self.shared.abort();
     }
 
-    fn add_by_key(&mut self, piece: BatchSlice) {
-        let hash = piece.key().map(|key| self.keys.hash_one((piece.assignment().partition, key)));
+    fn add_by_key(&mut self, slice: BatchSlice) {
+        let hash = slice.key().map(|key| self.key_hasher.hash_one((slice.assignment().partition, key)));
         match hash {
-            Some(hash) => self.ready.extend(self.shared.strands.append(hash, piece)),
-            None => self.add_piece(piece),
+            Some(hash) => self.ready.extend(self.shared.lanes.append(hash, slice)),
+            None => self.add_to_batch(slice),
         }
     }
 
-    fn add_loose(&mut self, item: &Arc<BufferedBatch>) {
-        match self.portion {
-            BatchSize::One => self.ready.extend(BatchSlice::singles(item).map(Entry::One)),
-            BatchSize::UpTo(_) => self.add_piece(BatchSlice::whole(item)),
+    fn add_unordered(&mut self, batch: &Arc<BufferedBatch>) {
+        match self.batch_size {
+            BatchSize::One => self.ready.extend(BatchSlice::singles(batch).map(Entry::One)),
+            BatchSize::UpTo(_) => self.add_to_batch(BatchSlice::whole(batch)),
         }
     }
 
-    /// Adds messages without an order to the present batch.
-    fn add_piece(&mut self, mut piece: BatchSlice) {
-        let BatchSize::UpTo(limit) = self.portion else {
-            self.ready.push(Entry::One(piece));
+    /// Adds unordered messages to the batch being assembled.
+    fn add_to_batch(&mut self, mut slice: BatchSlice) {
+        let BatchSize::UpTo(limit) = self.batch_size else {
+            self.ready.push(Entry::One(slice));
             return;
         };
-        if self.loose.first().is_some_and(|first| !Arc::ptr_eq(first.assignment(), piece.assignment())) {
+        if self.unordered.first().is_some_and(|first| !Arc::ptr_eq(first.assignment(), slice.assignment())) {
             self.end_batch();
         }
         loop {
-            let room = limit.get() - self.loose.iter().map(BatchSlice::len).sum::<usize>();
-            let part = piece.split(room);
-            let full = part.is_some() || piece.len() == room;
+            let capacity = limit.get() - self.unordered.iter().map(BatchSlice::len).sum::<usize>();
+            let part = slice.split(capacity);
+            let full = part.is_some() || slice.len() == capacity;
             let more = part.is_some();
-            self.loose.push(part.unwrap_or_else(|| piece.clone()));
+            self.unordered.push(part.unwrap_or_else(|| slice.clone()));
             if full {
                 self.end_batch();
             }
@@ -183,8 +188,8 @@ impl Pool {
     }
 
     fn end_batch(&mut self) {
-        if !self.loose.is_empty() {
-            self.ready.push(Entry::Some(std::mem::take(&mut self.loose)));
+        if !self.unordered.is_empty() {
+            self.ready.push(Entry::Many(std::mem::take(&mut self.unordered)));
         }
     }
 }

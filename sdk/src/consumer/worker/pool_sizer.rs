@@ -1,35 +1,36 @@
-//! How many workers there are to be, now and in pools to come.
+//! Keeps the number of workers the same across a subscription's pools.
 
 use std::{
     io,
     num::NonZeroUsize,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use zms_core::metadata::name::GroupName;
 
 use super::{
     pool::{Pool, PoolConfig},
-    shared::Shared,
+    shared::PoolState,
     worker_status::{ActiveCall, Running},
 };
 
-/// The number of workers of a subscription, and its present pools: one, and a second one while it is on two clusters.
+/// A subscription's number of workers and its live pools: usually one, and two during a migration.
 pub(crate) struct PoolSizer(Mutex<State>);
 
 struct State {
     workers: NonZeroUsize,
     is_adaptive: bool,
     stuck_after: Duration,
-    pools: Vec<Weak<Shared>>,
+    pools: Vec<Weak<PoolState>>,
 }
 
-/// Why the number of workers could not be changed. It is what it was.
+/// Error from [`Subscription::resize`](crate::Subscription::resize). The number of workers is unchanged.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ResizeError {
-    /// At least one worker is needed. To handle nothing for a while, suspend the group.
+    /// The requested number is zero. To stop handling for a while, pause the subscription or suspend the group.
     #[error("group {group}: at least 1 worker is needed")]
     None {
         /// The group.
@@ -41,18 +42,18 @@ pub enum ResizeError {
         /// The group.
         group: GroupName,
     },
-    /// The number is found out by the subscription itself: [`Subscriber::adaptive`](crate::consumer::Subscriber::adaptive).
-    #[error("group {group}: the number of workers is adaptive, so that it cannot be set")]
+    /// The subscription is [`adaptive`](crate::Subscriber::adaptive) and chooses the number itself.
+    #[error("group {group}: the number of workers is adaptive and cannot be set")]
     Adaptive {
         /// The group.
         group: GroupName,
     },
     /// A thread could not be started.
-    #[error("group {group}: no thread for a worker: {source}")]
+    #[error("group {group}: cannot start a worker thread: {source}")]
     Thread {
         /// The group.
         group: GroupName,
-        /// The operating system's answer.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -62,26 +63,24 @@ impl PoolSizer {
         Self(Mutex::new(State { workers, is_adaptive, stuck_after, pools: Vec::new() }))
     }
 
-    /// Whether the pool finds the number of workers out by itself.
     pub(crate) fn is_adaptive(&self) -> bool {
         self.state().is_adaptive
     }
 
-    // Held while workers are started, so that two changes do not mix. Nobody on a hot path wants it.
+    // Held while workers start, which serializes resizes. Not used on the hot path.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
-    /// Starts a pool, which follows the number of workers as long as it is in use.
-    pub(crate) fn start(&self, plan: &PoolConfig) -> io::Result<Pool> {
+    /// Starts a pool that follows every later resize.
+    pub(crate) fn start(&self, config: &PoolConfig) -> io::Result<Pool> {
         let mut state = self.state();
-        let pool = Pool::start(plan, state.workers)?;
+        let pool = Pool::start(config, state.workers)?;
         state.pools.retain(|pool| pool.strong_count() > 0);
         state.pools.push(Arc::downgrade(&pool.shared));
         Ok(pool)
     }
 
-    /// Sets the number of workers.
     pub(crate) fn resize(&self, workers: NonZeroUsize) -> io::Result<()> {
         let mut state = self.state();
         for pool in state.pools.iter().filter_map(Weak::upgrade) {
@@ -106,7 +105,7 @@ impl PoolSizer {
         calls.filter(|call| now.saturating_duration_since(call.first_seen) >= stuck_after).collect()
     }
 
-    /// Which worker runs a message.
+    /// Finds the worker that is handling a message.
     pub(crate) fn running(&self, epoch: u64, offset: i64) -> Option<(usize, Running)> {
         let pools: Vec<_> = self.state().pools.iter().filter_map(Weak::upgrade).collect();
         pools.iter().find_map(|pool| pool.running(epoch, offset))

@@ -1,4 +1,7 @@
-//! What becomes of messages that are not over at the end of a turn.
+//! Schedules retries and dead letters for the messages that a run leaves unfinished.
+//!
+//! No worker waits for a retry. The failed message returns to the front of its lane, and the lane is parked in the run
+//! queue until the delay has passed. An unordered message is parked by itself.
 
 use std::{
     collections::VecDeque,
@@ -9,181 +12,150 @@ use std::{
 use super::{
     batch_slice::{BatchSlice, Entry, Lane, PendingDeadLetter},
     dead_letter_publisher::DeadLetterAttempt,
-    run::Rest,
-    shared::Shared,
+    run::Unfinished,
+    shared::PoolState,
 };
-use crate::consumer::{handler::dead_letter::DeadLetterError, partition::epoch::Run};
+use crate::consumer::{handler::dead_letter::DeadLetterError, partition::epoch::RunGuard};
 
-/// A message whose letter is being sent. Its strand runs as long, without holding a worker, and its assignment counts it as
-/// running.
-struct Burying {
-    strand: Option<Lane>,
-    /// The message alone.
-    piece: BatchSlice,
-    grave: Box<PendingDeadLetter>,
-    run: Run,
-    /// What comes behind it in the strand may not be handled before.
-    again: Option<Duration>,
+/// Reschedules the remainder of a run. Returns the entry that can run again immediately, if any.
+pub(super) fn reschedule(
+    pool: &Arc<PoolState>,
+    unfinished: Unfinished<'_>,
+    clock: impl Fn() -> Instant,
+) -> Option<Entry> {
+    let Some(lane) = unfinished.lane else { return reschedule_unordered(pool, unfinished, clock) };
+    let Unfinished { slices, guard, retry_delay, .. } = unfinished;
+    if let Some((message, dead_letter)) = pop_dead_letter(slices) {
+        pool.lanes.put_back(lane, slices);
+        if let Some(guard) = guard.or_else(|| message.assignment().begin()) {
+            InFlightDeadLetter { lane: Some(lane), message, dead_letter, guard, retry_delay }.publish(pool);
+            return None;
+        }
+        pool.processor.stats.dropped.increment();
+    } else {
+        drop(guard);
+    }
+    release_lane(pool, lane, slices, retry_delay.map(|delay| clock() + delay))
 }
 
-impl Shared {
-    /// Ends a turn; what can be run on now.
-    pub(super) fn settle(self: &Arc<Self>, rest: Rest<'_>, clock: impl Fn() -> Instant) -> Option<Entry> {
-        let Rest { strand, pieces, run, again } = rest;
-        match strand {
-            Some(strand) => self.settle_strand(strand, pieces, run, (again, clock)),
-            None => self.settle_loose(pieces, run, (again, clock)),
-        }
-    }
-
-    fn settle_strand(
-        self: &Arc<Self>,
-        strand: Lane,
-        pieces: &mut VecDeque<BatchSlice>,
-        run: Option<Run>,
-        (again, clock): (Option<Duration>, impl Fn() -> Instant),
-    ) -> Option<Entry> {
-        if let Some((piece, grave)) = take_given_up(pieces) {
-            self.strands.put_back(strand, pieces);
-            match run.or_else(|| piece.assignment().begin()) {
-                Some(run) => {
-                    self.bury(Burying { strand: Some(strand), piece, grave, run, again });
-                    return None;
-                }
-                None => self.conduct.stats.dropped.increment(),
-            }
-        } else {
-            drop(run);
-        }
-        self.end_strand(strand, pieces, again.map(|delay| clock() + delay))
-    }
-
-    fn settle_loose(
-        self: &Arc<Self>,
-        pieces: &mut VecDeque<BatchSlice>,
-        mut run: Option<Run>,
-        (again, clock): (Option<Duration>, impl Fn() -> Instant),
-    ) -> Option<Entry> {
-        let mut others = Vec::new();
-        while let Some(piece) = pieces.pop_front() {
-            match piece.dig() {
-                Err(other) => others.push(other),
-                Ok((piece, grave, behind)) => {
-                    // Nothing without an order lies behind another message.
-                    others.extend(behind);
-                    match run.take().or_else(|| piece.assignment().begin()) {
-                        Some(run) => self.bury(Burying { strand: None, piece, grave, run, again: None }),
-                        None => self.conduct.stats.dropped.increment(),
+fn reschedule_unordered(
+    pool: &Arc<PoolState>,
+    unfinished: Unfinished<'_>,
+    clock: impl Fn() -> Instant,
+) -> Option<Entry> {
+    let Unfinished { slices, mut guard, retry_delay, .. } = unfinished;
+    let mut remaining = Vec::new();
+    while let Some(slice) = slices.pop_front() {
+        match slice.split_dead_letter() {
+            Err(slice) => remaining.push(slice),
+            Ok((message, dead_letter, rest)) => {
+                // Unordered messages do not wait for the dead letter.
+                remaining.extend(rest);
+                match guard.take().or_else(|| message.assignment().begin()) {
+                    Some(guard) => {
+                        InFlightDeadLetter { lane: None, message, dead_letter, guard, retry_delay: None }
+                            .publish(pool);
                     }
+                    None => pool.processor.stats.dropped.increment(),
                 }
             }
         }
-        drop(run);
-        let witness = others.first()?.clone();
-        let entry = match <[BatchSlice; 1]>::try_from(others) {
-            Ok([one]) => Entry::One(one),
-            Err(several) => Entry::Some(several),
-        };
-        let Some(delay) = again else { return Some(entry) };
-        self.park(entry, clock() + delay, witness);
-        None
     }
+    drop(guard);
+    let first = remaining.first()?.clone();
+    let entry = match <[BatchSlice; 1]>::try_from(remaining) {
+        Ok([one]) => Entry::One(one),
+        Err(many) => Entry::Many(many),
+    };
+    let Some(delay) = retry_delay else { return Some(entry) };
+    schedule_retry(pool, entry, clock() + delay, Some(first));
+    None
+}
 
-    /// Ends a strand's run; what is ready now.
-    fn end_strand(
-        &self,
-        strand: Lane,
-        pieces: &mut VecDeque<BatchSlice>,
-        due: Option<Instant>,
-    ) -> Option<Entry> {
-        let witness = due.and_then(|_| pieces.front().cloned());
-        let ticket = self.strands.give_back(strand, pieces, due.is_some())?;
-        let entry = Entry::Strand(strand, ticket);
-        match (due, witness) {
-            (Some(due), Some(witness)) => self.park(entry, due, witness),
-            (Some(due), None) => {
-                let mut wake = Vec::new();
-                self.queue.park(due, entry, &mut wake);
-                self.ring(&mut wake);
-            }
-            (None, _) => return Some(entry),
-        }
-        None
-    }
+/// Ends a lane's run. Parks the lane until `retry_at`, or else returns its entry if it has more messages.
+fn release_lane(
+    pool: &PoolState,
+    lane: Lane,
+    slices: &mut VecDeque<BatchSlice>,
+    retry_at: Option<Instant>,
+) -> Option<Entry> {
+    let first = retry_at.and_then(|_| slices.front().cloned());
+    let entry = Entry::Lane(lane, pool.lanes.give_back(lane, slices, retry_at.is_some())?);
+    let Some(retry_at) = retry_at else { return Some(entry) };
+    schedule_retry(pool, entry, retry_at, first);
+    None
+}
 
-    /// Puts work by until it is due. `witness` is one of its messages.
-    fn park(&self, entry: Entry, due: Instant, witness: BatchSlice) {
-        let mut wake = Vec::new();
-        self.queue.park(due, entry, &mut wake);
-        self.ring(&mut wake);
-        let stopped = witness.assignment().is_stopped();
-        drop(witness);
-        if stopped {
-            // Perhaps after the purge: it would wait for nothing, and what comes behind it with it.
-            self.conduct.stats.dropped.add(self.purge());
-        }
-    }
-
-    /// Sends a letter. The answer may come on any thread, also before this returns.
-    fn bury(self: &Arc<Self>, burying: Burying) {
-        let delivery = burying.piece.first().delivery();
-        let grave = burying.grave.clone();
-        let burial =
-            DeadLetterAttempt { delivery: &delivery, reason: &grave.reason, failures: grave.failures };
-        let shared = Arc::clone(self);
-        self.conduct.burials.bury(&burial, move |buried| shared.end_burial(burying, buried));
-    }
-
-    fn end_burial(&self, burying: Burying, buried: Result<(), DeadLetterError>) {
-        let Burying { strand, mut piece, mut grave, run, mut again } = burying;
-        let delivery = piece.first().delivery();
-        let burial =
-            DeadLetterAttempt { delivery: &delivery, reason: &grave.reason, failures: grave.failures };
-        let failed = self.conduct.book_burial(piece.first(), &run, &burial, buried);
-        // What was to be tried again behind it is gone then, and what came since is not held up.
-        if run.is_stopped() {
-            again = None;
-        }
-        drop(run);
-        drop(delivery);
-        let mut left = VecDeque::new();
-        if let Some(delay) = failed {
-            grave.failures = grave.failures.saturating_add(1);
-            piece.give_up(*grave);
-            again = Some(delay);
-            left.push_back(piece);
-        } else {
-            drop(piece);
-        }
-        let due = again.map(|delay| Instant::now() + delay);
-        let ready = match (strand, left.pop_front(), due) {
-            (Some(strand), piece, due) => self.end_strand(strand, &mut piece.into_iter().collect(), due),
-            (None, Some(piece), Some(due)) => {
-                self.park(Entry::One(piece.clone()), due, piece);
-                None
-            }
-            (None, ..) => None,
-        };
-        if let Some(entry) = ready {
-            let mut wake = Vec::new();
-            self.queue.put(&mut vec![entry], &mut wake);
-            self.ring(&mut wake);
-        }
+/// Parks `entry`, whose first slice is `first`, until `retry_at`.
+fn schedule_retry(pool: &PoolState, entry: Entry, retry_at: Instant, first: Option<BatchSlice>) {
+    pool.schedule(|queue, wake| queue.park(retry_at, entry, wake));
+    // The poll thread may have stopped the assignment and purged the pool before the entry was parked. Purge again, or
+    // the lane's later messages would wait for a retry that never runs.
+    if first.is_some_and(|slice| slice.assignment().is_stopped()) {
+        pool.processor.stats.dropped.add(pool.purge());
     }
 }
 
-/// Takes the first message, if it is given up.
-fn take_given_up(pieces: &mut VecDeque<BatchSlice>) -> Option<(BatchSlice, Box<PendingDeadLetter>)> {
-    match pieces.pop_front()?.dig() {
-        Err(other) => {
-            pieces.push_front(other);
+/// Removes the first message if it has a pending dead letter.
+fn pop_dead_letter(slices: &mut VecDeque<BatchSlice>) -> Option<(BatchSlice, Box<PendingDeadLetter>)> {
+    let (popped, rest) = match slices.pop_front()?.split_dead_letter() {
+        Ok((message, dead_letter, rest)) => (Some((message, dead_letter)), rest),
+        Err(slice) => (None, Some(slice)),
+    };
+    if let Some(rest) = rest {
+        slices.push_front(rest);
+    }
+    popped
+}
+
+/// A dead letter that awaits its acknowledgement. Its lane and its assignment count it as running, but it occupies no
+/// worker.
+struct InFlightDeadLetter {
+    lane: Option<Lane>,
+    message: BatchSlice,
+    dead_letter: Box<PendingDeadLetter>,
+    guard: RunGuard,
+    /// The retry delay of the failed messages that follow in the lane.
+    retry_delay: Option<Duration>,
+}
+
+impl InFlightDeadLetter {
+    fn publish(self, pool: &Arc<PoolState>) {
+        let delivery = self.message.first().delivery();
+        let PendingDeadLetter { reason, failures } = PendingDeadLetter::clone(&self.dead_letter);
+        let attempt = DeadLetterAttempt { delivery: &delivery, reason: &reason, failures };
+        let callback_pool = Arc::clone(pool);
+        pool.processor.publisher.publish(&attempt, move |result| self.finish(&callback_pool, result));
+    }
+
+    /// Runs on any thread, possibly before `publish` returns.
+    fn finish(self, pool: &PoolState, result: Result<(), DeadLetterError>) {
+        let Self { lane, mut message, mut dead_letter, guard, retry_delay } = self;
+        let delivery = message.first().delivery();
+        let attempt = DeadLetterAttempt {
+            delivery: &delivery,
+            reason: &dead_letter.reason,
+            failures: dead_letter.failures,
+        };
+        let publish_delay = pool.processor.process_dead_letter(message.first(), &guard, &attempt, result);
+        // If the assignment has stopped, its retries are gone and must not delay the next assignment's messages.
+        let retry_delay = retry_delay.filter(|_| !guard.is_stopped());
+        drop((guard, delivery));
+        let unpublished = if publish_delay.is_some() {
+            dead_letter.failures = dead_letter.failures.saturating_add(1);
+            message.set_dead_letter(*dead_letter);
+            Some(message)
+        } else {
+            drop(message);
             None
-        }
-        Ok((first, grave, behind)) => {
-            if let Some(behind) = behind {
-                pieces.push_front(behind);
+        };
+        let retry_at = publish_delay.or(retry_delay).map(|delay| Instant::now() + delay);
+        if let Some(lane) = lane {
+            if let Some(entry) = release_lane(pool, lane, &mut unpublished.into_iter().collect(), retry_at) {
+                pool.schedule(|queue, wake| queue.put(&mut vec![entry], wake));
             }
-            Some((first, grave))
+        } else if let Some((message, retry_at)) = unpublished.zip(retry_at) {
+            schedule_retry(pool, Entry::One(message.clone()), retry_at, Some(message));
         }
     }
 }

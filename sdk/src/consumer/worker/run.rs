@@ -1,15 +1,16 @@
-//! What a worker has taken and works off.
+//! One run of a worker: the messages that it took from the queue, and their handler calls.
 
 use std::{
     any::Any,
     collections::VecDeque,
+    ops::RangeInclusive,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use super::{
     batch_slice::{BatchSlice, Entry, Lane, PendingDeadLetter},
-    lanes::{Grab, Lanes},
+    lanes::{Lanes, TakeLimit},
     limiter::Call,
     outcome_processor::{HandlerResult, NextAction, OutcomeProcessor},
     stopwatch::Stopwatch,
@@ -20,257 +21,259 @@ use crate::consumer::{
         batch::{Batch, Outcomes},
         delivery::Delivery,
     },
-    partition::epoch::Run,
+    partition::epoch::RunGuard,
 };
 
-/// How a call of a handler ended: with what it returned, or its panic.
-pub(super) type Ended<T> = Result<T, Box<dyn Any + Send>>;
+/// The return value or the panic of a handler call.
+pub(super) type CallResult<T> = Result<T, Box<dyn Any + Send>>;
 
-/// Messages of one strand, or some without an order, while a worker handles them. After a failure the turn is over.
+/// The messages that a worker is handling, either from one lane or unordered. A failure ends the run. Each worker
+/// reuses one value for all its runs.
 pub(crate) struct WorkerRun {
-    conduct: Arc<OutcomeProcessor>,
-    desk: Arc<WorkerStatus>,
+    processor: Arc<OutcomeProcessor>,
+    status: Arc<WorkerStatus>,
     worker: usize,
-    strand: Option<Lane>,
-    /// Not yet done.
-    pieces: VecDeque<BatchSlice>,
-    /// Of the first piece's assignment.
-    run: Option<Run>,
-    /// The longest delay asked for by those that failed.
-    again: Option<Duration>,
-    /// What the rate limit leaves for later.
-    behind: VecDeque<BatchSlice>,
+    lane: Option<Lane>,
+    /// The unfinished messages.
+    slices: VecDeque<BatchSlice>,
+    /// Counts the run as in progress on the first slice's assignment.
+    guard: Option<RunGuard>,
+    /// The longest retry delay of the failed messages.
+    retry_delay: Option<Duration>,
+    /// The part of a batch that exceeded the rate limit.
+    deferred: VecDeque<BatchSlice>,
     /// When the rate limit allows the next message.
-    held: Option<Instant>,
+    throttled_until: Option<Instant>,
     call: Option<Call>,
-    /// There are to be more workers now, or fewer.
+    /// Adaptive concurrency has changed the target number of workers.
     resized: bool,
     calls: usize,
-    watch: Stopwatch,
+    stopwatch: Stopwatch,
 }
 
-/// What is left of a turn.
-pub(super) struct Rest<'a> {
-    pub(super) strand: Option<Lane>,
-    /// What is not over.
-    pub(super) pieces: &'a mut VecDeque<BatchSlice>,
-    /// Of the first piece's assignment.
-    pub(super) run: Option<Run>,
-    /// The delay before any of them may be handled.
-    pub(super) again: Option<Duration>,
+/// The unfinished work of a run.
+pub(super) struct Unfinished<'a> {
+    pub(super) lane: Option<Lane>,
+    pub(super) slices: &'a mut VecDeque<BatchSlice>,
+    /// Counts the run as in progress on the first slice's assignment.
+    pub(super) guard: Option<RunGuard>,
+    /// The delay before any of the slices may be handled.
+    pub(super) retry_delay: Option<Duration>,
 }
 
 impl WorkerRun {
-    pub(super) fn new(conduct: Arc<OutcomeProcessor>, desk: Arc<WorkerStatus>, worker: usize) -> Self {
+    pub(super) fn new(processor: Arc<OutcomeProcessor>, status: Arc<WorkerStatus>, worker: usize) -> Self {
         Self {
-            conduct,
-            desk,
+            processor,
+            status,
             worker,
-            strand: None,
-            pieces: VecDeque::new(),
-            run: None,
-            again: None,
-            behind: VecDeque::new(),
-            held: None,
+            lane: None,
+            slices: VecDeque::new(),
+            guard: None,
+            retry_delay: None,
+            deferred: VecDeque::new(),
+            throttled_until: None,
             call: None,
             resized: false,
             calls: 0,
-            watch: Stopwatch::new(),
+            stopwatch: Stopwatch::new(),
         }
     }
 
-    /// Takes what an entry stands for; whether that is anything.
-    pub(super) fn open(&mut self, entry: Entry, strands: &Lanes, grab: Grab) -> bool {
-        (self.strand, self.resized) = (None, false);
+    /// Starts a run on a queue entry. Returns `false` if there is nothing to handle.
+    pub(super) fn open(&mut self, entry: Entry, lanes: &Lanes, take_limit: TakeLimit) -> bool {
+        (self.lane, self.resized) = (None, false);
         match entry {
-            Entry::Strand(strand, ticket) => {
-                self.strand = Some(strand);
-                strands.take(strand, ticket, grab, &mut self.pieces);
+            Entry::Lane(lane, ticket) => {
+                self.lane = Some(lane);
+                lanes.take(lane, ticket, take_limit, &mut self.slices);
             }
-            Entry::One(piece) => self.pieces.push_back(piece),
-            Entry::Some(pieces) => self.pieces.extend(pieces),
+            Entry::One(slice) => self.slices.push_back(slice),
+            Entry::Many(slices) => self.slices.extend(slices),
         }
-        !self.pieces.is_empty()
+        !self.slices.is_empty()
     }
 
-    /// Calls of the handler since the last time that this was asked.
+    /// Returns and resets the number of handler calls.
     pub(super) fn take_calls(&mut self) -> usize {
         std::mem::take(&mut self.calls)
     }
 
-    /// When the next message may be handled, if that is not now.
-    pub(super) fn take_held(&mut self) -> Option<Instant> {
-        self.held.take()
+    /// Returns the time of the next permit, if the run hit the rate limit.
+    pub(super) fn take_throttled_until(&mut self) -> Option<Instant> {
+        self.throttled_until.take()
     }
 
-    /// The next message to handle. [`end`](Self::end) comes after it.
+    /// Returns the next message to handle. The caller must pass the result to [`end`](Self::end).
     pub(super) fn next(&mut self) -> Option<Delivery> {
-        // A new number of workers is set between turns, and soon.
-        if self.again.is_some() || self.resized || self.is_given_up() {
+        // The pool is resized between runs, so a pending resize ends this one.
+        if self.retry_delay.is_some() || self.resized || self.has_dead_letter() {
             return None;
         }
         self.begin();
         self.permit(1)?;
-        let message = self.pieces.front()?.first();
+        let message = self.slices.front()?.first();
         let (offset, attempt) = (message.offset(), message.attempt);
         if attempt > 1 {
-            self.conduct.stats.retries.increment();
+            self.processor.stats.retries.increment();
         }
         let delivery = message.delivery();
-        self.show((offset, offset), attempt);
-        self.call = self.conduct.governor.begin();
-        self.watch.begin(Instant::now);
+        self.show(offset..=offset, attempt);
+        self.call = self.processor.limiter.begin();
+        self.stopwatch.begin(Instant::now);
         Some(delivery)
     }
 
-    pub(super) fn end(&mut self, ended: Ended<HandlerResult>) {
+    pub(super) fn end(&mut self, ended: CallResult<HandlerResult>) {
         self.end_call();
-        let (Some(piece), Some(run)) = (self.pieces.front_mut(), &self.run) else { return };
-        let said = ended.unwrap_or_else(|panic| self.conduct.panicked(panic));
-        match self.conduct.progress(piece.first(), run, self.worker, said) {
-            NextAction::Nothing if piece.advance() => {}
-            NextAction::Nothing => {
-                self.pieces.pop_front();
-                self.run = None;
+        let (Some(slice), Some(guard)) = (self.slices.front_mut(), &self.guard) else { return };
+        let result = ended.unwrap_or_else(|panic| self.processor.panicked(panic));
+        match self.processor.process(slice.first(), guard, self.worker, result) {
+            NextAction::Done if slice.advance() => {}
+            NextAction::Done => {
+                self.slices.pop_front();
+                self.guard = None;
             }
-            NextAction::Again(delay) => {
-                self.again = Some(delay);
-                piece.fail();
+            NextAction::Retry(delay) => {
+                self.retry_delay = Some(delay);
+                slice.fail();
             }
-            NextAction::Bury(reason) => piece.give_up(PendingDeadLetter { reason, failures: 0 }),
+            NextAction::DeadLetter(reason) => {
+                slice.set_dead_letter(PendingDeadLetter { reason, failures: 0 });
+            }
         }
     }
 
-    /// All messages, to be handled at once. [`end_batch`](Self::end_batch) comes after it.
+    /// Returns the messages as one batch. The caller must pass the result to [`end_batch`](Self::end_batch).
     pub(super) fn batch(&mut self) -> Option<Batch> {
-        if self.is_given_up() {
+        if self.has_dead_letter() {
             return None;
         }
-        // One assignment's: that is how they were taken.
+        // All slices belong to one assignment; see `Lanes::take`.
         self.begin();
-        let permits = self.permit(self.pieces.iter().map(BatchSlice::len).sum())?;
+        let permits = self.permit(self.slices.iter().map(BatchSlice::len).sum())?;
         self.keep_first(permits);
         let mut deliveries = Vec::with_capacity(permits);
-        for message in self.pieces.iter().flat_map(BatchSlice::messages) {
+        for message in self.slices.iter().flat_map(BatchSlice::messages) {
             if message.attempt > 1 {
-                self.conduct.stats.retries.increment();
+                self.processor.stats.retries.increment();
             }
             deliveries.push(message.delivery());
         }
         let (first, last) = (deliveries.first()?, deliveries.last()?);
-        self.show((first.offset(), last.offset()), first.attempt());
-        self.call = self.conduct.governor.begin();
-        self.watch.begin(Instant::now);
+        self.show(first.offset()..=last.offset(), first.attempt());
+        self.call = self.processor.limiter.begin();
+        self.stopwatch.begin(Instant::now);
         Some(Batch(deliveries))
     }
 
-    pub(super) fn end_batch(&mut self, ended: Ended<Outcomes>) {
+    pub(super) fn end_batch(&mut self, ended: CallResult<Outcomes>) {
         self.end_call();
-        let Some(run) = &self.run else { return };
+        let Some(guard) = &self.guard else { return };
         let outcomes = ended.unwrap_or_else(|panic| {
-            let (outcome, reason) = self.conduct.panicked(panic);
+            let (outcome, reason) = self.processor.panicked(panic);
             Outcomes::Same(outcome, reason)
         });
         let (mut failed, mut index) = (VecDeque::new(), 0);
-        for piece in &self.pieces {
-            for (nth, message) in piece.messages().enumerate() {
-                let mut left = piece.nth(nth);
-                match self.conduct.progress(message, run, self.worker, outcomes.of(index)) {
-                    NextAction::Nothing => {}
-                    NextAction::Again(delay) => {
-                        self.again = self.again.max(Some(delay));
+        for slice in &self.slices {
+            for (nth, message) in slice.messages().enumerate() {
+                let mut left = slice.nth(nth);
+                match self.processor.process(message, guard, self.worker, outcomes.of(index)) {
+                    NextAction::Done => {}
+                    NextAction::Retry(delay) => {
+                        self.retry_delay = self.retry_delay.max(Some(delay));
                         left.fail();
                         failed.push_back(left);
                     }
-                    NextAction::Bury(reason) => {
-                        left.give_up(PendingDeadLetter { reason, failures: 0 });
+                    NextAction::DeadLetter(reason) => {
+                        left.set_dead_letter(PendingDeadLetter { reason, failures: 0 });
                         failed.push_back(left);
                     }
                 }
                 index += 1;
             }
         }
-        self.pieces = failed;
+        self.slices = failed;
     }
 
-    /// Ends the turn.
-    pub(super) fn close(&mut self) -> Rest<'_> {
-        self.desk.clear();
-        self.watch.close(&self.conduct.stats.times, Instant::now);
-        self.pieces.append(&mut self.behind);
-        Rest {
-            strand: self.strand.take(),
-            run: self.run.take(),
-            again: self.again.take(),
-            pieces: &mut self.pieces,
+    /// Ends the run.
+    pub(super) fn close(&mut self) -> Unfinished<'_> {
+        self.status.clear();
+        self.stopwatch.close(&self.processor.stats.times, Instant::now);
+        self.slices.append(&mut self.deferred);
+        Unfinished {
+            lane: self.lane.take(),
+            guard: self.guard.take(),
+            retry_delay: self.retry_delay.take(),
+            slices: &mut self.slices,
         }
     }
 
-    /// How many of `most` messages may be handled now. Nothing ends the turn.
-    fn permit(&mut self, most: usize) -> Option<usize> {
-        if self.pieces.is_empty() {
+    /// Returns how many of `max` messages may be handled now. `None` ends the run.
+    fn permit(&mut self, max: usize) -> Option<usize> {
+        if self.slices.is_empty() {
             return None;
         }
-        match self.conduct.governor.permits(most) {
+        match self.processor.limiter.permits(max) {
             Ok(permits) => Some(permits),
             Err(until) => {
-                self.held = Some(until);
+                self.throttled_until = Some(until);
                 None
             }
         }
     }
 
-    /// Leaves all but the first `count` messages for later.
+    /// Defers all but the first `count` messages.
     fn keep_first(&mut self, count: usize) {
         let mut room = count;
-        for index in 0..self.pieces.len() {
+        for index in 0..self.slices.len() {
             if room == 0 {
-                self.behind = self.pieces.split_off(index);
+                self.deferred = self.slices.split_off(index);
                 return;
             }
-            if let Some(first) = self.pieces[index].split(room) {
-                self.behind = self.pieces.split_off(index);
-                self.pieces.push_back(first);
+            if let Some(first) = self.slices[index].split(room) {
+                self.deferred = self.slices.split_off(index);
+                self.slices.push_back(first);
                 return;
             }
-            room -= self.pieces[index].len();
+            room -= self.slices[index].len();
         }
     }
 
     fn end_call(&mut self) {
-        self.watch.end(&self.conduct.stats.times, Instant::now);
+        self.stopwatch.end(&self.processor.stats.times, Instant::now);
         if let Some(call) = self.call.take() {
-            self.resized = self.conduct.governor.end(call);
+            self.resized = self.processor.limiter.end(call);
         }
     }
 
-    fn is_given_up(&self) -> bool {
-        self.pieces.front().is_some_and(BatchSlice::is_given_up)
+    fn has_dead_letter(&self) -> bool {
+        self.slices.front().is_some_and(BatchSlice::has_dead_letter)
     }
 
-    /// The first piece, counted as running. Pieces of stopped assignments are dropped.
+    /// Drops leading slices of stopped assignments and acquires the guard for the first remaining one.
     fn begin(&mut self) {
         self.calls += 1;
-        while let Some(piece) = self.pieces.front() {
-            if self.run.is_none() {
-                self.run = piece.assignment().begin();
+        while let Some(slice) = self.slices.front() {
+            if self.guard.is_none() {
+                self.guard = slice.assignment().begin();
             }
-            if self.run.as_ref().is_some_and(|run| !run.is_stopped()) {
+            if self.guard.as_ref().is_some_and(|guard| !guard.is_stopped()) {
                 break;
             }
-            self.conduct.stats.dropped.add(piece.len());
-            self.run = None;
-            self.pieces.pop_front();
+            self.processor.stats.dropped.add(slice.len());
+            self.guard = None;
+            self.slices.pop_front();
         }
     }
 
-    fn show(&self, offsets: (i64, i64), attempt: u32) {
-        let key_hash = match self.strand {
+    fn show(&self, offsets: RangeInclusive<i64>, attempt: u32) {
+        let key_hash = match self.lane {
             Some(Lane::Key(hash)) => Some(hash),
             Some(Lane::Partition(_) | Lane::StealablePartition(_)) | None => None,
         };
-        if let Some(piece) = self.pieces.front() {
-            self.desk.show(piece.assignment(), offsets, Running { attempt, key_hash });
+        if let Some(slice) = self.slices.front() {
+            self.status.show(slice.assignment(), offsets, Running { attempt, key_hash });
         }
     }
 }

@@ -1,55 +1,68 @@
-//! Workers: threads or tasks that take turns from the run queue.
+//! The worker loop, on a thread or on a Tokio task.
 
 use std::{io, sync::Arc, thread, time::Instant};
 
+use crossbeam_utils::sync::{Parker, Unparker};
 use tokio::{sync::Notify, task::AbortHandle};
 use zms_core::consumer::run_queue::{Next, Seat};
 
 use super::{
     batch_slice::Entry,
-    handlers::{Blocking, Waiting},
+    handlers::{AsyncHandler, BlockingHandler},
+    retry_scheduler,
     run::WorkerRun,
-    shared::Shared,
-    waker::{ThreadBell, WorkerWaker},
+    shared::PoolState,
 };
 
-/// A task lets others have its thread after so many calls of handlers that never waited.
+/// A task yields to the runtime after this many handler calls, in case none of them awaited.
 const YIELD_AFTER: usize = 64;
 
-/// Starts workers. What kind of handler they call is known only here.
+/// Starts workers. Erases the handler's type.
 pub(crate) trait Runner: Send + Sync {
-    fn bell(&self) -> WorkerWaker;
-
-    /// Starts a worker; how to cancel it, where that is possible. One that cannot be started comes back.
+    /// Starts a worker and returns its abort handle, if it has one. On failure, returns the worker.
     fn start(&self, worker: Box<Worker>) -> Result<Option<AbortHandle>, (Box<Worker>, io::Error)>;
 }
 
-/// Workers for handlers that block: a thread each.
+/// Runs a blocking handler, with one thread per worker.
 pub(crate) struct Threads<H> {
     pub(crate) name: String,
     pub(crate) handler: Arc<H>,
 }
 
-/// Workers for handlers that are futures: a task each.
+/// Runs an async handler, with one task per worker.
 pub(crate) struct Tasks<H> {
     pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) handler: Arc<H>,
 }
 
-/// One worker's side of the pool.
+/// The state that one worker owns.
 pub(crate) struct Worker {
-    pub(super) shared: Arc<Shared>,
-    pub(super) bell: Arc<WorkerWaker>,
+    pub(super) shared: Arc<PoolState>,
     pub(super) seat: Seat<Entry>,
-    pub(super) turn: WorkerRun,
+    pub(super) run: WorkerRun,
     /// Workers to wake; empty between calls.
     pub(super) wake: Vec<usize>,
 }
 
+/// Wakes one worker. If the worker is not waiting, its next wait returns immediately.
+pub(super) enum WorkerWaker {
+    Thread(Unparker),
+    Task(Arc<Notify>),
+}
+
+impl WorkerWaker {
+    pub(super) fn wake(&self) {
+        match self {
+            Self::Thread(thread) => thread.unpark(),
+            Self::Task(task) => task.notify_one(),
+        }
+    }
+}
+
 enum Step {
-    /// A turn is open; whether others were woken for more.
-    Turn {
-        others: bool,
+    /// A run has started. `woke_others` is set if other workers were woken for the remaining work.
+    Handle {
+        woke_others: bool,
     },
     Wait(Option<Instant>),
     End,
@@ -59,12 +72,12 @@ impl Worker {
     fn step(&mut self, clock: impl Fn() -> Instant) -> Step {
         loop {
             let next = self.shared.queue.next(&mut self.seat, &clock, &mut self.wake);
-            let others = !self.wake.is_empty();
-            self.shared.ring(&mut self.wake);
+            let woke_others = !self.wake.is_empty();
+            self.shared.wake(&mut self.wake);
             match next {
                 Next::Run(entry) => {
-                    if self.turn.open(entry, &self.shared.strands, self.shared.grab) {
-                        return Step::Turn { others };
+                    if self.run.open(entry, &self.shared.lanes, self.shared.take_limit) {
+                        return Step::Handle { woke_others };
                     }
                 }
                 Next::Sleep(until) => return Step::Wait(until),
@@ -73,39 +86,37 @@ impl Worker {
         }
     }
 
-    fn close_turn(&mut self, clock: impl Fn() -> Instant) {
-        let left = self.shared.settle(self.turn.close(), clock);
+    fn finish_run(&mut self, clock: impl Fn() -> Instant) {
+        let left = retry_scheduler::reschedule(&self.shared, self.run.close(), clock);
         if let Some(entry) = left {
             self.shared.queue.put_back(&self.seat, entry, &mut self.wake);
-            self.shared.ring(&mut self.wake);
+            self.shared.wake(&mut self.wake);
         }
-        if let Some(until) = self.turn.take_held() {
+        if let Some(until) = self.run.take_throttled_until() {
             self.shared.queue.hold(&mut self.seat, until, &mut self.wake);
-            self.shared.ring(&mut self.wake);
+            self.shared.wake(&mut self.wake);
         }
         self.shared.adapt();
     }
 }
 
-impl<H: Blocking> Runner for Threads<H> {
-    fn bell(&self) -> WorkerWaker {
-        WorkerWaker::Thread(ThreadBell::default())
-    }
-
+impl<H: BlockingHandler> Runner for Threads<H> {
     fn start(&self, worker: Box<Worker>) -> Result<Option<AbortHandle>, (Box<Worker>, io::Error)> {
         let handler = Arc::clone(&self.handler);
-        // A thread that cannot be started must not take the worker with it.
-        let (hand_over, taken) = crossbeam_channel::bounded::<Box<Worker>>(1);
+        let parker = Parker::new();
+        worker.shared.set_waker(worker.seat.index(), WorkerWaker::Thread(parker.unparker().clone()));
+        // A failed spawn drops its closure, so the worker is handed over only afterwards.
+        let (sender, receiver) = crossbeam_channel::bounded::<Box<Worker>>(1);
         let name = format!("{}-{}", self.name, worker.seat.index());
         let started = thread::Builder::new().name(name).spawn(move || {
-            if let Ok(worker) = taken.recv() {
-                work(worker, &*handler);
+            if let Ok(worker) = receiver.recv() {
+                run_thread(worker, &parker, &*handler);
             }
         });
         match started {
             Ok(_) => {
-                // The thread holds the other end, and there is room for one.
-                drop(hand_over.send(worker));
+                // Cannot fail or block: the thread holds the receiver and the channel is empty.
+                drop(sender.send(worker));
                 Ok(None)
             }
             Err(error) => Err((worker, error)),
@@ -113,45 +124,44 @@ impl<H: Blocking> Runner for Threads<H> {
     }
 }
 
-fn work(mut worker: Box<Worker>, handler: &impl Blocking) {
+fn run_thread(mut worker: Box<Worker>, parker: &Parker, handler: &impl BlockingHandler) {
     loop {
         match worker.step(Instant::now) {
-            Step::Turn { .. } => {
-                handler.handle(&mut worker.turn);
-                worker.close_turn(Instant::now);
+            Step::Handle { .. } => {
+                handler.handle(&mut worker.run);
+                worker.finish_run(Instant::now);
             }
-            Step::Wait(until) => worker.bell.wait_blocking(until),
+            Step::Wait(Some(until)) => parker.park_deadline(until),
+            Step::Wait(None) => parker.park(),
             Step::End => return,
         }
     }
 }
 
-impl<H: Waiting> Runner for Tasks<H> {
-    fn bell(&self) -> WorkerWaker {
-        WorkerWaker::Task(Notify::new())
-    }
-
+impl<H: AsyncHandler> Runner for Tasks<H> {
     fn start(&self, worker: Box<Worker>) -> Result<Option<AbortHandle>, (Box<Worker>, io::Error)> {
         let handler = Arc::clone(&self.handler);
-        let task = self.runtime.spawn(async move { work_as_task(worker, &*handler).await });
+        let notify = Arc::new(Notify::new());
+        worker.shared.set_waker(worker.seat.index(), WorkerWaker::Task(Arc::clone(&notify)));
+        let task = self.runtime.spawn(async move { run_task(worker, &notify, &*handler).await });
         Ok(Some(task.abort_handle()))
     }
 }
 
-async fn work_as_task(mut worker: Box<Worker>, handler: &impl Waiting) {
-    // The runtime's clock, which its tests may stop.
+async fn run_task(mut worker: Box<Worker>, notify: &Notify, handler: &impl AsyncHandler) {
+    // Use the runtime's clock, which tests can pause.
     let clock = || tokio::time::Instant::now().into_std();
     let mut calls = 0;
     loop {
         match worker.step(clock) {
-            Step::Turn { others } => {
-                if others {
-                    // A task that this one has woken may be bound to this thread until it is free.
+            Step::Handle { woke_others } => {
+                if woke_others {
+                    // Tokio may keep a task that this one woke on this thread until it yields.
                     tokio::task::yield_now().await;
                 }
-                handler.handle(&mut worker.turn).await;
-                worker.close_turn(clock);
-                calls += worker.turn.take_calls();
+                handler.handle(&mut worker.run).await;
+                worker.finish_run(clock);
+                calls += worker.run.take_calls();
                 if calls >= YIELD_AFTER {
                     calls = 0;
                     tokio::task::yield_now().await;
@@ -159,7 +169,10 @@ async fn work_as_task(mut worker: Box<Worker>, handler: &impl Waiting) {
             }
             Step::Wait(until) => {
                 calls = 0;
-                worker.bell.wait(until).await;
+                match until {
+                    Some(until) => drop(tokio::time::timeout_at(until.into(), notify.notified()).await),
+                    None => notify.notified().await,
+                }
             }
             Step::End => return,
         }

@@ -1,79 +1,83 @@
-//! What the workers of a pool share with one another and with the poll thread.
+//! Pool state that the workers and the poll thread share.
 
-use std::{
-    io,
-    num::NonZeroUsize,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Instant,
-};
+use std::{io, num::NonZeroUsize, sync::Arc, time::Instant};
 
+use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tracing::{debug, warn};
 use zms_core::consumer::run_queue::{RunQueue, Seat};
 
 use super::{
     batch_slice::{BatchSlice, Entry},
-    lanes::{Grab, Lanes},
+    lanes::{Lanes, TakeLimit},
     outcome_processor::OutcomeProcessor,
     run::WorkerRun,
-    runner::{Runner, Worker},
-    waker::WorkerWaker,
+    runner::{Runner, Worker, WorkerWaker},
     worker_status::{ActiveCall, Running, WorkerStatus},
 };
 use crate::util::log_throttle::LogThrottle;
 
-pub(crate) struct Shared {
+pub(crate) struct PoolState {
     pub(super) queue: RunQueue<Entry>,
-    pub(super) strands: Lanes,
-    pub(super) grab: Grab,
+    pub(super) lanes: Lanes,
+    pub(super) take_limit: TakeLimit,
     runner: Arc<dyn Runner>,
-    pub(super) conduct: Arc<OutcomeProcessor>,
-    // A plain lock: held to look a worker up when it has to be woken or shown.
-    places: Mutex<Vec<Place>>,
-    /// The number of workers that was last asked for by [`adapt`](Self::adapt), whether or not they could be had. Held while
-    /// they are started.
+    pub(super) processor: Arc<OutcomeProcessor>,
+    // Locked briefly, to wake or inspect a worker.
+    slots: Mutex<Vec<WorkerSlot>>,
+    /// The last target of [`adapt`](Self::adapt), even if the resize failed. Locked during the resize.
     adapted: Mutex<Option<NonZeroUsize>>,
-    refused: LogThrottle,
+    spawn_failure_log: LogThrottle,
 }
 
-/// What stays when a worker ends and another one takes its number.
-struct Place {
-    bell: Arc<WorkerWaker>,
-    desk: Arc<WorkerStatus>,
+/// Per-worker state. A new worker takes over the slot of an exited one with the same index.
+#[derive(Default)]
+struct WorkerSlot {
+    waker: Option<WorkerWaker>,
+    status: Arc<WorkerStatus>,
     abort: Option<AbortHandle>,
     last_sample: Option<ActiveCall>,
 }
 
-impl Shared {
+impl PoolState {
     pub(super) fn new(
         runner: Arc<dyn Runner>,
-        conduct: Arc<OutcomeProcessor>,
+        processor: Arc<OutcomeProcessor>,
         queue: RunQueue<Entry>,
-        strands: Lanes,
-        grab: Grab,
+        lanes: Lanes,
+        take_limit: TakeLimit,
     ) -> Arc<Self> {
-        let (places, adapted, refused) = (Mutex::default(), Mutex::default(), LogThrottle::default());
-        Arc::new(Self { queue, strands, grab, runner, conduct, places, adapted, refused })
+        let (slots, adapted, spawn_failure_log) =
+            (Mutex::default(), Mutex::default(), LogThrottle::default());
+        Arc::new(Self { queue, lanes, take_limit, runner, processor, slots, adapted, spawn_failure_log })
     }
 
-    fn places(&self) -> MutexGuard<'_, Vec<Place>> {
-        self.places.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Runs an operation on the run queue and wakes the workers that it asks for.
+    pub(super) fn schedule(&self, operation: impl FnOnce(&RunQueue<Entry>, &mut Vec<usize>)) {
+        let mut wake = Vec::new();
+        operation(&self.queue, &mut wake);
+        self.wake(&mut wake);
     }
 
-    /// Wakes workers.
-    pub(super) fn ring(&self, wake: &mut Vec<usize>) {
+    /// Must be called before the worker first polls the queue, so that no wake-up is lost.
+    pub(super) fn set_waker(&self, worker: usize, waker: WorkerWaker) {
+        self.slots.lock()[worker].waker = Some(waker);
+    }
+
+    /// Wakes the listed workers and clears the list.
+    pub(super) fn wake(&self, wake: &mut Vec<usize>) {
         if wake.is_empty() {
             return;
         }
-        let places = self.places();
+        let slots = self.slots.lock();
         for worker in wake.drain(..) {
-            if let Some(place) = places.get(worker) {
-                place.bell.ring();
+            if let Some(waker) = slots.get(worker).and_then(|slot| slot.waker.as_ref()) {
+                waker.wake();
             }
         }
     }
 
-    /// Sets the number of workers. When not all can be started, the number is what it was.
+    /// Sets the number of workers. If one cannot be started, the previous number is restored.
     pub(super) fn resize(self: &Arc<Self>, workers: NonZeroUsize) -> io::Result<()> {
         let before = NonZeroUsize::new(self.queue.workers());
         let mut wake = Vec::new();
@@ -84,47 +88,53 @@ impl Shared {
                 self.queue.vacate(seat, &mut wake);
                 continue;
             }
-            failure = self.staff(seat, &mut wake).err();
+            failure = self.start_worker(seat, &mut wake).err();
         }
         if let (Some(_), Some(before)) = (&failure, before) {
-            // All seats below that number have their workers.
+            // Every seat below the previous number already has a worker.
             drop(self.queue.resize(before, &mut wake));
         }
-        self.ring(&mut wake);
+        self.wake(&mut wake);
         failure.map_or(Ok(()), Err)
     }
 
-    /// Sets the number of workers that their handlers' latency asks for, if it is another one. Asked after each turn: other
-    /// pools may have found it out, at the same time or before this one was started.
+    /// Resizes the pool to the adaptive target. Called after every run, because another pool may have changed the
+    /// target, even before this one started.
     pub(super) fn adapt(self: &Arc<Self>) {
-        if self.conduct.governor.workers().is_none_or(|workers| workers.get() == self.queue.workers()) {
+        if self.processor.limiter.workers().is_none_or(|workers| workers.get() == self.queue.workers()) {
             return;
         }
-        // Whoever has it looks once more after its next turn.
-        let Ok(mut adapted) = self.adapted.try_lock() else { return };
-        let Some(workers) = self.conduct.governor.workers().filter(|workers| Some(*workers) != *adapted)
+        // The worker that holds the lock checks again after its next run.
+        let Some(mut adapted) = self.adapted.try_lock() else { return };
+        let Some(workers) = self.processor.limiter.workers().filter(|workers| Some(*workers) != *adapted)
         else {
             return;
         };
         *adapted = Some(workers);
         match self.resize(workers) {
-            Ok(()) => debug!(workers, "the number of workers follows the handlers' latency"),
+            Ok(()) => debug!(workers, "adapted the number of workers to handler latency"),
             Err(error) => {
-                if let Some(not_logged) = self.refused.pass() {
-                    warn!(workers, %error, not_logged, "no thread for another worker");
+                if let Some(not_logged) = self.spawn_failure_log.pass() {
+                    warn!(workers, %error, not_logged, "cannot start another worker thread");
                 }
             }
         }
     }
 
-    fn staff(self: &Arc<Self>, seat: Seat<Entry>, wake: &mut Vec<usize>) -> io::Result<()> {
+    fn start_worker(self: &Arc<Self>, seat: Seat<Entry>, wake: &mut Vec<usize>) -> io::Result<()> {
         let index = seat.index();
-        let (bell, desk) = self.place(index);
-        let turn = WorkerRun::new(Arc::clone(&self.conduct), desk, index);
-        let worker = Worker { shared: Arc::clone(self), bell, seat, turn, wake: Vec::new() };
+        let status = {
+            let mut slots = self.slots.lock();
+            if slots.len() <= index {
+                slots.resize_with(index + 1, WorkerSlot::default);
+            }
+            Arc::clone(&slots[index].status)
+        };
+        let run = WorkerRun::new(Arc::clone(&self.processor), status, index);
+        let worker = Worker { shared: Arc::clone(self), seat, run, wake: Vec::new() };
         match self.runner.start(Box::new(worker)) {
             Ok(abort) => {
-                self.places()[index].abort = abort;
+                self.slots.lock()[index].abort = abort;
                 Ok(())
             }
             Err((worker, error)) => {
@@ -134,66 +144,53 @@ impl Shared {
         }
     }
 
-    fn place(&self, index: usize) -> (Arc<WorkerWaker>, Arc<WorkerStatus>) {
-        let mut places = self.places();
-        while places.len() <= index {
-            let bell = Arc::new(self.runner.bell());
-            places.push(Place { bell, desk: Arc::default(), abort: None, last_sample: None });
-        }
-        (Arc::clone(&places[index].bell), Arc::clone(&places[index].desk))
-    }
-
-    /// Drops what waits of stopped assignments; how many messages.
+    /// Drops the queued messages of stopped assignments and returns their number.
     pub(super) fn purge(&self) -> usize {
         let mut ready = Vec::new();
-        let of_strands = self.strands.purge(&mut ready);
-        let mut loose = 0;
-        let mut keep = |pieces: &[BatchSlice]| {
-            // An entry's pieces are all of one assignment.
-            let stopped = pieces.first().is_some_and(|piece| piece.assignment().is_stopped());
-            loose += if stopped { pieces.iter().map(BatchSlice::len).sum() } else { 0 };
+        let from_lanes = self.lanes.purge(&mut ready);
+        let mut unordered = 0;
+        let mut keep = |slices: &[BatchSlice]| {
+            // All slices of an entry belong to one assignment.
+            let stopped = slices.first().is_some_and(|slice| slice.assignment().is_stopped());
+            unordered += if stopped { slices.iter().map(BatchSlice::len).sum() } else { 0 };
             !stopped
         };
         self.queue.retain(|entry| match entry {
-            Entry::Strand(strand, ticket) => self.strands.is_waiting(*strand, *ticket),
-            Entry::One(piece) => keep(std::slice::from_ref(piece)),
-            Entry::Some(pieces) => keep(pieces),
+            Entry::Lane(lane, ticket) => self.lanes.is_waiting(*lane, *ticket),
+            Entry::One(slice) => keep(std::slice::from_ref(slice)),
+            Entry::Many(slices) => keep(slices),
         });
-        let mut wake = Vec::new();
-        self.queue.put(&mut ready, &mut wake);
-        self.ring(&mut wake);
-        of_strands + loose
+        self.schedule(|queue, wake| queue.put(&mut ready, wake));
+        from_lanes + unordered
     }
 
-    /// Which worker runs a message.
+    /// Finds the worker that is handling a message.
     pub(crate) fn running(&self, epoch: u64, offset: i64) -> Option<(usize, Running)> {
-        let places = self.places();
-        let mut desks = places.iter().enumerate();
-        desks.find_map(|(worker, place)| Some((worker, place.desk.running(epoch, offset)?)))
+        let slots = self.slots.lock();
+        let mut workers = slots.iter().enumerate();
+        workers.find_map(|(worker, slot)| Some((worker, slot.status.running(epoch, offset)?)))
     }
 
     /// Samples the handler calls in progress.
     pub(super) fn active_calls(&self, now: Instant) -> Vec<ActiveCall> {
-        let sample = |place: &mut Place| {
-            place.last_sample = place.desk.sample(place.last_sample, now);
-            place.last_sample
+        let sample = |slot: &mut WorkerSlot| {
+            slot.last_sample = slot.status.sample(slot.last_sample, now);
+            slot.last_sample
         };
-        self.places().iter_mut().filter_map(sample).collect()
+        self.slots.lock().iter_mut().filter_map(sample).collect()
     }
 
-    /// Cancels handlers that run as tasks; those on threads run on.
+    /// Cancels async handlers. Blocking handlers cannot be cancelled.
     pub(super) fn abort(&self) {
-        for place in self.places().iter() {
-            if let Some(task) = &place.abort {
+        for slot in self.slots.lock().iter() {
+            if let Some(task) = &slot.abort {
                 task.abort();
             }
         }
     }
 
-    /// Lets all workers end.
+    /// Tells all workers to exit.
     pub(super) fn close(&self) {
-        let mut wake = Vec::new();
-        self.queue.close(&mut wake);
-        self.ring(&mut wake);
+        self.schedule(RunQueue::close);
     }
 }

@@ -1,64 +1,44 @@
-//! Queues that share one memory.
+//! Linked queues of slices that share one slab.
+
+use slab::Slab;
 
 use super::batch_slice::BatchSlice;
 
-/// The ends of one queue; `None` when it is empty.
+/// The first and last node of a queue, or `None` if it is empty.
 pub(super) type Ends = Option<(usize, usize)>;
 
-/// The pieces of many queues, linked, so that a queue needs no memory of its own. Grows to the most pieces that were ever
-/// queued at once, which the buffer limits bound.
+/// Storage for many queues, so that a new lane allocates nothing. It grows to the peak number of queued slices, which
+/// the buffer limits bound.
 #[derive(Default)]
-pub(super) struct Slab {
-    nodes: Vec<Node>,
-    /// The first node that is not in use.
-    free: Option<usize>,
-}
+pub(super) struct SliceQueues(Slab<Node>);
 
 struct Node {
-    /// `None` while not in use.
-    piece: Option<BatchSlice>,
+    slice: BatchSlice,
     next: Option<usize>,
 }
 
-impl Slab {
-    pub(super) fn push_back(&mut self, ends: &mut Ends, piece: BatchSlice) {
-        let node = self.occupy(piece, None);
-        *ends = match *ends {
-            None => Some((node, node)),
-            Some((first, last)) => {
-                self.nodes[last].next = Some(node);
-                Some((first, node))
-            }
-        };
+impl SliceQueues {
+    pub(super) fn push_back(&mut self, ends: &mut Ends, slice: BatchSlice) {
+        let node = self.0.insert(Node { slice, next: None });
+        if let Some((_, last)) = *ends {
+            self.0[last].next = Some(node);
+        }
+        *ends = Some((ends.map_or(node, |(first, _)| first), node));
     }
 
-    pub(super) fn push_front(&mut self, ends: &mut Ends, piece: BatchSlice) {
-        let node = self.occupy(piece, ends.map(|(first, _)| first));
+    pub(super) fn push_front(&mut self, ends: &mut Ends, slice: BatchSlice) {
+        let node = self.0.insert(Node { slice, next: ends.map(|(first, _)| first) });
         *ends = Some((node, ends.map_or(node, |(_, last)| last)));
     }
 
     pub(super) fn front_mut(&mut self, ends: Ends) -> Option<&mut BatchSlice> {
-        self.nodes[ends?.0].piece.as_mut()
+        Some(&mut self.0[ends?.0].slice)
     }
 
     pub(super) fn pop_front(&mut self, ends: &mut Ends) -> Option<BatchSlice> {
         let (first, last) = (*ends)?;
-        let node = &mut self.nodes[first];
-        let piece = node.piece.take();
-        let next = std::mem::replace(&mut node.next, self.free);
-        self.free = Some(first);
+        let Node { slice, next } = self.0.remove(first);
         *ends = next.map(|next| (next, last));
-        piece
-    }
-
-    fn occupy(&mut self, piece: BatchSlice, next: Option<usize>) -> usize {
-        let node = Node { piece: Some(piece), next };
-        if let Some(index) = self.free {
-            self.free = self.nodes[index].next;
-            self.nodes[index] = node;
-            return index;
-        }
-        self.nodes.push(node);
-        self.nodes.len() - 1
+        Some(slice)
     }
 }

@@ -1,39 +1,37 @@
-//! How long handlers take.
+//! Measures handler latency.
 
 use std::time::{Duration, Instant};
 
 use zms_core::stats::histogram::Histogram;
 
-/// Times the calls of one worker. A look at the clock costs as much as the shortest handlers do, so that calls are timed one
-/// by one only where they are not that short: else whole turns are.
+/// Times one worker's handler calls. Reading the clock costs as much as a very fast handler, so fast calls are timed
+/// per run and only slower ones individually.
 pub(super) struct Stopwatch {
-    /// When the turn's first call began, or the present one where each is timed.
+    /// The start of the run, or of the current call if calls are timed individually.
     since: Option<Instant>,
-    /// Ended since then.
+    /// The calls that have finished since then.
     calls: u64,
-    /// Each call is timed.
-    closely: bool,
-    /// The longest call of the turn.
+    per_call: bool,
+    /// The longest call of the run.
     longest: Duration,
 }
 
-/// Nobody wants to know more precisely how long a call took that took less.
-const SHORT: Duration = Duration::from_millis(1);
+/// Calls faster than this are not timed individually.
+const FAST_CALL: Duration = Duration::from_millis(1);
 
 impl Stopwatch {
     pub(super) fn new() -> Self {
-        Self { since: None, calls: 0, closely: true, longest: Duration::ZERO }
+        Self { since: None, calls: 0, per_call: true, longest: Duration::ZERO }
     }
 
-    /// A call begins.
     pub(super) fn begin(&mut self, clock: impl Fn() -> Instant) {
         self.since.get_or_insert_with(clock);
     }
 
-    /// It has ended. The next one of the turn begins now: what lies between them is short.
+    /// Ends a call. The same instant starts the next one, because the gap between them is negligible.
     pub(super) fn end(&mut self, times: &Histogram, clock: impl Fn() -> Instant) {
         self.calls += 1;
-        if self.closely
+        if self.per_call
             && let Some(since) = &mut self.since
         {
             let now = clock();
@@ -44,23 +42,23 @@ impl Stopwatch {
         }
     }
 
-    /// The turn is over.
+    /// Ends the run.
     pub(super) fn close(&mut self, times: &Histogram, clock: impl Fn() -> Instant) {
         if let Some(others) = self.calls.checked_sub(1)
             && let Some(since) = self.since
         {
             let time = clock().saturating_duration_since(since);
             self.longest = time;
-            if time < SHORT {
+            if time < FAST_CALL {
                 times.run().count_equal(micros(time) / self.calls, self.calls);
             } else {
-                // Where all were short before, one was long now. If more were, the next turn will tell.
+                // The previous run had only fast calls, so assume one slow call. The next run is timed per call.
                 let mut run = times.run();
                 run.count_equal(0, others);
                 run.count(micros(time));
             }
         }
-        self.closely = self.longest >= SHORT;
+        self.per_call = self.longest >= FAST_CALL;
         (self.since, self.calls, self.longest) = (None, 0, Duration::ZERO);
     }
 }
@@ -75,16 +73,16 @@ mod tests {
 
     use super::*;
 
-    /// Turns of calls that take so many microseconds each; what was counted, and the looks at the clock.
-    fn watch(turns: &[&[u64]]) -> (Vec<(u64, u64)>, u32) {
-        let (began, now, looks) = (Instant::now(), Cell::new(0), Cell::new(0));
+    /// Times runs of calls with these durations in microseconds. Returns the histogram and the number of clock reads.
+    fn watch(runs: &[&[u64]]) -> (Vec<(u64, u64)>, u32) {
+        let (began, now, reads) = (Instant::now(), Cell::new(0), Cell::new(0));
         let clock = || {
-            looks.set(looks.get() + 1);
+            reads.set(reads.get() + 1);
             began + Duration::from_micros(now.get())
         };
         let (mut watch, times) = (Stopwatch::new(), Histogram::new());
-        for turn in turns {
-            for call in *turn {
+        for run in runs {
+            for call in *run {
                 watch.begin(clock);
                 now.set(now.get() + call);
                 watch.end(&times, clock);
@@ -92,23 +90,23 @@ mod tests {
             watch.close(&times, clock);
             now.set(now.get() + 1_000_000);
         }
-        (times.counted().values().collect(), looks.get())
+        (times.counted().values().collect(), reads.get())
     }
 
     #[test]
-    fn long_calls_are_timed_one_by_one_and_time_between_turns_is_nobodys() {
+    fn slow_calls_are_timed_individually_and_idle_time_is_not_counted() {
         let (times, _) = watch(&[&[2_048, 4_096], &[], &[2_048]]);
         assert_eq!(times, [(2_303, 2), (4_096, 1)]);
     }
 
     #[test]
-    fn short_calls_cost_two_looks_at_the_clock_for_a_turn() {
-        let (times, looks) = watch(&[&[4], &[4; 64], &[4; 64]]);
-        assert_eq!((times, looks), (vec![(4, 129)], 2 + 2 + 2));
+    fn fast_calls_cost_two_clock_reads_per_run() {
+        let (times, reads) = watch(&[&[4], &[4; 64], &[4; 64]]);
+        assert_eq!((times, reads), (vec![(4, 129)], 2 + 2 + 2));
     }
 
     #[test]
-    fn a_long_call_among_short_ones_is_found_and_the_next_ones_are_timed() {
+    fn a_slow_call_among_fast_ones_enables_timing_per_call() {
         let (times, _) = watch(&[&[4], &[0, 0, 5_000_000], &[5_000_000, 5_000_000]]);
         assert_eq!(times, [(0, 2), (4, 1), (5_000_000, 3)]);
     }

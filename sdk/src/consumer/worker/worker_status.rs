@@ -1,23 +1,24 @@
-//! What each worker is doing, for those who ask.
+//! Publishes each worker's current handler call for inspection.
 
 use std::{
+    ops::RangeInclusive,
     sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed},
     time::{Instant, SystemTime},
 };
 
 use crate::consumer::partition::epoch::PartitionEpoch;
 
-/// Written by one worker with each message, and so without a lock. A reader may see parts of two messages, which it
-/// notices by reading the epoch and the offset again.
+/// Written by one worker for every message, so it uses no lock. A reader can see a mix of two messages, and detects
+/// that by reading the epoch and offsets twice.
 #[derive(Default)]
 pub(super) struct WorkerStatus {
-    /// 0 is nobody's.
+    /// 0 while the worker is idle.
     epoch: AtomicU64,
     /// The first and the last offset of the call.
     first: AtomicI64,
     last: AtomicI64,
     attempt: AtomicU32,
-    /// 0 when the message has no strand by key.
+    /// 0 unless the message is ordered by key.
     key_hash: AtomicU64,
     partition: AtomicI32,
     /// Handler calls started so far.
@@ -37,7 +38,7 @@ pub(crate) struct ActiveCall {
     pub(crate) since: SystemTime,
 }
 
-/// What is known of a message that is running.
+/// Details of a message that is being handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Running {
     pub(crate) attempt: u32,
@@ -45,13 +46,13 @@ pub(crate) struct Running {
 }
 
 impl WorkerStatus {
-    pub(super) fn show(&self, assignment: &PartitionEpoch, (first, last): (i64, i64), running: Running) {
+    pub(super) fn show(&self, assignment: &PartitionEpoch, offsets: RangeInclusive<i64>, running: Running) {
         // There is one writer, so no atomic increment is needed.
         self.calls.store(self.calls.load(Relaxed).wrapping_add(1), Relaxed);
         self.epoch.store(assignment.epoch.0, Relaxed);
         self.partition.store(assignment.partition, Relaxed);
-        self.first.store(first, Relaxed);
-        self.last.store(last, Relaxed);
+        self.first.store(*offsets.start(), Relaxed);
+        self.last.store(*offsets.end(), Relaxed);
         self.attempt.store(running.attempt, Relaxed);
         self.key_hash.store(running.key_hash.unwrap_or(0), Relaxed);
     }
@@ -73,7 +74,7 @@ impl WorkerStatus {
         })
     }
 
-    /// What the worker is doing, if this message is part of it.
+    /// Returns the details if the current call includes this message.
     pub(super) fn running(&self, epoch: u64, offset: i64) -> Option<Running> {
         let is_it = || {
             let call = self.first.load(Relaxed)..=self.last.load(Relaxed);

@@ -58,5 +58,7 @@ pub(super) fn check(
 }
 
 fn kind(client: &LiveClient) -> Option<Peer> {
-    Peer::of(client.data.as_ref().map(ToString::to_string).unwrap_or_default().as_bytes())
+    zms_core::migration::registration::classify_consumer(
+        client.data.as_ref().map(ToString::to_string).unwrap_or_default().as_bytes(),
+    )
 }

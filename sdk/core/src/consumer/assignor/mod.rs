@@ -3,10 +3,7 @@
 //! A coordinator rejects a consumer that shares no assignor with the group's members, and librdkafka cannot offer eager
 //! and cooperative assignors together. ZMS's Java client offers only `range`, and SDK 0.1.0 only `cooperative-sticky`.
 
-use crate::{
-    metadata::Format,
-    migration::{COPY_PROTO, registration::RegistrationData},
-};
+use crate::metadata::Format;
 
 /// The librdkafka property that lists a consumer's assignors.
 pub const ASSIGNOR_PROPERTY: &str = "partition.assignment.strategy";
@@ -101,18 +98,6 @@ pub enum Peer {
     CooperativeOnly,
     /// An SDK that negotiates its assignor.
     Negotiating,
-}
-
-impl Peer {
-    /// Classifies a registration by its data. Returns `None` for a consumer that does not join the group.
-    pub fn of(registration: &[u8]) -> Option<Self> {
-        match RegistrationData::parse(registration) {
-            None => Some(Self::RangeOnly),
-            Some(data) if data.broadcast => None,
-            Some(data) if data.proto < COPY_PROTO => Some(Self::CooperativeOnly),
-            Some(_) => Some(Self::Negotiating),
-        }
-    }
 }
 
 /// The facts that a choice is based on.

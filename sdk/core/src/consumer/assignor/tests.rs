@@ -102,11 +102,3 @@ fn members_do_not_switch_if_that_could_exclude_another_consumer() {
         }
     }
 }
-
-#[test]
-fn registrations_identify_the_client() {
-    assert_eq!(Peer::of(b""), Some(RangeOnly));
-    assert_eq!(Peer::of(br#"{"proto":1,"role":"member"}"#), Some(CooperativeOnly));
-    assert_eq!(Peer::of(br#"{"proto":2,"role":"member"}"#), Some(Negotiating));
-    assert_eq!(Peer::of(br#"{"proto":1,"role":"member","broadcast":true}"#), None);
-}

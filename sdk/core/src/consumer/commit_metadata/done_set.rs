@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
-/// Offsets that are done, as ranges in ascending order that neither overlap nor touch.
+/// A set of done offsets, stored as ascending ranges that neither overlap nor touch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DoneSet(Vec<Range<i64>>);
 
 impl DoneSet {
-    /// Adds the offsets of `range`. What is not above all those there already is left out.
+    /// Appends `range`. Offsets that are not above the current maximum are ignored.
     pub fn push(&mut self, range: Range<i64>) {
         let end = self.end().unwrap_or(i64::MIN);
         let range = range.start.max(end)..range.end;
@@ -18,30 +18,30 @@ impl DoneSet {
         }
     }
 
-    /// Whether it has this offset.
+    /// Returns `true` if the set contains `offset`.
     pub fn contains(&self, offset: i64) -> bool {
         let index = self.0.partition_point(|range| range.end <= offset);
         self.0.get(index).is_some_and(|range| range.start <= offset)
     }
 
-    /// Whether it has none.
+    /// Returns `true` if the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The offset behind the highest one.
+    /// Returns the offset after the highest one.
     pub fn end(&self) -> Option<i64> {
         self.0.last().map(|range| range.end)
     }
 
-    /// Its ranges, in ascending order.
+    /// Returns the ranges in ascending order.
     pub fn ranges(&self) -> &[Range<i64>] {
         &self.0
     }
 }
 
 impl FromIterator<i64> for DoneSet {
-    /// Collects offsets in ascending order; one that is not above those before it is left out.
+    /// Collects ascending offsets and ignores any that are out of order.
     fn from_iter<I: IntoIterator<Item = i64>>(offsets: I) -> Self {
         let mut set = Self::default();
         for offset in offsets {
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     #[expect(clippy::single_range_in_vec_init, reason = "one range is what comes out")]
-    fn ranges_that_touch_become_one_and_what_is_not_above_is_left_out() {
+    fn adjacent_ranges_merge_and_lower_offsets_are_ignored() {
         let mut set = DoneSet::default();
         set.push(3..5);
         set.push(5..7);
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn it_has_exactly_what_was_put_in() {
+    fn contains_exactly_the_collected_offsets() {
         let offsets = [2, 3, 7, 9, 10];
         let set: DoneSet = offsets.into_iter().collect();
         assert_eq!((0..15).filter(|offset| set.contains(*offset)).collect::<Vec<_>>(), offsets);

@@ -1,19 +1,17 @@
-//! What is written beside a committed position: which messages above it are done already.
+//! The metadata of an offset commit, which lists the done messages above the committed offset.
 //!
-//! A position alone says that everything below it is done. Where messages end out of order, those done above it would
-//! be handled again after a crash; so the commit carries them as a text, its *metadata*. The format is a contract
-//! with members of other versions, and `docs/compatibility.md` states it:
+//! A committed offset only says that everything below it is done. Messages that completed out of order above it would
+//! be redelivered after a crash, so the commit lists them in its metadata. The format is shared with other SDK versions
+//! and must not change:
 //!
 //! ```text
 //! zms1 start:<id> done:<base64url> topic:<id>@<offset> since:<ms>/<partitions>
 //! ```
 //!
-//! Words stand apart by spaces. The first names the version; words that a reader does not know are passed over. Other
-//! programs may write whatever they like there, and copy what they find to another position or another cluster: text
-//! that is not of this format, or not of this position, counts as none. That is always safe, for then the position
-//! alone counts, and some messages are handled again.
+//! Words are separated by spaces. The first is the version, and readers ignore words that they do not know. Other
+//! programs may store anything in this field, or copy it to another offset or cluster, so metadata in another format or
+//! for another offset is ignored. That is always safe: at worst, some messages are handled again.
 
-mod base64;
 mod context;
 mod done_set;
 mod done_word;
@@ -29,52 +27,52 @@ pub use self::CommitMetadata as Progress;
 const VERSION: &str = "zms1";
 const START: &str = "start:";
 const DONE: &str = "done:";
-/// No text longer than this is looked at. Brokers take 4,096 bytes unless told otherwise.
-const LONGEST_TEXT: usize = 64 << 10;
+/// Longer metadata is ignored. Brokers accept 4,096 bytes by default.
+const MAX_METADATA_LEN: usize = 64 << 10;
 
-/// What a commit says beside its position.
+/// The per-partition metadata of a commit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CommitMetadata {
-    /// The move that fixed this position as its start. Stands only in the commit that does so.
+    /// The migration that fixed this offset as the start. Only commits of that offset carry it.
     pub start: Option<StartTag>,
-    /// Offsets above the position that are done.
+    /// The done offsets above the committed offset.
     pub done: DoneSet,
 }
 
-/// The name of a move, as positions carry it: 1 to 64 letters, digits, `.`, `_` or `-`.
+/// A migration's id as it appears in commit metadata: 1 to 64 letters, digits, `.`, `_` or `-`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct StartTag(String);
 
-/// A text that is no [`StartTag`].
+/// Error for a string that is not a valid [`StartTag`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a start tag is 1 to 64 letters, digits, '.', '_' or '-'")]
 pub struct InvalidStartTag;
 
 impl StartTag {
-    const LONGEST: usize = 64;
+    const MAX_LEN: usize = 64;
 
-    /// Checks and wraps a name.
+    /// Validates a tag.
     ///
     /// # Errors
-    /// [`InvalidStartTag`] when it is empty, too long, or has another character.
+    /// Fails if the tag is empty, too long, or contains any other character.
     pub fn new(text: impl Into<String>) -> Result<Self, InvalidStartTag> {
         let text = text.into();
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-        if text.is_empty() || text.len() > Self::LONGEST || !text.bytes().all(fits) {
+        if text.is_empty() || text.len() > Self::MAX_LEN || !text.bytes().all(fits) {
             return Err(InvalidStartTag);
         }
         Ok(Self(text))
     }
 
-    /// The name.
+    /// Returns the tag as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
 impl CommitMetadata {
-    /// The text to commit with `position`, at most `limit` bytes of ASCII. When not everything fits, it says of as
-    /// long a stretch above the position as does; empty when there is nothing to say, or no room for anything.
+    /// Encodes the metadata for a commit of `position` in at most `limit` ASCII bytes. If the done offsets do not all
+    /// fit, the lowest are kept. Returns an empty string if there is nothing to encode or nothing fits.
     pub fn encode(&self, position: i64, limit: usize) -> String {
         let mut text = VERSION.to_owned();
         if let Some(tag) = &self.start {
@@ -83,8 +81,8 @@ impl CommitMetadata {
         if text.len() > limit {
             return String::new();
         }
-        let room = (limit - text.len()).saturating_sub(" ".len() + DONE.len());
-        match done_word::encode(position, &self.done, room) {
+        let max_bytes = (limit - text.len()).saturating_sub(" ".len() + DONE.len());
+        match done_word::encode(position, &self.done, max_bytes) {
             Some(word) => text.extend([" ", DONE, &word]),
             None if self.start.is_none() => text.clear(),
             None => {}
@@ -92,25 +90,25 @@ impl CommitMetadata {
         text
     }
 
-    /// Reads the text that was committed with `position`; `None` when it is not of this format. A `done:` word that
-    /// cannot be read, or belongs to another position, counts as absent.
+    /// Decodes the metadata of a commit of `position`, or returns `None` if it has another format. A `done:` word that
+    /// is malformed or belongs to another offset is ignored.
     pub fn decode(position: i64, text: &str) -> Option<Self> {
-        if text.len() > LONGEST_TEXT {
+        if text.len() > MAX_METADATA_LEN {
             return None;
         }
         let mut words = text.split_ascii_whitespace();
         if words.next() != Some(VERSION) {
             return None;
         }
-        let mut progress = Self::default();
+        let mut metadata = Self::default();
         for word in words {
             if let Some(tag) = word.strip_prefix(START) {
-                progress.start = Some(StartTag::new(tag).ok()?);
+                metadata.start = Some(StartTag::new(tag).ok()?);
             } else if let Some(content) = word.strip_prefix(DONE) {
-                progress.done = done_word::decode(position, content).unwrap_or_default();
+                metadata.done = done_word::decode(position, content).unwrap_or_default();
             }
         }
-        Some(progress)
+        Some(metadata)
     }
 }
 

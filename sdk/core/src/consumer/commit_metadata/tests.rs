@@ -12,9 +12,9 @@ fn tag(text: &str) -> StartTag {
     StartTag::new(text).unwrap()
 }
 
-/// Members of other versions read and write this: a change here needs another version word.
+/// Other SDK versions read and write this format. Changing it requires a new version word.
 #[test]
-fn the_format_stands() {
+fn the_format_is_stable() {
     let some = CommitMetadata { start: None, done: done(&[1002, 1003, 1004, 1010]) };
     assert_eq!(some.encode(1000, 4000), "zms1 done:AIUG6jocBA");
     let all = CommitMetadata { start: Some(tag("m-7")), done: (2001..3001).collect() };
@@ -23,7 +23,7 @@ fn the_format_stands() {
 }
 
 #[test]
-fn nothing_to_say_is_no_text() {
+fn empty_metadata_encodes_to_an_empty_string() {
     assert_eq!(CommitMetadata::default().encode(5, 4000), "");
     let tagged = CommitMetadata { start: Some(tag("x")), ..CommitMetadata::default() };
     assert_eq!(tagged.encode(5, 4000), "zms1 start:x");
@@ -31,18 +31,18 @@ fn nothing_to_say_is_no_text() {
 }
 
 #[test]
-fn text_of_others_counts_as_none() {
+fn foreign_metadata_is_ignored() {
     for text in
         ["", " ", "zms", "zms2 done:AA", "zms10", "done:AA zms1", "{\"a\":1}", "zms1\u{a0}x", "zms1 start:"]
     {
         assert_eq!(CommitMetadata::decode(0, text), None, "{text:?}");
     }
-    let long = format!("zms1 {}", "x".repeat(LONGEST_TEXT));
+    let long = format!("zms1 {}", "x".repeat(MAX_METADATA_LEN));
     assert_eq!(CommitMetadata::decode(0, &long), None);
 }
 
 #[test]
-fn unknown_words_and_a_done_word_that_cannot_be_read_are_passed_over() {
+fn unknown_and_malformed_words_are_ignored() {
     let read = CommitMetadata::decode(0, "zms1 later:9 start:a done:!! more");
     assert_eq!(read, Some(CommitMetadata { start: Some(tag("a")), done: DoneSet::default() }));
 }
@@ -76,36 +76,36 @@ fn sets() -> impl Strategy<Value = (i64, BTreeSet<i64>)> {
 
 proptest! {
     #[test]
-    fn what_fits_comes_back_whole((position, offsets) in sets(), id in proptest::option::of("[a-z0-9]{1,9}")) {
-        let progress = CommitMetadata { start: id.map(|id| tag(&id)), done: offsets.iter().copied().collect() };
-        let text = progress.encode(position, 1 << 15);
-        prop_assert_eq!(CommitMetadata::decode(position, &text).unwrap_or_default(), progress);
+    fn metadata_that_fits_round_trips((position, offsets) in sets(), id in proptest::option::of("[a-z0-9]{1,9}")) {
+        let metadata = CommitMetadata { start: id.map(|id| tag(&id)), done: offsets.iter().copied().collect() };
+        let text = metadata.encode(position, 1 << 15);
+        prop_assert_eq!(CommitMetadata::decode(position, &text).unwrap_or_default(), metadata);
     }
 
     #[test]
-    fn what_does_not_fit_comes_back_as_a_prefix((position, offsets) in sets(), limit in 0_usize..300) {
-        let progress = CommitMetadata { start: None, done: offsets.iter().copied().collect() };
-        let text = progress.encode(position, limit);
+    fn oversized_metadata_decodes_to_a_prefix((position, offsets) in sets(), limit in 0_usize..300) {
+        let metadata = CommitMetadata { start: None, done: offsets.iter().copied().collect() };
+        let text = metadata.encode(position, limit);
         prop_assert!(text.len() <= limit && text.is_ascii());
         let read = CommitMetadata::decode(position, &text).unwrap_or_default().done;
-        let written = offsets.iter().take_while(|offset| read.contains(**offset)).count();
+        let encoded = offsets.iter().take_while(|offset| read.contains(**offset)).count();
         let all: i64 = read.ranges().iter().map(|range| range.end - range.start).sum();
-        prop_assert_eq!(usize::try_from(all).unwrap(), written, "nothing but the lowest of the real ones");
+        prop_assert_eq!(usize::try_from(all).unwrap(), encoded, "nothing but the lowest of the real ones");
     }
 
     #[test]
-    fn no_text_is_ever_too_much_to_read(position in any::<i64>(), text in ".{0,200}") {
+    fn decoding_any_text_does_not_panic(position in any::<i64>(), text in ".{0,200}") {
         CommitMetadata::decode(position, &text);
         CommitMetadata::decode(position, &format!("zms1 done:{text}"));
     }
 
     #[test]
-    fn no_content_is_ever_too_much_to_read(
+    fn decoding_any_payload_is_bounded(
         position in any::<i64>(),
         kind in 0_u8..3,
         content in proptest::collection::vec(any::<u8>(), 0..200),
     ) {
-        let word = done_word::sealed(position, kind, &content);
+        let word = done_word::frame(position, kind, &content);
         if let Some(done) = done_word::decode(position, &word) {
             prop_assert!(done.ranges().len() <= content.len() * 4);
             prop_assert!(done.ranges().iter().all(|range| range.start >= position));
@@ -113,10 +113,10 @@ proptest! {
     }
 
     #[test]
-    fn offsets_at_the_ends_of_numbers_do_no_harm(position in prop_oneof![Just(i64::MAX), Just(i64::MIN), Just(-1), Just(i64::MAX - 3)]) {
-        let progress = CommitMetadata { start: None, done: done(&[i64::MIN, -1, 0, i64::MAX - 2, i64::MAX - 1]) };
-        let text = progress.encode(position, 4000);
+    fn extreme_offsets_do_not_overflow(position in prop_oneof![Just(i64::MAX), Just(i64::MIN), Just(-1), Just(i64::MAX - 3)]) {
+        let metadata = CommitMetadata { start: None, done: done(&[i64::MIN, -1, 0, i64::MAX - 2, i64::MAX - 1]) };
+        let text = metadata.encode(position, 4000);
         let read = CommitMetadata::decode(position, &text).unwrap_or_default().done;
-        prop_assert!(read.ranges().iter().flat_map(Clone::clone).all(|offset| progress.done.contains(offset)));
+        prop_assert!(read.ranges().iter().flat_map(Clone::clone).all(|offset| metadata.done.contains(offset)));
     }
 }

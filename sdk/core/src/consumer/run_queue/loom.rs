@@ -1,4 +1,4 @@
-//! Under every interleaving.
+//! Checks the wake-up protocol under every interleaving.
 
 use ::loom::{
     sync::{Arc, Condvar, Mutex, atomic::AtomicUsize},
@@ -15,17 +15,17 @@ impl Homed for Any {
     }
 }
 
-/// A queue, a bell for each worker, and how much is left to run.
-struct Crew {
+/// A queue, a waker per worker, and the number of tasks left.
+struct TestPool {
     queue: RunQueue<Any>,
-    bells: Vec<(Mutex<bool>, Condvar)>,
+    wakers: Vec<(Mutex<bool>, Condvar)>,
     runs: AtomicUsize,
-    /// How many have begun to run, and at how many they go on.
+    /// A barrier: the number of tasks that have started, and the number that releases them.
     inside: (Mutex<usize>, Condvar),
     meet: usize,
 }
 
-impl Crew {
+impl TestPool {
     fn meet(&self) {
         let (inside, changed) = &self.inside;
         let mut inside = inside.lock().unwrap();
@@ -36,35 +36,35 @@ impl Crew {
         }
     }
 
-    fn ring(&self, wake: &mut Vec<usize>) {
+    fn wake_all(&self, wake: &mut Vec<usize>) {
         for worker in wake.drain(..) {
-            *self.bells[worker].0.lock().unwrap() = true;
-            self.bells[worker].1.notify_one();
+            *self.wakers[worker].0.lock().unwrap() = true;
+            self.wakers[worker].1.notify_one();
         }
     }
 
     fn wait(&self, worker: usize) {
-        let (rung, changed) = &self.bells[worker];
-        let mut rung = rung.lock().unwrap();
-        while !*rung {
-            rung = changed.wait(rung).unwrap();
+        let (woken, changed) = &self.wakers[worker];
+        let mut woken = woken.lock().unwrap();
+        while !*woken {
+            woken = changed.wait(woken).unwrap();
         }
-        *rung = false;
+        *woken = false;
     }
 
     fn work(&self, mut seat: Seat<Any>) {
         let mut wake = Vec::new();
         loop {
             let next = self.queue.next(&mut seat, || unreachable!("nothing is parked"), &mut wake);
-            self.ring(&mut wake);
+            self.wake_all(&mut wake);
             match next {
                 Next::Run(Any) => {
                     self.meet();
-                    // The last run ends it all. Until then a worker that sleeps for ever is a deadlock, which loom
-                    // reports.
+                    // The last task closes the queue. A worker that sleeps forever before that is a deadlock, which
+                    // loom reports.
                     if self.runs.fetch_sub(1, Relaxed) == 1 {
                         self.queue.close(&mut wake);
-                        self.ring(&mut wake);
+                        self.wake_all(&mut wake);
                     }
                 }
                 Next::Sleep(_) => self.wait(seat.index()),
@@ -74,30 +74,30 @@ impl Crew {
     }
 }
 
-/// Whoever runs work waits inside for `meet` others that do so too.
+/// Each task blocks until `meet` tasks have started.
 fn model(queue: fn() -> RunQueue<Any>, workers: usize, meet: usize, puts: &'static [usize]) {
     let mut builder = ::loom::model::Builder::new();
     builder.preemption_bound = Some(3);
     builder.check(move || {
-        let crew = Arc::new(Crew {
+        let pool = Arc::new(TestPool {
             queue: queue(),
-            bells: (0..workers).map(|_| (Mutex::new(false), Condvar::new())).collect(),
+            wakers: (0..workers).map(|_| (Mutex::new(false), Condvar::new())).collect(),
             runs: AtomicUsize::new(puts.iter().sum()),
             inside: (Mutex::new(0), Condvar::new()),
             meet,
         });
         let mut wake = Vec::new();
-        let seats = crew.queue.resize(NonZeroUsize::MIN.saturating_add(workers - 1), &mut wake);
+        let seats = pool.queue.resize(NonZeroUsize::MIN.saturating_add(workers - 1), &mut wake);
         let threads: Vec<_> = seats
             .into_iter()
             .map(|seat| {
-                let crew = Arc::clone(&crew);
-                thread::spawn(move || crew.work(seat))
+                let pool = Arc::clone(&pool);
+                thread::spawn(move || pool.work(seat))
             })
             .collect();
         for &count in puts {
-            crew.queue.put(&mut (0..count).map(|_| Any).collect(), &mut wake);
-            crew.ring(&mut wake);
+            pool.queue.put(&mut (0..count).map(|_| Any).collect(), &mut wake);
+            pool.wake_all(&mut wake);
         }
         threads.into_iter().for_each(|thread| thread.join().unwrap());
     });
@@ -109,12 +109,12 @@ fn no_wake_up_is_lost() {
 }
 
 #[test]
-fn what_lies_before_a_stuck_worker_is_run_by_the_other() {
+fn tasks_queued_behind_a_blocked_worker_are_stolen() {
     model(RunQueue::default, 2, 2, &[2]);
 }
 
 #[test]
-fn what_comes_while_a_worker_is_stuck_is_run_by_the_other() {
+fn tasks_added_while_a_worker_is_blocked_run_on_the_other() {
     model(RunQueue::default, 2, 2, &[1, 1]);
 }
 

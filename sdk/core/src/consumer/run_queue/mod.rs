@@ -1,14 +1,14 @@
-//! Which worker runs what next, and which worker has to be woken for it.
+//! A work-stealing run queue that decides which worker runs each task, and which worker to wake.
 //!
-//! Work with a home belongs to one worker; all other work belongs to whoever is free. A free worker takes several pieces
-//! of the latter at once, so that the board that all share is seldom locked, and lays them on its bench, from which
-//! others may take them again: what one worker has before itself never waits for it while another is free.
+//! A task with a home is pinned to one worker. Other tasks go to the global queue. An idle worker moves several of them
+//! at once to its local queue, which keeps contention on the global lock low. Idle workers steal from local queues, so
+//! a task never waits behind a busy worker while another is idle.
 //!
-//! How no wake-up gets lost: benches are filled, workers fall asleep and others are woken under the board's lock alone.
-//! A worker falls asleep only when it has seen the board and all benches empty. Whoever leaves work behind under the
-//! lock wakes one sleeper, and that one, when it comes to the board, the next: a chain that ends when no work or no
-//! sleeper is left. A worker may also lay the strand that it has just run on its own bench without the board's lock:
-//! that is no more than it took from there before, so that the bench is never fuller than it was under the lock.
+//! No wake-up is lost, because filling a local queue, going to sleep and waking a worker all happen under the global
+//! lock. A worker sleeps only after it has found the global queue and all local queues empty. A thread that leaves work
+//! behind wakes one sleeper, which in turn wakes the next, until work or sleepers run out. The one exception is
+//! [`RunQueue::put_back`], which pushes to the worker's own local queue without the global lock. It only returns a task
+//! that the worker took, so that queue is never longer than it was under the lock.
 
 #[cfg(all(test, loom))]
 mod loom;
@@ -34,84 +34,84 @@ use ::loom::sync::{
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-/// At least and at most so many pieces are taken at once, where there are as many. Models have few pieces, and need some on
-/// benches.
+/// The number of tasks that a worker takes from the global queue at once. Loom models have few tasks but must still
+/// fill local queues.
 const CHUNK: RangeInclusive<usize> = if cfg!(loom) { 2..=2 } else { 1..=32 };
 
-/// Work that may belong to one worker.
+/// A task that may be pinned to one worker.
 pub trait Homed {
-    /// `Some(n)`: only worker `n % workers` may run it. `None`: any.
+    /// Returns `Some(n)` if only worker `n % workers` may run the task, and `None` if any worker may.
     fn home(&self) -> Option<usize>;
 }
 
-/// What a worker is to do now.
+/// A worker's next step.
 #[derive(Debug)]
 pub enum Next<T> {
-    /// Run this.
+    /// Run this task.
     Run(T),
-    /// Wait to be woken, or until this time, and ask again.
+    /// Sleep until woken or until this time, then call [`RunQueue::next`] again.
     Sleep(Option<Instant>),
-    /// There is no place for this worker any more.
+    /// Exit, because the queue has shrunk or closed.
     End,
 }
 
-/// The queues of a number of workers, numbered from 0.
+/// The task queues of a pool of workers, which are numbered from 0.
 ///
-/// A worker calls [`next`](Self::next), again and again. Others give work with [`put`](Self::put) and
-/// [`park`](Self::park). All calls that take a `wake` list add the workers to it that must be woken after the call. A
-/// wake-up that comes before the worker sleeps must end that sleep at once.
+/// Each worker calls [`next`](Self::next) in a loop, and other threads add tasks with [`put`](Self::put) and
+/// [`park`](Self::park). A method that takes a `wake` list appends the workers that the caller must wake afterwards. A
+/// wake-up that arrives before the worker sleeps must end that sleep immediately.
 #[derive(Debug)]
 pub struct RunQueue<T> {
-    board: Mutex<Board<T>>,
-    /// As in the board; looked at without its lock.
+    state: Mutex<State<T>>,
+    /// A copy of the number of workers that can be read without the lock.
     workers: AtomicUsize,
 }
 
-/// A worker's place. While it exists no other worker has its number.
+/// A worker's handle to the queue. No other worker has the same index while it exists.
 #[derive(Debug)]
 pub struct Seat<T> {
     index: usize,
-    bench: Bench<T>,
-    /// How much may still be taken from the bench before the board is looked at again.
-    left: usize,
+    local: LocalQueue<T>,
+    /// How many more tasks to take from the local queue before checking the global state.
+    budget: usize,
 }
 
 impl<T> Seat<T> {
-    /// The worker's number.
+    /// Returns the worker's index.
     pub fn index(&self) -> usize {
         self.index
     }
 }
 
-type Bench<T> = Arc<Mutex<VecDeque<T>>>;
+type LocalQueue<T> = Arc<Mutex<VecDeque<T>>>;
 
 #[derive(Debug)]
-struct Board<T> {
-    shared: VecDeque<T>,
-    places: Vec<Place<T>>,
+struct State<T> {
+    global: VecDeque<T>,
+    slots: Vec<WorkerSlot<T>>,
     workers: usize,
-    /// Sleeping workers, the last to fall asleep at the end.
+    /// The sleeping workers, most recent last.
     idle: Vec<usize>,
-    /// Woken for whatever there is, and not here yet.
+    /// The worker that was woken for unpinned work and has not called `next` yet.
     waking: Option<usize>,
-    /// What waits for a time; the number tells those of one time apart.
+    /// Delayed tasks by due time. The sequence number breaks ties.
     parked: BTreeMap<(Instant, u64), T>,
-    parkings: u64,
-    /// The sleeper that wakes by itself, and when.
-    watch: Option<(usize, Instant)>,
-    /// Nothing is handed out before.
-    held: Option<Instant>,
-    /// There has been work without a home: benches are used.
-    benched: bool,
-    /// How many pieces a worker takes from the shared queue at once.
+    next_sequence: u64,
+    /// The one sleeper that has a timeout, and when it expires.
+    timer: Option<(usize, Instant)>,
+    /// No task is handed out before this time.
+    held_until: Option<Instant>,
+    /// Set once there has been an unpinned task. Until then the local queues are empty.
+    uses_local_queues: bool,
+    /// How many tasks a worker takes from the global queue at once.
     chunk: RangeInclusive<usize>,
     closed: bool,
 }
 
 #[derive(Debug)]
-struct Place<T> {
-    own: VecDeque<T>,
-    bench: Bench<T>,
+struct WorkerSlot<T> {
+    pinned: VecDeque<T>,
+    local: LocalQueue<T>,
     asleep: bool,
     taken: bool,
 }
@@ -123,17 +123,17 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl<T: Homed> Default for RunQueue<T> {
     fn default() -> Self {
         Self {
-            board: Mutex::new(Board {
-                shared: VecDeque::new(),
-                places: Vec::new(),
+            state: Mutex::new(State {
+                global: VecDeque::new(),
+                slots: Vec::new(),
                 workers: 0,
                 idle: Vec::new(),
                 waking: None,
                 parked: BTreeMap::new(),
-                parkings: 0,
-                watch: None,
-                held: None,
-                benched: false,
+                next_sequence: 0,
+                timer: None,
+                held_until: None,
+                uses_local_queues: false,
                 chunk: CHUNK,
                 closed: false,
             }),
@@ -143,303 +143,303 @@ impl<T: Homed> Default for RunQueue<T> {
 }
 
 impl<T: Homed> RunQueue<T> {
-    /// Creates a queue whose workers take one piece at a time, in FIFO order. No piece waits behind a blocked worker, even
-    /// if the other workers are never idle. Each piece costs one acquisition of the shared lock.
+    /// Creates a queue whose workers take one task at a time, in FIFO order. No task waits behind a blocked worker,
+    /// even if the other workers are never idle. Each task costs one acquisition of the global lock.
     pub fn unbatched() -> Self {
         let queue = Self::default();
-        lock(&queue.board).chunk = 1..=1;
+        lock(&queue.state).chunk = 1..=1;
         queue
     }
 
-    /// Sets the number of workers. The seats that need a worker now; those beyond the number end when they next ask.
-    /// Nothing happens to a closed queue.
+    /// Sets the number of workers and returns the seats that need a new worker. Surplus workers exit at their next call
+    /// to [`next`](Self::next). Does nothing if the queue is closed.
     pub fn resize(&self, workers: NonZeroUsize, wake: &mut Vec<usize>) -> Vec<Seat<T>> {
-        let mut board = lock(&self.board);
-        if board.closed {
+        let mut state = lock(&self.state);
+        if state.closed {
             return Vec::new();
         }
-        board.workers = workers.get();
+        state.workers = workers.get();
         self.workers.store(workers.get(), Relaxed);
-        while board.places.len() < workers.get() {
-            board.places.push(Place::new());
+        while state.slots.len() < workers.get() {
+            state.slots.push(WorkerSlot::new());
         }
-        let displaced: Vec<T> = board.places.iter_mut().flat_map(|place| place.own.drain(..)).collect();
+        let displaced: Vec<T> = state.slots.iter_mut().flat_map(|slot| slot.pinned.drain(..)).collect();
         for work in displaced {
-            board.lay(work, wake);
+            state.push(work, wake);
         }
-        for surplus in workers.get()..board.places.len() {
-            board.rouse(surplus, wake);
+        for surplus in workers.get()..state.slots.len() {
+            state.wake_worker(surplus, wake);
         }
-        let vacant = board.places[..workers.get()].iter_mut().enumerate().filter(|(_, place)| !place.taken);
-        let seat = |(index, place): (usize, &mut Place<T>)| {
-            place.taken = true;
-            Seat { index, bench: Arc::clone(&place.bench), left: 0 }
+        let vacant = state.slots[..workers.get()].iter_mut().enumerate().filter(|(_, slot)| !slot.taken);
+        let seat = |(index, slot): (usize, &mut WorkerSlot<T>)| {
+            slot.taken = true;
+            Seat { index, local: Arc::clone(&slot.local), budget: 0 }
         };
         let seats = vacant.map(seat).collect();
-        board.settle(wake);
+        state.wake_next(wake);
         seats
     }
 
-    /// The number of workers.
+    /// Returns the number of workers.
     pub fn workers(&self) -> usize {
         self.workers.load(Relaxed)
     }
 
-    /// Gives a seat back for which there is no worker.
-    #[expect(clippy::needless_pass_by_value, reason = "nobody sits there any more")]
+    /// Releases a seat whose worker could not be started.
+    #[expect(clippy::needless_pass_by_value, reason = "the seat must not be used again")]
     pub fn vacate(&self, seat: Seat<T>, wake: &mut Vec<usize>) {
-        let mut board = lock(&self.board);
-        board.leave(&seat, wake);
+        let mut state = lock(&self.state);
+        state.leave(&seat, wake);
     }
 
-    /// Adds work.
+    /// Adds tasks, leaving `work` empty.
     pub fn put(&self, work: &mut Vec<T>, wake: &mut Vec<usize>) {
-        let mut board = lock(&self.board);
+        let mut state = lock(&self.state);
         for work in work.drain(..) {
-            board.lay(work, wake);
+            state.push(work, wake);
         }
-        board.settle(wake);
+        state.wake_next(wake);
     }
 
-    /// Adds what this worker has just run, behind all other work.
+    /// Requeues the task that this worker has just run, behind all others.
     pub fn put_back(&self, seat: &Seat<T>, work: T, wake: &mut Vec<usize>) {
         if work.home().is_none() {
-            lock(&seat.bench).push_back(work);
+            lock(&seat.local).push_back(work);
             return;
         }
-        lock(&self.board).lay(work, wake);
+        lock(&self.state).push(work, wake);
     }
 
-    /// Adds work that may not run before `due`.
+    /// Adds a task that must not run before `due`.
     pub fn park(&self, due: Instant, work: T, wake: &mut Vec<usize>) {
-        let mut board = lock(&self.board);
-        if board.closed {
+        let mut state = lock(&self.state);
+        if state.closed {
             return;
         }
-        board.parkings += 1;
-        let number = board.parkings;
-        board.parked.insert((due, number), work);
-        board.settle(wake);
+        state.next_sequence += 1;
+        let number = state.next_sequence;
+        state.parked.insert((due, number), work);
+        state.wake_next(wake);
     }
 
-    /// Hands nothing out before `until`. What `seat`'s worker cannot run now it gives back first.
+    /// Suspends all workers until `until`. The worker at `seat` must put its task back first.
     pub fn hold(&self, seat: &mut Seat<T>, until: Instant, wake: &mut Vec<usize>) {
-        seat.left = 0;
-        let mut board = lock(&self.board);
-        board.held = Some(until);
-        board.settle(wake);
+        seat.budget = 0;
+        let mut state = lock(&self.state);
+        state.held_until = Some(until);
+        state.wake_next(wake);
     }
 
-    /// What the worker is to do now.
+    /// Returns the worker's next step.
     pub fn next(
         &self,
         seat: &mut Seat<T>,
         clock: impl FnOnce() -> Instant,
         wake: &mut Vec<usize>,
     ) -> Next<T> {
-        if seat.left > 0 && seat.index < self.workers.load(Relaxed) {
-            seat.left -= 1;
-            if let Some(work) = lock(&seat.bench).pop_front() {
+        if seat.budget > 0 && seat.index < self.workers.load(Relaxed) {
+            seat.budget -= 1;
+            if let Some(work) = lock(&seat.local).pop_front() {
                 return Next::Run(work);
             }
         }
-        let mut board = lock(&self.board);
-        board.arrive(seat.index);
-        if board.closed || seat.index >= board.workers {
-            board.leave(seat, wake);
+        let mut state = lock(&self.state);
+        state.arrive(seat.index);
+        if state.closed || seat.index >= state.workers {
+            state.leave(seat, wake);
             return Next::End;
         }
-        if board.alarm().is_some() {
-            board.note_time(clock(), wake);
+        if state.next_deadline().is_some() {
+            state.advance_clock(clock(), wake);
         }
-        let found = if board.held.is_none() { board.pick(seat) } else { None };
-        let next = found.map_or_else(|| Next::Sleep(board.fall_asleep(seat.index)), Next::Run);
-        board.settle(wake);
+        let found = if state.held_until.is_none() { state.pick(seat) } else { None };
+        let next = found.map_or_else(|| Next::Sleep(state.fall_asleep(seat.index)), Next::Run);
+        state.wake_next(wake);
         next
     }
 
-    /// Keeps only work for which `keep` says so.
+    /// Drops every task for which `keep` returns `false`.
     pub fn retain(&self, mut keep: impl FnMut(&T) -> bool) {
-        let mut board = lock(&self.board);
-        board.shared.retain(&mut keep);
-        for place in &mut board.places {
-            place.own.retain(&mut keep);
-            lock(&place.bench).retain(&mut keep);
+        let mut state = lock(&self.state);
+        state.global.retain(&mut keep);
+        for slot in &mut state.slots {
+            slot.pinned.retain(&mut keep);
+            lock(&slot.local).retain(&mut keep);
         }
-        board.parked.retain(|_, work| keep(work));
+        state.parked.retain(|_, work| keep(work));
     }
 
-    /// Drops all work and lets all workers end.
+    /// Drops all tasks and tells all workers to exit.
     pub fn close(&self, wake: &mut Vec<usize>) {
-        let mut board = lock(&self.board);
-        board.closed = true;
-        board.workers = 0;
+        let mut state = lock(&self.state);
+        state.closed = true;
+        state.workers = 0;
         self.workers.store(0, Relaxed);
-        board.shared.clear();
-        board.parked.clear();
-        for index in 0..board.places.len() {
-            board.places[index].own.clear();
-            lock(&board.places[index].bench).clear();
-            board.rouse(index, wake);
+        state.global.clear();
+        state.parked.clear();
+        for index in 0..state.slots.len() {
+            state.slots[index].pinned.clear();
+            lock(&state.slots[index].local).clear();
+            state.wake_worker(index, wake);
         }
     }
 }
 
-impl<T> Place<T> {
+impl<T> WorkerSlot<T> {
     fn new() -> Self {
-        let bench = Arc::new(Mutex::new(VecDeque::new()));
-        Self { own: VecDeque::new(), bench, asleep: false, taken: false }
+        let local = Arc::new(Mutex::new(VecDeque::new()));
+        Self { pinned: VecDeque::new(), local, asleep: false, taken: false }
     }
 }
 
-impl<T: Homed> Board<T> {
-    /// Puts work where it belongs.
-    fn lay(&mut self, work: T, wake: &mut Vec<usize>) {
+impl<T: Homed> State<T> {
+    /// Pushes a task to its worker's pinned queue or to the global queue.
+    fn push(&mut self, work: T, wake: &mut Vec<usize>) {
         if self.closed {
             return;
         }
         match work.home() {
             None => {
-                self.benched = true;
-                self.shared.push_back(work);
+                self.uses_local_queues = true;
+                self.global.push_back(work);
             }
             Some(home) => {
                 let owner = home % self.workers.max(1);
-                self.places[owner].own.push_back(work);
-                self.rouse(owner, wake);
+                self.slots[owner].pinned.push_back(work);
+                self.wake_worker(owner, wake);
             }
         }
     }
 
-    /// Takes a worker out of the sleepers, if it is one.
-    fn rouse(&mut self, worker: usize, wake: &mut Vec<usize>) {
-        if self.places[worker].asleep {
-            self.awake(worker);
+    /// Wakes a worker if it is asleep.
+    fn wake_worker(&mut self, worker: usize, wake: &mut Vec<usize>) {
+        if self.slots[worker].asleep {
+            self.mark_awake(worker);
             wake.push(worker);
         }
     }
 
-    fn awake(&mut self, worker: usize) {
-        self.places[worker].asleep = false;
+    fn mark_awake(&mut self, worker: usize) {
+        self.slots[worker].asleep = false;
         self.idle.retain(|idle| *idle != worker);
-        self.watch = self.watch.filter(|(watching, _)| *watching != worker);
+        self.timer = self.timer.filter(|(timer_owner, _)| *timer_owner != worker);
     }
 
-    /// A worker has come to the board.
+    /// Records that a worker has called `next`.
     fn arrive(&mut self, worker: usize) {
         self.waking = self.waking.filter(|waking| *waking != worker);
-        if self.places[worker].asleep {
-            self.awake(worker);
+        if self.slots[worker].asleep {
+            self.mark_awake(worker);
         }
     }
 
     fn leave(&mut self, seat: &Seat<T>, wake: &mut Vec<usize>) {
-        self.places[seat.index].taken = false;
-        let left = std::mem::take(&mut *lock(&seat.bench));
+        self.slots[seat.index].taken = false;
+        let remaining = std::mem::take(&mut *lock(&seat.local));
         if !self.closed {
-            self.shared.extend(left);
+            self.global.extend(remaining);
         }
-        self.settle(wake);
+        self.wake_next(wake);
     }
 
-    /// When something is to happen by itself.
-    fn alarm(&self) -> Option<Instant> {
-        self.held.or_else(|| self.parked.first_key_value().map(|((due, _), _)| *due))
+    /// Returns the time at which the hold ends or the next delayed task is due.
+    fn next_deadline(&self) -> Option<Instant> {
+        self.held_until.or_else(|| self.parked.first_key_value().map(|((due, _), _)| *due))
     }
 
-    /// Moves what is due to the work.
-    fn note_time(&mut self, now: Instant, wake: &mut Vec<usize>) {
-        if self.held.is_some_and(|held| held <= now) {
-            self.held = None;
-            // They fell asleep over their own work.
-            for worker in 0..self.places.len() {
-                if !self.places[worker].own.is_empty() {
-                    self.rouse(worker, wake);
+    /// Ends an expired hold and queues the delayed tasks that are due.
+    fn advance_clock(&mut self, now: Instant, wake: &mut Vec<usize>) {
+        if self.held_until.is_some_and(|held_until| held_until <= now) {
+            self.held_until = None;
+            // These workers went to sleep during the hold although they had pinned tasks.
+            for worker in 0..self.slots.len() {
+                if !self.slots[worker].pinned.is_empty() {
+                    self.wake_worker(worker, wake);
                 }
             }
         }
         while self.parked.first_key_value().is_some_and(|((due, _), _)| *due <= now) {
             if let Some((_, work)) = self.parked.pop_first() {
-                self.lay(work, wake);
+                self.push(work, wake);
             }
         }
     }
 
     fn pick(&mut self, seat: &mut Seat<T>) -> Option<T> {
-        if let Some(own) = self.places[seat.index].own.pop_front() {
-            return Some(own);
+        if let Some(pinned) = self.slots[seat.index].pinned.pop_front() {
+            return Some(pinned);
         }
-        if !self.benched {
+        if !self.uses_local_queues {
             return None;
         }
-        let mut bench = lock(&seat.bench);
-        // What was put back goes behind everything else, lest the rest waits for ever.
-        self.shared.extend(bench.drain(..));
-        let share = self.shared.len() / (2 * self.workers.max(1));
+        let mut local = lock(&seat.local);
+        // Requeued tasks go to the back of the global queue, so that they cannot starve the others.
+        self.global.extend(local.drain(..));
+        let share = self.global.len() / (2 * self.workers.max(1));
         let chunk = share.clamp(*self.chunk.start(), *self.chunk.end());
-        if let Some(first) = self.shared.pop_front() {
-            seat.left = (chunk - 1).min(self.shared.len());
-            bench.extend(self.shared.drain(..seat.left));
+        if let Some(first) = self.global.pop_front() {
+            seat.budget = (chunk - 1).min(self.global.len());
+            local.extend(self.global.drain(..seat.budget));
             return Some(first);
         }
-        drop(bench);
+        drop(local);
         self.steal(seat)
     }
 
-    /// Takes half of what lies on another worker's bench.
+    /// Steals half of another worker's local queue.
     fn steal(&mut self, seat: &mut Seat<T>) -> Option<T> {
-        let count = self.places.len();
+        let count = self.slots.len();
         for other in (1..count).map(|step| (seat.index + step) % count) {
-            let mut bench = lock(&self.places[other].bench);
-            let half = bench.len().div_ceil(2);
-            let mut stolen: VecDeque<T> = bench.drain(..half).collect();
-            drop(bench);
+            let mut local = lock(&self.slots[other].local);
+            let half = local.len().div_ceil(2);
+            let mut stolen: VecDeque<T> = local.drain(..half).collect();
+            drop(local);
             if let Some(first) = stolen.pop_front() {
-                seat.left = stolen.len();
-                lock(&seat.bench).append(&mut stolen);
+                seat.budget = stolen.len();
+                lock(&seat.local).append(&mut stolen);
                 return Some(first);
             }
         }
         None
     }
 
-    /// The worker sleeps; until when by itself.
+    /// Marks a worker as asleep and returns its timeout, if it gets one.
     fn fall_asleep(&mut self, worker: usize) -> Option<Instant> {
-        self.places[worker].asleep = true;
+        self.slots[worker].asleep = true;
         self.idle.push(worker);
-        let alarm = self.alarm()?;
-        if self.watch.is_none() {
-            self.watch = Some((worker, alarm));
-            return Some(alarm);
+        let next_deadline = self.next_deadline()?;
+        if self.timer.is_none() {
+            self.timer = Some((worker, next_deadline));
+            return Some(next_deadline);
         }
         None
     }
 
-    /// Wakes one sleeper if there is something to do for it.
-    fn settle(&mut self, wake: &mut Vec<usize>) {
+    /// Wakes one sleeper if there is work, or if the earliest deadline has no timer.
+    fn wake_next(&mut self, wake: &mut Vec<usize>) {
         if self.idle.is_empty() || self.waking.is_some() {
             return;
         }
-        let watching = self.watch.map(|(worker, _)| worker);
-        let woken = if self.held.is_none() && self.has_work() {
-            let other = self.idle.iter().rev().find(|idle| Some(**idle) != watching);
+        let timer_owner = self.timer.map(|(worker, _)| worker);
+        let woken = if self.held_until.is_none() && self.has_work() {
+            let other = self.idle.iter().rev().find(|idle| Some(**idle) != timer_owner);
             other.or(self.idle.last()).copied()
         } else {
-            match (self.alarm(), self.watch) {
-                (Some(alarm), Some((worker, at))) if alarm < at => Some(worker),
+            match (self.next_deadline(), self.timer) {
+                (Some(next_deadline), Some((worker, at))) if next_deadline < at => Some(worker),
                 (Some(_), None) => self.idle.last().copied(),
                 _ => None,
             }
         };
         if let Some(worker) = woken {
             self.waking = Some(worker);
-            self.rouse(worker, wake);
+            self.wake_worker(worker, wake);
         }
     }
 
-    /// Whether there is work for a worker that is free.
+    /// Returns `true` if an idle worker would find an unpinned task.
     fn has_work(&self) -> bool {
-        let on_a_bench = || self.places.iter().any(|place| !lock(&place.bench).is_empty());
-        !self.shared.is_empty() || (self.benched && on_a_bench())
+        let in_local_queue = || self.slots.iter().any(|slot| !lock(&slot.local).is_empty());
+        !self.global.is_empty() || (self.uses_local_queues && in_local_queue())
     }
 }

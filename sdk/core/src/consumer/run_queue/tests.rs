@@ -17,15 +17,15 @@ impl Homed for Work {
     }
 }
 
-/// A queue, its workers' seats, and whom it wanted to wake.
-struct Crew {
+/// A queue, its workers' seats and its wake list.
+struct TestPool {
     queue: RunQueue<Work>,
     seats: Vec<Seat<Work>>,
     wake: Vec<usize>,
     now: Instant,
 }
 
-impl Crew {
+impl TestPool {
     fn new(workers: usize) -> Self {
         let queue = RunQueue::default();
         let seats = queue.resize(NonZeroUsize::MIN.saturating_add(workers - 1), &mut Vec::new());
@@ -76,60 +76,60 @@ impl Crew {
 const SOON: Duration = Duration::from_secs(1);
 
 #[test]
-fn work_with_a_home_goes_to_its_worker_alone() {
-    let mut crew = Crew::new(3);
-    crew.put((0..7).map(Work::Of));
-    let mut runs = |worker| std::iter::from_fn(|| crew.run(worker)).collect::<Vec<_>>();
+fn pinned_tasks_run_only_on_their_worker() {
+    let mut pool = TestPool::new(3);
+    pool.put((0..7).map(Work::Of));
+    let mut runs = |worker| std::iter::from_fn(|| pool.run(worker)).collect::<Vec<_>>();
     assert_eq!(runs(0), [0, 3, 6].map(Work::Of));
     assert_eq!(runs(1), [1, 4].map(Work::Of));
     assert_eq!(runs(2), [2, 5].map(Work::Of));
 }
 
 #[test]
-fn all_work_goes_round_whoever_takes_it() {
-    let mut crew = Crew::new(3);
-    crew.put((0..200).map(Work::Any));
-    let mut seen: Vec<Work> = (0..).map_while(|turn| crew.run(turn % 3)).collect();
+fn every_unpinned_task_runs_once() {
+    let mut pool = TestPool::new(3);
+    pool.put((0..200).map(Work::Any));
+    let mut seen: Vec<Work> = (0..).map_while(|turn| pool.run(turn % 3)).collect();
     seen.sort_by_key(|work| if let Work::Any(n) = work { *n } else { 0 });
     assert_eq!(seen, (0..200).map(Work::Any).collect::<Vec<_>>());
 }
 
 #[test]
-fn what_lies_before_a_busy_worker_is_taken_by_others() {
-    let mut crew = Crew::new(2);
-    crew.put((0..100).map(Work::Any));
-    // The first takes many, runs one, and is not heard of again.
-    assert_eq!(crew.run(0), Some(Work::Any(0)));
-    let others = std::iter::from_fn(|| crew.run(1)).count();
+fn idle_workers_steal_from_a_busy_one() {
+    let mut pool = TestPool::new(2);
+    pool.put((0..100).map(Work::Any));
+    // Worker 0 takes a chunk, starts one task and blocks.
+    assert_eq!(pool.run(0), Some(Work::Any(0)));
+    let others = std::iter::from_fn(|| pool.run(1)).count();
     assert_eq!(others, 99);
 }
 
 #[test]
-fn only_sleepers_are_woken_one_after_the_other_as_long_as_there_is_work() {
-    let mut crew = Crew::new(4);
-    (0..3).for_each(|worker| assert_eq!(crew.sleep(worker), None));
-    crew.put((0..3).map(Work::Any));
-    assert_eq!(crew.woken(), [2], "one is on its way");
-    crew.put([Work::Any(3)]);
-    assert_eq!(crew.woken(), [0; 0]);
-    assert!(crew.run(2).is_some());
-    assert_eq!(crew.woken(), [1], "and wakes the next");
-    assert!(crew.run(3).is_some());
-    assert!(crew.run(1).is_some());
-    assert_eq!(crew.woken(), [0]);
-    assert!(crew.run(0).is_some());
-    assert_eq!(crew.woken(), [0; 0], "no work, no sleeper");
+fn sleepers_are_woken_in_a_chain_while_there_is_work() {
+    let mut pool = TestPool::new(4);
+    (0..3).for_each(|worker| assert_eq!(pool.sleep(worker), None));
+    pool.put((0..3).map(Work::Any));
+    assert_eq!(pool.woken(), [2], "one is on its way");
+    pool.put([Work::Any(3)]);
+    assert_eq!(pool.woken(), [0; 0]);
+    assert!(pool.run(2).is_some());
+    assert_eq!(pool.woken(), [1], "and wakes the next");
+    assert!(pool.run(3).is_some());
+    assert!(pool.run(1).is_some());
+    assert_eq!(pool.woken(), [0]);
+    assert!(pool.run(0).is_some());
+    assert_eq!(pool.woken(), [0; 0], "no work, no sleeper");
 }
 
 #[test]
-fn what_was_put_back_does_not_overtake_the_rest_for_ever() {
-    let mut crew = Crew::new(1);
-    crew.put((0..3).map(Work::Any));
+fn requeued_tasks_do_not_starve_the_others() {
+    let mut pool = TestPool::new(1);
+    pool.put((0..3).map(Work::Any));
     let mut seen = Vec::new();
     for _ in 0..100 {
-        let work = crew.run(0).unwrap();
+        let work = pool.run(0).unwrap();
         seen.push(work);
-        crew.queue.put_back(&crew.seats[0], work, &mut crew.wake);
+        pool.queue.put_back(&pool.seats[0], work, &mut pool.wake);
     }
     for n in 0..3 {
         let runs = seen.iter().filter(|work| **work == Work::Any(n)).count();
@@ -138,121 +138,121 @@ fn what_was_put_back_does_not_overtake_the_rest_for_ever() {
 }
 
 #[test]
-fn parked_work_waits_for_its_time_and_one_sleeper_keeps_watch() {
-    let mut crew = Crew::new(2);
-    let (now, due) = (crew.now, crew.now + SOON);
-    crew.queue.park(due, Work::Any(1), &mut crew.wake);
-    assert_eq!(crew.sleep(0), Some(due));
-    assert_eq!(crew.sleep(1), None, "one is enough");
-    crew.queue.park(now + SOON / 2, Work::Any(2), &mut crew.wake);
-    assert_eq!(crew.woken(), [0], "the watch is to be earlier");
-    assert_eq!(crew.sleep(0), Some(now + SOON / 2));
-    crew.put([Work::Any(3)]);
-    assert_eq!(crew.woken(), [1], "who keeps no watch is woken first");
-    assert_eq!(crew.run(1), Some(Work::Any(3)));
-    crew.put([Work::Any(4)]);
-    assert_eq!(crew.woken(), [0]);
-    assert_eq!(crew.run(0), Some(Work::Any(4)));
-    assert_eq!(crew.sleep(1), Some(now + SOON / 2), "the watch is taken over");
-    crew.now = due;
-    assert_eq!(crew.run(1), Some(Work::Any(2)));
-    assert_eq!(crew.run(0), Some(Work::Any(1)));
+fn delayed_tasks_wait_until_due_and_one_sleeper_has_the_timer() {
+    let mut pool = TestPool::new(2);
+    let (now, due) = (pool.now, pool.now + SOON);
+    pool.queue.park(due, Work::Any(1), &mut pool.wake);
+    assert_eq!(pool.sleep(0), Some(due));
+    assert_eq!(pool.sleep(1), None, "one is enough");
+    pool.queue.park(now + SOON / 2, Work::Any(2), &mut pool.wake);
+    assert_eq!(pool.woken(), [0], "the timer must fire earlier");
+    assert_eq!(pool.sleep(0), Some(now + SOON / 2));
+    pool.put([Work::Any(3)]);
+    assert_eq!(pool.woken(), [1], "a sleeper without the timer is woken first");
+    assert_eq!(pool.run(1), Some(Work::Any(3)));
+    pool.put([Work::Any(4)]);
+    assert_eq!(pool.woken(), [0]);
+    assert_eq!(pool.run(0), Some(Work::Any(4)));
+    assert_eq!(pool.sleep(1), Some(now + SOON / 2), "the timer is taken over");
+    pool.now = due;
+    assert_eq!(pool.run(1), Some(Work::Any(2)));
+    assert_eq!(pool.run(0), Some(Work::Any(1)));
 }
 
 #[test]
-fn while_it_is_held_nothing_is_handed_out() {
-    let mut crew = Crew::new(2);
-    let until = crew.now + SOON;
-    crew.put([Work::Any(1), Work::Any(2)]);
-    assert_eq!(crew.run(0), Some(Work::Any(1)));
-    crew.queue.put_back(&crew.seats[0], Work::Any(1), &mut crew.wake);
-    crew.queue.hold(&mut crew.seats[0], until, &mut crew.wake);
-    assert_eq!(crew.sleep(0), Some(until));
-    assert_eq!(crew.sleep(1), None);
-    crew.put([Work::Any(3)]);
-    assert_eq!(crew.woken(), [0; 0]);
-    crew.now = until;
-    assert!(crew.run(0).is_some());
-    assert_eq!(crew.woken(), [1]);
+fn no_task_is_handed_out_during_a_hold() {
+    let mut pool = TestPool::new(2);
+    let until = pool.now + SOON;
+    pool.put([Work::Any(1), Work::Any(2)]);
+    assert_eq!(pool.run(0), Some(Work::Any(1)));
+    pool.queue.put_back(&pool.seats[0], Work::Any(1), &mut pool.wake);
+    pool.queue.hold(&mut pool.seats[0], until, &mut pool.wake);
+    assert_eq!(pool.sleep(0), Some(until));
+    assert_eq!(pool.sleep(1), None);
+    pool.put([Work::Any(3)]);
+    assert_eq!(pool.woken(), [0; 0]);
+    pool.now = until;
+    assert!(pool.run(0).is_some());
+    assert_eq!(pool.woken(), [1]);
 }
 
 #[test]
-fn after_a_hold_all_who_have_work_of_their_own_are_woken() {
-    let mut crew = Crew::new(3);
-    let until = crew.now + SOON;
-    crew.put((0..3).map(Work::Of));
-    crew.queue.hold(&mut crew.seats[0], until, &mut crew.wake);
-    assert_eq!(crew.sleep(0), Some(until));
-    assert_eq!((crew.sleep(1), crew.sleep(2)), (None, None));
-    crew.now = until;
-    assert_eq!(crew.run(0), Some(Work::Of(0)));
-    assert_eq!(crew.woken(), [1, 2]);
+fn the_end_of_a_hold_wakes_workers_with_pinned_tasks() {
+    let mut pool = TestPool::new(3);
+    let until = pool.now + SOON;
+    pool.put((0..3).map(Work::Of));
+    pool.queue.hold(&mut pool.seats[0], until, &mut pool.wake);
+    assert_eq!(pool.sleep(0), Some(until));
+    assert_eq!((pool.sleep(1), pool.sleep(2)), (None, None));
+    pool.now = until;
+    assert_eq!(pool.run(0), Some(Work::Of(0)));
+    assert_eq!(pool.woken(), [1, 2]);
 }
 
 #[test]
 fn fewer_workers_leave_their_work_to_the_others() {
-    let mut crew = Crew::new(4);
-    crew.put((0..8).map(Work::Of));
-    crew.put((0..100).map(Work::Any));
-    assert_eq!(crew.run(3), Some(Work::Of(3)));
-    assert_eq!(crew.run(3), Some(Work::Of(7)));
-    assert!(matches!(crew.run(3), Some(Work::Any(_))), "and many lie before it");
-    crew.resize(1);
-    assert!(matches!(crew.next(3), Next::End));
-    let left = std::iter::from_fn(|| crew.run(0)).count();
+    let mut pool = TestPool::new(4);
+    pool.put((0..8).map(Work::Of));
+    pool.put((0..100).map(Work::Any));
+    assert_eq!(pool.run(3), Some(Work::Of(3)));
+    assert_eq!(pool.run(3), Some(Work::Of(7)));
+    assert!(matches!(pool.run(3), Some(Work::Any(_))), "its local queue is now filled");
+    pool.resize(1);
+    assert!(matches!(pool.next(3), Next::End));
+    let left = std::iter::from_fn(|| pool.run(0)).count();
     assert_eq!(left, 6 + 99);
 }
 
 #[test]
-fn a_number_is_not_given_twice_while_its_worker_has_not_ended() {
-    let mut crew = Crew::new(2);
-    crew.put([Work::Of(1), Work::Of(1)]);
-    assert!(crew.run(1).is_some());
-    crew.resize(1);
-    let seats = crew.queue.resize(NonZeroUsize::MIN.saturating_add(1), &mut crew.wake);
+fn an_index_is_not_reused_until_its_worker_exits() {
+    let mut pool = TestPool::new(2);
+    pool.put([Work::Of(1), Work::Of(1)]);
+    assert!(pool.run(1).is_some());
+    pool.resize(1);
+    let seats = pool.queue.resize(NonZeroUsize::MIN.saturating_add(1), &mut pool.wake);
     assert!(seats.is_empty(), "the second worker runs on");
-    assert!(crew.run(1).is_some());
-    crew.resize(1);
-    assert!(matches!(crew.next(1), Next::End));
-    let seats = crew.queue.resize(NonZeroUsize::MIN.saturating_add(1), &mut crew.wake);
+    assert!(pool.run(1).is_some());
+    pool.resize(1);
+    assert!(matches!(pool.next(1), Next::End));
+    let seats = pool.queue.resize(NonZeroUsize::MIN.saturating_add(1), &mut pool.wake);
     assert_eq!(seats.iter().map(Seat::index).collect::<Vec<_>>(), [1]);
 }
 
 #[test]
 fn sleeping_workers_are_woken_to_end() {
-    let mut crew = Crew::new(3);
-    (0..3).for_each(|worker| assert_eq!(crew.sleep(worker), None));
-    crew.resize(1);
-    assert_eq!(crew.woken(), [1, 2]);
-    crew.queue.close(&mut crew.wake);
-    assert_eq!(crew.woken(), [0]);
-    (0..3).for_each(|worker| assert!(matches!(crew.next(worker), Next::End)));
-    crew.put([Work::Any(1), Work::Of(1)]);
-    crew.queue.park(crew.now, Work::Any(1), &mut crew.wake);
-    assert!(matches!(crew.next(0), Next::End));
+    let mut pool = TestPool::new(3);
+    (0..3).for_each(|worker| assert_eq!(pool.sleep(worker), None));
+    pool.resize(1);
+    assert_eq!(pool.woken(), [1, 2]);
+    pool.queue.close(&mut pool.wake);
+    assert_eq!(pool.woken(), [0]);
+    (0..3).for_each(|worker| assert!(matches!(pool.next(worker), Next::End)));
+    pool.put([Work::Any(1), Work::Of(1)]);
+    pool.queue.park(pool.now, Work::Any(1), &mut pool.wake);
+    assert!(matches!(pool.next(0), Next::End));
 }
 
 #[test]
-fn dropped_work_is_gone_wherever_it_lies() {
-    let mut crew = Crew::new(2);
-    crew.put((0..100).map(Work::Any));
-    crew.put((0..4).map(Work::Of));
-    crew.queue.park(crew.now, Work::Any(7), &mut crew.wake);
-    assert_eq!(crew.run(0), Some(Work::Of(0)));
-    assert_eq!(crew.run(0), Some(Work::Of(2)));
-    assert!(crew.run(0).is_some(), "and many lie before it");
-    crew.queue.retain(|_| false);
-    assert_eq!((crew.run(0), crew.run(1)), (None, None));
+fn retain_covers_all_queues() {
+    let mut pool = TestPool::new(2);
+    pool.put((0..100).map(Work::Any));
+    pool.put((0..4).map(Work::Of));
+    pool.queue.park(pool.now, Work::Any(7), &mut pool.wake);
+    assert_eq!(pool.run(0), Some(Work::Of(0)));
+    assert_eq!(pool.run(0), Some(Work::Of(2)));
+    assert!(pool.run(0).is_some(), "its local queue is now filled");
+    pool.queue.retain(|_| false);
+    assert_eq!((pool.run(0), pool.run(1)), (None, None));
 }
 
 #[test]
 fn an_unbatched_queue_leaves_nothing_behind_a_blocked_worker_while_the_other_stays_busy() {
-    let mut crew = Crew { queue: RunQueue::unbatched(), ..Crew::new(2) };
-    crew.resize(2);
-    crew.put((0..16).map(Work::Any));
-    assert_eq!(crew.run(0), Some(Work::Any(0)));
+    let mut pool = TestPool { queue: RunQueue::unbatched(), ..TestPool::new(2) };
+    pool.resize(2);
+    pool.put((0..16).map(Work::Any));
+    assert_eq!(pool.run(0), Some(Work::Any(0)));
     for expected in (1..16).chain(1..16).map(Work::Any) {
-        assert_eq!(crew.run(1), Some(expected));
-        crew.queue.put_back(&crew.seats[1], expected, &mut crew.wake);
+        assert_eq!(pool.run(1), Some(expected));
+        pool.queue.put_back(&pool.seats[1], expected, &mut pool.wake);
     }
 }

@@ -4,12 +4,14 @@
 //! their offset goes out of range. When in doubt it chooses the log start: handling a record twice is better than
 //! skipping it.
 
+mod rule;
+
 use std::ops::Range;
 
+pub use self::rule::StartRule;
 use crate::{
     consumer::commit_metadata::{CommitContext, CommitMetadata, DoneSet, GroupStart, StartTag, TopicId},
     metadata::ConsumeFrom,
-    migration::StartRule,
 };
 
 /// The inputs of the decision for one partition.

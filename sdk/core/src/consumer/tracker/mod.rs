@@ -1,4 +1,4 @@
-//! What of an assigned partition was delivered, is done, and may be committed.
+//! Tracks which messages of a partition are done, and derives the offset that is safe to commit.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -7,61 +7,69 @@ use crate::consumer::{
     commit_metadata::{CommitMetadata, DoneSet, StartTag},
 };
 
-/// Number of one assignment of one partition. Never used twice in a process; work and its completion carry it, so that
-/// what belongs to an earlier assignment of the same partition is told apart.
+/// Identifies one assignment of one partition. Epochs are never reused, so work from an earlier assignment of the same
+/// partition can be told apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub u64);
 
-/// The book of one assignment.
+/// Tracks the messages of one partition assignment, which may complete out of order.
 ///
-/// Events: first [`resume`](Self::resume), where the commit that it starts from said more than its position, or
-/// [`started_by`](Self::started_by), where a move has fixed the start; then
-/// [`deliver`](Self::deliver), [`begin`](Self::begin), and one of [`complete`](Self::complete) and
-/// [`abandon`](Self::abandon) for each begun run. Verbs: [`stop`](Self::stop), after which nothing begins and nothing
-/// is taken in, then [`close`](Self::close), after which completions are late. Questions: all others.
+/// The *position* is the committable offset: every message delivered below it is done. Completed offsets above the
+/// position are committed as [`CommitMetadata`], so the next owner can skip them.
 ///
-/// Contiguity is over the sequence of messages delivered, not over offset numbers: logs have gaps.
+/// ```text
+///   done  done | open  done  done  open |
+///   ───────────┼─────── window ─────────┼──▶ offsets
+///           position                   next
+/// ```
 ///
-/// All but [`due`](Self::due) take the same short time however many messages there are, and allocate only while more
-/// messages are held than ever before.
+/// Call [`resume`](Self::resume) or [`started_by`](Self::started_by), if at all, before the first
+/// [`deliver`](Self::deliver). Report each result with [`complete`](Self::complete). To commit, send the result of
+/// [`due`](Self::due) and pass it to [`committed_to`](Self::committed_to) once it is acknowledged. On revocation, call
+/// [`stop`](Self::stop), wait for running handlers, commit, and [`close`](Self::close).
+///
+/// The position follows the sequence of delivered messages rather than consecutive offsets, because compaction and
+/// transactions leave gaps in a log.
+///
+/// Delivery and completion take constant amortized time, and allocate only when the window reaches a new peak size.
 #[derive(Debug)]
 pub struct Tracker {
     epoch: Epoch,
-    /// Delivered and not yet covered by `position`, in offset order. The first is never a done one.
-    slots: VecDeque<Slot>,
+    /// The messages delivered at or above `position`, in offset order. The first is always unfinished.
+    window: VecDeque<TrackedMessage>,
     position: i64,
     next: i64,
-    done_slots: usize,
+    done_in_window: usize,
     unfinished_bytes: usize,
     running: usize,
-    resumed: Resumed,
-    /// The start, if a move has fixed it.
-    started: Option<(i64, StartTag)>,
-    /// Messages completed, to tell whether there is news since the last commit.
+    resumed: ResumedOffsets,
+    /// The start offset and the migration that fixed it, if any.
+    tagged_start: Option<(i64, StartTag)>,
+    /// The number of completions, used to detect progress since the last commit.
     completions: u64,
-    committed: Committed,
+    committed: LastCommit,
     stage: Stage,
 }
 
-// Small, as there is one for each message in work: the time and two words of 32 bits.
+// There is one per message in the window, so it is kept to 24 bytes.
 #[derive(Debug)]
-struct Slot {
+struct TrackedMessage {
     offset: i64,
     delivered_at: u64,
     bytes: u32,
     done: bool,
 }
 
-/// What the commit that the assignment starts from named as done, as far as it was not delivered again yet.
+/// Offsets that the previous owner completed above its committed offset.
 #[derive(Debug, Default)]
-struct Resumed {
+struct ResumedOffsets {
     done: DoneSet,
-    /// Ranges before this one are below what was delivered.
-    passed: usize,
+    /// The index of the first range that delivery has not passed.
+    cursor: usize,
 }
 
 #[derive(Debug)]
-struct Committed {
+struct LastCommit {
     position: Option<i64>,
     metadata: String,
     completions: u64,
@@ -74,80 +82,84 @@ enum Stage {
     Closed,
 }
 
-/// What became of a delivery.
+/// The result of [`Tracker::deliver`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Delivered {
-    /// It counts, and is to be handled.
+    /// The message must be handled.
     Accepted,
-    /// It was done before this assignment: it counts, and is not to be handled again.
+    /// A previous owner has handled the message. Skip it.
     AlreadyDone,
-    /// The assignment takes in nothing any more: drop it, it will be delivered to the next owner.
+    /// The tracker is stopped. Drop the message; the next owner will fetch it.
     Stopped,
-    /// Its offset is not above what was delivered before: the log was replaced, or the reader moved back. This
-    /// assignment cannot say what is done there; a new one must take over.
+    /// The offset is not above the last one delivered, because the log was replaced or the consumer moved back. The
+    /// partition needs a new tracker.
     Backwards,
 }
 
-/// What became of a completion.
+/// The result of [`Tracker::complete`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Completed {
-    /// It counts.
+    /// The message is now done.
     Counted,
-    /// The assignment is closed: it does not count.
+    /// Ignored, because the tracker is closed.
     Late,
-    /// No such message is unfinished: it does not count.
+    /// Ignored, because no unfinished message has this offset.
     Unknown,
 }
 
 /// The unfinished message with the lowest offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Oldest {
-    /// Its offset.
+    /// The message's offset.
     pub offset: i64,
     /// The time given to [`Tracker::deliver`].
     pub delivered_at: u64,
 }
 
-/// What a commit says of a partition.
+// Names of version 0.1.0.
+#[doc(hidden)]
+pub use self::OffsetCommit as Mark;
+
+/// An offset and its metadata, ready to commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Mark {
-    /// The position: all delivered below it are done.
+pub struct OffsetCommit {
+    /// Every message delivered below this offset is done.
     pub offset: i64,
-    /// What is done above it, as [`CommitMetadata`] writes it; empty when nothing is.
+    /// The encoded [`CommitMetadata`], or an empty string if there is none.
     pub metadata: String,
     completions: u64,
 }
 
 impl Tracker {
-    /// A book for reading from `start` on. `committed` is what the group has committed there already.
+    /// Creates a tracker that starts at `start`. `committed` is the group's committed offset, if it has one.
     pub fn new(epoch: Epoch, start: i64, committed: Option<i64>) -> Self {
         Self {
             epoch,
-            slots: VecDeque::new(),
+            window: VecDeque::new(),
             position: start,
             next: start,
-            done_slots: 0,
+            done_in_window: 0,
             unfinished_bytes: 0,
             running: 0,
-            resumed: Resumed::default(),
-            started: None,
+            resumed: ResumedOffsets::default(),
+            tagged_start: None,
             completions: 0,
-            committed: Committed { position: committed, metadata: String::new(), completions: 0 },
+            committed: LastCommit { position: committed, metadata: String::new(), completions: 0 },
             stage: Stage::Open,
         }
     }
 
-    /// Takes in what was done above the start before this assignment. Before the first delivery.
+    /// Sets the offsets that a previous owner has completed. Call it before the first delivery.
     pub fn resume(&mut self, done: DoneSet) {
-        self.resumed = Resumed { done, passed: 0 };
+        self.resumed = ResumedOffsets { done, cursor: 0 };
     }
 
-    /// The start was fixed by a move: the commit of it says so. Before the first delivery.
+    /// Tags commits of the start offset with the migration that fixed it. Call it before the first delivery.
     pub fn started_by(&mut self, tag: StartTag) {
-        self.started = Some((self.position, tag));
+        self.tagged_start = Some((self.position, tag));
     }
 
-    /// Takes in a message. `now` is in a unit of the caller's choice and comes back in [`Tracker::oldest`].
+    /// Records a fetched message. `now` can be in any unit, and is returned by [`oldest`](Self::oldest).
     pub fn deliver(&mut self, offset: i64, bytes: usize, now: u64) -> Delivered {
         if self.stage != Stage::Open {
             return Delivered::Stopped;
@@ -156,17 +168,17 @@ impl Tracker {
             return Delivered::Backwards;
         }
         self.next = offset.saturating_add(1);
-        if self.resumed.takes(offset) {
+        if self.resumed.contains(offset) {
             self.deliver_done(offset, now);
             return Delivered::AlreadyDone;
         }
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         self.unfinished_bytes += bytes as usize;
-        self.slots.push_back(Slot { offset, delivered_at: now, bytes, done: false });
+        self.window.push_back(TrackedMessage { offset, delivered_at: now, bytes, done: false });
         Delivered::Accepted
     }
 
-    /// Starts a run of a handler; `false` once stopped, and the work is to be skipped.
+    /// Counts a handler call as running. Returns `false` if the tracker is stopped and the call must be skipped.
     #[must_use]
     pub fn begin(&mut self) -> bool {
         let open = self.stage == Stage::Open;
@@ -174,96 +186,100 @@ impl Tracker {
         open
     }
 
-    /// Ends a run without an outcome.
+    /// Ends a handler call without completing a message.
     pub fn abandon(&mut self) {
         self.running = self.running.saturating_sub(1);
     }
 
-    /// Ends a run, and its message is done.
+    /// Ends a handler call and marks its message as done.
     pub fn complete(&mut self, offset: i64) -> Completed {
         self.abandon();
         if self.stage == Stage::Closed {
             return Completed::Late;
         }
         match self.index_of(offset) {
-            Some(index) if !self.slots[index].done => self.mark_done(index),
+            Some(index) if !self.window[index].done => self.mark_done(index),
             _ => return Completed::Unknown,
         }
         Completed::Counted
     }
 
-    /// From now on nothing begins and nothing is taken in. What runs may still complete.
+    /// Rejects new deliveries and handler calls. Running calls can still complete.
     pub fn stop(&mut self) {
         self.stage = if self.stage == Stage::Closed { Stage::Closed } else { Stage::Stopped };
     }
 
-    /// From now on completions are late and nothing is due for commit.
+    /// Ignores all later completions. No commit is due afterwards.
     pub fn close(&mut self) {
         self.stage = Stage::Closed;
     }
 
-    /// The log has nothing below `end` that was not delivered: as far as all of that is done, the position goes there, also
-    /// over offsets that do not exist.
+    /// Records that every message below `end` has been delivered. The position advances over the gap, up to the first
+    /// unfinished message.
     pub fn pass_to(&mut self, end: i64) {
         if self.stage == Stage::Open {
-            let open = self.slots.front().map_or(end, |slot| slot.offset.min(end));
+            let open = self.window.front().map_or(end, |message| message.offset.min(end));
             self.position = self.position.max(open);
             self.next = self.next.max(end);
         }
     }
 
-    /// The broker has stored `mark`. One that was overtaken by a higher one changes nothing.
-    pub fn committed_to(&mut self, mark: Mark) {
-        let Mark { offset, metadata, completions } = mark;
+    /// Records that the broker has acknowledged `commit`. An outdated acknowledgement is ignored.
+    pub fn committed_to(&mut self, commit: OffsetCommit) {
+        let OffsetCommit { offset, metadata, completions } = commit;
         if Some(offset) >= self.committed.position && completions >= self.committed.completions {
-            self.committed = Committed { position: Some(offset), metadata, completions };
+            self.committed = LastCommit { position: Some(offset), metadata, completions };
         }
     }
 
-    /// What to commit, if it is news to the broker: a higher position, or at the same one more that is done above it.
-    /// The metadata takes at most `limit` bytes. Takes time by the number of messages held while some are done above
-    /// the position.
-    pub fn due(&self, limit: usize) -> Option<Mark> {
+    /// Returns a commit if the position has advanced, or if more offsets above it are done.
+    ///
+    /// The metadata is at most `limit` bytes long. Building it takes time linear in the window size.
+    pub fn due(&self, limit: usize) -> Option<OffsetCommit> {
         let committed = &self.committed;
-        let moved = Some(self.position) > committed.position;
-        let grown = Some(self.position) == committed.position && self.completions > committed.completions;
-        if self.stage == Stage::Closed || !(moved || grown) {
+        let has_advanced = Some(self.position) > committed.position;
+        let has_completions =
+            Some(self.position) == committed.position && self.completions > committed.completions;
+        if self.stage == Stage::Closed || !(has_advanced || has_completions) {
             return None;
         }
         let metadata = self.metadata(limit);
-        let news = moved || metadata != committed.metadata;
-        news.then_some(Mark { offset: self.position, metadata, completions: self.completions })
+        let has_changed = has_advanced || metadata != committed.metadata;
+        has_changed.then_some(OffsetCommit { offset: self.position, metadata, completions: self.completions })
     }
 
     /// The current commit, even if the broker already has it. Committing it again keeps the offset from expiring.
     /// Returns `None` once closed.
-    pub fn current(&self, limit: usize) -> Option<Mark> {
-        let mark =
-            || Mark { offset: self.position, metadata: self.metadata(limit), completions: self.completions };
-        (self.stage != Stage::Closed).then(mark)
+    pub fn current(&self, limit: usize) -> Option<OffsetCommit> {
+        let commit = || OffsetCommit {
+            offset: self.position,
+            metadata: self.metadata(limit),
+            completions: self.completions,
+        };
+        (self.stage != Stage::Closed).then(commit)
     }
 
-    /// The assignment's number.
+    /// Returns the assignment's epoch.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// The offset of the next message to handle: everything delivered below it is done.
+    /// Returns the committable offset: every message delivered below it is done.
     pub fn position(&self) -> i64 {
         self.position
     }
 
-    /// The offset behind the last one delivered.
+    /// Returns the offset after the last delivered message.
     pub fn next(&self) -> i64 {
         self.next
     }
 
-    /// The position last committed.
+    /// Returns the last acknowledged offset.
     pub fn committed(&self) -> Option<i64> {
         self.committed.position
     }
 
-    /// Handlers running.
+    /// Returns the number of running handler calls.
     pub fn running(&self) -> usize {
         self.running
     }
@@ -278,41 +294,39 @@ impl Tracker {
         self.stage == Stage::Closed
     }
 
-    /// The unfinished messages and their bytes: what is in memory.
+    /// Returns the number and size of the unfinished messages.
     pub fn load(&self) -> Load {
-        Load { messages: self.slots.len() - self.done_slots, bytes: self.unfinished_bytes }
+        Load { messages: self.window.len() - self.done_in_window, bytes: self.unfinished_bytes }
     }
 
-    /// Messages delivered from the position on, done ones behind an unfinished one included: how far the work is ahead
-    /// of what a plain position can say.
+    /// Returns the size of the window, which includes done messages that follow an unfinished one.
     pub fn span(&self) -> usize {
-        self.slots.len()
+        self.window.len()
     }
 
     /// The unfinished message with the lowest offset.
     pub fn oldest(&self) -> Option<Oldest> {
-        let slot = self.slots.front()?;
-        Some(Oldest { offset: slot.offset, delivered_at: slot.delivered_at })
+        let message = self.window.front()?;
+        Some(Oldest { offset: message.offset, delivered_at: message.delivered_at })
     }
 
-    /// Messages done above the position. Between two of them that followed one another in the log, offsets that do
-    /// not exist count as done too, just as the position passes over them.
+    /// Returns the done offsets above the position. A gap in the log between two done messages counts as done.
     pub fn done_ahead(&self) -> DoneSet {
         let mut done = DoneSet::default();
         let mut from = None;
-        for slot in &self.slots {
-            if slot.done {
-                done.push(from.unwrap_or(slot.offset)..slot.end());
+        for message in &self.window {
+            if message.done {
+                done.push(from.unwrap_or(message.offset)..message.end());
             }
-            from = slot.done.then_some(slot.end());
+            from = message.done.then_some(message.end());
         }
-        self.resumed.left(self.next).for_each(|range| done.push(range));
+        self.resumed.remaining(self.next).for_each(|range| done.push(range));
         done
     }
 
     fn metadata(&self, limit: usize) -> String {
-        let start = self.started.as_ref().filter(|(start, _)| *start == self.position);
-        if start.is_none() && self.done_slots == 0 && self.resumed.is_over() {
+        let start = self.tagged_start.as_ref().filter(|(start, _)| *start == self.position);
+        if start.is_none() && self.done_in_window == 0 && self.resumed.is_exhausted() {
             return String::new();
         }
         let start = start.map(|(_, tag)| tag.clone());
@@ -320,77 +334,77 @@ impl Tracker {
     }
 
     fn deliver_done(&mut self, offset: i64, now: u64) {
-        if self.slots.is_empty() {
+        if self.window.is_empty() {
             self.position = self.next;
         } else {
-            self.done_slots += 1;
-            self.slots.push_back(Slot { offset, delivered_at: now, bytes: 0, done: true });
+            self.done_in_window += 1;
+            self.window.push_back(TrackedMessage { offset, delivered_at: now, bytes: 0, done: true });
         }
     }
 
-    /// Where a log has no gaps the distance from the first slot is the index. Each offset that is missing in between
-    /// makes the index smaller by one, so that the search is among as many slots as offsets are missing.
+    /// Finds a message in the window. Without gaps, its index is its distance from the first offset. Each missing
+    /// offset lowers the index by at most one, which bounds the binary search.
     fn index_of(&self, offset: i64) -> Option<usize> {
-        let (first, last) = (self.slots.front()?.offset, self.slots.back()?.offset);
+        let (first, last) = (self.window.front()?.offset, self.window.back()?.offset);
         if !(first..=last).contains(&offset) {
             return None;
         }
-        let newest = self.slots.len() - 1;
+        let newest = self.window.len() - 1;
         let distance = usize::try_from(offset - first).unwrap_or(usize::MAX);
         let missing = usize::try_from(last - first).unwrap_or(usize::MAX).saturating_sub(newest);
         let (mut low, mut high) = (distance.saturating_sub(missing), distance.min(newest));
         while low < high {
             let middle = low.midpoint(high);
-            if self.slots[middle].offset < offset {
+            if self.window[middle].offset < offset {
                 low = middle + 1;
             } else {
                 high = middle;
             }
         }
-        (self.slots[low].offset == offset).then_some(low)
+        (self.window[low].offset == offset).then_some(low)
     }
 
     fn mark_done(&mut self, index: usize) {
         self.completions += 1;
-        let slot = &mut self.slots[index];
-        slot.done = true;
-        self.unfinished_bytes -= slot.bytes as usize;
-        self.done_slots += 1;
+        let message = &mut self.window[index];
+        message.done = true;
+        self.unfinished_bytes -= message.bytes as usize;
+        self.done_in_window += 1;
         if index > 0 {
             return;
         }
-        while self.slots.front().is_some_and(|slot| slot.done) {
-            if let Some(slot) = self.slots.pop_front() {
-                self.done_slots -= 1;
-                self.position = slot.end();
+        while self.window.front().is_some_and(|message| message.done) {
+            if let Some(message) = self.window.pop_front() {
+                self.done_in_window -= 1;
+                self.position = message.end();
             }
         }
     }
 }
 
-impl Slot {
+impl TrackedMessage {
     fn end(&self) -> i64 {
         self.offset.saturating_add(1)
     }
 }
 
-impl Resumed {
-    /// Whether this offset is done. Only for ever higher ones.
-    fn takes(&mut self, offset: i64) -> bool {
+impl ResumedOffsets {
+    /// Returns `true` if `offset` is done. Offsets must be passed in ascending order.
+    fn contains(&mut self, offset: i64) -> bool {
         let ranges = self.done.ranges();
-        while ranges.get(self.passed).is_some_and(|range| range.end <= offset) {
-            self.passed += 1;
+        while ranges.get(self.cursor).is_some_and(|range| range.end <= offset) {
+            self.cursor += 1;
         }
-        ranges.get(self.passed).is_some_and(|range| range.start <= offset)
+        ranges.get(self.cursor).is_some_and(|range| range.start <= offset)
     }
 
-    fn is_over(&self) -> bool {
-        self.passed == self.done.ranges().len()
+    fn is_exhausted(&self) -> bool {
+        self.cursor == self.done.ranges().len()
     }
 
-    /// What is still to come, from `next` on.
-    fn left(&self, next: i64) -> impl Iterator<Item = Range<i64>> {
-        self.done.ranges()[self.passed..].iter().map(move |range| range.start.max(next)..range.end)
+    /// Returns the done ranges from `next` on.
+    fn remaining(&self, next: i64) -> impl Iterator<Item = Range<i64>> {
+        self.done.ranges()[self.cursor..].iter().map(move |range| range.start.max(next)..range.end)
     }
 }
 

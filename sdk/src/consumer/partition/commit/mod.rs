@@ -1,15 +1,24 @@
-//! The only place that commits.
+//! Commits offsets.
+//!
+//! Each partition's [`Tracker`](zms_core::consumer::tracker::Tracker) decides which offset is safe to commit. This
+//! module sends it to the broker in one of two ways:
+//!
+//! - [`OffsetCommitter::commit`] blocks, for use in rebalance callbacks.
+//! - [`CommitScheduler`] commits periodically between polls and never blocks the poll thread.
+//!
+//! A failed request is never resent. Its offsets remain due, so the next request carries the latest ones.
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use tracing::{debug, warn};
-use zms_core::consumer::{commit_metadata::CommitContext, tracker::Mark};
+use zms_core::consumer::{commit_metadata::CommitContext, tracker::OffsetCommit};
 
 use super::{assigned::AssignedPartitions, epoch::PartitionEpoch, timer::Timer};
 use crate::{
@@ -17,125 +26,176 @@ use crate::{
     engine::{CommittedOffset, ConsumerClient, ConsumerControl, EngineError, FailureKind},
 };
 
-/// The text beside a position takes at most this many bytes. Brokers take 4,096 unless told otherwise.
-const METADATA_LIMIT: usize = 4000;
-/// After this long a commit between polls counts as failed. It does not hold the poll thread, so that it may be longer
-/// than a slow coordinator takes.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+/// Brokers accept 4,096 bytes of metadata by default.
+const MAX_METADATA_BYTES: usize = 4000;
+/// An asynchronous commit does not block polling, so its timeout can allow for a slow coordinator.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Unchanged offsets are committed again at this interval. Brokers expire an offset by the time of its last commit if
 /// it was committed without group membership, and before Kafka 2.1 always. The shortest retention is one minute.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(20);
+/// Consecutive commit failures after which the client is reported as failing.
+const MAX_SILENT_FAILURES: u32 = 3;
 
-/// After this many commits in a row that failed, the client counts as failing.
-const MANY_FAILURES: u32 = 3;
-
-/// Commits what is due of assignments. After a failure everything is still due, so that the next commit carries the
-/// newest positions.
+/// Builds commit requests from the trackers and applies the responses to them.
 pub(crate) struct OffsetCommitter {
     stats: Arc<Stats>,
-    /// The cluster's brokers take no texts as long as ours: positions alone are committed.
-    plain: AtomicBool,
+    /// Set once the broker has rejected metadata as too large.
+    omit_metadata: AtomicBool,
     context: Mutex<CommitContext>,
 }
 
-/// What is committed in one request.
 #[derive(Default)]
-pub(crate) struct Round {
-    marks: Vec<(Arc<PartitionEpoch>, Mark)>,
-    /// It includes unchanged offsets.
+struct CommitRequest {
+    commits: Vec<(Arc<PartitionEpoch>, OffsetCommit)>,
+    /// The request includes unchanged offsets.
     is_refresh: bool,
 }
 
 impl OffsetCommitter {
     pub(crate) fn new(stats: Arc<Stats>) -> Self {
-        Self { stats, plain: AtomicBool::new(false), context: Mutex::default() }
+        Self { stats, omit_metadata: AtomicBool::new(false), context: Mutex::default() }
     }
 
-    /// The metadata that is added to every commit.
-    pub(crate) fn context(&self) -> MutexGuard<'_, CommitContext> {
-        self.context.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Commits what is due of these assignments, in one request, and waits for the answer.
+    /// Commits the due offsets of `assignments` and waits for the response.
     pub(crate) fn commit(
         &self,
         control: &dyn ConsumerControl,
         assignments: &[Arc<PartitionEpoch>],
     ) -> Result<(), EngineError> {
-        let plain = self.plain.load(Relaxed);
-        let result = self.attempt(control, assignments);
-        if self.plain.load(Relaxed) == plain { result } else { self.attempt(control, assignments) }
+        let attempt = || {
+            let request = self.build_request(assignments, false);
+            if request.commits.is_empty() {
+                return Ok(());
+            }
+            let response = control.commit(&self.encode(&request));
+            self.handle_response(request, response)
+        };
+        let had_metadata = self.sends_metadata();
+        let result = attempt();
+        if had_metadata && !self.sends_metadata() { attempt() } else { result }
     }
 
-    fn attempt(
-        &self,
-        control: &dyn ConsumerControl,
-        assignments: &[Arc<PartitionEpoch>],
-    ) -> Result<(), EngineError> {
-        let round = self.due(assignments, false);
-        if round.marks.is_empty() {
-            return Ok(());
-        }
-        let answer = control.commit(&self.positions(&round));
-        self.progress(round, answer)
-    }
-
-    /// Whether the broker has every offset of these assignments.
+    /// Returns `true` if the broker has the latest offsets of `assignments`.
     pub(crate) fn is_up_to_date(&self, assignments: &[Arc<PartitionEpoch>]) -> bool {
-        self.due(assignments, false).marks.is_empty()
+        self.build_request(assignments, false).commits.is_empty()
     }
 
-    fn due(&self, assignments: &[Arc<PartitionEpoch>], is_refresh: bool) -> Round {
-        let limit = if self.plain.load(Relaxed) { 0 } else { METADATA_LIMIT - CommitContext::MAX_LEN };
-        let mark = |assignment: &Arc<PartitionEpoch>| {
+    /// Returns the metadata that is added to every commit.
+    pub(crate) fn context(&self) -> MutexGuard<'_, CommitContext> {
+        self.context.lock()
+    }
+
+    fn sends_metadata(&self) -> bool {
+        !self.omit_metadata.load(Relaxed)
+    }
+
+    fn build_request(&self, assignments: &[Arc<PartitionEpoch>], is_refresh: bool) -> CommitRequest {
+        let max_bytes = if self.sends_metadata() { MAX_METADATA_BYTES - CommitContext::MAX_LEN } else { 0 };
+        let commits = assignments.iter().filter_map(|assignment| {
             let tracker = &assignment.progress().tracker;
             // An offset beyond the log end may belong to a deleted topic. It must not be stored for the new one.
             let is_in_log = assignment.known_end().is_none_or(|end| tracker.position() <= end);
-            let mark = if is_refresh && is_in_log { tracker.current(limit) } else { tracker.due(limit) };
-            Some((Arc::clone(assignment), mark?))
-        };
-        Round { marks: assignments.iter().filter_map(mark).collect(), is_refresh }
+            let commit =
+                if is_refresh && is_in_log { tracker.current(max_bytes) } else { tracker.due(max_bytes) };
+            Some((Arc::clone(assignment), commit?))
+        });
+        CommitRequest { commits: commits.collect(), is_refresh }
     }
 
-    fn positions(&self, round: &Round) -> Vec<CommittedOffset> {
-        let context = if self.plain.load(Relaxed) { CommitContext::default() } else { *self.context() };
-        let position = |(assignment, mark): &(Arc<PartitionEpoch>, Mark)| CommittedOffset {
+    fn encode(&self, request: &CommitRequest) -> Vec<CommittedOffset> {
+        let context = if self.sends_metadata() { *self.context() } else { CommitContext::default() };
+        let offsets = request.commits.iter().map(|(assignment, commit)| CommittedOffset {
             partition: assignment.partition,
-            offset: mark.offset,
-            metadata: context.append_to(mark.offset, &mark.metadata),
-        };
-        round.marks.iter().map(position).collect()
+            offset: commit.offset,
+            metadata: context.append_to(commit.offset, &commit.metadata),
+        });
+        offsets.collect()
     }
 
-    fn progress(&self, round: Round, answer: Result<(), EngineError>) -> Result<(), EngineError> {
-        if let Err(error) = answer {
+    fn handle_response(
+        &self,
+        request: CommitRequest,
+        response: Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        if let Err(error) = response {
             self.stats.commit_failures.increment();
-            debug!(%error, partitions = round.marks.len(), "commit failed; the newest positions are committed again");
-            if error.kind == FailureKind::TooLarge && !self.plain.swap(true, Relaxed) {
-                warn!(%error, limit = METADATA_LIMIT, "the brokers' offset.metadata.max.bytes is too small to note what \
-                      is done above a position; positions alone are committed, and a crash repeats more");
+            debug!(%error, partitions = request.commits.len(), "commit failed; the next one carries the latest offsets");
+            if error.kind == FailureKind::TooLarge && !self.omit_metadata.swap(true, Relaxed) {
+                warn!(%error, limit = MAX_METADATA_BYTES, "the brokers' offset.metadata.max.bytes is too small; \
+                      committing offsets without metadata, so a crash redelivers more messages");
             }
             return Err(error);
         }
         self.stats.commits.increment();
-        for (assignment, mark) in round.marks {
-            assignment.progress().tracker.committed_to(mark);
+        for (assignment, commit) in request.commits {
+            assignment.progress().tracker.committed_to(commit);
         }
         Ok(())
     }
 }
 
-/// The commits between polls, which never keep the poll thread waiting: one at a time is on its way.
+/// Schedules asynchronous commits. At most one is in flight.
 pub(crate) struct CommitScheduler {
     timer: Timer,
-    under_way: Option<(Round, Instant)>,
+    in_flight: Option<InFlightCommit>,
     /// From this time on, the next commit includes unchanged offsets.
     refresh_at: Instant,
 }
 
+struct InFlightCommit {
+    request: CommitRequest,
+    deadline: Instant,
+}
+
 impl CommitScheduler {
-    pub(crate) fn new(first: Instant) -> Self {
-        Self { timer: Timer::new(first), under_way: None, refresh_at: Instant::now() + REFRESH_INTERVAL }
+    pub(crate) fn new(first_commit: Instant) -> Self {
+        Self {
+            timer: Timer::new(first_commit),
+            in_flight: None,
+            refresh_at: Instant::now() + REFRESH_INTERVAL,
+        }
+    }
+
+    /// Handles the response to the last commit, and sends the next one `interval` after it. Called after every poll.
+    pub(crate) fn tick(
+        &mut self,
+        client: &mut dyn ConsumerClient,
+        assigned: &AssignedPartitions,
+        interval: Duration,
+    ) {
+        self.poll_response(client, assigned, interval);
+        self.timer.not_later_than(self.refresh_at);
+        if self.in_flight.is_some() || !self.timer.is_due(Instant::now()) {
+            return;
+        }
+        match self.send(client, assigned) {
+            None => self.timer.succeed(Instant::now() + interval),
+            Some(Ok(())) => self.poll_response(client, assigned, interval),
+            Some(Err(error)) => self.complete(assigned, Err(error), interval),
+        }
+    }
+
+    /// Drives the final commit of a closing member, ignoring the timer. Returns `None` while a response is pending.
+    pub(crate) fn finish(
+        &mut self,
+        client: &mut dyn ConsumerClient,
+        assigned: &AssignedPartitions,
+    ) -> Option<Result<(), EngineError>> {
+        let committer = &assigned.committer;
+        if self.in_flight.is_some() {
+            let response = client.poll_commit()?;
+            let had_metadata = committer.sends_metadata();
+            let result = committer.handle_response(self.in_flight.take()?.request, response);
+            // If only the metadata was rejected, commit again without it.
+            if result.is_err() && committer.sends_metadata() == had_metadata {
+                return Some(result);
+            }
+        }
+        match self.send(client, assigned) {
+            None => Some(Ok(())),
+            Some(Ok(())) => None,
+            Some(Err(error)) => Some(committer.handle_response(self.in_flight.take()?.request, Err(error))),
+        }
     }
 
     /// Includes unchanged offsets in the next commit.
@@ -143,121 +203,78 @@ impl CommitScheduler {
         self.refresh_at = Instant::now();
     }
 
-    /// Whether the last commit failed.
-    pub(crate) fn are_failing(&self) -> bool {
-        self.timer.failures() > 0
-    }
-
-    /// The next commit is due at `at`, unless commits are failing.
+    /// Brings the next commit forward to `at`, unless the scheduler is backing off.
     pub(crate) fn not_later_than(&mut self, at: Instant) {
         self.timer.not_later_than(at);
     }
 
-    /// Takes in the answer to the last commit and, `interval` after that, begins the next.
-    pub(crate) fn turn(
-        &mut self,
-        client: &mut dyn ConsumerClient,
-        assigned: &AssignedPartitions,
-        interval: Duration,
-    ) {
-        self.settle(client, assigned, interval);
-        self.timer.not_later_than(self.refresh_at);
-        if self.under_way.is_some() || !self.timer.is_due(Instant::now()) {
-            return;
-        }
-        let round = self.next_round(assigned);
-        if round.marks.is_empty() {
-            self.timer.succeed(Instant::now() + interval);
-            return;
-        }
-        let begun = client.begin_commit(&assigned.committer.positions(&round));
-        self.under_way = Some((round, Instant::now() + ANSWER_LIMIT));
-        match begun {
-            Ok(()) => self.settle(client, assigned, interval),
-            Err(error) => self.end(assigned, Err(error), interval),
-        }
+    /// Returns `true` if the last commit failed.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.timer.failures() > 0
     }
 
-    /// Commits what is due with no regard to times, for a member that ends: `None` while an answer is awaited.
-    pub(crate) fn finish(
+    /// Starts a commit. Returns `None` if no offset is due.
+    fn send(
         &mut self,
         client: &mut dyn ConsumerClient,
         assigned: &AssignedPartitions,
     ) -> Option<Result<(), EngineError>> {
-        if self.under_way.is_some() {
-            let answer = client.poll_commit()?;
-            let (round, _) = self.under_way.take()?;
-            let plain = assigned.committer.plain.load(Relaxed);
-            if let Err(error) = assigned.committer.progress(round, answer) {
-                // Refused for its texts, it is committed without them.
-                if assigned.committer.plain.load(Relaxed) == plain {
-                    return Some(Err(error));
-                }
-            }
+        if assigned.new_topic_id.get().is_some() {
+            // The offsets belong to the deleted topic.
+            return None;
         }
-        let round = self.next_round(assigned);
-        if round.marks.is_empty() {
-            return Some(Ok(()));
+        let now = Instant::now();
+        let is_refresh = now >= self.refresh_at;
+        if is_refresh {
+            self.refresh_at = now + REFRESH_INTERVAL;
         }
-        match client.begin_commit(&assigned.committer.positions(&round)) {
-            Ok(()) => {
-                self.under_way = Some((round, Instant::now() + ANSWER_LIMIT));
-                None
-            }
-            Err(error) => Some(assigned.committer.progress(round, Err(error))),
+        let request = assigned.committer.build_request(&assigned.assignments(), is_refresh);
+        if request.commits.is_empty() {
+            return None;
         }
+        let result = client.begin_commit(&assigned.committer.encode(&request));
+        self.in_flight = Some(InFlightCommit { request, deadline: Instant::now() + COMMIT_TIMEOUT });
+        Some(result)
     }
 
-    /// Takes in the answer to the last commit, if it is there.
-    pub(crate) fn settle(
+    fn poll_response(
         &mut self,
         client: &mut dyn ConsumerClient,
         assigned: &AssignedPartitions,
         interval: Duration,
     ) {
-        let Some((_, deadline)) = &self.under_way else { return };
-        let given_up = || (Instant::now() >= *deadline).then(|| Err(unanswered(ANSWER_LIMIT)));
-        if let Some(answer) = client.poll_commit().or_else(given_up) {
-            self.end(assigned, answer, interval);
+        let Some(commit) = &self.in_flight else { return };
+        let timed_out = || (Instant::now() >= commit.deadline).then(|| Err(commit_timed_out(COMMIT_TIMEOUT)));
+        if let Some(response) = client.poll_commit().or_else(timed_out) {
+            self.complete(assigned, response, interval);
         }
     }
 
-    fn next_round(&mut self, assigned: &AssignedPartitions) -> Round {
-        if assigned.new_topic_id.get().is_some() {
-            // The offsets belong to the deleted topic.
-            return Round::default();
+    fn complete(
+        &mut self,
+        assigned: &AssignedPartitions,
+        response: Result<(), EngineError>,
+        interval: Duration,
+    ) {
+        let Some(InFlightCommit { request, .. }) = self.in_flight.take() else { return };
+        let (now, was_refresh) = (Instant::now(), request.is_refresh);
+        let Err(error) = assigned.committer.handle_response(request, response) else {
+            self.timer.succeed(now + interval);
+            return;
+        };
+        self.timer.fail(now);
+        if was_refresh {
+            self.refresh();
         }
-        let now = Instant::now();
-        let refresh = now >= self.refresh_at;
-        if refresh {
-            self.refresh_at = now + REFRESH_INTERVAL;
-        }
-        assigned.committer.due(&assigned.assignments(), refresh)
-    }
-
-    fn end(&mut self, assigned: &AssignedPartitions, answer: Result<(), EngineError>, interval: Duration) {
-        let Some((round, _)) = self.under_way.take() else { return };
-        let now = Instant::now();
-        let round_was_refresh = round.is_refresh;
-        match assigned.committer.progress(round, answer) {
-            Ok(()) => self.timer.succeed(now + interval),
-            Err(error) => {
-                self.timer.fail(now);
-                if round_was_refresh {
-                    self.refresh();
-                }
-                // One that fails while the group forms anew is nothing to tell of.
-                if error.kind.is_lasting() || self.timer.failures() >= MANY_FAILURES {
-                    assigned.store_error(Some(error));
-                }
-            }
+        // An occasional failure is normal during a rebalance.
+        if error.kind.is_lasting() || self.timer.failures() >= MAX_SILENT_FAILURES {
+            assigned.store_error(Some(error));
         }
     }
 }
 
-pub(crate) fn unanswered(limit: Duration) -> EngineError {
-    let reason = format!("no answer to a commit within {limit:.1?}");
-    EngineError { kind: FailureKind::Unreachable, reason }
+pub(crate) fn commit_timed_out(timeout: Duration) -> EngineError {
+    EngineError { kind: FailureKind::Unreachable, reason: format!("commit timed out after {timeout:.1?}") }
 }
 
 #[cfg(test)]

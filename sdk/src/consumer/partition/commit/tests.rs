@@ -27,32 +27,32 @@ use crate::{
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Keeps what is committed for partition 0, whose log has 100 messages.
+/// A broker with one partition of 100 records.
 #[derive(Default)]
 struct Broker {
     stored: BTreeMap<i32, CommittedOffset>,
     /// All offsets that were ever stored.
     history: Vec<i64>,
     failures: VecDeque<FailureKind>,
-    /// Commits with a longer text are refused.
-    longest_text: Option<usize>,
-    /// Answers to commits between polls are kept back.
+    /// Commits with longer metadata are rejected.
+    max_metadata_len: Option<usize>,
+    /// Withholds the responses to asynchronous commits.
     mute: bool,
     begun: usize,
-    answer: Option<Result<(), EngineError>>,
+    response: Option<Result<(), EngineError>>,
 }
 
 impl Broker {
-    fn commit(&mut self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
+    fn commit(&mut self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
         let failure = |kind| Err(EngineError { kind, reason: format!("scripted: {kind:?}") });
         if let Some(kind) = self.failures.pop_front() {
             return failure(kind);
         }
-        if positions.iter().any(|p| self.longest_text.is_some_and(|longest| p.metadata.len() > longest)) {
+        if offsets.iter().any(|p| self.max_metadata_len.is_some_and(|longest| p.metadata.len() > longest)) {
             return failure(FailureKind::TooLarge);
         }
-        self.history.extend(positions.iter().map(|position| position.offset));
-        self.stored.extend(positions.iter().map(|position| (position.partition, position.clone())));
+        self.history.extend(offsets.iter().map(|position| position.offset));
+        self.stored.extend(offsets.iter().map(|position| (position.partition, position.clone())));
         Ok(())
     }
 }
@@ -76,8 +76,8 @@ impl ConsumerControl for Client {
     fn seek(&self, _: i32, _: Start, _: Duration) -> Result<(), EngineError> {
         unreachable!("nothing moves back")
     }
-    fn commit(&self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
-        self.broker(|broker| broker.commit(positions))
+    fn commit(&self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
+        self.broker(|broker| broker.commit(offsets))
     }
     fn committed(&self, _: &[i32], _: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
         Ok(self.broker(|broker| broker.stored.values().cloned().collect()))
@@ -99,15 +99,15 @@ impl ConsumerClient for Client {
     fn poll(&mut self, _: Duration, _: usize, _: &mut Vec<Records>) -> Result<(), EngineError> {
         unreachable!("the test hands over what is delivered")
     }
-    fn begin_commit(&mut self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
+    fn begin_commit(&mut self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
         self.broker(|broker| {
             broker.begun += 1;
-            broker.answer = Some(broker.commit(positions));
+            broker.response = Some(broker.commit(offsets));
         });
         Ok(())
     }
     fn poll_commit(&mut self) -> Option<Result<(), EngineError>> {
-        self.broker(|broker| if broker.mute { None } else { broker.answer.take() })
+        self.broker(|broker| if broker.mute { None } else { broker.response.take() })
     }
     fn assign(&mut self, _: &[i32]) -> Result<(), EngineError> {
         unreachable!("the group assigns")
@@ -118,7 +118,7 @@ impl ConsumerClient for Client {
     fn close(self: Box<Self>) {}
 }
 
-/// A member that has just been given partition 0.
+/// Returns a member that has just been assigned partition 0.
 fn member(client: &Client) -> AssignedPartitions {
     let shared = SubscriptionShared {
         stats: Arc::default(),
@@ -129,7 +129,7 @@ fn member(client: &Client) -> AssignedPartitions {
         offset_stores: OffsetStores::default(),
         tags: None,
         began: Instant::now(),
-        past: AssignmentHistory::default(),
+        history: AssignmentHistory::default(),
     };
     let origin = Origin {
         group: GroupName::new("billing").unwrap(),
@@ -142,7 +142,7 @@ fn member(client: &Client) -> AssignedPartitions {
     assigned
 }
 
-/// Delivers `offsets`; those that are to be handled.
+/// Delivers `offsets` and returns those that must be handled.
 fn deliver(member: &AssignedPartitions, offsets: std::ops::Range<i64>) -> Vec<i64> {
     let assignment = &member.assignments()[0];
     offsets
@@ -162,7 +162,7 @@ fn commit(member: &AssignedPartitions, client: &Client) -> Result<(), EngineErro
 }
 
 #[test]
-fn a_start_that_is_told_late_does_not_undo_a_seek() {
+fn a_late_start_offset_does_not_undo_a_seek() {
     let client = Client::default();
     let member = member(&client);
     deliver(&member, 0..3);
@@ -194,7 +194,7 @@ fn after_a_crash_only_what_was_not_done_at_the_last_commit_is_handled() {
 }
 
 #[test]
-fn what_is_done_when_a_partition_is_taken_is_told_to_the_next_owner() {
+fn a_revocation_commits_done_offsets_for_the_next_owner() {
     let client = Client::default();
     let first = member(&client);
     deliver(&first, 0..6);
@@ -204,7 +204,7 @@ fn what_is_done_when_a_partition_is_taken_is_told_to_the_next_owner() {
 }
 
 #[test]
-fn without_news_nothing_is_committed() {
+fn nothing_is_committed_without_progress() {
     let client = Client::default();
     let first = member(&client);
     deliver(&first, 0..6);
@@ -221,9 +221,9 @@ fn without_news_nothing_is_committed() {
 }
 
 #[test]
-fn brokers_that_take_less_text_get_positions_alone_at_once() {
+fn oversized_metadata_falls_back_to_plain_offsets_immediately() {
     let client = Client::default();
-    client.broker(|broker| broker.longest_text = Some(10));
+    client.broker(|broker| broker.max_metadata_len = Some(10));
     let first = member(&client);
     deliver(&first, 0..6);
     handle(&first, [0, 3]);
@@ -236,52 +236,52 @@ fn brokers_that_take_less_text_get_positions_alone_at_once() {
 }
 
 #[test]
-fn between_polls_one_commit_is_on_its_way_and_the_next_carries_the_newest() {
+fn one_async_commit_is_in_flight_and_the_next_has_the_latest_offsets() {
     let mut client = Client::default();
     let first = member(&client);
-    let mut rounds = CommitScheduler::new(Instant::now());
+    let mut scheduler = CommitScheduler::new(Instant::now());
     deliver(&first, 0..10);
     handle(&first, [0]);
     client.broker(|broker| broker.mute = true);
-    rounds.turn(&mut client, &first, Duration::ZERO);
+    scheduler.tick(&mut client, &first, Duration::ZERO);
     handle(&first, [1, 2]);
-    rounds.turn(&mut client, &first, Duration::ZERO);
+    scheduler.tick(&mut client, &first, Duration::ZERO);
     assert_eq!(client.broker(|broker| broker.begun), 1);
 
     client.broker(|broker| broker.mute = false);
-    rounds.turn(&mut client, &first, Duration::ZERO);
+    scheduler.tick(&mut client, &first, Duration::ZERO);
     assert_eq!(client.broker(|broker| broker.history.clone()), [0, 1, 3]);
-    rounds.turn(&mut client, &first, Duration::ZERO);
+    scheduler.tick(&mut client, &first, Duration::ZERO);
     assert_eq!(client.broker(|broker| broker.begun), 2, "nothing is due");
 }
 
 #[test]
-fn a_commit_that_fails_or_is_never_answered_is_followed_by_the_newest() {
+fn a_failed_or_timed_out_commit_is_followed_by_the_latest_offsets() {
     let mut client = Client::default();
     let first = member(&client);
     deliver(&first, 0..10);
     handle(&first, [0, 5]);
     client.broker(|broker| broker.failures.push_back(FailureKind::Superseded));
-    let mut rounds = CommitScheduler::new(Instant::now());
-    rounds.turn(&mut client, &first, HOUR);
+    let mut scheduler = CommitScheduler::new(Instant::now());
+    scheduler.tick(&mut client, &first, HOUR);
     assert_eq!((first.shared.stats.commit_failures.value(), client.stored().unwrap().offset), (1, 0));
 
     client.broker(|broker| broker.mute = true);
-    let mut rounds = CommitScheduler::new(Instant::now());
-    rounds.turn(&mut client, &first, HOUR);
-    rounds.under_way.as_mut().unwrap().1 = Instant::now();
-    rounds.settle(&mut client, &first, HOUR);
+    let mut scheduler = CommitScheduler::new(Instant::now());
+    scheduler.tick(&mut client, &first, HOUR);
+    scheduler.in_flight.as_mut().unwrap().deadline = Instant::now();
+    scheduler.poll_response(&mut client, &first, HOUR);
     assert_eq!(first.shared.stats.commit_failures.value(), 2);
     assert_eq!(
         first.assignments()[0].progress().tracker.committed(),
         Some(0),
-        "nobody knows that it took effect"
+        "the commit was not acknowledged"
     );
 
     client.broker(|broker| broker.mute = false);
     handle(&first, [1]);
-    let mut rounds = CommitScheduler::new(Instant::now());
-    rounds.turn(&mut client, &first, HOUR);
+    let mut scheduler = CommitScheduler::new(Instant::now());
+    scheduler.tick(&mut client, &first, HOUR);
     assert_eq!(first.assignments()[0].progress().tracker.committed(), Some(2));
     assert!(client.broker(|broker| broker.history.is_sorted()));
     assert_eq!(deliver(&member(&client), 2..8), [2, 3, 4, 6, 7]);
@@ -296,9 +296,9 @@ fn an_unchanged_offset_is_committed_again_with_its_metadata_whatever_the_commit_
     commit(&first, &client).unwrap();
     let second = member(&client);
     let expired = client.broker(|broker| broker.stored.remove(&0));
-    let mut rounds = CommitScheduler::new(Instant::now() + HOUR);
-    rounds.refresh_at = Instant::now();
-    rounds.turn(&mut client, &second, HOUR);
-    rounds.turn(&mut client, &second, HOUR);
+    let mut scheduler = CommitScheduler::new(Instant::now() + HOUR);
+    scheduler.refresh_at = Instant::now();
+    scheduler.tick(&mut client, &second, HOUR);
+    scheduler.tick(&mut client, &second, HOUR);
     assert_eq!((client.stored(), client.broker(|broker| broker.begun)), (expired, 1));
 }

@@ -1,4 +1,4 @@
-//! A pool by itself, without a poll thread.
+//! Tests the pool without a poll thread.
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering::SeqCst},
@@ -24,18 +24,20 @@ use crate::{
         partition::epoch::PartitionEpoch,
         status::counts::{Gauge, Stats},
         worker::{
-            dead_letter_publisher::DeadLetterPublisher, handlers::Each, limiter::HandlerLimiter,
+            dead_letter_publisher::DeadLetterPublisher,
+            handlers::PerMessage,
+            limiter::HandlerLimiter,
             runner::Threads,
+            worker_status::{Running, WorkerStatus},
         },
     },
     engine::RecordsBuilder,
 };
 
 /// Reached only when a test fails.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a test gives messages to.
-struct Rig {
+struct TestPool {
     pool: Pool,
     assignment: Arc<PartitionEpoch>,
     gauge: Arc<Gauge>,
@@ -43,7 +45,7 @@ struct Rig {
     next: i64,
 }
 
-impl Rig {
+impl TestPool {
     fn new<H>(ordering: Ordering, workers: usize, handler: H) -> Self
     where
         H: Fn(Delivery) -> Outcome + Send + Sync + 'static,
@@ -51,15 +53,15 @@ impl Rig {
         let group = GroupName::new("billing").unwrap();
         let (stats, gauge) = (Arc::new(Stats::default()), Arc::new(Gauge::default()));
         let policy = RetryPolicy::new();
-        let burials = DeadLetterPublisher::new(None, &policy, &group, Arc::clone(&stats));
-        let plan = PoolConfig {
+        let publisher = DeadLetterPublisher::new(None, &policy, &group, Arc::clone(&stats));
+        let config = PoolConfig {
             ordering,
             work_stealing: false,
-            portion: BatchSize::One,
-            runner: Arc::new(Threads { name: "test".to_owned(), handler: Arc::new(Each(handler)) }),
-            conduct: Arc::new(OutcomeProcessor::new(
+            batch_size: BatchSize::One,
+            runner: Arc::new(Threads { name: "test".to_owned(), handler: Arc::new(PerMessage(handler)) }),
+            processor: Arc::new(OutcomeProcessor::new(
                 policy,
-                burials,
+                publisher,
                 HandlerLimiter::new(None, None),
                 Arc::clone(&stats),
             )),
@@ -71,34 +73,34 @@ impl Rig {
         };
         let tracker = Tracker::new(Epoch(1), 0, None);
         let assignment = Arc::new(PartitionEpoch::new(Arc::new(origin), 0, Arc::clone(&gauge), tracker));
-        let pool = Pool::start(&plan, NonZeroUsize::new(workers).unwrap()).unwrap();
+        let pool = Pool::start(&config, NonZeroUsize::new(workers).unwrap()).unwrap();
         Self { pool, assignment, gauge, stats, next: 0 }
     }
 
-    /// Gives the pool a parcel of messages with these keys.
-    fn give(&mut self, keys: impl IntoIterator<Item = u64>) {
+    /// Adds a batch of messages with these keys.
+    fn add(&mut self, keys: impl IntoIterator<Item = u64>) {
         let mut records = RecordsBuilder::with_capacity(0, Load::default());
-        let mut book = self.assignment.progress();
+        let mut progress = self.assignment.progress();
         for key in keys {
-            assert_eq!(book.tracker.deliver(self.next, 8, 0), Delivered::Accepted);
+            assert_eq!(progress.tracker.deliver(self.next, 8, 0), Delivered::Accepted);
             records.push(self.next, None, Some(&key.to_be_bytes()), None);
             self.next += 1;
         }
-        drop(book);
+        drop(progress);
         let load = records.load();
         self.gauge.take(load);
-        let parcel = RecordBatch::new(Arc::clone(&self.assignment.origin), records.build());
-        self.pool.add(BufferedBatch { assignment: Arc::clone(&self.assignment), parcel, load });
+        let records = RecordBatch::new(Arc::clone(&self.assignment.origin), records.build());
+        self.pool.add(BufferedBatch { assignment: Arc::clone(&self.assignment), records, load });
     }
 
-    fn strands(&self) -> usize {
-        self.pool.shared.strands.len()
+    fn lanes(&self) -> usize {
+        self.pool.shared.lanes.len()
     }
 
     fn wait(&self, what: &str, condition: impl Fn(&Self) -> bool) {
-        let until = Instant::now() + LIMIT;
+        let until = Instant::now() + TIMEOUT;
         while !condition(self) {
-            assert!(Instant::now() < until, "not within {LIMIT:?}: {what}");
+            assert!(Instant::now() < until, "not within {TIMEOUT:?}: {what}");
             std::thread::sleep(Duration::from_micros(100));
         }
     }
@@ -108,47 +110,41 @@ impl Rig {
 fn an_idle_key_takes_no_memory() {
     let calls = Arc::new(AtomicUsize::new(0));
     let seen = Arc::clone(&calls);
-    let mut rig = Rig::new(Ordering::Key, 2, move |_| {
+    let mut fixture = TestPool::new(Ordering::Key, 2, move |_| {
         seen.fetch_add(1, SeqCst);
         Outcome::Done
     });
     for round in 1..=20_u64 {
-        for parcel in 0..10 {
-            rig.give((0..64).map(|n| (round * 10 + parcel) * 64 + n));
+        for records in 0..10 {
+            fixture.add((0..64).map(|n| (round * 10 + records) * 64 + n));
         }
-        rig.pool.send();
-        rig.wait("all are done", |rig| rig.strands() == 0 && rig.gauge.load().messages == 0);
+        fixture.pool.submit();
+        fixture.wait("all are done", |fixture| fixture.lanes() == 0 && fixture.gauge.load().messages == 0);
     }
     assert_eq!(calls.load(SeqCst), 20 * 640);
 }
 
 #[test]
 fn a_waiting_key_is_one_entry_until_its_assignment_ends() {
-    let mut rig = Rig::new(Ordering::Key, 2, |delivery| match delivery.offset() % 64 {
-        0 => Outcome::RetryAfter(LIMIT * 100),
+    let mut fixture = TestPool::new(Ordering::Key, 2, |delivery| match delivery.offset() % 64 {
+        0 => Outcome::RetryAfter(TIMEOUT * 100),
         _ => Outcome::Done,
     });
-    rig.give(0..64);
-    rig.give(0..64);
-    rig.pool.send();
-    rig.wait("all others are done", |rig| rig.stats.snapshot().handled == 126);
-    rig.wait("one key is left", |rig| rig.strands() == 1);
-    rig.assignment.stop();
-    assert_eq!((rig.pool.purge(), rig.strands(), rig.gauge.load()), (2, 0, Load::default()));
+    fixture.add(0..64);
+    fixture.add(0..64);
+    fixture.pool.submit();
+    fixture.wait("all others are done", |fixture| fixture.stats.snapshot().handled == 126);
+    fixture.wait("one key is left", |fixture| fixture.lanes() == 1);
+    fixture.assignment.stop();
+    assert_eq!((fixture.pool.purge(), fixture.lanes(), fixture.gauge.load()), (2, 0, Load::default()));
 }
 
 #[test]
 fn each_handler_call_is_timed_from_its_own_start() {
-    let rig = Rig::new(Ordering::Partition, 1, |_| Outcome::Done);
-    let status = crate::consumer::worker::worker_status::WorkerStatus::default();
-    let start_call = || {
-        status.show(
-            &rig.assignment,
-            (7, 7),
-            crate::consumer::worker::worker_status::Running { attempt: 1, key_hash: None },
-        )
-    };
-    let (earlier, later) = (Instant::now(), Instant::now() + LIMIT);
+    let fixture = TestPool::new(Ordering::Partition, 1, |_| Outcome::Done);
+    let status = WorkerStatus::default();
+    let start_call = || status.show(&fixture.assignment, 7..=7, Running { attempt: 1, key_hash: None });
+    let (earlier, later) = (Instant::now(), Instant::now() + TIMEOUT);
     start_call();
     let first = status.sample(None, earlier);
     assert_eq!(status.sample(first, later).unwrap().first_seen, earlier);

@@ -1,4 +1,4 @@
-//! Lives that end at any moment, each begun from what the one before had committed.
+//! Crashes at random points and restarts from the last commit.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ enum Op {
 }
 
 fn ops() -> impl Strategy<Value = Vec<Op>> {
-    let limit = prop_oneof![2 => Just(AMPLE), 1 => 0_usize..40];
+    let limit = prop_oneof![2 => Just(UNLIMITED), 1 => 0_usize..40];
     let op = prop_oneof![
         10 => Just(Op::Deliver),
         8 => (0_usize..60).prop_map(|pick| Op::Complete { pick }),
@@ -23,26 +23,26 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
     proptest::collection::vec(op, 0..300)
 }
 
-/// A log, what of it was ever handled to the end, and what the broker keeps.
-struct World {
+/// A log, the offsets that were ever handled, and the broker's committed offset.
+struct Simulation {
     log: Vec<i64>,
     done: BTreeSet<i64>,
     stored: (i64, String),
-    life: Tracker,
-    /// Delivered in this life, and not done in it.
+    tracker: Tracker,
+    /// Delivered since the last crash and not done.
     unfinished: Vec<i64>,
-    /// Index in the log of what is delivered next.
+    /// The index in `log` of the next delivery.
     cursor: usize,
 }
 
-impl World {
+impl Simulation {
     fn new(log: Vec<i64>) -> Self {
-        let life = Tracker::new(Epoch(0), 0, Some(0));
+        let tracker = Tracker::new(Epoch(0), 0, Some(0));
         Self {
             log,
             done: BTreeSet::new(),
             stored: (0, String::new()),
-            life,
+            tracker,
             unfinished: Vec::new(),
             cursor: 0,
         }
@@ -60,7 +60,7 @@ impl World {
     fn deliver(&mut self) {
         let Some(&offset) = self.log.get(self.cursor) else { return };
         self.cursor += 1;
-        match self.life.deliver(offset, 1, 0) {
+        match self.tracker.deliver(offset, 1, 0) {
             Delivered::Accepted => self.unfinished.push(offset),
             Delivered::AlreadyDone => assert!(self.done.contains(&offset), "{offset} was skipped"),
             other => panic!("{other:?}"),
@@ -72,22 +72,22 @@ impl World {
             return;
         }
         let offset = self.unfinished.swap_remove(pick % self.unfinished.len());
-        assert_eq!(handle(&mut self.life, offset), Completed::Counted);
+        assert_eq!(handle(&mut self.tracker, offset), Completed::Counted);
         self.done.insert(offset);
-        assert!(self.log.iter().take_while(|o| **o < self.life.position()).all(|o| self.done.contains(o)));
+        assert!(self.log.iter().take_while(|o| **o < self.tracker.position()).all(|o| self.done.contains(o)));
     }
 
     fn commit(&mut self, limit: usize) {
-        let Some(mark) = self.life.due(limit) else { return };
-        assert!(mark.offset >= self.stored.0 && mark.metadata.len() <= limit);
-        self.stored = (mark.offset, mark.metadata.clone());
-        self.life.committed_to(mark);
+        let Some(due) = self.tracker.due(limit) else { return };
+        assert!(due.offset >= self.stored.0 && due.metadata.len() <= limit);
+        self.stored = (due.offset, due.metadata.clone());
+        self.tracker.committed_to(due);
         let read = self.read();
         for offset in self.log.iter().filter(|offset| **offset >= self.stored.0) {
             let done = self.done.contains(offset);
             assert!(done || !read.contains(*offset), "{offset} is not done");
-            let known = *offset < self.life.next() && !self.unfinished.contains(offset);
-            assert!(limit < AMPLE || !known || read.contains(*offset), "{offset} is done");
+            let known = *offset < self.tracker.next() && !self.unfinished.contains(offset);
+            assert!(limit < UNLIMITED || !known || read.contains(*offset), "{offset} is done");
         }
     }
 
@@ -97,13 +97,13 @@ impl World {
 
     fn crash(&mut self) {
         let (position, _) = self.stored;
-        self.life = Tracker::new(Epoch(0), position, Some(position));
-        self.life.resume(self.read());
+        self.tracker = Tracker::new(Epoch(0), position, Some(position));
+        self.tracker.resume(self.read());
         self.unfinished.clear();
         self.cursor = self.log.partition_point(|offset| *offset < position);
     }
 
-    /// Crashes once more and handles what is left: exactly what the last commit did not name.
+    /// Crashes once more, and checks that exactly the offsets missing from the last commit are handled.
     fn finish(mut self) {
         self.crash();
         let read = self.read();
@@ -116,21 +116,21 @@ impl World {
             self.complete(0);
         }
         assert!(self.log.iter().all(|offset| self.done.contains(offset)), "all was handled");
-        assert_eq!(self.life.position(), self.log.last().map_or(0, |last| last + 1));
+        assert_eq!(self.tracker.position(), self.log.last().map_or(0, |last| last + 1));
     }
 }
 
 proptest! {
     #[test]
-    fn whatever_was_committed_nothing_is_lost_and_what_it_names_is_not_handled_again(
+    fn a_crash_loses_nothing_and_repeats_nothing_that_was_committed(
         gaps in proptest::collection::vec(prop_oneof![4 => Just(1_i64), 1 => 1_i64..200], 1..120),
         ops in ops(),
     ) {
         let log = gaps.iter().scan(-1, |at, gap| { *at += gap; Some(*at) }).collect();
-        let mut world = World::new(log);
+        let mut simulation = Simulation::new(log);
         for op in &ops {
-            world.apply(op);
+            simulation.apply(op);
         }
-        world.finish();
+        simulation.finish();
     }
 }

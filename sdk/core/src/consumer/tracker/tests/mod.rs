@@ -5,8 +5,8 @@ use super::*;
 mod crash;
 mod oracle;
 
-/// More than any text here takes.
-const AMPLE: usize = 1 << 16;
+/// Large enough for any metadata in these tests.
+const UNLIMITED: usize = 1 << 16;
 
 fn tracker(start: i64) -> Tracker {
     Tracker::new(Epoch(1), start, None)
@@ -30,17 +30,17 @@ fn handle_all(tracker: &mut Tracker, offsets: impl IntoIterator<Item = i64>) {
 }
 
 fn due_offset(tracker: &Tracker) -> Option<i64> {
-    tracker.due(AMPLE).map(|mark| mark.offset)
+    tracker.due(UNLIMITED).map(|due| due.offset)
 }
 
-fn commit(tracker: &mut Tracker) -> Mark {
-    let mark = tracker.due(AMPLE).unwrap();
-    tracker.committed_to(mark.clone());
-    mark
+fn commit(tracker: &mut Tracker) -> OffsetCommit {
+    let due = tracker.due(UNLIMITED).unwrap();
+    tracker.committed_to(due.clone());
+    due
 }
 
 #[test]
-fn gaps_in_the_log_do_not_hold_the_position() {
+fn gaps_in_the_log_do_not_block_the_position() {
     let mut t = tracker(0);
     for offset in [0, 2, 4, 6] {
         assert_eq!(t.deliver(offset, 1, 0), Delivered::Accepted);
@@ -56,7 +56,7 @@ fn gaps_in_the_log_do_not_hold_the_position() {
 }
 
 #[test]
-fn the_position_does_not_follow_what_was_only_delivered() {
+fn delivery_alone_does_not_advance_the_position() {
     let mut t = tracker(0);
     for offset in 0..10 {
         t.deliver(offset, 1, 0);
@@ -71,18 +71,18 @@ fn the_position_does_not_follow_what_was_only_delivered() {
 #[test]
 fn a_resolved_start_is_due_at_once_and_a_committed_one_is_not() {
     assert_eq!(due_offset(&tracker(7)), Some(7));
-    assert_eq!(Tracker::new(Epoch(1), 7, Some(7)).due(AMPLE), None);
+    assert_eq!(Tracker::new(Epoch(1), 7, Some(7)).due(UNLIMITED), None);
 }
 
 #[test]
-fn a_position_is_never_due_backwards() {
+fn the_committed_offset_never_decreases() {
     let mut t = tracker(0);
     t.deliver(0, 1, 0);
     handle(&mut t, 0);
-    let higher = Mark { offset: 5, metadata: String::new(), completions: 1 };
+    let higher = OffsetCommit { offset: 5, metadata: String::new(), completions: 1 };
     t.committed_to(higher.clone());
-    assert_eq!(t.due(AMPLE), None);
-    t.committed_to(Mark { offset: 3, ..higher });
+    assert_eq!(t.due(UNLIMITED), None);
+    t.committed_to(OffsetCommit { offset: 3, ..higher });
     assert_eq!(t.committed(), Some(5));
 }
 
@@ -108,7 +108,7 @@ fn completions_after_the_close_are_late() {
     t.close();
     t.stop();
     assert_eq!(t.complete(0), Completed::Late);
-    assert_eq!((t.position(), t.due(AMPLE), t.running()), (0, None, 0));
+    assert_eq!((t.position(), t.due(UNLIMITED), t.running()), (0, None, 0));
 }
 
 #[test]
@@ -131,16 +131,16 @@ fn a_log_that_starts_over_is_reported() {
 }
 
 #[test]
-fn what_is_done_above_the_position_is_due_once_and_is_not_handled_by_the_next() {
+fn done_offsets_above_the_position_are_committed_once_and_skipped_by_the_next_owner() {
     let mut t = Tracker::new(Epoch(1), 0, Some(0));
     deliver_all(&mut t, 0..6);
     handle_all(&mut t, [2, 4]);
-    let mark = commit(&mut t);
-    assert_eq!((mark.offset, t.due(AMPLE)), (0, None), "nothing was completed since");
+    let due = commit(&mut t);
+    assert_eq!((due.offset, t.due(UNLIMITED)), (0, None), "nothing was completed since");
 
     let mut next = Tracker::new(Epoch(2), 0, Some(0));
-    next.resume(CommitMetadata::decode(0, &mark.metadata).unwrap().done);
-    assert_eq!(next.due(AMPLE), None, "what is read is no news");
+    next.resume(CommitMetadata::decode(0, &due.metadata).unwrap().done);
+    assert_eq!(next.due(UNLIMITED), None, "resuming is not progress");
     let again: Vec<i64> = (0..6).filter(|o| next.deliver(*o, 1, 0) == Delivered::Accepted).collect();
     assert_eq!(again, [0, 1, 3, 5]);
     for offset in again {
@@ -150,18 +150,18 @@ fn what_is_done_above_the_position_is_due_once_and_is_not_handled_by_the_next() 
 }
 
 #[test]
-fn what_is_done_and_not_delivered_again_yet_stays_in_the_next_commits() {
+fn resumed_offsets_stay_in_the_metadata_until_they_are_delivered() {
     let mut t = Tracker::new(Epoch(1), 10, Some(10));
     t.resume([12, 20].into_iter().collect());
     t.deliver(10, 1, 0);
     handle(&mut t, 10);
-    let mark = commit(&mut t);
-    let done = CommitMetadata::decode(11, &mark.metadata).unwrap().done;
-    assert_eq!((mark.offset, done), (11, [12, 20].into_iter().collect()));
+    let due = commit(&mut t);
+    let done = CommitMetadata::decode(11, &due.metadata).unwrap().done;
+    assert_eq!((due.offset, done), (11, [12, 20].into_iter().collect()));
 }
 
 #[test]
-fn gaps_between_done_ones_count_as_done_and_gaps_beside_others_do_not() {
+fn only_gaps_between_two_done_messages_count_as_done() {
     let mut t = tracker(0);
     deliver_all(&mut t, [0, 3, 5, 8, 9]);
     handle_all(&mut t, [3, 5, 9]);
@@ -169,33 +169,33 @@ fn gaps_between_done_ones_count_as_done_and_gaps_beside_others_do_not() {
 }
 
 #[test]
-fn more_done_beyond_the_room_of_the_metadata_is_no_news() {
+fn progress_that_does_not_fit_in_the_metadata_is_not_due() {
     let mut t = Tracker::new(Epoch(1), 0, Some(0));
     deliver_all(&mut t, 0..4000);
     let mut late: Vec<i64> = (1..4000).filter(|offset| offset % 3 == 0).collect();
     let last = late.pop().unwrap();
     handle_all(&mut t, late);
-    let mark = t.due(100).unwrap();
-    assert!(!mark.metadata.is_empty() && mark.metadata.len() <= 100);
-    t.committed_to(mark);
+    let due = t.due(100).unwrap();
+    assert!(!due.metadata.is_empty() && due.metadata.len() <= 100);
+    t.committed_to(due);
     handle(&mut t, last);
     assert_eq!(t.due(100), None);
     assert!(t.due(4000).is_some());
 }
 
 #[test]
-fn the_commit_of_a_start_names_the_move_that_fixed_it_and_later_ones_do_not() {
+fn only_the_commit_of_the_start_offset_has_the_migration_tag() {
     let mut t = tracker(5);
     t.started_by(StartTag::new("m1").unwrap());
     assert_eq!(commit(&mut t).metadata, "zms1 start:m1");
-    assert_eq!(t.due(AMPLE), None);
+    assert_eq!(t.due(UNLIMITED), None);
     deliver_all(&mut t, 5..8);
     handle(&mut t, 5);
     assert_eq!(commit(&mut t).metadata, "");
 }
 
 #[test]
-fn a_position_passes_over_the_end_of_a_log_that_has_no_message_there() {
+fn the_position_advances_over_a_gap_at_the_log_end() {
     let mut t = tracker(0);
     t.pass_to(3);
     assert_eq!(due_offset(&t), Some(3), "nothing was ever there");
@@ -210,20 +210,20 @@ fn a_position_passes_over_the_end_of_a_log_that_has_no_message_there() {
     assert_eq!(t.position(), 9);
     deliver_all(&mut t, [12]);
     t.pass_to(11);
-    assert_eq!(t.position(), 11, "what is not done lies behind it");
+    assert_eq!(t.position(), 11, "the unfinished message is above the gap");
 }
 
 #[test]
-fn an_answer_that_was_overtaken_changes_nothing() {
+fn an_outdated_acknowledgement_is_ignored() {
     let mut t = Tracker::new(Epoch(1), 0, Some(0));
     deliver_all(&mut t, 0..4);
     handle(&mut t, 2);
-    let first = t.due(AMPLE).unwrap();
+    let first = t.due(UNLIMITED).unwrap();
     handle(&mut t, 3);
-    let second = t.due(AMPLE).unwrap();
+    let second = t.due(UNLIMITED).unwrap();
     t.committed_to(second);
     t.committed_to(first);
-    assert_eq!(t.due(AMPLE), None);
+    assert_eq!(t.due(UNLIMITED), None);
 }
 
 proptest! {
@@ -234,9 +234,9 @@ proptest! {
             t.deliver(t.next() + gap, 1, 0);
         }
         let chosen = pick.index(gaps.len());
-        let offset = t.slots[chosen].offset;
+        let offset = t.window[chosen].offset;
         prop_assert_eq!(t.index_of(offset), Some(chosen));
-        let absent = (0..t.next() + 2).find(|o| t.slots.iter().all(|slot| slot.offset != *o));
+        let absent = (0..t.next() + 2).find(|o| t.window.iter().all(|message| message.offset != *o));
         prop_assert_eq!(t.index_of(absent.unwrap()), None);
     }
 }

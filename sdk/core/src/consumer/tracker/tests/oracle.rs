@@ -1,4 +1,4 @@
-//! Random events in the tracker and in a naive book.
+//! Compares the tracker with a naive implementation under random operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +47,7 @@ struct Oracle {
     resumed: BTreeSet<i64>,
     committed: Option<(i64, String)>,
     /// Something was completed since the last commit.
-    news: bool,
+    has_changed: bool,
     running: usize,
     stopped: bool,
     closed: bool,
@@ -71,7 +71,7 @@ impl Oracle {
         self.all.last_key_value().map_or(self.start, |(offset, _)| offset + 1)
     }
 
-    /// An offset that was passed over is done when both its neighbours are.
+    /// An offset in a gap is done if both neighbouring messages are.
     fn done_ahead(&self) -> DoneSet {
         let done = |offset: &i64| {
             let below = self.all.range(..=offset).next_back().is_some_and(|(_, entry)| entry.done);
@@ -84,10 +84,10 @@ impl Oracle {
 
     fn due(&self) -> Option<(i64, String)> {
         let position = self.position();
-        let text = CommitMetadata { start: None, done: self.done_ahead() }.encode(position, AMPLE);
+        let text = CommitMetadata { start: None, done: self.done_ahead() }.encode(position, UNLIMITED);
         let wanted = match &self.committed {
             None => true,
-            Some((committed, at)) => position > *committed || (self.news && *at != text),
+            Some((committed, at)) => position > *committed || (self.has_changed && *at != text),
         };
         (wanted && !self.closed).then_some((position, text))
     }
@@ -101,7 +101,7 @@ impl Oracle {
         assert_eq!(t.is_stopped(), self.stopped);
         assert_eq!(t.oldest().map_or(i64::MAX, |o| o.offset), self.first_unfinished());
         assert_eq!(t.done_ahead(), self.done_ahead());
-        assert_eq!(t.due(AMPLE).map(|mark| (mark.offset, mark.metadata)), self.due());
+        assert_eq!(t.due(UNLIMITED).map(|due| (due.offset, due.metadata)), self.due());
     }
 }
 
@@ -138,15 +138,15 @@ fn apply(op: &Op, t: &mut Tracker, oracle: &mut Oracle) {
                 (false, true) => Completed::Unknown,
                 (false, false) => Completed::Counted,
             };
-            oracle.news |= expected == Completed::Counted;
+            oracle.has_changed |= expected == Completed::Counted;
             entry.done |= !oracle.closed;
             assert_eq!(t.complete(*offset), expected);
         }
         Op::Commit => {
-            if let Some(mark) = t.due(AMPLE) {
-                oracle.committed = Some((mark.offset, mark.metadata.clone()));
-                oracle.news = false;
-                t.committed_to(mark);
+            if let Some(due) = t.due(UNLIMITED) {
+                oracle.committed = Some((due.offset, due.metadata.clone()));
+                oracle.has_changed = false;
+                t.committed_to(due);
             }
         }
         Op::Stop => {
@@ -163,7 +163,7 @@ fn apply(op: &Op, t: &mut Tracker, oracle: &mut Oracle) {
 
 proptest! {
     #[test]
-    fn the_book_agrees_with_a_naive_one(
+    fn the_tracker_agrees_with_the_oracle(
         start in 0_i64..1000,
         ahead in proptest::collection::btree_set(0_i64..150, 0..60),
         ops in ops(),
