@@ -322,7 +322,7 @@ impl ZmsBuilder {
 /// Host names may have to be resolved, which blocks.
 async fn routing_config(connect: String, instance: String) -> RoutingConfig {
     let (given, name) = (connect.clone(), instance.clone());
-    let found = tokio::task::spawn_blocking(move || RoutingConfig::found(&given, &name)).await;
+    let found = tokio::task::spawn_blocking(move || RoutingConfig::detect(&given, &name)).await;
     found.unwrap_or_else(|_| RoutingConfig::new(&connect, &instance))
 }
 
@@ -342,7 +342,7 @@ async fn open(
         Err(_) => format!("no answer in {grace:?}"),
     };
     tracing::warn!(reason, "the registry does not answer; starting from the snapshot on disk");
-    routing.silent_since = Some(asked);
+    routing.unreachable_since = Some(asked);
     Ok(Arc::new(ZooKeeper::start(options)?))
 }
 

@@ -1,6 +1,6 @@
 //! Declarations of configuration keys: name, accepted values and setter.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 use zms_core::metadata::input;
 
@@ -57,20 +57,24 @@ impl<T: Clone> Key<T> {
         Self::new(name, ValueType::Flag(set))
     }
 
-    pub(crate) const fn count(name: &'static str, (min, max): (u64, u64), set: fn(T, u64) -> T) -> Self {
-        Self::new(name, ValueType::Count(min, max, set))
+    pub(crate) const fn count(name: &'static str, range: RangeInclusive<u64>, set: fn(T, u64) -> T) -> Self {
+        Self::new(name, ValueType::Count(*range.start(), *range.end(), set))
     }
 
-    pub(crate) const fn size(name: &'static str, (min, max): (usize, usize), set: fn(T, usize) -> T) -> Self {
-        Self::new(name, ValueType::Size(min, max, set))
+    pub(crate) const fn size(
+        name: &'static str,
+        range: RangeInclusive<usize>,
+        set: fn(T, usize) -> T,
+    ) -> Self {
+        Self::new(name, ValueType::Size(*range.start(), *range.end(), set))
     }
 
     pub(crate) const fn time(
         name: &'static str,
-        (min, max): (Duration, Duration),
+        range: RangeInclusive<Duration>,
         set: fn(T, Duration) -> T,
     ) -> Self {
-        Self::new(name, ValueType::Time(min, max, set))
+        Self::new(name, ValueType::Time(*range.start(), *range.end(), set))
     }
 
     /// Sets the name of the environment variable.
@@ -151,10 +155,10 @@ fn time(duration: Duration) -> String {
 mod tests {
     use super::*;
 
-    const COUNT: Key<u64> = Key::count("count", (1, 100), |_, count| count);
-    const SIZE: Key<usize> = Key::size("size", (1024, 3 << 30), |_, size| size);
+    const COUNT: Key<u64> = Key::count("count", 1..=100, |_, count| count);
+    const SIZE: Key<usize> = Key::size("size", 1024..=3 << 30, |_, size| size);
     const TIME: Key<Duration> =
-        Key::time("time", (Duration::from_millis(1), Duration::from_secs(7_200)), |_, time| time);
+        Key::time("time", Duration::from_millis(1)..=Duration::from_secs(7_200), |_, time| time);
 
     #[test]
     fn a_value_in_range_is_applied() {

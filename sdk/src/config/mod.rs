@@ -9,9 +9,9 @@ mod error;
 mod file;
 mod key;
 pub(crate) mod secret;
-mod sheet;
+mod source;
 pub(crate) mod user_file;
 
 pub use error::{ConfigError, ConfigFault};
 pub(crate) use key::{Feature, Key};
-pub(crate) use sheet::Sheet;
+pub(crate) use source::ConfigSource;

@@ -19,7 +19,7 @@ use zms_core::{
         registration::{RegistrationData, Role},
     },
     routing::route::TopicRoute,
-    stats::histogram::Counted,
+    stats::histogram::HistogramSnapshot,
 };
 
 use super::{
@@ -145,7 +145,7 @@ impl Producers {
     }
 
     /// How long sends have waited, by what for.
-    pub(crate) fn waited(&self) -> Vec<(&'static str, Counted)> {
+    pub(crate) fn waited(&self) -> Vec<(&'static str, HistogramSnapshot)> {
         self.core.counters.waits.counted()
     }
 
@@ -291,7 +291,7 @@ impl TopicSink for Producers {
         self.follow(route, None)
     }
 
-    fn adopt_with(
+    fn adopt_with_writer(
         self: Arc<Self>,
         route: Arc<TopicRoute>,
         voice: Arc<dyn MigrationWriter>,
@@ -299,14 +299,14 @@ impl TopicSink for Producers {
         self.follow(route, Some(voice))
     }
 
-    fn give_up(&self, topic: &TopicName) {
+    fn abandon(&self, topic: &TopicName) {
         if let Some(topic) = self.topics.find(topic.as_str()) {
             topic.close();
             topic.close_held();
         }
     }
 
-    fn at_rest(self: Arc<Self>, topic: &TopicName) -> BoxFuture<'static, ()> {
+    fn wait_idle(self: Arc<Self>, topic: &TopicName) -> BoxFuture<'static, ()> {
         // Without a route nothing is in flight, and held messages wait for a later registration.
         let topic = self.topics.find(topic.as_str()).filter(|topic| topic.has_route());
         Box::pin(async move {

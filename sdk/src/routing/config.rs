@@ -21,7 +21,7 @@ pub(crate) struct RoutingConfig {
     /// How long the registry may be unreachable before the snapshot is used.
     pub(crate) offline_grace: Duration,
     /// The start of the outage, if the registry was already unreachable before the router started.
-    pub(crate) silent_since: Option<Instant>,
+    pub(crate) unreachable_since: Option<Instant>,
     /// The mean interval between full re-reads, which cover for lost watch events.
     pub(crate) reread_every: Duration,
     /// The maximum number of concurrent registry calls.
@@ -36,7 +36,7 @@ impl RoutingConfig {
     /// Returns the defaults, with the detected local address and the default snapshot path.
     ///
     /// Blocks while it resolves host names.
-    pub(crate) fn found(connect: &str, instance: &str) -> Self {
+    pub(crate) fn detect(connect: &str, instance: &str) -> Self {
         Self {
             addresses: vec![super::address::own_address(connect).to_string()],
             snapshot: super::snapshot::default_path(connect),
@@ -53,7 +53,7 @@ impl RoutingConfig {
             broker_kinds: vec![BrokerKind::Kafka],
             resolve_timeout: Duration::from_secs(10),
             offline_grace: Duration::from_secs(3),
-            silent_since: None,
+            unreachable_since: None,
             reread_every: Duration::from_secs(60),
             concurrent_calls: 64,
             snapshot: None,

@@ -27,7 +27,7 @@ impl TopicLease {
 
 impl Drop for TopicLease {
     fn drop(&mut self) {
-        self.lease.entry().target.give_up();
+        self.lease.entry().target.abandon();
     }
 }
 
@@ -102,7 +102,7 @@ pub(super) async fn unregister(router: Arc<Router>, entry: Arc<Entry>, tried: on
     let mut tried = Some(tried);
     let mut stop = router.stop.subscribe();
     tokio::select! {
-        () = entry.target.at_rest() => {}
+        () = entry.target.wait_idle() => {}
         _ = stop.wait_for(|stopped| *stopped) => return,
     }
     for attempt in 1.. {

@@ -1,6 +1,6 @@
 //! Resolves topics and groups to clusters, and keeps their routes up to date.
 //!
-//! The [`Router`] has one entry per lease. A watch event marks the affected entries dirty. Each dirty entry runs a
+//! The `Router` has one entry per lease. A watch event marks the affected entries dirty. Each dirty entry runs a
 //! reconciler task (`reconcile`), which registers the client (`registration`), reads the entry's nodes (`read`), checks
 //! that they are not stale (`adoption`) and pushes the new route to the producer or subscription (`target`). Adopted
 //! nodes are saved to disk (`snapshot`), so that a process can start while the registry is down.

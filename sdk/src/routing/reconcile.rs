@@ -88,7 +88,7 @@ impl Router {
     }
 
     /// Returns whether a topic currently resolves, and saves its nodes in the snapshot. Sets no watch.
-    pub(crate) async fn finds(&self, topic: &TopicName, sink: Arc<dyn TopicSink>) -> bool {
+    pub(crate) async fn is_resolvable(&self, topic: &TopicName, sink: Arc<dyn TopicSink>) -> bool {
         let session = *self.session.borrow();
         if session.state != SessionState::Connected {
             return false;

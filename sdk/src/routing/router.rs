@@ -82,7 +82,7 @@ impl Router {
     pub(crate) fn start(registry: SharedRegistry, config: RoutingConfig) -> Arc<Self> {
         let mut session = registry.session();
         let at_start = *session.borrow_and_update();
-        let silent_since = with_wall_clock(config.silent_since.unwrap_or_else(Instant::now));
+        let unreachable_since = with_wall_clock(config.unreachable_since.unwrap_or_else(Instant::now));
         let snapshot = Arc::new(Snapshot::new(config.snapshot.clone(), &config.registry));
         let router = Arc::new_cyclic(|me| Self {
             me: Weak::clone(me),
@@ -95,7 +95,7 @@ impl Router {
             security: SecurityGuard::default(),
             clusters: Interner::default(),
             table: Mutex::default(),
-            down_since: Mutex::new((at_start.state != SessionState::Connected).then_some(silent_since)),
+            down_since: Mutex::new((at_start.state != SessionState::Connected).then_some(unreachable_since)),
             stop: watch::Sender::new(false),
             reported: Mutex::default(),
             registry,

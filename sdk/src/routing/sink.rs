@@ -29,7 +29,7 @@ pub(crate) trait TopicSink: Send + Sync {
 
     /// Like [`adopt`](Self::adopt), with a writer for migration acknowledgements. If the migration pauses producers,
     /// the future completes once sends are held.
-    fn adopt_with(
+    fn adopt_with_writer(
         self: Arc<Self>,
         route: Arc<TopicRoute>,
         _writer: Arc<dyn MigrationWriter>,
@@ -38,10 +38,10 @@ pub(crate) trait TopicSink: Send + Sync {
     }
 
     /// Rejects new sends to the topic and fails the waiting ones. Called when the lease is dropped.
-    fn give_up(&self, _topic: &TopicName) {}
+    fn abandon(&self, _topic: &TopicName) {}
 
     /// Waits until the topic has no records in flight, so that its registration can be removed.
-    fn at_rest(self: Arc<Self>, _topic: &TopicName) -> BoxFuture<'static, ()> {
+    fn wait_idle(self: Arc<Self>, _topic: &TopicName) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
     }
 }

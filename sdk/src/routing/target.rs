@@ -58,7 +58,7 @@ impl RouteTarget {
     pub(super) async fn push(&self, route: &Route, writer: &Arc<dyn MigrationWriter>) {
         match (self, route) {
             (Self::Topic { sink, .. }, Route::Topic(route)) => {
-                Arc::clone(sink).adopt_with(Arc::clone(route), Arc::clone(writer)).await;
+                Arc::clone(sink).adopt_with_writer(Arc::clone(route), Arc::clone(writer)).await;
             }
             (Self::Group { routes, .. }, Route::Group(route)) => {
                 publish(routes, Arc::clone(route));
@@ -71,16 +71,16 @@ impl RouteTarget {
     }
 
     /// Tells a producer to reject new sends.
-    pub(super) fn give_up(&self) {
+    pub(super) fn abandon(&self) {
         if let Self::Topic { topic, sink } = self {
-            sink.give_up(topic);
+            sink.abandon(topic);
         }
     }
 
     /// Waits until a producer has no records in flight.
-    pub(super) async fn at_rest(&self) {
+    pub(super) async fn wait_idle(&self) {
         if let Self::Topic { topic, sink } = self {
-            Arc::clone(sink).at_rest(topic).await;
+            Arc::clone(sink).wait_idle(topic).await;
         }
     }
 

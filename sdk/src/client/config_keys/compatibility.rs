@@ -4,19 +4,19 @@ use std::{cell::RefCell, collections::BTreeMap, path::Path};
 
 use crate::{
     ZmsBuilder,
-    config::{ConfigFault, Sheet},
+    config::{ConfigFault, ConfigSource},
 };
 
 #[track_caller]
-fn assert_accepted(sheet: Sheet<'_>) {
-    let Err(error) = ZmsBuilder::bare().fill(sheet) else { return };
+fn assert_accepted(source: ConfigSource<'_>) {
+    let Err(error) = ZmsBuilder::bare().fill(source) else { return };
     // A key that needs a feature which this build lacks is still a known key.
     assert!(error.faults().iter().all(|fault| matches!(fault, ConfigFault::Feature { .. })), "{error}");
 }
 
 #[test]
 fn released_file_keys_are_accepted() {
-    assert_accepted(Sheet::read(Path::new("tests/fixtures/0.1.0/zms.toml"), &|_| None));
+    assert_accepted(ConfigSource::read(Path::new("tests/fixtures/0.1.0/zms.toml"), &|_| None));
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn released_environment_variables_are_read() {
     let lines = include_str!("../../../tests/fixtures/0.1.0/environment.txt").lines();
     let unread: BTreeMap<_, _> = lines.map(|line| line.split_once('=').unwrap()).collect();
     let unread = RefCell::new(unread);
-    assert_accepted(Sheet::new(&|name| unread.borrow_mut().remove(name).map(Into::into)));
+    assert_accepted(ConfigSource::new(&|name| unread.borrow_mut().remove(name).map(Into::into)));
     assert_eq!(unread.into_inner(), BTreeMap::new());
 }
 
@@ -37,7 +37,7 @@ fn released_keywords_are_accepted() {
         ("ZMS_CONSUMER_EXHAUSTED", &["block", "skip", "dead-letter"]),
     ] {
         for &keyword in keywords {
-            assert_accepted(Sheet::new(&|name| (name == variable).then(|| keyword.into())));
+            assert_accepted(ConfigSource::new(&|name| (name == variable).then(|| keyword.into())));
         }
     }
 }

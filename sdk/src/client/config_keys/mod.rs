@@ -6,7 +6,7 @@ use zms_core::metadata::input;
 
 use super::{ZmsBuilder, builder::STATISTICS_INTERVAL};
 use crate::{
-    config::{ConfigError, Key, Sheet, user_file},
+    config::{ConfigError, ConfigSource, Key, user_file},
     consumer::Configured,
     engine::{Engine, Engines},
     producer, registry,
@@ -23,9 +23,9 @@ const KEYS: &[Key<ZmsBuilder>] = &[
         (!addresses.is_empty()).then(|| builder.addresses(addresses.iter().map(IpAddr::to_string)))
     })
     .variable_named("ZMS_IP"),
-    Key::time("resolve_timeout", (Duration::ZERO, HOUR), ZmsBuilder::resolve_timeout),
-    Key::time("offline_grace", (Duration::ZERO, HOUR), ZmsBuilder::offline_grace),
-    Key::time("reread_every", (Duration::from_millis(100), HOUR), ZmsBuilder::reread_every),
+    Key::time("resolve_timeout", Duration::ZERO..=HOUR, ZmsBuilder::resolve_timeout),
+    Key::time("offline_grace", Duration::ZERO..=HOUR, ZmsBuilder::offline_grace),
+    Key::time("reread_every", Duration::from_millis(100)..=HOUR, ZmsBuilder::reread_every),
     Key::text("statistics", "on, off, or a duration from 1s to 1h", |builder: ZmsBuilder, text| {
         let every = match input::flag(text) {
             Some(false) => return Some(builder.without_statistics()),
@@ -47,7 +47,7 @@ const KEYS: &[Key<ZmsBuilder>] = &[
 impl ZmsBuilder {
     pub(super) fn new() -> Self {
         let mut builder = Self::bare();
-        builder.refused = builder.fill(Sheet::new(&variable)).err();
+        builder.refused = builder.fill(ConfigSource::new(&variable)).err();
         builder
     }
 
@@ -68,36 +68,36 @@ impl ZmsBuilder {
     /// [`ConfigError`] with each wrong value, its place and what is accepted; settings that there are not are errors too.
     pub fn from_config(path: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let mut builder = Self::bare();
-        builder.fill(Sheet::read(path.as_ref(), &variable))?;
+        builder.fill(ConfigSource::read(path.as_ref(), &variable))?;
         Ok(builder)
     }
 
-    fn fill(&mut self, mut sheet: Sheet<'_>) -> Result<(), ConfigError> {
+    fn fill(&mut self, mut source: ConfigSource<'_>) -> Result<(), ConfigError> {
         let engine = Engines::default();
-        sheet.fill(&[], KEYS, self);
-        sheet.fill(&["zookeeper"], registry::ZOOKEEPER_KEYS, &mut self.zookeeper);
+        source.fill(&[], KEYS, self);
+        source.fill(&["zookeeper"], registry::ZOOKEEPER_KEYS, &mut self.zookeeper);
         if let Some(fault) = self.zookeeper.credentials_fault() {
-            sheet.unfit(&["zookeeper"], fault);
+            source.reject_section(&["zookeeper"], fault);
         }
-        sheet.fill(&["producer"], producer::KEYS, &mut self.producer);
+        source.fill(&["producer"], producer::KEYS, &mut self.producer);
         for (name, value) in
-            sheet.properties(&["producer"], |name, value| engine.missing_feature(name, value))
+            source.properties(&["producer"], |name, value| engine.missing_feature(name, value))
         {
             self.producer = std::mem::take(&mut self.producer).property(&name, &value);
         }
         let checked = self.producer.clone().build().and_then(|config| config.check_with(&engine));
         if let Err(error) = checked {
-            sheet.unfit(&["producer"], error.to_string());
+            source.reject_section(&["producer"], error.to_string());
         }
-        self.consumers = Configured::read(&mut sheet, &engine);
+        self.consumers = Configured::read(&mut source, &engine);
         let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-        for (variable, near) in sheet.misspelt(names) {
+        for (variable, near) in source.misspelled(names) {
             tracing::warn!(
                 variable,
                 "no setting is read from this variable of the environment; did you mean {near}?"
             );
         }
-        sheet.finish()
+        source.finish()
     }
 }
 

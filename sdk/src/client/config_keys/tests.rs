@@ -13,7 +13,7 @@ fn read(text: &str, environment: &'static [(&'static str, &'static str)]) -> Res
         environment.iter().find(|(known, _)| *known == name).map(|(_, value)| OsString::from(value))
     };
     let mut builder = ZmsBuilder::bare();
-    builder.fill(Sheet::read(file.path(), &variable))?;
+    builder.fill(ConfigSource::read(file.path(), &variable))?;
     Ok(builder)
 }
 
@@ -96,12 +96,12 @@ connect = 'zk1'
 
 #[test]
 fn a_variable_that_looks_like_a_setting_is_told() {
-    let mut sheet = Sheet::new(&|_| None);
-    sheet.fill(&["producer"], producer::KEYS, &mut producer::ProducerOptions::new());
+    let mut source = ConfigSource::new(&|_| None);
+    source.fill(&["producer"], producer::KEYS, &mut producer::ProducerOptions::new());
     let names =
         ["ZMS_PRODUCER_BUFER", "ZMS_PRODUCER_BUFFER", "ZMS_SEED", "PRODUCER_BUFER"].map(str::to_owned);
     let told = [("ZMS_PRODUCER_BUFER".to_owned(), "ZMS_PRODUCER_BUFFER")];
-    assert_eq!(sheet.misspelt(names.into_iter()), told);
+    assert_eq!(source.misspelled(names.into_iter()), told);
 }
 
 #[test]
@@ -249,6 +249,6 @@ fn a_variable_that_is_not_utf8_is_an_error() {
     use std::os::unix::ffi::OsStringExt;
 
     let variable = |name: &str| (name == "ZMS_ZK_AUTH").then(|| OsString::from_vec(b"svc:\xe9".to_vec()));
-    let error = ZmsBuilder::bare().fill(Sheet::new(&variable)).unwrap_err();
+    let error = ZmsBuilder::bare().fill(ConfigSource::new(&variable)).unwrap_err();
     assert_eq!(error.to_string(), "ZMS_ZK_AUTH: zookeeper.auth = \"…\": expected valid UTF-8");
 }

@@ -6,7 +6,7 @@ use zms_core::metadata::input::keyword;
 
 use super::{Options, ordering::Ordering};
 use crate::{
-    config::{Key, Sheet},
+    config::{ConfigSource, Key},
     consumer::handler::retry_policy::Exhausted,
     engine::Engine,
 };
@@ -25,15 +25,15 @@ pub(crate) struct Configured {
 
 impl Configured {
     /// Takes the sections `consumer` and `group.NAME`.
-    pub(crate) fn read(sheet: &mut Sheet<'_>, engine: &dyn Engine) -> Self {
+    pub(crate) fn read(source: &mut ConfigSource<'_>, engine: &dyn Engine) -> Self {
         let mut configured = Self::default();
-        sheet.fill(&["consumer"], KEYS, &mut configured.all);
-        finish(sheet, &["consumer"], &mut configured.all, engine);
-        for group in sheet.sections("group") {
+        source.fill(&["consumer"], KEYS, &mut configured.all);
+        finish(source, &["consumer"], &mut configured.all, engine);
+        for group in source.sections("group") {
             let mut options = configured.all.clone();
             let section = ["group", group.as_str()];
-            sheet.fill_from_file(&section, KEYS, &mut options);
-            finish(sheet, &section, &mut options, engine);
+            source.fill_from_file(&section, KEYS, &mut options);
+            finish(source, &section, &mut options, engine);
             configured.groups.insert(group, options);
         }
         configured
@@ -50,17 +50,17 @@ impl Configured {
     }
 }
 
-fn finish(sheet: &mut Sheet<'_>, section: &[&str], options: &mut Options, engine: &dyn Engine) {
-    options.properties.extend(sheet.properties(section, |name, value| engine.missing_feature(name, value)));
+fn finish(source: &mut ConfigSource<'_>, section: &[&str], options: &mut Options, engine: &dyn Engine) {
+    options.properties.extend(source.properties(section, |name, value| engine.missing_feature(name, value)));
     let checked = options.check().and_then(|_| engine.check_consumer_properties(&options.properties));
     if let Err(reason) = checked {
-        sheet.unfit(section, reason);
+        source.reject_section(section, reason);
     }
 }
 
 /// The setters of [`Subscriber`](crate::consumer::Subscriber) and [`RetryPolicy`](crate::consumer::RetryPolicy) document them.
 const KEYS: &[Key<Options>] = &[
-    Key::count("workers", (1, 10_000), |options, workers| Options {
+    Key::count("workers", 1..=10_000, |options, workers| Options {
         workers: wide(workers),
         explicit_workers: true,
         ..options
@@ -75,33 +75,33 @@ const KEYS: &[Key<Options>] = &[
         Some(Options { ordering, ..options })
     }),
     Key::flag("work_stealing", |options, work_stealing| Options { work_stealing, ..options }),
-    Key::time("stuck_after", (MILLISECOND, DAY), |options, stuck_after| Options { stuck_after, ..options }),
-    Key::count("max_buffered_messages", (1, BILLION), |mut options, messages| {
+    Key::time("stuck_after", MILLISECOND..=DAY, |options, stuck_after| Options { stuck_after, ..options }),
+    Key::count("max_buffered_messages", 1..=BILLION, |mut options, messages| {
         options.buffer.messages = wide(messages);
         options
     }),
-    Key::size("max_buffered_bytes", (1 << 10, 1 << 40), |mut options, bytes| {
+    Key::size("max_buffered_bytes", 1 << 10..=1 << 40, |mut options, bytes| {
         options.buffer.bytes = bytes;
         options
     }),
-    Key::count("max_ahead", (1, BILLION), |options, ahead| Options { ahead: wide(ahead), ..options }),
-    Key::time("commit_interval", (MILLISECOND, HOUR), |options, commit_interval| Options {
+    Key::count("max_ahead", 1..=BILLION, |options, ahead| Options { ahead: wide(ahead), ..options }),
+    Key::time("commit_interval", MILLISECOND..=HOUR, |options, commit_interval| Options {
         commit_interval,
         ..options
     }),
-    Key::time("drain_limit", (Duration::ZERO, HOUR), |options, drain_limit| Options {
+    Key::time("drain_limit", Duration::ZERO..=HOUR, |options, drain_limit| Options {
         drain_limit,
         ..options
     }),
-    Key::time("switch_limit", (MILLISECOND, DAY), |mut options, limit| {
+    Key::time("switch_limit", MILLISECOND..=DAY, |mut options, limit| {
         options.departure.stalled = limit;
         options
     }),
-    Key::time("unreachable_limit", (MILLISECOND, DAY), |mut options, limit| {
+    Key::time("unreachable_limit", MILLISECOND..=DAY, |mut options, limit| {
         options.departure.unreachable = limit;
         options
     }),
-    Key::count("attempts", (1, BILLION), |mut options, attempts| {
+    Key::count("attempts", 1..=BILLION, |mut options, attempts| {
         options.retry = options.retry.attempts(u32::try_from(attempts).unwrap_or(u32::MAX));
         options
     }),

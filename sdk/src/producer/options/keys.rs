@@ -15,15 +15,15 @@ pub(crate) const KEYS: &[Key<ProducerOptions>] = &[
     Key::text("profile", "durable, throughput, latency or custom", |options, name| {
         keyword(name).parse().ok().map(|profile| options.profile(profile))
     }),
-    Key::size("buffer", (64 << 10, 1 << 40), ProducerOptions::buffer),
-    Key::size("block_size", (1 << 10, 1 << 30), ProducerOptions::block_size),
-    Key::count("topic_cap", (1, 100), |options, percent| options.topic_cap(narrow(percent))),
-    Key::count("cluster_floor", (0, 100), |options, percent| options.cluster_floor(narrow(percent))),
-    Key::count("cluster_ceiling", (1, 100), |options, percent| options.cluster_ceiling(narrow(percent))),
-    Key::time("max_block", (Duration::ZERO, HOUR), ProducerOptions::max_block),
-    Key::time("idle_timeout", (Duration::ZERO, HOUR), ProducerOptions::idle_timeout),
-    Key::time("switch_stall", (MILLISECOND, HOUR), ProducerOptions::switch_stall),
-    Key::time("switch_limit", (MILLISECOND, HOUR), ProducerOptions::switch_limit),
+    Key::size("buffer", 64 << 10..=1 << 40, ProducerOptions::buffer),
+    Key::size("block_size", 1 << 10..=1 << 30, ProducerOptions::block_size),
+    Key::count("topic_cap", 1..=100, |options, percent| options.topic_cap(narrow(percent))),
+    Key::count("cluster_floor", 0..=100, |options, percent| options.cluster_floor(narrow(percent))),
+    Key::count("cluster_ceiling", 1..=100, |options, percent| options.cluster_ceiling(narrow(percent))),
+    Key::time("max_block", Duration::ZERO..=HOUR, ProducerOptions::max_block),
+    Key::time("idle_timeout", Duration::ZERO..=HOUR, ProducerOptions::idle_timeout),
+    Key::time("switch_stall", MILLISECOND..=HOUR, ProducerOptions::switch_stall),
+    Key::time("switch_limit", MILLISECOND..=HOUR, ProducerOptions::switch_limit),
 ];
 
 /// The range was checked.

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use zms_core::{
     metadata::{StatisticsLogger, name::TopicName},
     stats::{
-        histogram::{Histogram, Run},
-        statistics::{Distribution, Scale, Sends, Totals},
+        histogram::{Histogram, HistogramRecorder},
+        statistics::{Distribution, ProducerTotals, Scale, Totals},
     },
 };
 
@@ -30,7 +30,7 @@ pub(crate) struct TopicMetrics {
     pub(crate) logger: StatisticsLogger,
     /// When counting began.
     pub(crate) began: Instant,
-    pub(crate) sends: Sends,
+    pub(crate) sends: ProducerTotals,
 }
 
 /// Counts since the topic was first used here. Most topics of a large estate are known and never sent to: memory for
@@ -57,7 +57,7 @@ pub(crate) struct SizeBucket(u8);
 /// Messages that have their reports at the same moment; counted when it is dropped.
 pub(crate) struct Reports<'a> {
     of: &'a Reported,
-    times: Run<'a>,
+    times: HistogramRecorder<'a>,
     delivered: u64,
     latencies: [u64; 8],
     sizes: [u64; 8],
@@ -84,14 +84,14 @@ impl TopicMeter {
     }
 
     /// `None` before the first message has its end.
-    fn sends(&self) -> Option<Sends> {
+    fn sends(&self) -> Option<ProducerTotals> {
         if !self.has_any() {
             return None;
         }
         let failed = self.failed.load(Relaxed);
         let of = self.reported.get_or_init(Box::default);
         let totals = Totals { succeeded: of.delivered.load(Relaxed), failed, times: of.times.counted() };
-        Some(Sends { totals, latencies: of.latencies.counted(), sizes: of.sizes.counted() })
+        Some(ProducerTotals { totals, latencies: of.latencies.counted(), sizes: of.sizes.counted() })
     }
 }
 

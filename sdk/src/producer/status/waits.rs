@@ -9,7 +9,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 use zms_core::{
     producer::pool::Cause,
-    stats::histogram::{Counted, Histogram, Run},
+    stats::histogram::{Histogram, HistogramRecorder, HistogramSnapshot},
 };
 
 use crate::util::serialize;
@@ -71,7 +71,7 @@ pub struct WaitTimes {
 }
 
 impl WaitTimes {
-    pub(crate) fn of(counted: &Counted, now: usize) -> Self {
+    pub(crate) fn of(counted: &HistogramSnapshot, now: usize) -> Self {
         let time = |share| Duration::from_micros(counted.per_mille(share));
         Self {
             now,
@@ -134,8 +134,8 @@ pub(crate) struct Reported<'a> {
     meters: &'a WaitMeters,
     client: &'a ClientMeter,
     pulse: &'a LastActivity,
-    broker: Run<'a>,
-    metadata: Run<'a>,
+    broker: HistogramRecorder<'a>,
+    metadata: HistogramRecorder<'a>,
     now: Instant,
     earliest: Instant,
 }
@@ -179,7 +179,7 @@ impl WaitMeters {
     }
 
     /// All times so far, by the names of [`SendWaits`].
-    pub(crate) fn counted(&self) -> Vec<(&'static str, Counted)> {
+    pub(crate) fn counted(&self) -> Vec<(&'static str, HistogramSnapshot)> {
         let all = [
             ("route", &self.route.times),
             ("topicShare", &self.topic_share.times),

@@ -139,7 +139,7 @@ impl Resolver {
     /// Returns a producer that the application may keep, once the topic is known to have a route.
     pub(crate) async fn open(self: &Arc<Self>, name: &TopicName) -> Result<Producer, ResolveError> {
         let may_be_lazy = self.len() >= EAGER_TOPICS && !self.topics().contains_key(name);
-        if may_be_lazy && self.router.finds(name, Arc::clone(&self.producers) as _).await {
+        if may_be_lazy && self.router.is_resolvable(name, Arc::clone(&self.producers) as _).await {
             let lazy = LazyTopic::new(name.clone(), &self.producers, Arc::downgrade(self));
             return Ok(Producer { topic: TopicRef::Lazy(Arc::new(lazy)) });
         }

@@ -47,9 +47,9 @@ pub(crate) const KEYS: &[Key<ZooKeeperOptions>] = &[
     Key::text("key", PEM, |options, path| certificates(options, path, |tls, key| tls.key = Some(key)))
         .variable_named("ZMS_ZK_KEY")
         .with(TLS),
-    Key::time("session_timeout", (SECOND, HOUR), ZooKeeperOptions::session_timeout),
-    Key::time("request_timeout", (Duration::from_millis(1), HOUR), ZooKeeperOptions::request_timeout),
-    Key::time("connect_timeout", (Duration::from_millis(1), HOUR), ZooKeeperOptions::connect_timeout),
+    Key::time("session_timeout", SECOND..=HOUR, ZooKeeperOptions::session_timeout),
+    Key::time("request_timeout", Duration::from_millis(1)..=HOUR, ZooKeeperOptions::request_timeout),
+    Key::time("connect_timeout", Duration::from_millis(1)..=HOUR, ZooKeeperOptions::connect_timeout),
 ];
 
 fn login(text: &str) -> Option<(&str, &str)> {

@@ -78,7 +78,7 @@ impl TopicSink for AckingSink {
         unreachable!("it answers")
     }
 
-    fn adopt_with(
+    fn adopt_with_writer(
         self: Arc<Self>,
         route: Arc<TopicRoute>,
         writer: Arc<dyn MigrationWriter>,

@@ -380,11 +380,11 @@ impl TopicSink for Sink {
         })
     }
 
-    fn give_up(&self, _: &TopicName) {
+    fn abandon(&self, _: &TopicName) {
         self.given_up.store(true, Ordering::SeqCst);
     }
 
-    fn at_rest(self: Arc<Self>, _: &TopicName) -> BoxFuture<'static, ()> {
+    fn wait_idle(self: Arc<Self>, _: &TopicName) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.busy.subscribe().wait_for(|busy| !busy).await.unwrap();
         })

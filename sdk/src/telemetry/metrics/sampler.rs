@@ -3,7 +3,7 @@
 use std::{collections::HashMap, time::Instant};
 
 use metrics::{Key, Label, Level, Metadata, Recorder};
-use zms_core::stats::histogram::Counted;
+use zms_core::stats::histogram::HistogramSnapshot;
 
 use super::catalogue::{ALL, Kind, Metric, TOPIC};
 
@@ -14,7 +14,7 @@ pub(super) struct Sampler {
     /// With the round in which each was told last.
     gauges: HashMap<Key, u64>,
     counts: HashMap<Origin, Told<u64>>,
-    times: HashMap<Origin, Told<Counted>>,
+    times: HashMap<Origin, Told<HistogramSnapshot>>,
 }
 
 /// What was counted together, whatever labels it is told under.
@@ -95,7 +95,7 @@ impl Round<'_> {
 
     /// `counted` are times in microseconds since the beginning; those that are new are told, in seconds.
     #[expect(clippy::cast_precision_loss, reason = "times are less precise than that")]
-    pub(super) fn times(&mut self, metric: &Metric, labels: Labels<'_>, counted: Counted) {
+    pub(super) fn times(&mut self, metric: &Metric, labels: Labels<'_>, counted: HistogramSnapshot) {
         let histogram = self.recorder.register_histogram(&key(metric, labels), &METADATA);
         let origin = self.origin(metric, labels);
         let new = match self.of.times.get(&origin) {

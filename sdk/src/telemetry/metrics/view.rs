@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use zms_core::{metadata::name::ClusterName, stats::histogram::Counted};
+use zms_core::{metadata::name::ClusterName, stats::histogram::HistogramSnapshot};
 
 use super::{
     catalogue::{self as c, CLUSTER, ERROR, GROUP, OPERATION, PHASE, REASON, SYSTEM, TOPIC},
@@ -21,7 +21,7 @@ pub(crate) struct View {
     pub(crate) routing: RoutingInspection,
     pub(crate) sends: ProducerStats,
     /// How long sends waited, by the names of [`SendWaits`].
-    pub(crate) waited: Vec<(&'static str, Counted)>,
+    pub(crate) waited: Vec<(&'static str, HistogramSnapshot)>,
     pub(crate) topics: Vec<TopicMetrics>,
     pub(crate) members: Vec<Member>,
 }

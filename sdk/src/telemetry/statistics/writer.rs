@@ -7,7 +7,7 @@ use std::{
 
 use zms_core::{
     metadata::StatisticsLogger,
-    stats::statistics::{Account, Heading, Reporter, is_internal},
+    stats::statistics::{ReportBuilder, ReportHeader, Reporter, is_internal},
 };
 
 use crate::{consumer::GroupMetrics, producer::TopicMetrics};
@@ -37,7 +37,7 @@ pub(crate) struct Writer {
 }
 
 /// By name. Whoever began at another time is another client of that name.
-type Accounts = HashMap<String, (Instant, Account)>;
+type Accounts = HashMap<String, (Instant, ReportBuilder)>;
 
 impl Writer {
     pub(crate) fn new(reporter: Reporter) -> Self {
@@ -48,7 +48,7 @@ impl Writer {
         let now = self.epoch.elapsed();
         let at_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
         let at_ms = u64::try_from(at_ms).unwrap_or(u64::MAX);
-        let heading = |client| Heading { client, reporter: &self.reporter, at_ms };
+        let heading = |client| ReportHeader { client, reporter: &self.reporter, at_ms };
         let mut reports = Reports::default();
         // Accounts of those who are gone are dropped with these.
         let mut before = std::mem::take(&mut self.topics);
@@ -74,7 +74,7 @@ impl Writer {
 }
 
 /// The account of a client that began then, or a new one. Times are counted from `epoch`.
-fn take(accounts: &mut Accounts, name: &str, (began, epoch): (Instant, Instant)) -> (Instant, Account) {
+fn take(accounts: &mut Accounts, name: &str, (began, epoch): (Instant, Instant)) -> (Instant, ReportBuilder) {
     let same = accounts.remove(name).filter(|(since, _)| *since == began);
-    same.unwrap_or_else(|| (began, Account::new(began.saturating_duration_since(epoch))))
+    same.unwrap_or_else(|| (began, ReportBuilder::new(began.saturating_duration_since(epoch))))
 }

@@ -14,7 +14,7 @@ use super::{
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// The settings from a file and the environment. Each component consumes its sections, and what remains is unknown.
-pub(crate) struct Sheet<'a> {
+pub(crate) struct ConfigSource<'a> {
     file: Option<String>,
     entries: Vec<FileSetting>,
     variable: &'a dyn Fn(&str) -> Option<OsString>,
@@ -25,7 +25,7 @@ pub(crate) struct Sheet<'a> {
     faults: Vec<ConfigFault>,
 }
 
-impl<'a> Sheet<'a> {
+impl<'a> ConfigSource<'a> {
     /// Creates a source with only the environment.
     pub(crate) fn new(variable: &'a dyn Fn(&str) -> Option<OsString>) -> Self {
         Self {
@@ -40,22 +40,22 @@ impl<'a> Sheet<'a> {
 
     /// Reads a file, which the environment overrides. Blocks.
     pub(crate) fn read(path: &Path, variable: &'a dyn Fn(&str) -> Option<OsString>) -> Self {
-        let mut sheet = Self::new(variable);
+        let mut source = Self::new(variable);
         let file = path.display().to_string();
         match user_file::read_text(path, MAX_FILE_BYTES) {
             Err(error) => {
                 let reason = error.to_string();
-                sheet.faults.push(ConfigFault::Unreadable { file: file.clone(), reason });
+                source.faults.push(ConfigFault::Unreadable { file: file.clone(), reason });
             }
             Ok(text) => match file::entries(&text) {
-                Ok(entries) => sheet.entries = entries,
+                Ok(entries) => source.entries = entries,
                 Err((line, reason)) => {
-                    sheet.faults.push(ConfigFault::Syntax { place: format!("{file}:{line}"), reason });
+                    source.faults.push(ConfigFault::Syntax { place: format!("{file}:{line}"), reason });
                 }
             },
         }
-        sheet.file = Some(file);
-        sheet
+        source.file = Some(file);
+        source
     }
 
     /// Applies a section to `target`: first from the file, then from the environment.
@@ -140,14 +140,14 @@ impl<'a> Sheet<'a> {
     }
 
     /// Records that the settings of a section are invalid as a whole.
-    pub(crate) fn unfit(&mut self, section: &[&str], reason: String) {
+    pub(crate) fn reject_section(&mut self, section: &[&str], reason: String) {
         let place = self.file.clone().unwrap_or_else(|| "environment".to_owned());
         self.faults.push(ConfigFault::Unfit { place, section: section.join("."), reason });
     }
 
     /// Returns each unknown variable in `names` that resembles a known one, paired with that one. Other unknown
     /// variables may belong to other programs.
-    pub(crate) fn misspelt(&self, names: impl Iterator<Item = String>) -> Vec<(String, &str)> {
+    pub(crate) fn misspelled(&self, names: impl Iterator<Item = String>) -> Vec<(String, &str)> {
         let unknown = names.filter(|name| name.starts_with("ZMS_") && !self.variables.contains(name));
         unknown
             .filter_map(|name| {
