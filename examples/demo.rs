@@ -1,8 +1,8 @@
-//! The main job, inside one process: a producer and a group of two members with four workers each, two Kafka clusters
-//! (librdkafka's mock), a registry in memory. Midway an operator moves the topic to the other cluster, and back.
+//! A live migration inside one process. A producer and a group of two members, with four workers each, run on two mock
+//! Kafka clusters and an in-memory registry. An operator migrates the topic to the other cluster and back.
 //!
-//! Ends with what was sent, handled, lost, handled twice and out of order, and exits with 1 if any of the last three
-//! is not 0. Run with `./dev demo`; `RUST_LOG=info` shows what the SDK logs.
+//! Prints how many messages were sent, handled, lost, duplicated and reordered, and exits with 1 unless the last three
+//! are 0. Run with `./dev demo`; `RUST_LOG=info` shows the SDK's log.
 
 use std::{error::Error, process::ExitCode, sync::Arc, time::Duration};
 
@@ -16,10 +16,10 @@ const PARTITIONS: i32 = 8;
 const MEMBERS: usize = 2;
 const WORKERS: usize = 4;
 const RATE_PER_SECOND: u64 = 2_000;
-/// Between the operator's deeds.
+/// The time before, between and after the migrations.
 const PAUSE: Duration = Duration::from_secs(3);
-const TAIL_LIMIT: Duration = Duration::from_secs(20);
-const CLOSE_LIMIT: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -42,7 +42,7 @@ async fn run() -> Result<bool, Box<dyn Error>> {
     let sandbox = Sandbox::start(["a", "b"]).await?;
     sandbox.topic(TOPIC, PARTITIONS, "a").await?;
     sandbox.group(GROUP, TOPIC).await?;
-    println!("topic {TOPIC} ({PARTITIONS} partitions) lives on cluster a; group {GROUP} is bound to it");
+    println!("topic {TOPIC} ({PARTITIONS} partitions) is on cluster a; group {GROUP} consumes it");
 
     let ledger = Arc::new(Ledger::default());
     let mut members = Vec::new();
@@ -58,18 +58,18 @@ async fn run() -> Result<bool, Box<dyn Error>> {
 
     for cluster in ["b", "a"] {
         sleep(PAUSE).await;
-        println!("        -- the operator moves {TOPIC} to cluster {cluster} --");
+        println!("        -- the operator migrates {TOPIC} to cluster {cluster} --");
         println!("        -- {} --", sandbox.migrate(TOPIC, cluster).await?);
     }
     sleep(PAUSE).await;
-    ledger.end_sending();
-    let all_handled = timeout(TAIL_LIMIT, ledger.until_settled(sending.await?)).await.is_ok();
+    ledger.stop_sending();
+    let all_handled = timeout(DRAIN_TIMEOUT, ledger.until_all_handled(sending.await?)).await.is_ok();
     reporting.abort();
     close(&zms, members).await;
     println!();
     ledger.print_summary();
     if !all_handled {
-        println!("gave up waiting for the rest after {TAIL_LIMIT:?}");
+        println!("timed out after {DRAIN_TIMEOUT:?} waiting for the remaining messages");
     }
     Ok(ledger.is_clean())
 }
@@ -103,11 +103,11 @@ async fn report_each_second(ledger: Arc<Ledger>) {
     }
 }
 
-/// All at once, as processes end. Everything is handled by now; what does not end in time is only said.
+/// Closes all handles concurrently. Every message is handled by now, so a close that times out is only reported.
 async fn close(zms: &Zms, members: Vec<(Zms, Subscription)>) {
     let handles = members.iter().map(|(zms, _)| zms).chain([zms]).cloned();
     let closing: Vec<_> =
-        handles.map(|zms| tokio::spawn(async move { zms.close(CLOSE_LIMIT).await })).collect();
+        handles.map(|zms| tokio::spawn(async move { zms.close(CLOSE_TIMEOUT).await })).collect();
     for closed in closing {
         if let Ok(Err(error)) = closed.await {
             println!("{error}");

@@ -1,9 +1,9 @@
-//! A service that shows itself to Kubernetes and to whoever looks for what is stuck: `/livez`, `/readyz` and `/inspect`
-//! over HTTP, beside a subscription.
+//! Serves `/livez` and `/readyz` for Kubernetes probes, and `/inspect` for finding stuck partitions, next to a
+//! subscription.
 //!
-//! Runs by itself, on a cluster inside the process: `cargo run --bin http_status`, then
-//! `curl http://127.0.0.1:8080/inspect` (another address with `ZMS_HTTP`). With an argument, `-- --once`, it asks itself
-//! and ends. In a service of your own take the HTTP server that you have; all that counts is in `answer`.
+//! Runs on an in-process cluster: `cargo run --bin http_status`, then `curl http://127.0.0.1:8080/inspect`. `ZMS_HTTP`
+//! sets another address. With `-- --once` it queries itself and exits. A real service would use its own HTTP server and
+//! copy only `respond`.
 
 use std::{error::Error, sync::Arc, time::Duration};
 
@@ -15,8 +15,8 @@ use tokio::{
 };
 use zms_sdk::{Delivery, Message, Subscription, Zms, testing::Sandbox};
 
-/// For a client that says nothing.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Disconnects a client that sends no request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Service {
     zms: Zms,
@@ -30,10 +30,10 @@ impl Service {
         Ok(Self { zms, billing })
     }
 
-    /// What is asked for, and whether all is well.
-    fn answer(&self, path: &str) -> Result<(u16, Value), serde_json::Error> {
+    /// Returns the status code and the JSON body for a path.
+    fn respond(&self, path: &str) -> Result<(u16, Value), serde_json::Error> {
         let health = self.zms.health();
-        let status = |good| if good { 200 } else { 503 };
+        let status = |is_ok| if is_ok { 200 } else { 503 };
         Ok(match path {
             "/livez" => (status(health.is_alive()), to_value(health)?),
             "/readyz" => (status(health.is_ready()), to_value(health)?),
@@ -43,14 +43,14 @@ impl Service {
     }
 }
 
-/// One request, one answer: enough of HTTP/1.1 for probes and curl.
+/// Serves one request. This is just enough HTTP/1.1 for probes and curl.
 async fn serve(mut stream: TcpStream, service: &Service) -> Result<(), Box<dyn Error>> {
     let mut request = String::new();
     let mut lines = BufReader::new((&mut stream).take(8 << 10));
-    // The headers are read to their end, so that closing does not cut the answer off.
+    // Read all headers, or closing the socket could truncate the response.
     while lines.read_line(&mut request).await? > 2 {}
     let path = request.split_whitespace().nth(1).unwrap_or_default();
-    let (status, body) = service.answer(path)?;
+    let (status, body) = service.respond(path)?;
     let body = body.to_string();
     let head = format!(
         "HTTP/1.1 {status} \r\nContent-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
@@ -70,8 +70,8 @@ async fn listen(listener: TcpListener, service: Arc<Service>) {
         };
         let service = Arc::clone(&service);
         tokio::spawn(async move {
-            // Whoever asked has gone, or said nothing.
-            let _unanswered = timeout(PATIENCE, serve(stream, &service)).await;
+            // An error means that the client disconnected or sent nothing.
+            let _result = timeout(REQUEST_TIMEOUT, serve(stream, &service)).await;
         });
     }
 }
@@ -83,7 +83,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     sandbox.group("billing", "orders").await?;
     let service = Arc::new(Service::start(sandbox.connect().await?).await?);
 
-    // What a service should hear of once, when it happens.
+    // Each persistent failure is reported once, which suits an alert.
     let mut failures = service.billing.failures();
     tokio::spawn(async move {
         while let Some(failure) = failures.next().await {
@@ -116,25 +116,25 @@ async fn main() -> Result<(), Box<dyn Error>> {
 async fn get(address: std::net::SocketAddr, path: &str) -> Result<String, Box<dyn Error>> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: {address}\r\n\r\n").as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    Ok(response)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    async fn asked(address: std::net::SocketAddr, path: &str) -> (String, Value) {
-        let answer =
+    async fn get_json(address: std::net::SocketAddr, path: &str) -> (String, Value) {
+        let response =
             timeout(Duration::from_secs(60), get(address, path)).await.expect("answers").expect("reads");
-        let (head, body) = answer.split_once("\r\n\r\n").expect("is HTTP");
+        let (head, body) = response.split_once("\r\n\r\n").expect("is HTTP");
         let status = head.split(' ').nth(1).expect("has a status").to_owned();
         (status, serde_json::from_str(body).expect("is JSON"))
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn probes_and_whoever_looks_get_their_answers() {
+    async fn serves_probes_and_inspection() {
         let sandbox = Sandbox::start(["a"]).await.expect("starts");
         sandbox.topic("orders", 2, "a").await.expect("is new");
         sandbox.group("billing", "orders").await.expect("is new");
@@ -144,21 +144,21 @@ mod tests {
         let address = listener.local_addr().expect("is bound");
         tokio::spawn(listen(listener, Arc::clone(&service)));
 
-        assert_eq!(asked(address, "/livez").await.0, "200");
+        assert_eq!(get_json(address, "/livez").await.0, "200");
         service.billing.ready().await.expect("joins");
         let ready = async {
-            while asked(address, "/readyz").await.0 != "200" {
+            while get_json(address, "/readyz").await.0 != "200" {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
         timeout(Duration::from_secs(60), ready).await.expect("is ready");
-        let (status, shown) = asked(address, "/inspect").await;
-        assert_eq!((status.as_str(), &shown["billing"]["topic"]), ("200", &json!("orders")));
-        assert_eq!(shown["billing"]["partitions"].as_array().map(Vec::len), Some(2));
-        assert_eq!(shown["handle"]["registry"]["state"], "connected");
-        assert_eq!(asked(address, "/elsewhere").await.0, "404");
+        let (status, body) = get_json(address, "/inspect").await;
+        assert_eq!((status.as_str(), &body["billing"]["topic"]), ("200", &json!("orders")));
+        assert_eq!(body["billing"]["partitions"].as_array().map(Vec::len), Some(2));
+        assert_eq!(body["handle"]["registry"]["state"], "connected");
+        assert_eq!(get_json(address, "/elsewhere").await.0, "404");
 
         service.zms.close(Duration::from_secs(60)).await.expect("closes");
-        assert_eq!(asked(address, "/livez").await.0, "200", "ended by order");
+        assert_eq!(get_json(address, "/livez").await.0, "200", "a requested close is not a liveness failure");
     }
 }

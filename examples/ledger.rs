@@ -1,4 +1,4 @@
-//! What was sent and what was handled, counted as it happens: for examples that show what becomes of each message.
+//! Counts sent and handled messages, so that an example can report loss, duplicates and reordering.
 
 use std::{
     collections::BTreeMap,
@@ -16,24 +16,24 @@ use tokio::{
 use zms_core::verify::{Checker, Position, Stream, read_stamp, stamp};
 use zms_sdk::{Delivery, Message, Producer, Receipt, SendError};
 
-/// Different keys that messages have.
+/// The number of distinct message keys.
 const KEYS: u64 = 64;
 
-/// Sends so many messages a second, with numbers that run on for each key, so that the end can tell what is missing. Answers
-/// how many there were, after [`Ledger::end_sending`].
+/// Sends messages at a fixed rate, numbered consecutively per key. Returns the number sent once
+/// [`Ledger::stop_sending`] is called.
 pub async fn send_steadily(producer: Producer, ledger: Arc<Ledger>, per_second: u64) -> u64 {
     let (started, mut sent) = (Instant::now(), 0);
-    let mut pace = interval(Duration::from_millis(10));
-    pace.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    while !ledger.is_over.load(Ordering::Relaxed) {
-        pace.tick().await;
+    let mut ticks = interval(Duration::from_millis(10));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
+    while !ledger.is_stopped.load(Ordering::Relaxed) {
+        ticks.tick().await;
         let elapsed = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         while sent < elapsed * per_second / 1000 {
             let (key, number) = (format!("customer-{}", sent % KEYS), sent / KEYS);
             let message = Message::new(stamp(&ledger.run, number)).key(key.clone());
-            let (ledger, handed_over) = (Arc::clone(&ledger), Instant::now());
+            let (ledger, sent_at) = (Arc::clone(&ledger), Instant::now());
             producer
-                .send_with(message, move |result| ledger.acknowledged(&key, number, handed_over, result))
+                .send_with(message, move |result| ledger.acknowledged(&key, number, sent_at, result))
                 .await;
             sent += 1;
         }
@@ -41,17 +41,17 @@ pub async fn send_steadily(producer: Producer, ledger: Arc<Ledger>, per_second: 
     sent
 }
 
-/// The books of one run, shared by the sender and all members.
+/// The counts of one run, shared by the producer and all members.
 pub struct Ledger {
-    /// The sender's name in the stamps: tells this run's messages from others in the topic.
+    /// The producer name in each payload, which distinguishes this run's messages from others in the topic.
     run: String,
-    is_over: AtomicBool,
-    books: Mutex<Books>,
+    is_stopped: AtomicBool,
+    counts: Mutex<Counts>,
     changed: Notify,
 }
 
 #[derive(Default)]
-struct Books {
+struct Counts {
     checker: Checker,
     acknowledged: BTreeMap<String, u64>,
     handled: BTreeMap<String, u64>,
@@ -67,39 +67,39 @@ struct Books {
 impl Default for Ledger {
     fn default() -> Self {
         let run = format!("run-{}", std::process::id());
-        Self { run, is_over: AtomicBool::new(false), books: Mutex::default(), changed: Notify::new() }
+        Self { run, is_stopped: AtomicBool::new(false), counts: Mutex::default(), changed: Notify::new() }
     }
 }
 
 impl Ledger {
-    /// A send ended.
-    fn acknowledged(&self, key: &str, number: u64, began: Instant, result: Result<Receipt, SendError>) {
-        let mut books = self.books();
+    /// Records the result of a send.
+    fn acknowledged(&self, key: &str, number: u64, sent_at: Instant, result: Result<Receipt, SendError>) {
+        let mut counts = self.counts();
         match result {
             Ok(receipt) => {
-                books.checker.acknowledged(&stream(&self.run, key), number);
-                *books.acknowledged.entry(receipt.cluster.to_string()).or_default() += 1;
-                books.slowest_send = books.slowest_send.max(began.elapsed());
+                counts.checker.acknowledged(&stream(&self.run, key), number);
+                *counts.acknowledged.entry(receipt.cluster.to_string()).or_default() += 1;
+                counts.slowest_send = counts.slowest_send.max(sent_at.elapsed());
             }
             Err(error) => {
-                books.failed += 1;
-                books.first_failure.get_or_insert_with(|| error.to_string());
+                counts.failed += 1;
+                counts.first_failure.get_or_insert_with(|| error.to_string());
             }
         }
     }
 
-    /// Lets the flow end.
-    pub fn end_sending(&self) {
-        self.is_over.store(true, Ordering::Relaxed);
+    /// Makes [`send_steadily`] return.
+    pub fn stop_sending(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
     }
 
-    /// A member handled a message.
+    /// Records that a member handled a message.
     pub fn handled(&self, member: usize, delivery: &Delivery) {
         let key = String::from_utf8_lossy(delivery.key().unwrap_or_default());
-        let mut books = self.books();
+        let mut counts = self.counts();
         let own = delivery.payload().and_then(read_stamp).filter(|(run, _)| *run == self.run);
         let Some((producer, number)) = own else {
-            books.foreign += 1;
+            counts.foreign += 1;
             return;
         };
         let at = Position {
@@ -107,70 +107,73 @@ impl Ledger {
             partition: delivery.partition(),
             offset: delivery.offset(),
         };
-        books.checker.handled(&stream(producer, &key), number, &at);
-        *books.handled.entry(at.cluster).or_default() += 1;
-        *books.by_member.entry(member).or_default() += 1;
+        counts.checker.handled(&stream(producer, &key), number, &at);
+        *counts.handled.entry(at.cluster).or_default() += 1;
+        *counts.by_member.entry(member).or_default() += 1;
         let now = Instant::now();
-        if let Some(last) = books.last_handled.replace(now) {
-            books.longest_gap = books.longest_gap.max(now - last);
+        if let Some(last) = counts.last_handled.replace(now) {
+            counts.longest_gap = counts.longest_gap.max(now - last);
         }
-        drop(books);
+        drop(counts);
         self.changed.notify_one();
     }
 
-    /// Waits until all of `sent` sends have ended and everything acknowledged is handled.
-    pub async fn until_settled(&self, sent: u64) {
-        while !self.is_settled(sent) {
-            // An event between the look and the wait only costs this much.
+    /// Waits until `sent` sends have completed and every acknowledged message is handled.
+    pub async fn until_all_handled(&self, sent: u64) {
+        while !self.is_all_handled(sent) {
+            // The timeout covers a change between the check and the wait.
             let _ = tokio::time::timeout(Duration::from_millis(100), self.changed.notified()).await;
         }
     }
 
-    fn is_settled(&self, sent: u64) -> bool {
-        let books = self.books();
-        let ended = books.acknowledged.values().sum::<u64>() + books.failed;
-        ended == sent && books.checker.outstanding() == 0
+    fn is_all_handled(&self, sent: u64) -> bool {
+        let counts = self.counts();
+        let completed = counts.acknowledged.values().sum::<u64>() + counts.failed;
+        completed == sent && counts.checker.outstanding() == 0
     }
 
-    /// One line for now.
+    /// Returns the current counts as one line.
     pub fn progress(&self) -> String {
-        let books = self.books();
-        format!("sent {}   handled {}", by_cluster(&books.acknowledged), by_cluster(&books.handled))
+        let counts = self.counts();
+        format!("sent {}   handled {}", by_cluster(&counts.acknowledged), by_cluster(&counts.handled))
     }
 
-    /// Whether no send failed, and nothing was lost, handled twice or out of order.
+    /// Returns `true` if no send failed and no message was lost, duplicated or reordered.
     pub fn is_clean(&self) -> bool {
-        let books = self.books();
-        books.failed == 0 && books.checker.report().is_clean()
+        let counts = self.counts();
+        counts.failed == 0 && counts.checker.report().is_clean()
     }
 
-    /// The last lines.
+    /// Prints the final counts.
     pub fn print_summary(&self) {
-        let books = self.books();
-        let report = books.checker.report();
-        for (member, count) in &books.by_member {
+        let counts = self.counts();
+        let report = counts.checker.report();
+        for (member, count) in &counts.by_member {
             println!("member {member} handled {count}");
         }
-        println!("slowest send {:?}, longest pause of the group {:?}", books.slowest_send, books.longest_gap);
-        if books.foreign > 0 {
-            println!("messages of others in the topic: {}", books.foreign);
+        println!(
+            "slowest send {:?}, longest pause of the group {:?}",
+            counts.slowest_send, counts.longest_gap
+        );
+        if counts.foreign > 0 {
+            println!("messages from other producers: {}", counts.foreign);
         }
-        if let Some(failure) = &books.first_failure {
+        if let Some(failure) = &counts.first_failure {
             println!("first failed send: {failure}");
         }
-        for findings in [&report.lost, &report.redelivered, &report.copied, &report.reordered] {
-            findings.examples.iter().for_each(|example| println!("example: {example}"));
+        for anomalies in [&report.lost, &report.redelivered, &report.copied, &report.reordered] {
+            anomalies.examples.iter().for_each(|example| println!("example: {example}"));
         }
-        println!("\nsent          {}", by_cluster(&books.acknowledged));
-        println!("handled       {}", by_cluster(&books.handled));
-        println!("failed sends  {}", books.failed);
+        println!("\nsent          {}", by_cluster(&counts.acknowledged));
+        println!("handled       {}", by_cluster(&counts.handled));
+        println!("failed sends  {}", counts.failed);
         println!("lost          {}", report.lost.count);
         println!("duplicates    {}", report.redelivered.count + report.copied.count);
         println!("out of order  {}", report.reordered.count);
     }
 
-    fn books(&self) -> MutexGuard<'_, Books> {
-        self.books.lock().unwrap_or_else(PoisonError::into_inner)
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,10 +1,10 @@
-//! Moves a topic between two real Kafka clusters under load, there and back, from a program of one's own: what `zmsctl
-//! topic migrate` does, as an API. A producer sends 1,000 messages a second, a group of two members handles them, and the
-//! end counts what was lost, handled twice or out of order. Takes about three minutes: after each move the cluster that
-//! was left stays watched for a while.
+//! Migrates a topic between two real Kafka clusters under load, and back, through the API behind `zmsctl topic
+//! migrate`. A producer sends 1,000 messages a second to a group of two members, and the example counts loss,
+//! duplicates and reordering. It takes about three minutes, because each migration watches the source for late writes
+//! before it ends.
 //!
-//! Needs clusters `a` and `b`, topic `orders` on one of them, and group `billing`; the README says how to get them. Run with
-//! `ZMS_ZK=127.0.0.1:2181 cargo run --bin live_migration`. `./dev demo` shows the same inside one process.
+//! Needs clusters `a` and `b`, topic `orders` on one of them, and group `billing`; the README shows how to create them.
+//! Run with `ZMS_ZK=127.0.0.1:2181 cargo run --bin live_migration`. `./dev demo` does the same inside one process.
 
 use std::{error::Error, sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ use zms_sdk::{
 };
 
 const RATE_PER_SECOND: u64 = 1_000;
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -25,28 +25,32 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let ledger = Arc::new(Ledger::default());
     let members = [join(&registry, 1, &ledger).await?, join(&registry, 2, &ledger).await?];
 
-    let sender = Zms::connect(&registry).await?;
-    let producer = sender.producer("orders").await?;
+    let producer_handle = Zms::connect(&registry).await?;
+    let producer = producer_handle.producer("orders").await?;
     let sending = tokio::spawn(send_steadily(producer, Arc::clone(&ledger), RATE_PER_SECOND));
 
     let operator = Arc::new(ZooKeeper::connect(ZooKeeperOptions::new(&registry)).await?);
-    let home = Admin::new(operator.clone()).topic(&TopicName::new("orders")?).await?.cluster;
-    let other = if home.as_str() == "a" { "b" } else { "a" };
-    let moves = Migrator::new(operator);
-    for cluster in [other, home.as_str()] {
-        migrate(&moves, cluster, &ledger).await?;
+    let source = Admin::new(operator.clone()).topic(&TopicName::new("orders")?).await?.cluster;
+    let target = if source.as_str() == "a" { "b" } else { "a" };
+    let migrator = Migrator::new(operator);
+    for cluster in [target, source.as_str()] {
+        migrate(&migrator, cluster, &ledger).await?;
     }
 
-    ledger.end_sending();
-    tokio::time::timeout(LIMIT, ledger.until_settled(sending.await?)).await?;
-    for zms in members.iter().map(|(zms, _)| zms).chain([&sender]) {
-        zms.close(LIMIT).await?;
+    ledger.stop_sending();
+    tokio::time::timeout(TIMEOUT, ledger.until_all_handled(sending.await?)).await?;
+    for zms in members.iter().map(|(zms, _)| zms).chain([&producer_handle]) {
+        zms.close(TIMEOUT).await?;
     }
     ledger.print_summary();
-    if ledger.is_clean() { Ok(()) } else { Err("services noticed the moves".into()) }
+    if ledger.is_clean() {
+        Ok(())
+    } else {
+        Err("a send failed, or a message was lost, duplicated or reordered".into())
+    }
 }
 
-/// A member as another process would have it.
+/// Starts a member with its own handle, as a separate process would.
 async fn join(
     registry: &str,
     member: usize,
@@ -63,14 +67,15 @@ async fn join(
     Ok((zms, subscription))
 }
 
-/// Moves the topic and tells each new phase with whom it waits for.
-async fn migrate(moves: &Migrator, cluster: &str, ledger: &Ledger) -> Result<(), Box<dyn Error>> {
-    let mut run = moves.start(&TopicName::new("orders")?, MigrationOptions::to(ClusterName::new(cluster)?));
+/// Migrates the topic, and prints each new phase with its blockers.
+async fn migrate(migrator: &Migrator, cluster: &str, ledger: &Ledger) -> Result<(), Box<dyn Error>> {
+    let mut run =
+        migrator.start(&TopicName::new("orders")?, MigrationOptions::to(ClusterName::new(cluster)?));
     let mut phase = None;
     while let Some(progress) = run.changed().await {
         if phase.replace(progress.phase.clone()) != Some(progress.phase.clone()) {
             println!("to {cluster}: {:8} {}", progress.phase.to_string(), ledger.progress());
-            progress.waits_for.iter().for_each(|obstacle| println!("  waits: {obstacle}"));
+            progress.waits_for.iter().for_each(|blocker| println!("  waiting for: {blocker}"));
         }
     }
     println!("{}\n", run.end().await?);

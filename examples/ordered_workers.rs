@@ -1,9 +1,9 @@
-//! One consumer feeds many workers, and each partition keeps its order: worker = partition modulo workers. (With
-//! `.ordering(Ordering::Key)` the workers would share partitions, and each key would keep its order.)
+//! One consumer feeds several workers and preserves the order of each partition, which goes to worker `partition %
+//! workers`. With `.ordering(Ordering::Key)` the workers would share partitions and preserve the order of each key.
 //!
-//! Sends 200 numbered messages of 8 orders and handles them with 4 blocking workers; prints which worker thread took
-//! which partition, and fails if any order saw its steps out of order.
-//! Run with `ZMS_ZK=127.0.0.1:2181 cargo run --bin ordered_workers`.
+//! Sends 200 numbered messages for 8 orders and handles them on 4 blocking workers. Prints which thread handled each
+//! partition, and fails if the steps of an order were reordered. Run with `ZMS_ZK=127.0.0.1:2181 cargo run --bin
+//! ordered_workers`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,8 +17,8 @@ const ORDERS: usize = 8;
 const STEPS: usize = 25;
 
 #[derive(Default)]
-struct Seen {
-    /// Next step expected of each order.
+struct Progress {
+    /// The next expected step of each order.
     next: BTreeMap<String, usize>,
     /// Worker threads that handled each partition.
     workers: BTreeMap<i32, BTreeSet<String>>,
@@ -26,8 +26,8 @@ struct Seen {
     out_of_order: usize,
 }
 
-impl Seen {
-    fn take(&mut self, delivery: &Delivery, run: &str) {
+impl Progress {
+    fn record(&mut self, delivery: &Delivery, run: &str) {
         let Some(text) = delivery.payload().and_then(|payload| std::str::from_utf8(payload).ok()) else {
             return;
         };
@@ -48,14 +48,14 @@ impl Seen {
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let zms = Zms::connect(&std::env::var("ZMS_ZK")?).await?;
     let run = format!("run-{} ", std::process::id());
-    let seen = Arc::new(Mutex::new(Seen::default()));
+    let progress = Arc::new(Mutex::new(Progress::default()));
 
-    let (state, name) = (seen.clone(), run.clone());
+    let (state, name) = (progress.clone(), run.clone());
     let subscription = zms
         .subscribe("billing")
         .workers(4)
         .handle_blocking(move |delivery: Delivery| {
-            state.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take(&delivery, &name);
+            state.lock().unwrap_or_else(std::sync::PoisonError::into_inner).record(&delivery, &name);
             Outcome::Done
         })
         .await?;
@@ -68,18 +68,18 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     }
 
-    let all = || seen.lock().is_ok_and(|seen| seen.handled == ORDERS * STEPS);
-    while !all() {
+    let all_handled = || progress.lock().is_ok_and(|progress| progress.handled == ORDERS * STEPS);
+    while !all_handled() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     zms.close(Duration::from_secs(10)).await?;
-    let seen = seen.lock().map_err(|_| "a handler panicked")?;
-    for (partition, workers) in &seen.workers {
+    let progress = progress.lock().map_err(|_| "a handler panicked")?;
+    for (partition, workers) in &progress.workers {
         println!("partition {partition}: {}", workers.iter().cloned().collect::<Vec<_>>().join(", "));
     }
-    if seen.out_of_order > 0 {
-        return Err(format!("{} of {} steps came out of order", seen.out_of_order, ORDERS * STEPS).into());
+    if progress.out_of_order > 0 {
+        return Err(format!("{} of {} steps came out of order", progress.out_of_order, ORDERS * STEPS).into());
     }
-    println!("{} messages, every order in its order", ORDERS * STEPS);
+    println!("{} messages, none out of order", ORDERS * STEPS);
     Ok(())
 }

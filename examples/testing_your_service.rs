@@ -1,6 +1,5 @@
-//! How a service tests, in seconds and without Docker, that it survives what happens to clusters: a small service, and
-//! its tests on a sandbox of in-process Kafka clusters. Run with
-//! `cargo test -p zms-examples --test testing_your_service`.
+//! Tests a small service against migrations, rebalances and outages, in seconds and without Docker, on a sandbox of
+//! in-process Kafka clusters. Run with `cargo test -p zms-examples --test testing_your_service`.
 
 use std::{
     collections::BTreeSet,
@@ -11,14 +10,14 @@ use std::{
 
 use zms_sdk::{Delivery, Message, SubscribeError, Subscription, Zms, testing::Sandbox};
 
-/// The service under test: for each order it sends an invoice. Handlers may send; the order counts as handled only
-/// when the invoice is stored.
+/// The service under test sends an invoice for each order. The order counts as handled only once the broker has
+/// acknowledged the invoice.
 async fn start_invoicing(zms: &Zms) -> std::result::Result<Subscription, SubscribeError> {
-    let sender = zms.clone();
+    let handle = zms.clone();
     zms.subscribe("invoicing")
         .workers(4)
         .handle(move |order: Delivery| {
-            let zms = sender.clone();
+            let zms = handle.clone();
             async move {
                 let text = format!("invoice for {}", text(&order));
                 let invoice = Message::new(text).key(order.key_bytes().unwrap_or_default());
@@ -32,20 +31,20 @@ fn text(delivery: &Delivery) -> String {
     String::from_utf8_lossy(delivery.payload().unwrap_or_default()).into_owned()
 }
 
-/// The world around it: two clusters, both topics on `a`, and somebody who reads the invoices.
-struct World {
+/// The service's environment: two clusters, both topics on `a`, and a client that sends orders and reads invoices.
+struct Fixture {
     sandbox: Sandbox,
     service: Zms,
-    outside: Zms,
+    client: Zms,
     invoices: Arc<Mutex<BTreeSet<String>>>,
     _subscriptions: [Subscription; 2],
 }
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-impl World {
+impl Fixture {
     async fn start() -> Result<Self> {
         let sandbox = Sandbox::start(["a", "b"]).await?;
         for (topic, group) in [("orders", "invoicing"), ("invoices", "archive")] {
@@ -56,23 +55,23 @@ impl World {
         let invoicing = start_invoicing(&service).await?;
         invoicing.ready().await?;
 
-        let outside = sandbox.connect().await?;
+        let client = sandbox.connect().await?;
         let invoices = Arc::<Mutex<BTreeSet<String>>>::default();
         let seen = Arc::clone(&invoices);
-        let archive = outside
+        let archive = client
             .subscribe("archive")
             .handle_blocking(move |invoice: Delivery| {
                 seen.lock().unwrap_or_else(PoisonError::into_inner).insert(text(&invoice));
             })
             .await?;
         archive.ready().await?;
-        Ok(Self { sandbox, service, outside, invoices, _subscriptions: [invoicing, archive] })
+        Ok(Self { sandbox, service, client, invoices, _subscriptions: [invoicing, archive] })
     }
 
     async fn order(&self, numbers: std::ops::Range<u32>) -> Result {
         for number in numbers {
             let message = Message::new(format!("order {number}")).key(format!("customer {}", number % 7));
-            self.outside.send("orders", message).await?;
+            self.client.send("orders", message).await?;
         }
         Ok(())
     }
@@ -87,84 +86,84 @@ impl World {
         self.invoices.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn end(self) -> Result {
-        self.service.close(LIMIT).await?;
-        self.outside.close(LIMIT).await?;
+    async fn close(self) -> Result {
+        self.service.close(TIMEOUT).await?;
+        self.client.close(TIMEOUT).await?;
         Ok(())
     }
 }
 
-async fn until(holds: impl Fn() -> bool) -> Result {
+async fn until(condition: impl Fn() -> bool) -> Result {
     let polling = async {
-        while !holds() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    Ok(tokio::time::timeout(LIMIT, polling).await?)
+    Ok(tokio::time::timeout(TIMEOUT, polling).await?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_order_gets_its_invoice() -> Result {
-    let world = World::start().await?;
-    world.order(0..50).await?;
-    world.expect_invoices(50).await?;
-    world.end().await
+    let fixture = Fixture::start().await?;
+    fixture.order(0..50).await?;
+    fixture.expect_invoices(50).await?;
+    fixture.close().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn moving_a_topic_costs_no_invoice() -> Result {
-    let world = World::start().await?;
-    world.order(0..50).await?;
-    world.sandbox.migrate("orders", "b").await?;
-    world.order(50..100).await?;
-    world.sandbox.migrate("invoices", "b").await?;
-    world.order(100..150).await?;
-    world.expect_invoices(150).await?;
-    world.end().await
+async fn no_invoice_is_lost_in_a_migration() -> Result {
+    let fixture = Fixture::start().await?;
+    fixture.order(0..50).await?;
+    fixture.sandbox.migrate("orders", "b").await?;
+    fixture.order(50..100).await?;
+    fixture.sandbox.migrate("invoices", "b").await?;
+    fixture.order(100..150).await?;
+    fixture.expect_invoices(150).await?;
+    fixture.close().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_instance_that_comes_and_goes_costs_no_invoice() -> Result {
-    let world = World::start().await?;
-    world.order(0..50).await?;
-    let second = world.sandbox.connect().await?;
+async fn no_invoice_is_lost_in_a_rebalance() -> Result {
+    let fixture = Fixture::start().await?;
+    fixture.order(0..50).await?;
+    let second = fixture.sandbox.connect().await?;
     let invoicing = start_invoicing(&second).await?;
-    let has_its_part = until(|| !invoicing.inspect().partitions.is_empty());
-    tokio::try_join!(world.order(50..100), has_its_part)?;
-    let leaving = async { Ok(second.close(LIMIT).await?) };
-    tokio::try_join!(world.order(100..150), leaving)?;
-    world.expect_invoices(150).await?;
-    world.end().await
+    let is_assigned = until(|| !invoicing.inspect().partitions.is_empty());
+    tokio::try_join!(fixture.order(50..100), is_assigned)?;
+    let leaving = async { Ok(second.close(TIMEOUT).await?) };
+    tokio::try_join!(fixture.order(100..150), leaving)?;
+    fixture.expect_invoices(150).await?;
+    fixture.close().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outage_of_the_cluster_costs_no_invoice() -> Result {
-    let world = World::start().await?;
-    world.order(0..20).await?;
-    let cluster = world.sandbox.cluster("a")?;
+async fn no_invoice_is_lost_in_a_cluster_outage() -> Result {
+    let fixture = Fixture::start().await?;
+    fixture.order(0..20).await?;
+    let cluster = fixture.sandbox.cluster("a")?;
     cluster.all_brokers_down()?;
-    let during = world.order(20..40);
-    let back = async {
-        // The order that waits now is the one to survive.
+    let orders = fixture.order(20..40);
+    let recovery = async {
+        // An order is waiting for the broker during this time.
         tokio::time::sleep(Duration::from_millis(500)).await;
         cluster.all_brokers_up()
     };
-    let (ordered, back) = tokio::join!(during, back);
+    let (ordered, recovery) = tokio::join!(orders, recovery);
     ordered?;
-    back?;
-    world.expect_invoices(40).await?;
-    world.end().await
+    recovery?;
+    fixture.expect_invoices(40).await?;
+    fixture.close().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outage_of_the_registry_is_not_noticed() -> Result {
-    let world = World::start().await?;
-    // Topics that are in use by then go on; a new one waits for the registry.
-    world.order(0..10).await?;
-    world.expect_invoices(10).await?;
-    world.sandbox.registry_down();
-    world.order(10..50).await?;
-    world.expect_invoices(50).await?;
-    world.sandbox.registry_up();
-    world.end().await
+async fn service_continues_through_a_registry_outage() -> Result {
+    let fixture = Fixture::start().await?;
+    // Topics already in use keep working. A topic's first send would wait for the registry.
+    fixture.order(0..10).await?;
+    fixture.expect_invoices(10).await?;
+    fixture.sandbox.registry_down();
+    fixture.order(10..50).await?;
+    fixture.expect_invoices(50).await?;
+    fixture.sandbox.registry_up();
+    fixture.close().await
 }
