@@ -1,9 +1,14 @@
-//! Real `ZooKeeper` and real Kafka for tests: servers that can be started, killed, paused and restarted, a TCP proxy
-//! that can be cut, and the SDK's guarantees as objects that every scenario feeds and finally asks.
+//! The harness for tests on real `ZooKeeper` and Kafka servers.
 //!
-//! Servers are plain JVM processes on loopback ports, started from the versions pinned in `services/pom.xml`. They
-//! die with the process that started them, however that ends. All calls block, with a limit; from async code, where
-//! other tasks are to go on meanwhile, use `tokio::task::spawn_blocking` (the handles are cheap to clone).
+//! - [`services`] starts, kills, pauses and restarts servers, and [`proxy`] breaks connections to them.
+//! - [`deployment`] registers clusters, topics and groups, and runs producers and members inside the test's process.
+//!   [`multiprocess`] runs them as child processes that can be killed, and [`java`] runs Java clients.
+//! - [`guarantees`] checks for loss, duplicates and reordering.
+//! - [`migration`] has the scenarios that the tests share with `./dev bench` and `./dev chaos`.
+//!
+//! Servers are JVM processes on loopback ports, of the versions pinned in `services/pom.xml`. They die with the process
+//! that started them, even if it is killed. Calls that control a server block, with a timeout. In async code, wrap them
+//! in `tokio::task::spawn_blocking`; the handles are cheap to clone.
 
 pub mod deployment;
 pub mod documents;

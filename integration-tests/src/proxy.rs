@@ -1,19 +1,21 @@
-//! A TCP proxy that misbehaves on request.
+//! A TCP proxy that injects network faults.
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::services::ServiceError;
 use crate::services::port::{PortLease, loopback};
 
-/// Stands between a client and a server on loopback. Starts out passing everything.
+/// A proxy between clients and a server on loopback. It starts by forwarding everything.
 ///
-/// The server need not be up yet, nor stay up: each accepted connection makes its own to the server, and is closed
-/// when that fails. Dropping the proxy closes all connections.
+/// The server may be down. Each accepted connection opens its own connection to the server, and is closed if that
+/// fails. Dropping the proxy closes all connections.
 #[derive(Debug)]
 pub struct Proxy {
     shared: Arc<Shared>,
@@ -47,8 +49,8 @@ struct State {
 struct Connection {
     client: TcpStream,
     server: Option<TcpStream>,
-    /// Bytes of it were dropped, so it cannot go on.
-    torn: bool,
+    /// Whether bytes were discarded, which corrupts the stream.
+    is_corrupt: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,17 +73,17 @@ impl Proxy {
         Ok(proxy)
     }
 
-    /// The port that clients connect to; it never changes.
+    /// Returns the port for clients, which never changes.
     pub fn port(&self) -> u16 {
         self.port.port()
     }
 
-    /// `127.0.0.1:<port>`, for a client.
+    /// Returns `127.0.0.1:<port>`.
     pub fn address(&self) -> String {
         self.port.address().to_string()
     }
 
-    /// How many client connections are open.
+    /// Returns the number of open client connections.
     pub fn connections(&self) -> usize {
         self.shared.lock().connections.len()
     }
@@ -90,42 +92,42 @@ impl Proxy {
     pub fn cut(&self) {
         self.shared.switch(Mode::Cut);
         self.stop_listening();
-        // Those that the listener accepted while it was told to stop.
+        // The listener may have accepted more connections while it was stopping.
         self.shared.close_all();
     }
 
-    /// Closes all connections once; new ones pass.
+    /// Closes the current connections, and keeps accepting new ones.
     pub fn drop_connections(&self) {
         self.shared.close_all();
     }
 
-    /// Lets nothing through in either direction, without closing anything: as when a network path is gone. New
-    /// connections are accepted and get silence. What was held back arrives after [`restore`](Self::restore).
+    /// Stops forwarding in both directions without closing anything, like a network partition. New connections are
+    /// accepted but get no response. Buffered bytes arrive after [`restore`](Self::restore).
     ///
     /// # Errors
     /// When the proxy was cut and cannot listen again.
     pub fn hang(&self) -> Result<(), ServiceError> {
-        self.enter(Mode::Hang)
+        self.set_mode(Mode::Hang)
     }
 
-    /// Requests reach the server, its replies are lost. Connections that lost some are closed on the next change.
+    /// Forwards requests and discards responses. The next change of mode closes the connections that lost a response.
     ///
     /// # Errors
     /// When the proxy was cut and cannot listen again.
     pub fn lose_replies(&self) -> Result<(), ServiceError> {
-        self.enter(Mode::LoseReplies)
+        self.set_mode(Mode::LoseReplies)
     }
 
-    /// Passes everything again.
+    /// Resumes forwarding.
     ///
     /// # Errors
     /// When the proxy was cut and cannot listen again.
     pub fn restore(&self) -> Result<(), ServiceError> {
-        self.enter(Mode::Pass)
+        self.set_mode(Mode::Pass)
     }
 
-    fn enter(&self, mode: Mode) -> Result<(), ServiceError> {
-        let mut listener = self.listener.lock().unwrap_or_else(PoisonError::into_inner);
+    fn set_mode(&self, mode: Mode) -> Result<(), ServiceError> {
+        let mut listener = self.listener.lock();
         self.shared.switch(mode);
         if listener.is_none() {
             let socket = TcpListener::bind(self.port.address()).map_err(|source| ServiceError::Io {
@@ -139,9 +141,9 @@ impl Proxy {
     }
 
     fn stop_listening(&self) {
-        let mut listener = self.listener.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut listener = self.listener.lock();
         if let Some(thread) = listener.take() {
-            // Wakes the thread from `accept`; it sees the mode and ends, which closes the socket.
+            // Wakes the thread from `accept`. It sees the mode and exits, which closes the socket.
             let _ = TcpStream::connect_timeout(&self.port.address(), Duration::from_secs(1));
             let _ = thread.join();
         }
@@ -156,14 +158,14 @@ impl Drop for Proxy {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn switch(&self, mode: Mode) {
         let mut state = self.lock();
         state.mode = mode;
         state.connections.retain(|_, connection| {
-            let keep = mode != Mode::Cut && !connection.torn;
+            let keep = mode != Mode::Cut && !connection.is_corrupt;
             if !keep {
                 connection.close();
             }
@@ -197,7 +199,9 @@ impl Shared {
         let mut state = self.lock();
         let id = state.next_id;
         state.next_id += 1;
-        state.connections.insert(id, Connection { client: client.try_clone()?, server: None, torn: false });
+        state
+            .connections
+            .insert(id, Connection { client: client.try_clone()?, server: None, is_corrupt: false });
         Ok((id, client))
     }
 
@@ -227,27 +231,27 @@ impl Shared {
             if length == 0 || !self.await_open(id) {
                 return Ok(());
             }
-            if !self.loses(id, direction) {
+            if !self.discards(id, direction) {
                 to.write_all(&buffer[..length])?;
             }
         }
     }
 
-    /// Waits while the proxy hangs; `false` if the connection was closed meanwhile.
+    /// Waits while the proxy hangs. Returns `false` if the connection was closed meanwhile.
     fn await_open(&self, id: u64) -> bool {
-        let state = self.lock();
+        let mut state = self.lock();
         let hangs = |state: &mut State| state.mode == Mode::Hang && state.connections.contains_key(&id);
-        let state = self.changed.wait_while(state, hangs).unwrap_or_else(PoisonError::into_inner);
+        self.changed.wait_while(&mut state, hangs);
         state.connections.contains_key(&id)
     }
 
-    fn loses(&self, id: u64, direction: Direction) -> bool {
+    fn discards(&self, id: u64, direction: Direction) -> bool {
         let mut state = self.lock();
-        let loses = state.mode == Mode::LoseReplies && direction == Direction::ToClient;
-        if let Some(connection) = state.connections.get_mut(&id).filter(|_| loses) {
-            connection.torn = true;
+        let discards = state.mode == Mode::LoseReplies && direction == Direction::ToClient;
+        if let Some(connection) = state.connections.get_mut(&id).filter(|_| discards) {
+            connection.is_corrupt = true;
         }
-        loses
+        discards
     }
 
     fn close(&self, id: u64) {

@@ -1,32 +1,32 @@
-//! What this process has of the system.
+//! Resource usage of this process.
 
 use std::fs;
 
 use serde::{Deserialize, Serialize};
 
-/// Counted at one moment.
+/// A snapshot of this process's threads, sockets and memory.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct Resources {
     /// All threads.
     pub threads: usize,
-    /// Those of the Kafka client library.
+    /// librdkafka's threads.
     pub kafka_threads: usize,
-    /// Main threads of the Kafka client library: one for each client.
+    /// librdkafka's main threads, one per client.
     pub kafka_clients: usize,
     /// Open sockets.
     pub sockets: usize,
-    /// Memory in use, in bytes.
+    /// Resident memory in bytes.
     pub resident: usize,
 }
 
 impl Resources {
-    /// As the system tells it.
+    /// Reads the current usage from `/proc`.
     ///
     /// # Panics
-    /// Where there is no `/proc`.
+    /// If there is no `/proc`.
     pub fn now() -> Self {
         let tasks = fs::read_dir("/proc/self/task").expect("Linux lists threads");
-        // A thread may end while it is looked at.
+        // A thread may exit between the listing and the read.
         let names: Vec<String> =
             tasks.flatten().filter_map(|task| fs::read_to_string(task.path().join("comm")).ok()).collect();
         let files = fs::read_dir("/proc/self/fd").expect("Linux lists open files").flatten();
@@ -45,8 +45,8 @@ impl Resources {
 }
 
 fn resident() -> usize {
-    let status = fs::read_to_string("/proc/self/status").expect("Linux tells of memory");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("it has a size");
-    let kib: usize = line.trim_end_matches("kB").trim().parse().expect("it is a number");
+    let status = fs::read_to_string("/proc/self/status").expect("Linux reports memory usage");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("VmRSS is listed");
+    let kib: usize = line.trim_end_matches("kB").trim().parse().expect("VmRSS is a number");
     kib * 1024
 }

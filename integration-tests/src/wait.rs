@@ -1,32 +1,32 @@
-//! Waiting for conditions, with a limit that only a broken program reaches.
+//! Polls a condition until it holds.
 
 use std::time::{Duration, Instant};
 
-/// The limit: generous, as machines are busy.
+/// The timeout of every wait. It is generous because test machines are busy.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(10);
 
-/// Blocks until `holds`.
+/// Blocks until `condition` returns `true`.
 ///
 /// # Panics
-/// After [`TIMEOUT`], with `what` was awaited.
+/// After [`TIMEOUT`], with `what` in the message.
 #[track_caller]
-pub fn await_that(what: &str, mut holds: impl FnMut() -> bool) {
-    let limit = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < limit, "not within {TIMEOUT:?}: {what}");
+pub fn await_that(what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
+        assert!(Instant::now() < deadline, "not within {TIMEOUT:?}: {what}");
         std::thread::sleep(POLL);
     }
 }
 
-/// Waits until `holds`, letting other tasks run. Dropping the future stops waiting.
+/// Waits until `condition` returns `true`, without blocking the runtime.
 ///
 /// # Panics
-/// After [`TIMEOUT`], with `what` was awaited.
-pub async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let limit = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < limit, "not within {TIMEOUT:?}: {what}");
+/// After [`TIMEOUT`], with `what` in the message.
+pub async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
+        assert!(Instant::now() < deadline, "not within {TIMEOUT:?}: {what}");
         tokio::time::sleep(POLL).await;
     }
 }

@@ -1,8 +1,8 @@
-//! A thousand topics cost as many clients as there are clusters.
+//! A thousand topics need only one client per cluster.
 
 // Threads and sockets are counted through /proc.
 #![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,7 +22,7 @@ const TOPICS: usize = 1_000;
 const CLUSTERS: [&str; 3] = ["a", "b", "c"];
 /// Topics in one request to a cluster.
 const BATCH: usize = 100;
-/// Registry edits and sends under way at a time.
+/// The number of concurrent registry edits and sends.
 const PARALLEL: usize = 64;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -50,8 +50,8 @@ async fn a_thousand_topics_on_three_clusters_need_three_clients() {
     });
     register.buffer_unordered(PARALLEL).try_collect::<Vec<_>>().await.unwrap();
 
-    let zms = deployment.open("sender").await;
-    eventually("clients of the preparation are gone", || Resources::now().kafka_clients == 0).await;
+    let zms = deployment.open("producer").await;
+    eventually("the setup's clients are closed", || Resources::now().kafka_clients == 0).await;
     let before = Resources::now();
     let wrong = Arc::new(AtomicUsize::new(0));
     let sends = stream::iter(&topics).map(|(home, topic)| {
@@ -72,7 +72,7 @@ async fn a_thousand_topics_on_three_clusters_need_three_clients() {
     assert_eq!((status.topics, status.sends.clients), (TOPICS, CLUSTERS.len()));
     assert_eq!(status.sends.delivered, TOPICS as u64);
     assert_eq!(after.kafka_clients, CLUSTERS.len());
-    // A client: its main and polling threads, and one for each broker, the bootstrap address and the coordinator.
+    // Each client has a main thread, a poll thread, and one for each broker, the bootstrap address and the coordinator.
     assert!(after.threads <= before.threads + 3 * 6, "{before:?} {after:?}");
     assert!(after.sockets <= before.sockets + 3 * 4, "{before:?} {after:?}");
     zms.close(CLOSE_TIMEOUT).await.unwrap();

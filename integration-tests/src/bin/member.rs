@@ -1,8 +1,8 @@
-//! A member of a group in a process of its own, for tests that kill it: `member CONNECT GROUP [uneven]`. It has four workers
-//! and the default order. With `uneven` it has sixteen and the order of keys, and is slow with some of the messages.
+//! A group member in its own process, for tests that kill it: `member CONNECT GROUP [uneven]`. It has 4 workers and the
+//! default ordering. With `uneven` it has 16 workers, orders by key and handles some messages slowly.
 //!
-//! Tells on standard output when it is `ready` and, for each message, when a call starts and when it is done:
-//! `start|done <cluster> <partition> <offset> <key> <payload>`. Ends when its standard input does.
+//! It prints `ready`, and then `start|done <cluster> <partition> <offset> <key> <payload>` around each handler call. It
+//! exits when its standard input closes.
 
 use std::io::{Read as _, Write as _};
 use std::time::Duration;
@@ -28,25 +28,25 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         subscriber
             .workers(16)
             .ordering(Ordering::Key)
-            .handle(|delivery| handle(delivery, uneven_pace))
+            .handle(|delivery| handle(delivery, uneven_handler_time))
             .await?
     } else {
-        subscriber.workers(4).handle(|delivery| handle(delivery, |_| PACE)).await?
+        subscriber.workers(4).handle(|delivery| handle(delivery, |_| HANDLER_TIME)).await?
     };
     subscription.ready().await?;
-    tell("ready");
+    print_line("ready");
     std::future::pending::<()>().await;
     Ok(())
 }
 
-const PACE: Duration = Duration::from_millis(5);
+const HANDLER_TIME: Duration = Duration::from_millis(5);
 
-/// A long time for some offsets, far apart, while those of other keys behind them take little.
-fn uneven_pace(offset: i64) -> Duration {
-    if offset % 40 == 7 { Duration::from_secs(3) } else { PACE }
+/// Delays every 40th offset, so that later messages with other keys complete before it.
+fn uneven_handler_time(offset: i64) -> Duration {
+    if offset % 40 == 7 { Duration::from_secs(3) } else { HANDLER_TIME }
 }
 
-async fn handle(delivery: Delivery, pace: fn(i64) -> Duration) -> Outcome {
+async fn handle(delivery: Delivery, handler_time: fn(i64) -> Duration) -> Outcome {
     let text = |bytes: Option<&[u8]>| String::from_utf8_lossy(bytes.unwrap_or_default()).into_owned();
     let message = format!(
         "{} {} {} {} {}",
@@ -56,13 +56,13 @@ async fn handle(delivery: Delivery, pace: fn(i64) -> Duration) -> Outcome {
         text(delivery.key()),
         text(delivery.payload()),
     );
-    tell(&format!("start {message}"));
-    tokio::time::sleep(pace(delivery.offset())).await;
-    tell(&format!("done {message}"));
+    print_line(&format!("start {message}"));
+    tokio::time::sleep(handler_time(delivery.offset())).await;
+    print_line(&format!("done {message}"));
     Outcome::Done
 }
 
-/// One write for each line, so that a kill cuts off one line at most.
-fn tell(line: &str) {
+/// Writes each line in one call, so that a kill truncates at most one line.
+fn print_line(line: &str) {
     let _ = std::io::stdout().write_all(format!("{line}\n").as_bytes());
 }

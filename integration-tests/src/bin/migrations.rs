@@ -1,4 +1,4 @@
-//! Moves topics between real clusters under load: `./dev bench migrate`, `./dev bench drain` and `./dev chaos`.
+//! Migrates topics between real clusters under load: `./dev bench migrate`, `./dev bench drain` and `./dev chaos`.
 
 use std::error::Error;
 use std::ops::Range;
@@ -9,15 +9,17 @@ use std::time::Duration;
 use clap::{Parser, Subcommand, ValueEnum as _};
 use futures_util::{StreamExt as _, stream};
 use zms_integration_tests::deployment::Deployment;
-use zms_integration_tests::migration::{Kind, Load, Plan, Switch, attack, drain, java_pause, there_and_back};
-use zms_integration_tests::multiprocess::{Order, Standstill};
+use zms_integration_tests::migration::{
+    ChaosKind, FaultPlan, Load, Switch, drain, java_pause, migrate_back_and_forth, run_chaos,
+};
+use zms_integration_tests::multiprocess::{Pauses, ProcessSpec};
 use zms_integration_tests::services::{KafkaCluster, KafkaVersion, Shared};
 use zms_sdk::admin::Format;
 use zms_sdk::migration::{CoordinatorConfig, Mode};
 
 type Outcome = Result<(), Box<dyn Error>>;
 
-/// Moves topics between two real Kafka clusters, started for the time of the run, and counts.
+/// Starts two Kafka clusters, migrates topics between them, and checks every message.
 #[derive(Parser)]
 #[command(name = "./dev")]
 struct Arguments {
@@ -27,94 +29,94 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Moves one topic of 8 partitions there and back: how long do sends and handlers stand still?
+    /// Migrate a topic of 8 partitions back and forth, and measure how long sends and handlers pause.
     Migrate {
-        /// Moves, every second one back.
+        /// Number of migrations. Every second one goes back.
         #[arg(long, default_value_t = 10)]
         runs: usize,
-        /// Messages in a second, from four producers; two groups of two members read them.
+        /// Messages per second, from four producers. Two groups of two members consume them.
         #[arg(long, default_value_t = 10_000)]
         rate: u64,
-        /// Measures one Java producer and two Java consumers instead, beside a switch by ZMS's console.
+        /// Measure one Java producer and two Java consumers instead, and compare with a switch by ZMS's console.
         #[arg(long)]
         java: bool,
     },
-    /// Empties a cluster: how long does it take?
+    /// Drain a cluster and measure how long it takes.
     Drain {
         /// Topics on the cluster.
         #[arg(long, default_value_t = 200)]
         topics: usize,
-        /// Those of them that are sent to, 200 messages a second each, and read by a group.
+        /// How many of the topics have a producer and a group.
         #[arg(long, default_value_t = 20)]
         busy: usize,
     },
-    /// Moves topics while clients, whoever runs the move, or the registry fail at random steps. Without a kind, all.
+    /// Migrate topics while clients, the coordinator or the registry fail at random points.
     Chaos {
-        /// What fails.
-        kind: Option<Kind>,
+        /// The kind of fault [default: all].
+        kind: Option<ChaosKind>,
         /// Runs of each kind.
         #[arg(long, env = "ZMS_RUNS", default_value_t = 50)]
         runs: u64,
-        /// The first run's seed, one more for each further run [default: random].
+        /// Seed of the first run, incremented for each further run [default: random].
         #[arg(long, env = "ZMS_SEED")]
         seed: Option<u64>,
-        /// Runs at a time: they mostly wait.
+        /// Number of concurrent runs. They mostly wait.
         #[arg(long, default_value_t = 2)]
         at_once: usize,
     },
-    /// What one process does.
+    /// Run as a child process of a workload.
     #[command(hide = true)]
-    Part {
-        /// An order as JSON.
-        order: String,
+    Process {
+        /// The process's specification as JSON.
+        spec: String,
     },
 }
 
 #[tokio::main]
 async fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
-        Task::Part { order } => part(&order).await,
+        Task::Process { spec } => run_process(&spec).await,
         Task::Migrate { runs, rate, java: true } => migrate_java(runs, rate).await,
         Task::Migrate { runs, rate, java: false } => migrate(runs, rate).await,
-        Task::Drain { topics, busy } => empty(topics, busy).await,
+        Task::Drain { topics, busy } => drain_cluster(topics, busy).await,
         Task::Chaos { kind, runs, seed, at_once } => {
-            let kinds = kind.map_or(Kind::value_variants().to_vec(), |kind| vec![kind]);
-            // Small enough to be typed.
+            let kinds = kind.map_or(ChaosKind::value_variants().to_vec(), |kind| vec![kind]);
+            // Short enough to type.
             let seed = seed.unwrap_or_else(|| fastrand::u64(..1_000_000));
             chaos(&kinds, seed..seed + runs, at_once).await
         }
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
-        Err(problem) => {
-            eprintln!("{problem}");
+        Err(error) => {
+            eprintln!("{error}");
             ExitCode::FAILURE
         }
     }
 }
 
-async fn part(order: &str) -> Outcome {
-    serde_json::from_str::<Order>(order)?.carry_out().await
+async fn run_process(spec: &str) -> Outcome {
+    serde_json::from_str::<ProcessSpec>(spec)?.run().await
 }
 
-/// This program plays the services, too.
+/// Returns this program's path. It also runs the child processes.
 fn program() -> std::io::Result<PathBuf> {
     std::env::current_exe()
 }
 
 async fn migrate(runs: usize, rate: u64) -> Outcome {
     let deployment = Deployment::shared().await;
-    let load = Load { senders: 4, rate, groups: 2, members: 2 };
-    let findings = there_and_back(&program()?, &deployment, load, runs).await;
-    println!("move  longest send  longest time without a handler call");
-    for (number, standstill) in (1..).zip(&findings.moves) {
-        println!("{number:4}  {:9} ms  {:9} ms", standstill.send.as_millis(), standstill.gap.as_millis());
+    let load = Load { producers: 4, rate, groups: 2, members: 2 };
+    let report = migrate_back_and_forth(&program()?, &deployment, load, runs).await;
+    println!("run   longest send  longest time without a handler call");
+    for (number, pauses) in (1..).zip(&report.migrations) {
+        println!("{number:4}  {:9} ms  {:9} ms", pauses.send.as_millis(), pauses.gap.as_millis());
     }
-    let of = |part: fn(&Standstill) -> Duration| spread(findings.moves.iter().map(part).collect());
-    println!("longest send of a move: {}", of(|each| each.send));
+    let of = |part: fn(&Pauses) -> Duration| median_and_range(report.migrations.iter().map(part).collect());
+    println!("longest send of a migration: {}", of(|each| each.send));
     println!("longest time without a handler call: {}", of(|each| each.gap));
-    println!("{findings}");
-    findings.verdict()?;
+    println!("{report}");
+    report.verdict()?;
     Ok(())
 }
 
@@ -137,7 +139,7 @@ async fn migrate_java(runs: usize, rate: u64) -> Outcome {
         [("4.1", shared.a(), shared.b(), &switches[..]), ("2.2", &old_a?, old_b, &switches[..2])]
     {
         let deployment =
-            Deployment::written_as(Format::Properties, shared.zookeeper(), &[("a", a), ("b", b)]).await;
+            Deployment::with_format(Format::Properties, shared.zookeeper(), &[("a", a), ("b", b)]).await;
         for (name, switch) in (0..runs).flat_map(|_| switches) {
             let result = java_pause(&deployment, switch.clone(), rate.try_into()?).await;
             println!("Kafka {kafka}  {name:13}  {result}");
@@ -149,47 +151,51 @@ async fn migrate_java(runs: usize, rate: u64) -> Outcome {
     Ok(())
 }
 
-fn spread(mut times: Vec<Duration>) -> String {
+fn median_and_range(mut times: Vec<Duration>) -> String {
     times.sort_unstable();
     let at = |place: usize| times.get(place).map(Duration::as_millis).unwrap_or_default();
-    format!("{} ms in the middle, {} to {} ms", at(times.len() / 2), at(0), at(times.len().saturating_sub(1)))
+    format!("median {} ms, range {} to {} ms", at(times.len() / 2), at(0), at(times.len().saturating_sub(1)))
 }
 
-async fn empty(topics: usize, busy: usize) -> Outcome {
+async fn drain_cluster(topics: usize, busy: usize) -> Outcome {
     let deployment = Deployment::shared().await;
-    let drained = drain(&deployment, topics, busy, CoordinatorConfig::default()).await;
-    println!("{drained}");
-    if drained.left.is_empty() && drained.broken.is_empty() { Ok(()) } else { Err("not clean".into()) }
+    let report = drain(&deployment, topics, busy, CoordinatorConfig::default()).await;
+    println!("{report}");
+    if report.left_behind.is_empty() && report.violations.is_empty() {
+        Ok(())
+    } else {
+        Err("topics were left behind or guarantees were violated".into())
+    }
 }
 
-async fn chaos(kinds: &[Kind], seeds: Range<u64>, at_once: usize) -> Outcome {
+async fn chaos(kinds: &[ChaosKind], seeds: Range<u64>, at_once: usize) -> Outcome {
     let program = program()?;
     let plans = kinds.iter().flat_map(|kind| seeds.clone().map(|seed| (*kind, seed)));
-    let attacks = stream::iter(plans).map(|(kind, seed)| {
+    let runs = stream::iter(plans).map(|(kind, seed)| {
         let program = program.clone();
-        // A task of its own, so that a run that panics does not end the others.
-        let run = tokio::spawn(async move { attack(&program, Plan::new(kind, seed)).await });
+        // Each run has its own task, so that a panic does not end the others.
+        let run = tokio::spawn(async move { run_chaos(&program, FaultPlan::new(kind, seed)).await });
         async move { (kind, seed, run.await) }
     });
-    let mut attacks = attacks.buffer_unordered(at_once);
-    let (mut count, mut broken) = (0_u32, 0_u32);
-    while let Some((kind, seed, outcome)) = attacks.next().await {
+    let mut runs = runs.buffer_unordered(at_once);
+    let (mut count, mut failed) = (0_u32, 0_u32);
+    while let Some((kind, seed, outcome)) = runs.next().await {
         count += 1;
         let verdict = match outcome {
-            Ok(attack) => {
-                println!("{count}: {attack}");
-                attack.findings.verdict()
+            Ok(result) => {
+                println!("{count}: {result}");
+                result.report.verdict()
             }
             Err(panic) => Err(panic.to_string()),
         };
-        if let Err(how) = verdict {
-            broken += 1;
+        if let Err(violation) = verdict {
+            failed += 1;
             let name = kind.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
-            println!("BROKEN: {how}\nagain: ./dev chaos {name} --runs 1 --seed {seed}");
+            println!("FAILED: {violation}\nrepeat with: ./dev chaos {name} --runs 1 --seed {seed}");
         }
     }
-    println!("{count} runs, {broken} broken");
-    if broken == 0 { Ok(()) } else { Err("guarantees were broken".into()) }
+    println!("{count} runs, {failed} failed");
+    if failed == 0 { Ok(()) } else { Err("guarantees were violated".into()) }
 }
 
 #[cfg(test)]
@@ -199,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_documents_say_to_type_is_understood() {
+    fn documented_commands_parse() {
         let mut lines = command_lines("./dev");
         for line in &mut lines {
             line.words.retain(|word| word != "bench");

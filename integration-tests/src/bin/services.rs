@@ -1,15 +1,15 @@
-//! `ZooKeeper` and two Kafka clusters for trying things out: `./dev services up|status|down`.
+//! Runs `ZooKeeper` and two Kafka clusters for local development: `./dev services up|status|down`.
 
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 
 use clap::{Parser, Subcommand};
 use zms_integration_tests::services::local::{self, Running};
-use zms_integration_tests::services::{Availability, ServiceError, availability};
+use zms_integration_tests::services::{Availability, availability};
 
-/// `ZooKeeper` and the Kafka clusters `a` and `b`, on this machine only.
+/// Runs `ZooKeeper` and the Kafka clusters `a` and `b`, on loopback only.
 ///
-/// They run as plain Java processes, or with docker compose where Java is missing, and stay until `down`.
+/// They run as Java processes, or with docker compose if Java is missing, until `down`.
 #[derive(Parser)]
 #[command(name = "./dev services")]
 struct Arguments {
@@ -19,18 +19,18 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Starts the servers, those that ended with their data. Standard output is for the shell: eval "$(./dev services up)"
+    /// Start the servers, or restart those that have exited. Prints shell exports: eval "$(./dev services up)"
     Up {
-        /// Brokers per cluster: 1, or 3 to see what the loss of one does.
+        /// Brokers per cluster. Use 3 to try out the loss of a broker.
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=5))]
         brokers: u8,
-        /// Use docker compose although Java is there.
+        /// Use docker compose even if Java is installed.
         #[arg(long)]
         docker: bool,
     },
-    /// Stops the servers and removes their data.
+    /// Stop the servers and delete their data.
     Down,
-    /// Says what runs, and where. The exit code is 1 unless everything does.
+    /// Show which servers are running, and their addresses. Exits with 1 unless all are.
     Status,
 }
 
@@ -42,8 +42,8 @@ fn main() -> ExitCode {
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
-        Err(problem) => {
-            eprintln!("{problem}");
+        Err(error) => {
+            eprintln!("{error}");
             ExitCode::FAILURE
         }
     }
@@ -52,10 +52,12 @@ fn main() -> ExitCode {
 fn up(brokers: u8, docker: bool) -> Result<(), String> {
     if let Some(mut running) = Running::recorded() {
         if is_up(&running) {
-            eprintln!("already up; `./dev services down` stops it");
+            eprintln!("already running; `./dev services down` stops the servers");
         } else {
-            revive(&mut running)?;
-            eprintln!("up again; `./dev services down` stops it and removes the data. For your shell:");
+            restart(&mut running)?;
+            eprintln!(
+                "restarted; `./dev services down` stops the servers and deletes their data. For your shell:"
+            );
         }
         println!("{}", running.exports());
         return Ok(());
@@ -64,26 +66,26 @@ fn up(brokers: u8, docker: bool) -> Result<(), String> {
         docker_up(brokers)?
     } else {
         eprintln!("starting ZooKeeper and two Kafka clusters (the first time fetches them)…");
-        local::up(brokers.into()).map_err(told)?
+        local::up(brokers.into()).map_err(|error| error.to_string())?
     };
-    eprintln!("up; `./dev services down` stops it and removes the data. For your shell:");
+    eprintln!("started; `./dev services down` stops the servers and deletes their data. For your shell:");
     println!("{}", running.exports());
     Ok(())
 }
 
-/// What was started before goes on with its data; only `down` erases them.
-fn revive(running: &mut Running) -> Result<(), String> {
+/// Restarts the servers that have exited, with their data. Only `down` deletes data.
+fn restart(running: &mut Running) -> Result<(), String> {
     if running.processes.is_empty() {
-        eprintln!("starting again with docker compose what has ended…");
+        eprintln!("restarting the stopped containers with docker compose…");
         return compose(&["up", "--detach", "--wait"]).map(drop);
     }
-    let ended = running.processes.iter().filter(|process| !process.is_ours());
-    let ended = ended.map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ");
-    eprintln!("has ended, and is started again with its data: {ended}…");
-    local::revive(running).map_err(|error| {
+    let exited = running.processes.iter().filter(|process| !process.is_ours());
+    let exited = exited.map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ");
+    eprintln!("restarting with existing data: {exited}…");
+    local::restart_exited(running).map_err(|error| {
         format!(
-            "{error}\nWhat has ended ({ended}) does not start again; all data is still there. To begin anew: \
-             `./dev services down`, which erases it"
+            "{error}\ncannot restart {exited}; all data is kept. To start from scratch, run `./dev services down`, \
+             which deletes it"
         )
     })
 }
@@ -104,11 +106,11 @@ fn status() -> ExitCode {
         return ExitCode::FAILURE;
     };
     for process in &running.processes {
-        let state = if process.is_ours() { "up" } else { "ended" };
+        let state = if process.is_ours() { "up" } else { "exited" };
         println!("{:<12} {state:<6} pid {}", process.name, process.pid);
     }
     if running.processes.is_empty() {
-        println!("in docker: `docker compose ps` tells more");
+        println!("running in docker; see `docker compose ps`");
     } else {
         println!("logs and data: {}", local::directory().display());
     }
@@ -127,30 +129,30 @@ fn stop(running: &Running) -> Result<(), String> {
     if running.processes.is_empty() {
         compose(&["down", "--volumes"])?;
     }
-    local::down(running).map_err(told)
+    local::down(running).map_err(|error| error.to_string())
 }
 
 fn docker_up(brokers: u8) -> Result<Running, String> {
-    if !docker_answers() {
+    if !is_docker_running() {
         let missing = match availability() {
             Availability::Missing(tool) => format!("`{tool}` is not on the PATH, and "),
             Availability::Ready => String::new(),
         };
         return Err(format!(
-            "{missing}docker does not answer (`docker info`): install Java 17 and Maven, or docker"
+            "{missing}docker is not responding (`docker info`): install Java 17 and Maven, or docker"
         ));
     }
     if brokers > 1 {
-        return Err("with docker there is one broker per cluster: leave out --brokers".into());
+        return Err("docker runs one broker per cluster: omit --brokers".into());
     }
     eprintln!("starting ZooKeeper and two Kafka clusters with docker compose…");
     let running = Running::in_docker();
-    running.record().map_err(told)?;
+    running.record().map_err(|error| error.to_string())?;
     compose(&["up", "--detach", "--wait"])?;
     Ok(running)
 }
 
-fn docker_answers() -> bool {
+fn is_docker_running() -> bool {
     let status = Command::new("docker")
         .arg("info")
         .stdin(Stdio::null())
@@ -176,11 +178,6 @@ fn compose(arguments: &[&str]) -> Result<String, String> {
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "made for map_err")]
-fn told(error: ServiceError) -> String {
-    error.to_string()
-}
-
 #[cfg(test)]
 mod tests {
     use zms_integration_tests::documents::command_lines;
@@ -188,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_documents_say_to_type_is_understood() {
+    fn documented_commands_parse() {
         let mut lines = command_lines("./dev");
         lines.retain(|line| line.words.get(1).is_some_and(|command| command == "services"));
         assert!(!lines.is_empty());

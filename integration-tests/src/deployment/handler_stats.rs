@@ -1,59 +1,57 @@
-//! What handlers saw, counted.
+//! Counts handler calls.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Counts of handled messages; clones share them.
+use parking_lot::Mutex;
+
+/// Counts of handled messages. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Handled {
-    books: Arc<Mutex<Books>>,
+pub struct HandlerStats {
+    counts: Arc<Mutex<Counts>>,
 }
 
 #[derive(Debug, Default)]
-struct Books {
+struct Counts {
     by_cluster: BTreeMap<String, u64>,
     foreign: u64,
     last: Option<Instant>,
     longest_gap: Duration,
 }
 
-impl Handled {
-    /// A message was handled.
-    pub fn note(&self, cluster: &str) {
-        let mut books = self.books();
-        *books.by_cluster.entry(cluster.to_owned()).or_default() += 1;
+impl HandlerStats {
+    /// Records a handled message.
+    pub fn record(&self, cluster: &str) {
+        let mut counts = self.counts.lock();
+        *counts.by_cluster.entry(cluster.to_owned()).or_default() += 1;
         let now = Instant::now();
-        if let Some(last) = books.last.replace(now) {
-            books.longest_gap = books.longest_gap.max(now - last);
+        if let Some(last) = counts.last.replace(now) {
+            counts.longest_gap = counts.longest_gap.max(now - last);
         }
     }
 
-    pub(super) fn note_foreign(&self) {
-        self.books().foreign += 1;
+    pub(super) fn record_foreign(&self) {
+        self.counts.lock().foreign += 1;
     }
 
-    /// Messages handled.
+    /// Returns the number of handled messages.
     pub fn count(&self) -> u64 {
-        self.books().by_cluster.values().sum()
+        self.counts.lock().by_cluster.values().sum()
     }
 
-    /// Messages handled on one cluster.
+    /// Returns the number of messages handled on `cluster`.
     pub fn on(&self, cluster: &str) -> u64 {
-        self.books().by_cluster.get(cluster).copied().unwrap_or_default()
+        self.counts.lock().by_cluster.get(cluster).copied().unwrap_or_default()
     }
 
-    /// Messages that no sender of the trial has sent.
+    /// Returns the number of messages that did not come from the workload's producers.
     pub fn foreign(&self) -> u64 {
-        self.books().foreign
+        self.counts.lock().foreign
     }
 
-    /// The longest time without any message between two, so far.
+    /// Returns the longest interval between two handler calls so far.
     pub fn longest_gap(&self) -> Duration {
-        self.books().longest_gap
-    }
-
-    fn books(&self) -> MutexGuard<'_, Books> {
-        self.books.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counts.lock().longest_gap
     }
 }

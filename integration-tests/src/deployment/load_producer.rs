@@ -1,10 +1,11 @@
-//! A task that sends numbered messages until it is told to stop.
+//! A task that sends numbered messages until it is stopped.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 use zms_core::verify::{Position, Stream, stamp};
@@ -15,22 +16,21 @@ use crate::wait::eventually;
 
 const KEYS: u64 = 16;
 const TICK: Duration = Duration::from_millis(20);
-const EACH_TICK: u64 = 2;
-/// From so many messages on that the group has still to handle, sending is slow: a machine that is busy gets less to do,
-/// and no backlog that outlasts the test.
-const FAR_BEHIND: u64 = 1_000;
+const SENDS_PER_TICK: u64 = 2;
+/// The backlog above which the producer slows down, so that a busy machine does not build one that outlasts the test.
+const MAX_BACKLOG: u64 = 1_000;
 const SLOW_TICK: Duration = Duration::from_millis(200);
 
-/// What became of a sender's messages.
+/// The results of a producer's sends.
 #[derive(Clone, Debug, Default)]
-pub struct Sent {
+pub struct SendStats {
     /// Messages handed to the SDK.
     pub started: u64,
     /// Acknowledged messages by cluster.
     pub by_cluster: BTreeMap<String, u64>,
-    /// Errors in words; with [`by_cluster`](Self::by_cluster) one result for each message.
+    /// The error of each failed send.
     pub failed: Vec<String>,
-    /// Errors among them that say "unknown".
+    /// The number of failed sends whose outcome is unknown.
     pub unknown: u64,
     /// The longest time from the call to the acknowledgement.
     pub longest: Duration,
@@ -38,79 +38,79 @@ pub struct Sent {
     pub longest_failure: Duration,
 }
 
-impl Sent {
-    /// Messages acknowledged.
+impl SendStats {
+    /// Returns the number of acknowledged messages.
     pub fn acknowledged(&self) -> u64 {
         self.by_cluster.values().sum()
     }
 
-    fn ended(&self) -> u64 {
+    fn completed(&self) -> u64 {
         self.acknowledged() + self.failed.len() as u64
     }
 }
 
-/// One task that sends about 100 messages a second with 16 keys, numbered by key; 10 a second while the group is far
-/// behind. It waits for no result before the next send.
+/// A task that sends about 100 messages a second, numbered within each of 16 keys, or 10 a second while the group lags.
+/// It does not wait for a result before the next send.
 #[derive(Debug)]
-pub struct Sender {
+pub struct LoadProducer {
     name: String,
-    books: Arc<Mutex<Sent>>,
+    stats: Arc<Mutex<SendStats>>,
     stop: Arc<AtomicBool>,
     task: JoinHandle<()>,
 }
 
-impl Sender {
-    pub(super) fn start(name: &str, producer: Producer, kept: &Guarantees) -> Self {
-        let (books, stop) = (Arc::new(Mutex::new(Sent::default())), Arc::new(AtomicBool::new(false)));
-        let work = Work {
+impl LoadProducer {
+    pub(super) fn start(name: &str, producer: Producer, guarantees: &Guarantees) -> Self {
+        let (stats, stop) = (Arc::new(Mutex::new(SendStats::default())), Arc::new(AtomicBool::new(false)));
+        let work = SendLoop {
             name: name.to_owned(),
             producer,
-            kept: kept.clone(),
-            books: Arc::clone(&books),
+            guarantees: guarantees.clone(),
+            stats: Arc::clone(&stats),
             stop: Arc::clone(&stop),
         };
-        Self { name: name.to_owned(), books, stop, task: tokio::spawn(work.run()) }
+        Self { name: name.to_owned(), stats, stop, task: tokio::spawn(work.run()) }
     }
 
-    /// What became of its messages so far.
-    pub fn sent(&self) -> Sent {
-        lock(&self.books).clone()
+    /// Returns the results so far.
+    pub fn sent(&self) -> SendStats {
+        self.stats.lock().clone()
     }
 
-    /// Stops, and waits until each message has its result.
+    /// Stops sending and waits for the result of every send.
     ///
     /// # Panics
-    /// When some have none within the limit of the wait.
-    pub async fn finish(self) -> Sent {
+    /// If a result does not arrive in time.
+    pub async fn finish(self) -> SendStats {
         self.stop.store(true, Ordering::Relaxed);
         self.task.await.expect("sending does not panic");
-        let books = &self.books;
+        let stats = &self.stats;
         eventually(&format!("each message of {} has its result", self.name), || {
-            let sent = lock(books);
-            sent.ended() == sent.started
+            let sent = stats.lock();
+            sent.completed() == sent.started
         })
         .await;
-        lock(books).clone()
+        stats.lock().clone()
     }
 }
 
-struct Work {
+struct SendLoop {
     name: String,
     producer: Producer,
-    kept: Guarantees,
-    books: Arc<Mutex<Sent>>,
+    guarantees: Guarantees,
+    stats: Arc<Mutex<SendStats>>,
     stop: Arc<AtomicBool>,
 }
 
-impl Work {
+impl SendLoop {
     async fn run(self) {
-        let mut pace = tokio::time::interval(TICK);
-        // What was not sent in time is not caught up with.
-        pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = tokio::time::interval(TICK);
+        // Missed ticks are not made up.
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for index in 0_u64.. {
-            if index % EACH_TICK == 0 {
-                pace.tick().await;
-                if self.kept.outstanding() > FAR_BEHIND {
+            if index % SENDS_PER_TICK == 0 {
+                ticks.tick().await;
+                if self.guarantees.outstanding() > MAX_BACKLOG {
                     tokio::time::sleep(SLOW_TICK).await;
                 }
             }
@@ -124,50 +124,43 @@ impl Work {
     async fn send(&self, key: u64, number: u64) {
         let stream = Stream { producer: self.name.clone(), key: format!("key-{key}") };
         let message = Message::new(stamp(&self.name, number)).key(stream.key.clone());
-        let (kept, books, began) = (self.kept.clone(), Arc::clone(&self.books), Instant::now());
-        lock(&self.books).started += 1;
-        let note = move |result| note(result, (stream, number), &kept, &mut Noting { books: &books, began });
-        self.producer.send_with(message, note).await;
+        let (guarantees, stats, sent_at) = (self.guarantees.clone(), Arc::clone(&self.stats), Instant::now());
+        self.stats.lock().started += 1;
+        let callback = move |result| record_result(result, stream, number, sent_at, &guarantees, &stats);
+        self.producer.send_with(message, callback).await;
     }
 }
 
-struct Noting<'a> {
-    books: &'a Mutex<Sent>,
-    began: Instant,
-}
-
-fn note(
+fn record_result(
     result: Result<Receipt, SendError>,
-    (stream, number): (Stream, u64),
-    kept: &Guarantees,
-    to: &mut Noting<'_>,
+    stream: Stream,
+    number: u64,
+    sent_at: Instant,
+    guarantees: &Guarantees,
+    stats: &Mutex<SendStats>,
 ) {
     let outcome = match result {
         Ok(receipt) => {
             let cluster = receipt.cluster.to_string();
-            // -1: the broker did not tell, as it had the message already.
+            // The broker returns no offset for a duplicate.
             let offset = receipt.offset.unwrap_or(-1);
             let at = Position { cluster: cluster.clone(), partition: receipt.partition, offset };
-            // The trial must know of it before the books do: whoever waits for the books looks at the trial next.
-            kept.acknowledged(&Record { stream, number, at });
+            // Update the checkers before the statistics: a test waits on the statistics and then reads the checkers.
+            guarantees.acknowledged(&Record { stream, number, at });
             Ok(cluster)
         }
         Err(error) => Err(error),
     };
-    let mut sent = lock(to.books);
+    let mut sent = stats.lock();
     match outcome {
         Ok(cluster) => {
             *sent.by_cluster.entry(cluster).or_default() += 1;
-            sent.longest = sent.longest.max(to.began.elapsed());
+            sent.longest = sent.longest.max(sent_at.elapsed());
         }
         Err(error) => {
-            sent.longest_failure = sent.longest_failure.max(to.began.elapsed());
+            sent.longest_failure = sent.longest_failure.max(sent_at.elapsed());
             sent.unknown += u64::from(matches!(error, SendError::Unknown { .. }));
             sent.failed.push(error.to_string());
         }
     }
-}
-
-fn lock(books: &Mutex<Sent>) -> MutexGuard<'_, Sent> {
-    books.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,6 @@
-//! Everything that services see: a registry in `ZooKeeper`, Kafka clusters registered there, topics and groups; and
-//! trials on it, in which numbered senders and recording handlers feed the [guarantees](crate::guarantees).
+//! A registry in `ZooKeeper` with real Kafka clusters, topics and groups, and [`Workload`]s that run on it.
 //!
-//! All of it goes through the SDK's public API. What fails here fails the test that asked, so these helpers panic.
+//! Everything goes through the SDK's public API. These helpers panic on failure, which fails the calling test.
 
 mod handler_stats;
 mod load_producer;
@@ -21,17 +20,17 @@ use zms_sdk::{ClusterName, GroupName, TopicName, Zms, ZmsBuilder};
 use crate::services::{KafkaCluster, Shared, ZooKeeperServer};
 use crate::wait::eventually;
 
-pub use handler_stats::Handled;
-pub use load_producer::{Sender, Sent};
-pub use offsets::Committed;
-pub(crate) use offsets::{Place, Watch};
+pub use handler_stats::HandlerStats;
+pub use load_producer::{LoadProducer, SendStats};
+pub use offsets::PartitionCommit;
+pub(crate) use offsets::{OffsetQuery, OffsetWatcher};
 pub use remote_member::RemoteMember;
-pub use workload::Trial;
+pub use workload::Workload;
 
-/// What a close may take; a healthy one takes far less.
+/// The timeout for closing a handle.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A registry of its own, below a path of its own, and the clusters that it knows.
+/// The fixture for tests on real servers: a registry under its own chroot, and the clusters registered in it.
 #[derive(Debug)]
 pub struct Deployment {
     connect: String,
@@ -45,22 +44,22 @@ impl Deployment {
     /// Registers `clusters` in a new registry on `zookeeper`.
     ///
     /// # Panics
-    /// When the registry refuses.
+    /// If a registry operation fails.
     pub async fn on(zookeeper: &ZooKeeperServer, clusters: &[(&str, &KafkaCluster)]) -> Self {
-        Self::written_as(Format::Json, zookeeper, clusters).await
+        Self::with_format(Format::Json, zookeeper, clusters).await
     }
 
-    /// The same with entries in this format: ZMS's Java clients read only their own.
+    /// Like [`on`](Self::on), with entries in `format`. ZMS's Java clients read only properties.
     ///
     /// # Panics
-    /// When the registry refuses.
-    pub async fn written_as(
+    /// If a registry operation fails.
+    pub async fn with_format(
         format: Format,
         zookeeper: &ZooKeeperServer,
         clusters: &[(&str, &KafkaCluster)],
     ) -> Self {
-        show_logs();
-        let connect = format!("{}/{}", zookeeper.connect_string(), Shared::unique("estate"));
+        init_logging();
+        let connect = format!("{}/{}", zookeeper.connect_string(), Shared::unique("deployment"));
         let registry = ZooKeeper::connect(ZooKeeperOptions::new(&connect)).await.expect("ZooKeeper serves");
         let registry: SharedRegistry = Arc::new(registry);
         let admin = Admin::new(Arc::clone(&registry));
@@ -75,48 +74,48 @@ impl Deployment {
         Self { connect, format, clusters: known, registry, admin }
     }
 
-    /// On the servers that the tests of one binary share: clusters `a` and `b`.
+    /// Registers the clusters `a` and `b` that all tests of one binary share.
     ///
     /// # Panics
-    /// When they do not start.
+    /// If the servers fail to start.
     pub async fn shared() -> Self {
         let shared = tokio::task::spawn_blocking(Shared::get).await.expect("the shared servers start");
         Self::on(shared.zookeeper(), &[("a", shared.a()), ("b", shared.b())]).await
     }
 
-    /// The registry's connect string.
+    /// Returns the registry's connect string, including the chroot.
     pub fn connect_string(&self) -> &str {
         &self.connect
     }
 
-    /// Waits until the operator is connected: again, after the registry was away.
+    /// Waits until the admin client is connected, for example after a registry outage.
     ///
     /// # Panics
-    /// When the registry does not come back.
+    /// If it does not connect in time.
     pub async fn connected(&self) {
         let session = self.registry.session();
         eventually("the operator is connected", || session.borrow().state == SessionState::Connected).await;
     }
 
-    /// The operator's connection to the registry.
+    /// Returns the admin client's connection to the registry.
     pub fn registry(&self) -> &SharedRegistry {
         &self.registry
     }
 
-    /// The operator's hand.
+    /// Returns the admin client.
     pub fn admin(&self) -> &Admin {
         &self.admin
     }
 
-    /// The clusters, in the order given.
+    /// Returns the clusters in the order of their registration.
     pub fn clusters(&self) -> &[(ClusterName, KafkaCluster)] {
         &self.clusters
     }
 
-    /// A topic with a new name, created on every cluster and registered on the first one.
+    /// Creates a uniquely named topic on every cluster, and registers it on the first.
     ///
     /// # Panics
-    /// When a cluster or the registry refuses.
+    /// If a cluster or the registry rejects the topic.
     pub async fn topic(&self, prefix: &str, partitions: i32) -> TopicName {
         let name = Shared::unique(prefix);
         for (_, cluster) in &self.clusters {
@@ -125,72 +124,77 @@ impl Deployment {
             created.expect("creating does not panic").expect("a new topic is created");
         }
         let name = TopicName::new(name).expect("a topic's name");
-        let (home, _) = &self.clusters[0];
-        self.admin.add_topic(&name, self.format, home, |_| ()).await.expect("a new topic is added");
+        let (first, _) = &self.clusters[0];
+        self.admin.add_topic(&name, self.format, first, |_| ()).await.expect("a new topic is added");
         name
     }
 
-    /// A group with a new name, bound to a topic, on the topic's cluster.
+    /// Registers a uniquely named group for `topic`, on the topic's cluster.
     ///
     /// # Panics
-    /// When the registry refuses.
+    /// If a registry operation fails.
     pub async fn group(&self, topic: &TopicName) -> GroupName {
         let name = GroupName::new(Shared::unique("group")).expect("a group's name");
         self.admin.add_group(&name, self.format, topic, |_| ()).await.expect("a new group is added");
         name
     }
 
-    /// Changes the cluster of a topic by hand, without moving anything.
+    /// Switches a topic to another cluster manually, without a migration.
     ///
     /// # Panics
-    /// When the registry refuses.
+    /// If a registry operation fails.
     pub async fn set_topic_cluster(&self, topic: &TopicName, cluster: &str) {
         let cluster = ClusterName::new(cluster).expect("a cluster's name");
         let change = |meta: &mut zms_sdk::admin::TopicMeta| meta.cluster = cluster.clone();
         self.admin.set_topic(topic, Safety::Forced, change).await.expect("the topic is changed");
     }
 
-    /// Changes the cluster of a group by hand, without moving anything.
+    /// Switches a group to another cluster manually, without a migration.
     ///
     /// # Panics
-    /// When the registry refuses.
+    /// If a registry operation fails.
     pub async fn set_group_cluster(&self, group: &GroupName, cluster: &str) {
         let cluster = ClusterName::new(cluster).expect("a cluster's name");
         let change = |meta: &mut zms_sdk::admin::GroupMeta| meta.cluster = cluster.clone();
         self.admin.set_group(group, Safety::Forced, change).await.expect("the group is changed");
     }
 
-    /// Where a group's positions are, on each cluster.
-    pub(crate) fn places(&self, topic: &TopicName, group: &GroupName, partitions: i32) -> Vec<Place> {
-        let place = |(name, cluster): &(ClusterName, KafkaCluster)| Place {
+    /// Returns a query for the group's committed offsets on each cluster.
+    pub(crate) fn offset_queries(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        partitions: i32,
+    ) -> Vec<OffsetQuery> {
+        let query = |(name, cluster): &(ClusterName, KafkaCluster)| OffsetQuery {
             cluster: name.to_string(),
             bootstrap: cluster.direct_bootstrap(),
             group: group.to_string(),
             topic: topic.to_string(),
             partitions,
         };
-        self.clusters.iter().map(place).collect()
+        self.clusters.iter().map(query).collect()
     }
 
-    /// Settings of a handle as one service process has it; no snapshot on disk.
+    /// Returns a builder for one service instance, without a snapshot on disk.
     pub fn builder(&self, instance: &str) -> ZmsBuilder {
-        // A busy broker must not be taken for a dead one: a switch that does not wait for it may reorder.
+        // A busy broker must not count as dead, since a switch that does not wait for it may reorder messages.
         let producer = ProducerOptions::new().switch_stall(Duration::from_secs(30));
         Zms::builder().zookeeper(&self.connect).instance(instance).without_snapshot().producer(producer)
     }
 
-    /// A handle as one service process has it.
+    /// Connects a handle for one service instance.
     ///
     /// # Panics
-    /// When it does not connect.
+    /// If it cannot connect.
     pub async fn open(&self, instance: &str) -> Zms {
-        self.builder(instance).connect().await.expect("the registry is there")
+        self.builder(instance).connect().await.expect("the registry is reachable")
     }
 }
 
-/// What the SDK logs goes to the test's output, by `RUST_LOG`.
-fn show_logs() {
-    // Fails from the second time on, as it should.
+/// Sends the SDK's log to the test's output, filtered by `RUST_LOG`.
+fn init_logging() {
+    // Every call but the first fails, which is fine.
     let _ = tracing_subscriber::fmt()
         .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
         .with_test_writer()

@@ -1,4 +1,4 @@
-//! Watches a group's committed positions on all clusters, without the SDK.
+//! Reads a group's committed offsets with plain librdkafka clients, independently of the SDK.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,11 +12,11 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 use zms_core::consumer::commit_metadata::CommitMetadata;
 
-const PAUSE: Duration = Duration::from_millis(100);
-const ONE_ANSWER: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Where one group's positions on one cluster are asked for.
-pub(crate) struct Place {
+/// Identifies one group's committed offsets on one cluster.
+pub(crate) struct OffsetQuery {
     pub(super) cluster: String,
     pub(super) bootstrap: String,
     pub(super) group: String,
@@ -24,88 +24,91 @@ pub(crate) struct Place {
     pub(super) partitions: i32,
 }
 
-/// What a group has committed of one partition.
+/// A group's commit for one partition.
 #[derive(Clone, Debug)]
-pub struct Committed {
+pub struct PartitionCommit {
     /// The partition.
     pub partition: i32,
-    /// The next offset to be read.
-    pub position: i64,
-    /// The offsets above it that are noted as done.
+    /// The committed offset.
+    pub offset: i64,
+    /// The higher offsets that the commit metadata lists as done.
     pub done: Vec<i64>,
 }
 
-fn done_beside(position: i64, text: &str) -> Vec<i64> {
-    let progress = CommitMetadata::decode(position, text).unwrap_or_default();
-    progress.done.ranges().iter().cloned().flatten().collect()
+fn done_offsets(offset: i64, text: &str) -> Vec<i64> {
+    let metadata = CommitMetadata::decode(offset, text).unwrap_or_default();
+    metadata.done.ranges().iter().cloned().flatten().collect()
 }
 
-impl Place {
-    /// A client that asks and does not join.
+impl OffsetQuery {
+    /// Creates a client that fetches offsets without joining the group.
     fn client(&self) -> BaseConsumer {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", &self.bootstrap).set("group.id", &self.group).set("log_level", "0");
         config.create().expect("the settings are valid")
     }
 
-    fn read(&self, client: &BaseConsumer) -> KafkaResult<Vec<Committed>> {
-        let mut wanted = TopicPartitionList::new();
-        wanted.add_partition_range(&self.topic, 0, self.partitions - 1);
-        let found = client.committed_offsets(wanted, ONE_ANSWER)?;
-        let position = |element: &rdkafka::topic_partition_list::TopicPartitionListElem<'_>| {
+    fn read(&self, client: &BaseConsumer) -> KafkaResult<Vec<PartitionCommit>> {
+        let mut partitions = TopicPartitionList::new();
+        partitions.add_partition_range(&self.topic, 0, self.partitions - 1);
+        let found = client.committed_offsets(partitions, REQUEST_TIMEOUT)?;
+        let offset = |element: &rdkafka::topic_partition_list::TopicPartitionListElem<'_>| {
             matches!(element.offset(), Offset::Offset(_)).then(|| element.offset().to_raw()).flatten().map(
-                |position| Committed {
+                |offset| PartitionCommit {
                     partition: element.partition(),
-                    position,
-                    done: done_beside(position, element.metadata()),
+                    offset,
+                    done: done_offsets(offset, element.metadata()),
                 },
             )
         };
-        Ok(found.elements().iter().filter_map(position).collect())
+        Ok(found.elements().iter().filter_map(offset).collect())
     }
 
-    /// The group's positions there, by partition; asks until the cluster answers.
-    pub(super) fn committed(&self) -> Vec<Committed> {
+    /// Returns the committed offsets, retrying until the cluster responds.
+    pub(super) fn committed(&self) -> Vec<PartitionCommit> {
         let client = self.client();
-        let limit = std::time::Instant::now() + crate::wait::TIMEOUT;
+        let deadline = std::time::Instant::now() + crate::wait::TIMEOUT;
         loop {
             match self.read(&client) {
                 Ok(found) => return found,
-                Err(error) => assert!(std::time::Instant::now() < limit, "{}: {error}", self.cluster),
+                Err(error) => assert!(std::time::Instant::now() < deadline, "{}: {error}", self.cluster),
             }
         }
     }
 }
 
-/// A thread that tells of every position that it sees.
+/// A thread that polls committed offsets until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Watch {
+pub(crate) struct OffsetWatcher {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Watch {
-    /// Tells of each position with its cluster, again and again.
-    pub(crate) fn start(places: Vec<Place>, tell: impl Fn(&str, &Committed) + Send + 'static) -> Self {
+impl OffsetWatcher {
+    /// Calls `on_commit` with the cluster and each committed offset, on every poll.
+    pub(crate) fn start(
+        queries: Vec<OffsetQuery>,
+        on_commit: impl Fn(&str, &PartitionCommit) + Send + 'static,
+    ) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let thread = thread::spawn(move || {
-            let clients: Vec<_> = places.iter().map(|place| (place.client(), place)).collect();
+            let clients: Vec<_> = queries.iter().map(|query| (query.client(), query)).collect();
             while !stopped.load(Ordering::Relaxed) {
-                for (client, place) in &clients {
-                    // A cluster that is down is asked again.
-                    for found in place.read(client).unwrap_or_default() {
-                        tell(&place.cluster, &found);
+                for (client, query) in &clients {
+                    // A cluster that is down is retried on the next poll.
+                    for found in query.read(client).unwrap_or_default() {
+                        on_commit(&query.cluster, &found);
                     }
                 }
-                thread::sleep(PAUSE);
+                thread::sleep(POLL_INTERVAL);
             }
         });
         Self { stop, thread: Some(thread) }
     }
 }
 
-impl Drop for Watch {
+impl Drop for OffsetWatcher {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {

@@ -1,4 +1,4 @@
-//! One topic and one group under observation.
+//! Producers and members of one topic and one group, inside the test's process.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,43 +6,43 @@ use std::time::Duration;
 use zms_core::verify::Position;
 use zms_sdk::{Delivery, GroupName, Outcome, Subscriber, Subscription, TopicName, Zms};
 
-use super::offsets::{Committed, Place, Watch};
-use super::{Deployment, Handled, Sender};
-use crate::guarantees::{Guarantees, Kept, Record};
+use super::offsets::{OffsetQuery, OffsetWatcher, PartitionCommit};
+use super::{Deployment, HandlerStats, LoadProducer};
+use crate::guarantees::{Check, Guarantees, Record};
 use crate::wait::eventually;
 
-const PACE: Duration = Duration::from_millis(1);
+const HANDLER_TIME: Duration = Duration::from_millis(1);
 
-/// A topic with senders and a group with members, held to guarantees over every message.
-pub struct Trial {
+/// A topic and a group whose every message is checked against a set of guarantees.
+pub struct Workload {
     topic: TopicName,
     group: GroupName,
-    kept: Guarantees,
-    handled: Handled,
+    guarantees: Guarantees,
+    handled: HandlerStats,
     clusters: Vec<(String, String)>,
     partitions: i32,
-    watch: Option<Watch>,
-    pace: fn(&Record) -> Duration,
+    watcher: Option<OffsetWatcher>,
+    handler_time: fn(&Record) -> Duration,
 }
 
-impl Trial {
-    /// A new topic and a new group on the estate's first cluster; the group's positions on all clusters are watched.
+impl Workload {
+    /// Creates a topic and a group on the first cluster, and watches the group's committed offsets on all clusters.
     ///
     /// # Panics
-    /// When the estate refuses.
-    pub async fn begin(deployment: &Deployment, partitions: i32, kept: &[Kept]) -> Self {
-        Self::prepare(deployment, partitions, kept).await.watched()
+    /// If the topic or the group cannot be created.
+    pub async fn start(deployment: &Deployment, partitions: i32, guarantees: &[Check]) -> Self {
+        Self::start_unwatched(deployment, partitions, guarantees).await.watch_offsets()
     }
 
-    /// As [`begin`](Self::begin), without watching positions: for members in other processes, whose doings are heard
-    /// of later than their commits.
+    /// Like [`start`](Self::start), without watching committed offsets. Use it with members in other processes, whose
+    /// reports can arrive after their commits.
     ///
     /// # Panics
-    /// When the estate refuses.
-    pub async fn prepare(deployment: &Deployment, partitions: i32, kept: &[Kept]) -> Self {
+    /// If the topic or the group cannot be created.
+    pub async fn start_unwatched(deployment: &Deployment, partitions: i32, guarantees: &[Check]) -> Self {
         let topic = deployment.topic("orders", partitions).await;
         let group = deployment.group(&topic).await;
-        let kept = Guarantees::of_group(group.as_str(), kept);
+        let guarantees = Guarantees::of_group(group.as_str(), guarantees);
         let bootstrap = |(name, cluster): &(zms_sdk::ClusterName, crate::services::KafkaCluster)| {
             (name.to_string(), cluster.direct_bootstrap())
         };
@@ -50,70 +50,74 @@ impl Trial {
         Self {
             topic,
             group,
-            kept,
-            handled: Handled::default(),
+            guarantees,
+            handled: HandlerStats::default(),
             clusters,
             partitions,
-            watch: None,
-            pace: |_| PACE,
+            watcher: None,
+            handler_time: |_| HANDLER_TIME,
         }
     }
 
-    /// Sets how long members that join from now on take for a message. Default: a millisecond, long enough for a second
-    /// call on the same lane to be seen, if there were one.
+    /// Sets the handler time of members that join later. The default of 1 ms is long enough to detect overlapping
+    /// calls.
     #[must_use]
-    pub fn paced(mut self, pace: fn(&Record) -> Duration) -> Self {
-        self.pace = pace;
+    pub fn with_handler_time(mut self, handler_time: fn(&Record) -> Duration) -> Self {
+        self.handler_time = handler_time;
         self
     }
 
-    fn watched(mut self) -> Self {
-        let places = self.clusters.iter().map(|(cluster, _)| self.place(cluster)).collect();
-        let kept = self.kept.clone();
-        let tell = move |cluster: &str, found: &Committed| {
-            kept.committed(cluster, found.partition, found.position);
+    fn watch_offsets(mut self) -> Self {
+        let queries = self.clusters.iter().map(|(cluster, _)| self.query(cluster)).collect();
+        let guarantees = self.guarantees.clone();
+        let on_commit = move |cluster: &str, found: &PartitionCommit| {
+            guarantees.committed(cluster, found.partition, found.offset);
         };
-        self.watch = Some(Watch::start(places, tell));
+        self.watcher = Some(OffsetWatcher::start(queries, on_commit));
         self
     }
 
-    fn place(&self, cluster: &str) -> Place {
-        let (cluster, bootstrap) =
-            self.clusters.iter().find(|(name, _)| name == cluster).expect("a cluster of the estate").clone();
+    fn query(&self, cluster: &str) -> OffsetQuery {
+        let (cluster, bootstrap) = self
+            .clusters
+            .iter()
+            .find(|(name, _)| name == cluster)
+            .expect("the cluster is registered")
+            .clone();
         let (group, topic) = (self.group.to_string(), self.topic.to_string());
-        Place { cluster, bootstrap, group, topic, partitions: self.partitions }
+        OffsetQuery { cluster, bootstrap, group, topic, partitions: self.partitions }
     }
 
-    /// The topic.
+    /// Returns the topic.
     pub fn topic(&self) -> &TopicName {
         &self.topic
     }
 
-    /// The group.
+    /// Returns the group.
     pub fn group(&self) -> &GroupName {
         &self.group
     }
 
-    /// What the group is held to.
-    pub fn kept(&self) -> &Guarantees {
-        &self.kept
+    /// Returns the group's checkers.
+    pub fn guarantees(&self) -> &Guarantees {
+        &self.guarantees
     }
 
-    /// What its members handled.
-    pub fn handled(&self) -> &Handled {
+    /// Returns the members' counts.
+    pub fn handled(&self) -> &HandlerStats {
         &self.handled
     }
 
-    /// Starts a sender; its name must be its own.
+    /// Starts a producer. Its name must be unique.
     ///
     /// # Panics
     /// When the topic cannot be resolved.
-    pub async fn sender(&self, name: &str, zms: &Zms) -> Sender {
+    pub async fn producer(&self, name: &str, zms: &Zms) -> LoadProducer {
         let producer = zms.producer(self.topic.as_str()).await.expect("the topic is known");
-        Sender::start(name, producer, &self.kept)
+        LoadProducer::start(name, producer, &self.guarantees)
     }
 
-    /// Joins a member with four workers, and waits for its assignment.
+    /// Starts a member with four workers, and waits for its assignment.
     ///
     /// # Panics
     /// When it cannot join.
@@ -121,7 +125,7 @@ impl Trial {
         self.member_with(zms, |subscriber| subscriber.workers(4)).await
     }
 
-    /// Joins a member, and waits for its assignment.
+    /// Starts a member with custom options, and waits for its assignment.
     ///
     /// # Panics
     /// When it cannot join.
@@ -130,10 +134,13 @@ impl Trial {
         zms: &Zms,
         options: impl FnOnce(Subscriber) -> Subscriber,
     ) -> Subscription {
-        let (kept, handled, pace) = (self.kept.clone(), self.handled.clone(), self.pace);
+        let (guarantees, handled, handler_time) =
+            (self.guarantees.clone(), self.handled.clone(), self.handler_time);
         let subscriber = options(zms.subscribe(self.group.as_str()));
         let subscription = subscriber
-            .handle(move |delivery: Delivery| handle(delivery, kept.clone(), handled.clone(), pace))
+            .handle(move |delivery: Delivery| {
+                handle(delivery, guarantees.clone(), handled.clone(), handler_time)
+            })
             .await
             .expect("the group is known");
         subscription.ready().await.expect("the group can be joined");
@@ -143,42 +150,42 @@ impl Trial {
     /// Waits until everything acknowledged so far is handled.
     ///
     /// # Panics
-    /// When it is not within the limit of the wait.
-    pub async fn settled(&self) {
-        eventually("everything acknowledged is handled", || self.kept.outstanding() == 0).await;
+    /// If that does not happen in time.
+    pub async fn until_all_handled(&self) {
+        eventually("everything acknowledged is handled", || self.guarantees.outstanding() == 0).await;
     }
 
-    /// The group's committed positions on a cluster, by partition.
+    /// Returns the group's committed offsets on a cluster, by partition.
     ///
     /// # Panics
     /// When the cluster does not answer.
     pub async fn committed(&self, cluster: &str) -> BTreeMap<i32, i64> {
-        self.progress(cluster).await.into_iter().map(|found| (found.partition, found.position)).collect()
+        self.commits(cluster).await.into_iter().map(|found| (found.partition, found.offset)).collect()
     }
 
-    /// What the group has committed on a cluster: its positions, and what is noted beside them.
+    /// Returns the group's commits on a cluster, including their metadata.
     ///
     /// # Panics
     /// When the cluster does not answer.
-    pub async fn progress(&self, cluster: &str) -> Vec<Committed> {
-        let place = self.place(cluster);
-        let found = tokio::task::spawn_blocking(move || place.committed()).await;
+    pub async fn commits(&self, cluster: &str) -> Vec<PartitionCommit> {
+        let query = self.query(cluster);
+        let found = tokio::task::spawn_blocking(move || query.committed()).await;
         found.expect("the cluster answers")
     }
 
-    /// Ends the observation.
+    /// Stops watching offsets and checks the guarantees.
     ///
     /// # Panics
-    /// When a guarantee was broken.
+    /// If a guarantee was violated.
     #[track_caller]
     pub fn assert_holds(mut self) {
-        drop(self.watch.take());
-        self.kept.assert_holds();
+        drop(self.watcher.take());
+        self.guarantees.assert_holds();
         assert_eq!(self.handled.foreign(), 0, "only numbered messages were sent");
     }
 }
 
-impl std::fmt::Debug for Trial {
+impl std::fmt::Debug for Workload {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Trial")
             .field("topic", &self.topic)
@@ -189,9 +196,9 @@ impl std::fmt::Debug for Trial {
 
 async fn handle(
     delivery: Delivery,
-    kept: Guarantees,
-    handled: Handled,
-    pace: fn(&Record) -> Duration,
+    guarantees: Guarantees,
+    handled: HandlerStats,
+    handler_time: fn(&Record) -> Duration,
 ) -> Outcome {
     let at = Position {
         cluster: delivery.cluster().to_string(),
@@ -199,12 +206,12 @@ async fn handle(
         offset: delivery.offset(),
     };
     let Some(record) = Record::read(delivery.payload().unwrap_or_default(), delivery.key(), at) else {
-        handled.note_foreign();
+        handled.record_foreign();
         return Outcome::Done;
     };
-    let call = kept.handling(&record);
-    tokio::time::sleep(pace(&record)).await;
-    handled.note(&record.at.cluster);
+    let call = guarantees.handling(&record);
+    tokio::time::sleep(handler_time(&record)).await;
+    handled.record(&record.at.cluster);
     call.done();
     Outcome::Done
 }

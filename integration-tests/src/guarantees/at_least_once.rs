@@ -1,4 +1,4 @@
-//! G2.
+//! Checks committed offsets against completed messages.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use zms_core::verify::NumberSet;
 
 use super::{Guarantee, Record, Violations};
 
-/// The committed position of a partition is never above a message that is not done, and never goes back.
+/// A committed offset never passes an unfinished message, and never decreases.
 #[derive(Debug, Default)]
 pub(super) struct AtLeastOnce {
     partitions: BTreeMap<(String, i32), Partition>,
@@ -15,7 +15,7 @@ pub(super) struct AtLeastOnce {
 
 #[derive(Debug, Default)]
 struct Partition {
-    /// Offsets that are known to hold a message: acknowledged to a sender, or delivered.
+    /// Offsets known to hold a message, because it was acknowledged or delivered.
     known: NumberSet,
     done: NumberSet,
     committed: u64,
@@ -26,14 +26,14 @@ impl Guarantee for AtLeastOnce {
         "G2 at least once"
     }
 
-    /// An acknowledgement may be heard of after the position passed the message: that is fine if it was done.
+    /// An acknowledgement may be reported after the commit has passed the message, which is fine if it was done.
     fn acknowledged(&mut self, record: &Record) {
         let Some(offset) = record.offset() else { return };
         let partition = self.partitions.entry((record.at.cluster.clone(), record.at.partition)).or_default();
         partition.known.insert(offset);
         if offset < partition.committed && !partition.done.contains(offset) {
             let committed = partition.committed;
-            self.violations.add(|| format!("{record} was not done when position {committed} was committed"));
+            self.violations.add(|| format!("{record} was not done when offset {committed} was committed"));
         }
     }
 
@@ -49,22 +49,20 @@ impl Guarantee for AtLeastOnce {
         }
     }
 
-    fn committed(&mut self, cluster: &str, number: i32, position: i64) {
-        let Ok(position) = u64::try_from(position) else { return };
+    fn committed(&mut self, cluster: &str, number: i32, offset: i64) {
+        let Ok(offset) = u64::try_from(offset) else { return };
         let partition = self.partitions.entry((cluster.to_owned(), number)).or_default();
         let before = partition.committed;
-        partition.committed = position.max(before);
-        if position < before {
+        partition.committed = offset.max(before);
+        if offset < before {
             self.violations
-                .add(|| format!("{cluster}/{number}: position {position} was committed after {before}"));
+                .add(|| format!("{cluster}/{number}: offset {offset} was committed after {before}"));
         }
-        if let Some(unfinished) = partition.known.first_missing_below(position, &partition.done) {
-            let how = || {
-                format!(
-                    "{cluster}/{number}: position {position} was committed when {unfinished} was not done"
-                )
+        if let Some(unfinished) = partition.known.first_missing_below(offset, &partition.done) {
+            let describe = || {
+                format!("{cluster}/{number}: offset {offset} was committed when {unfinished} was not done")
             };
-            self.violations.add(how);
+            self.violations.add(describe);
         }
     }
 

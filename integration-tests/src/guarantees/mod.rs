@@ -1,24 +1,22 @@
-//! The SDK's delivery guarantees as objects: a scenario feeds them from its senders and handlers, whatever else it
-//! does, and asks them at its end.
+//! Checkers for the SDK's delivery guarantees. A scenario reports its sends, handler calls and commits to them, and
+//! asks for the verdict at the end.
 //!
 //! ```
-//! use zms_integration_tests::guarantees::{Guarantees, Kept, Position, Record, Stream};
+//! use zms_integration_tests::guarantees::{Guarantees, Check, Position, Record, Stream};
 //!
-//! let kept = Guarantees::of_group("billing", Kept::ALWAYS);
+//! let guarantees = Guarantees::of_group("billing", Check::ALWAYS);
 //! let stream = Stream { producer: "p".into(), key: "k".into() };
 //! let at = Position { cluster: "a".into(), partition: 0, offset: 0 };
 //! let record = Record { stream, number: 0, at };
-//! kept.acknowledged(&record); // from the sender, with the receipt's position
-//! let call = kept.handling(&record); // first thing in the handler
-//! call.done(); // last thing in the handler; dropped without: to be delivered again
-//! kept.committed("a", 0, 1); // whenever the scenario looks at the group's positions
-//! kept.assert_holds();
+//! guarantees.acknowledged(&record); // from the producer, with the receipt's offset
+//! let call = guarantees.handling(&record); // first thing in the handler
+//! call.done(); // last thing in the handler; dropping it instead means a redelivery
+//! guarantees.committed("a", 0, 1); // whenever the scenario reads the committed offsets
+//! guarantees.assert_holds();
 //! ```
 
 mod at_least_once;
-mod no_copies;
-mod no_duplicates;
-mod no_loss;
+mod counts;
 mod no_redelivery;
 mod order;
 mod record;
@@ -27,201 +25,203 @@ mod violations;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use at_least_once::AtLeastOnce;
-use no_copies::NoCopies;
-use no_duplicates::NoDuplicates;
-use no_loss::NoLoss;
-use no_redelivery::NotBelowCommitted;
-use order::OrderOf;
+use counts::MustBeZero;
+use no_redelivery::NoCommittedRedelivery;
+use order::LaneOrder;
 
 pub use record::Record;
 pub use violations::Violations;
 pub use zms_core::verify::{Position, Stream};
 
-/// A promise about one group's deliveries, as a listener to what happens.
+/// Checks one guarantee by observing one group's events.
 ///
-/// Events arrive in the order in which they happened, from any thread but never two at once.
+/// Events arrive in the order in which they happened, from any thread but never concurrently.
 pub trait Guarantee: Send {
-    /// The promise in a few words.
+    /// Returns the guarantee's name.
     fn name(&self) -> &'static str;
-    /// A sender was told that the message is stored.
+    /// A send was acknowledged.
     fn acknowledged(&mut self, _record: &Record) {}
     /// A handler call started.
     fn started(&mut self, _record: &Record) {}
-    /// A handler call ended; `done` unless the message is to be delivered again.
+    /// A handler call ended. If `done` is `false`, the message will be redelivered.
     fn ended(&mut self, _record: &Record, _done: bool) {}
-    /// The group's position in a partition was seen to be `position`: the next offset to be read.
+    /// The group's committed offset for a partition was observed.
     fn committed(&mut self, _cluster: &str, _partition: i32, _position: i64) {}
-    /// A message above the group's position was seen to be noted as done beside it.
-    fn noted(&mut self, _cluster: &str, _partition: i32, _offset: i64) {}
-    /// How many acknowledged messages are still to be handled.
+    /// The commit metadata lists `offset` as done.
+    fn listed_done(&mut self, _cluster: &str, _partition: i32, _offset: i64) {}
+    /// Returns the number of acknowledged messages that are not yet handled.
     fn outstanding(&self) -> u64 {
         0
     }
-    /// Whether the promise was kept so far; if not, how it was broken, with examples.
+    /// Checks that the guarantee has held so far.
     ///
     /// # Errors
-    /// The words of the failure.
+    /// Returns a description of the violations, with examples.
     fn verdict(&self) -> Result<(), String>;
 }
 
-/// The promises to choose from.
+/// The available checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kept {
-    /// What was acknowledged is handled.
+pub enum Check {
+    /// Every acknowledged message is handled.
     NoLoss,
-    /// A position passes only what is done, and never goes back.
+    /// A committed offset passes only completed messages, and never decreases.
     AtLeastOnce,
-    /// Calls of one partition come one at a time and in offset order.
+    /// The calls for one partition are sequential and in offset order.
     PartitionOrder,
-    /// Calls of one key from one sender come one at a time and in the order of sending.
+    /// The calls for one producer's key are sequential and in send order.
     KeyOrder,
-    /// Nothing that was done is delivered again, and nothing is stored twice.
+    /// No completed message is redelivered, and no message is stored twice.
     NoDuplicates,
-    /// Nothing is stored twice, though it may be delivered again.
+    /// No message is stored twice. Redelivery is allowed.
     NoCopies,
-    /// Nothing below a committed position, or noted as done beside one, is delivered again. Give it positions only when
-    /// all calls before are told.
-    NothingCommittedAgain,
+    /// No message below a committed offset, or listed as done in its metadata, is redelivered. Report a commit only
+    /// after all calls that preceded it.
+    NoCommittedRedelivery,
 }
 
-impl Kept {
-    /// What holds through crashes, too.
+impl Check {
+    /// The guarantees that hold even through crashes.
     pub const ALWAYS: &'static [Self] = &[Self::NoLoss, Self::AtLeastOnce];
-    /// What holds on clean paths with order by partition: rebalance, resize, shutdown, planned migration.
+    /// The guarantees for partition ordering without crashes: rebalance, resize, shutdown and planned migration.
     pub const CLEAN: &'static [Self] =
         &[Self::NoLoss, Self::AtLeastOnce, Self::PartitionOrder, Self::KeyOrder, Self::NoDuplicates];
 
-    fn object(self) -> Box<dyn Guarantee> {
+    /// The same for key ordering.
+    pub const CLEAN_BY_KEY: &'static [Self] =
+        &[Self::NoLoss, Self::AtLeastOnce, Self::KeyOrder, Self::NoDuplicates];
+
+    fn checker(self) -> Box<dyn Guarantee> {
         match self {
-            Self::NoLoss => Box::new(NoLoss::default()),
+            Self::NoLoss => Box::new(MustBeZero::lost()),
             Self::AtLeastOnce => Box::new(AtLeastOnce::default()),
-            Self::PartitionOrder => Box::new(OrderOf::partitions()),
-            Self::KeyOrder => Box::new(OrderOf::keys()),
-            Self::NoDuplicates => Box::new(NoDuplicates::default()),
-            Self::NoCopies => Box::new(NoCopies::default()),
-            Self::NothingCommittedAgain => Box::new(NotBelowCommitted::default()),
+            Self::PartitionOrder => Box::new(LaneOrder::partitions()),
+            Self::KeyOrder => Box::new(LaneOrder::keys()),
+            Self::NoDuplicates => Box::new(MustBeZero::duplicates()),
+            Self::NoCopies => Box::new(MustBeZero::copies()),
+            Self::NoCommittedRedelivery => Box::new(NoCommittedRedelivery::default()),
         }
     }
 }
 
-/// The promises that one group is held to. Clones share what they were told.
+/// The checkers of one group. Clones share their state.
 #[derive(Clone)]
 pub struct Guarantees {
     group: Arc<str>,
-    objects: Arc<Mutex<Vec<Box<dyn Guarantee>>>>,
+    checkers: Arc<Mutex<Vec<Box<dyn Guarantee>>>>,
 }
 
 impl Guarantees {
-    /// Holds `group` to the promises named. Each group of a scenario needs its own object, as each gets each message.
-    pub fn of_group(group: &str, kept: &[Kept]) -> Self {
-        let objects = kept.iter().map(|kept| kept.object()).collect();
-        Self { group: group.into(), objects: Arc::new(Mutex::new(objects)) }
+    /// Creates the checkers for `group`. Each group needs its own, since each receives every message.
+    pub fn of_group(group: &str, guarantees: &[Check]) -> Self {
+        let checkers = guarantees.iter().map(|guarantees| guarantees.checker()).collect();
+        Self { group: group.into(), checkers: Arc::new(Mutex::new(checkers)) }
     }
 
-    /// Adds a promise of the scenario's own. Call before the first event.
+    /// Adds a custom checker. Call it before the first event.
     #[must_use]
     pub fn and(self, guarantee: Box<dyn Guarantee>) -> Self {
-        self.lock().push(guarantee);
+        self.checkers.lock().push(guarantee);
         self
     }
 
-    /// A sender was told that the message is stored at `record.at`. Only for messages that this group is to get.
+    /// Reports that a send was acknowledged at `record.at`. Report only messages that this group should receive.
     pub fn acknowledged(&self, record: &Record) {
-        self.tell(|object| object.acknowledged(record));
+        self.notify(|checker| checker.acknowledged(record));
     }
 
-    /// A handler call starts; the answer stands for the call.
-    pub fn handling(&self, record: &Record) -> Handling {
-        self.tell(|object| object.started(record));
-        Handling { to: self.clone(), record: record.clone(), done: false }
+    /// Reports the start of a handler call, and returns a guard for its end.
+    pub fn handling(&self, record: &Record) -> HandlerCall {
+        self.notify(|checker| checker.started(record));
+        HandlerCall { guarantees: self.clone(), record: record.clone(), done: false }
     }
 
-    /// The message needs no more handling, by policy: dead-lettered, or skipped.
+    /// Reports that the retry policy completed a message by dead-lettering or skipping it.
     pub fn settled(&self, record: &Record) {
-        self.tell(|object| object.ended(record, true));
+        self.notify(|checker| checker.ended(record, true));
     }
 
-    /// The group's committed position in a partition, as just read from the cluster. One observer only: two could
-    /// report what they read in the other order.
-    pub fn committed(&self, cluster: &str, partition: i32, position: i64) {
-        self.tell(|object| object.committed(cluster, partition, position));
+    /// Reports a committed offset that was just read. Use a single observer, since two could report out of order.
+    pub fn committed(&self, cluster: &str, partition: i32, offset: i64) {
+        self.notify(|checker| checker.committed(cluster, partition, offset));
     }
 
-    /// The group's committed position in a partition was read, and beside it that `offset` is done. As
-    /// [`committed`](Self::committed).
-    pub fn noted(&self, cluster: &str, partition: i32, offset: i64) {
-        self.tell(|object| object.noted(cluster, partition, offset));
+    /// Reports that the commit metadata lists `offset` as done. See [`committed`](Self::committed).
+    pub fn listed_done(&self, cluster: &str, partition: i32, offset: i64) {
+        self.notify(|checker| checker.listed_done(cluster, partition, offset));
     }
 
-    /// How many acknowledged messages are still to be handled, as far as a chosen promise knows. A scenario waits for
-    /// 0 before it asks for the verdict.
+    /// Returns the number of acknowledged messages that are not yet handled, if a checker tracks it. Wait for 0 before
+    /// asking for the verdict.
     pub fn outstanding(&self) -> u64 {
-        self.lock().iter().map(|object| object.outstanding()).max().unwrap_or(0)
+        self.checkers.lock().iter().map(|checker| checker.outstanding()).max().unwrap_or(0)
     }
 
-    /// Whether all promises were kept so far.
+    /// Checks that all guarantees have held so far.
     ///
     /// # Errors
-    /// What was broken, with examples.
+    /// Returns a description of the violations, with examples.
     pub fn verdict(&self) -> Result<(), String> {
-        let broken: Vec<String> = self
+        let violations: Vec<String> = self
+            .checkers
             .lock()
             .iter()
-            .filter_map(|object| object.verdict().err().map(|how| format!("{}: {how}", object.name())))
+            .filter_map(|checker| {
+                checker.verdict().err().map(|violation| format!("{}: {violation}", checker.name()))
+            })
             .collect();
-        if broken.is_empty() { Ok(()) } else { Err(broken.join("\n")) }
+        if violations.is_empty() { Ok(()) } else { Err(violations.join("\n")) }
     }
 
-    /// Ends a scenario.
+    /// Asserts that all guarantees have held.
     ///
     /// # Panics
-    /// When a promise was broken, with examples of how.
+    /// If one was violated.
     #[track_caller]
     pub fn assert_holds(&self) {
-        if let Err(broken) = self.verdict() {
-            panic!("group `{}` breaks its guarantees\n{broken}", self.group);
+        if let Err(violations) = self.verdict() {
+            panic!("group `{}` violates its guarantees\n{violations}", self.group);
         }
     }
 
-    fn tell(&self, event: impl Fn(&mut dyn Guarantee)) {
-        self.lock().iter_mut().for_each(|object| event(object.as_mut()));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Box<dyn Guarantee>>> {
-        // A handler that panics does so outside of the lock; what is inside stays whole.
-        self.objects.lock().unwrap_or_else(PoisonError::into_inner)
+    fn notify(&self, event: impl Fn(&mut dyn Guarantee)) {
+        self.checkers.lock().iter_mut().for_each(|checker| event(checker.as_mut()));
     }
 }
 
 impl std::fmt::Debug for Guarantees {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let names: Vec<_> = self.lock().iter().map(|object| object.name()).collect();
-        f.debug_struct("Guarantees").field("group", &self.group).field("kept", &names).finish_non_exhaustive()
+        let names: Vec<_> = self.checkers.lock().iter().map(|checker| checker.name()).collect();
+        f.debug_struct("Guarantees")
+            .field("group", &self.group)
+            .field("checks", &names)
+            .finish_non_exhaustive()
     }
 }
 
-/// A handler call that runs. Dropping it says that the message was not done: the handler failed, panicked or was
-/// cancelled.
+/// A running handler call. Dropping it reports the message as not done: the handler failed, panicked or was cancelled.
 #[derive(Debug)]
 #[must_use = "dropping it ends the call as not done"]
-pub struct Handling {
-    to: Guarantees,
+pub struct HandlerCall {
+    guarantees: Guarantees,
     record: Record,
     done: bool,
 }
 
-impl Handling {
-    /// The message is done. Call it before the handler answers, as the position may pass the message right after.
+impl HandlerCall {
+    /// Reports the message as done. Call it before the handler returns, since the commit may follow immediately.
     pub fn done(mut self) {
         self.done = true;
     }
 }
 
-impl Drop for Handling {
+impl Drop for HandlerCall {
     fn drop(&mut self) {
-        self.to.tell(|object| object.ended(&self.record, self.done));
+        self.guarantees.notify(|checker| checker.ended(&self.record, self.done));
     }
 }

@@ -1,4 +1,4 @@
-//! G3.
+//! Checks the order of handler calls.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +6,17 @@ use zms_core::verify::Order;
 
 use super::{Guarantee, Record, Violations};
 
-/// Calls of one lane come one at a time and in order.
+/// The calls of one lane are sequential and in order.
 #[derive(Debug)]
-pub(super) struct OrderOf {
+pub(super) struct LaneOrder {
     name: &'static str,
-    /// The lane that a message belongs to, and its number there.
-    place: fn(&Record) -> Option<(String, u64)>,
+    /// Returns a message's lane and its sequence number in that lane.
+    lane_of: fn(&Record) -> Option<(String, u64)>,
     lanes: BTreeMap<String, Order>,
     violations: Violations,
 }
 
-impl OrderOf {
+impl LaneOrder {
     /// Lanes are partitions, numbered by offset.
     pub(super) fn partitions() -> Self {
         Self::new("G3 order of partitions", |record| {
@@ -24,32 +24,32 @@ impl OrderOf {
         })
     }
 
-    /// Lanes are the keys of one sender, numbered by it: across partitions and clusters.
+    /// Lanes are one producer's keys, numbered by the producer across partitions and clusters.
     pub(super) fn keys() -> Self {
         Self::new("G3 order of keys", |record| {
             Some((format!("key `{}` from `{}`", record.stream.key, record.stream.producer), record.number))
         })
     }
 
-    fn new(name: &'static str, place: fn(&Record) -> Option<(String, u64)>) -> Self {
-        Self { name, place, lanes: BTreeMap::new(), violations: Violations::default() }
+    fn new(name: &'static str, lane_of: fn(&Record) -> Option<(String, u64)>) -> Self {
+        Self { name, lane_of, lanes: BTreeMap::new(), violations: Violations::default() }
     }
 }
 
-impl Guarantee for OrderOf {
+impl Guarantee for LaneOrder {
     fn name(&self) -> &'static str {
         self.name
     }
 
     fn started(&mut self, record: &Record) {
-        let Some((lane, number)) = (self.place)(record) else { return };
-        if let Err(how) = self.lanes.entry(lane.clone()).or_default().start(number) {
-            self.violations.add(|| format!("{lane}: {how} ({record})"));
+        let Some((lane, number)) = (self.lane_of)(record) else { return };
+        if let Err(violation) = self.lanes.entry(lane.clone()).or_default().start(number) {
+            self.violations.add(|| format!("{lane}: {violation} ({record})"));
         }
     }
 
     fn ended(&mut self, record: &Record, done: bool) {
-        let Some((lane, number)) = (self.place)(record) else { return };
+        let Some((lane, number)) = (self.lane_of)(record) else { return };
         self.lanes.entry(lane).or_default().end(number, done);
     }
 

@@ -1,13 +1,13 @@
-//! A numbered message at its place.
+//! A numbered message and its location.
 
 use std::fmt;
 
 use zms_core::verify::{Position, Stream, read_stamp};
 
-/// A numbered message: who sent it, and where it is stored.
+/// A numbered message, with its producer and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its sender and key.
+    /// Its producer and key.
     pub stream: Stream,
     /// Its number within the stream.
     pub number: u64,
@@ -16,14 +16,14 @@ pub struct Record {
 }
 
 impl Record {
-    /// Reads a delivered message whose payload is a [`stamp`](zms_core::verify::stamp); `None` for any other.
+    /// Parses a delivered message. Returns `None` unless the payload is a [`stamp`](zms_core::verify::stamp).
     pub fn read(payload: &[u8], key: Option<&[u8]>, at: Position) -> Option<Self> {
         let (producer, number) = read_stamp(payload)?;
         let key = String::from_utf8_lossy(key.unwrap_or_default()).into_owned();
         Some(Self { stream: Stream { producer: producer.to_owned(), key }, number, at })
     }
 
-    /// The offset as the number it is; `None` for the negative ones that stand for "unknown".
+    /// Returns the offset, or `None` if it is unknown (negative).
     pub(super) fn offset(&self) -> Option<u64> {
         u64::try_from(self.at.offset).ok()
     }

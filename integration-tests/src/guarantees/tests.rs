@@ -10,118 +10,123 @@ fn at(number: u64, partition: i32, offset: i64) -> Record {
 }
 
 fn all() -> Guarantees {
-    Guarantees::of_group("g", Kept::CLEAN)
+    Guarantees::of_group("g", Check::CLEAN)
 }
 
-fn broken(kept: &Guarantees) -> String {
-    kept.verdict().unwrap_err()
+fn violations(guarantees: &Guarantees) -> String {
+    guarantees.verdict().unwrap_err()
 }
 
 #[test]
-fn a_clean_run_keeps_all_promises() {
-    let kept = all();
+fn clean_run_passes_all_checks() {
+    let guarantees = all();
     for number in 0..10 {
-        kept.acknowledged(&record(number));
-        drop(kept.handling(&record(number))); // fails once
-        kept.handling(&record(number)).done();
-        kept.committed("a", 0, i64::try_from(number).unwrap() + 1);
+        guarantees.acknowledged(&record(number));
+        drop(guarantees.handling(&record(number))); // fails once
+        guarantees.handling(&record(number)).done();
+        guarantees.committed("a", 0, i64::try_from(number).unwrap() + 1);
     }
-    assert_eq!(kept.outstanding(), 0);
-    kept.assert_holds();
+    assert_eq!(guarantees.outstanding(), 0);
+    guarantees.assert_holds();
 }
 
 #[test]
-#[should_panic(expected = "group `g` breaks its guarantees\nG1 no loss: 2 acknowledged, 1 handled, 1 lost")]
-fn an_acknowledged_message_that_is_never_done_is_a_loss() {
-    let kept = all();
-    kept.acknowledged(&record(0));
-    kept.acknowledged(&record(1));
-    kept.handling(&record(0)).done();
-    drop(kept.handling(&record(1)));
-    assert_eq!(kept.outstanding(), 1);
-    kept.assert_holds();
+#[should_panic(expected = "group `g` violates its guarantees\nG1 no loss: 2 acknowledged, 1 handled, 1 lost")]
+fn unhandled_acknowledged_message_is_lost() {
+    let guarantees = all();
+    guarantees.acknowledged(&record(0));
+    guarantees.acknowledged(&record(1));
+    guarantees.handling(&record(0)).done();
+    drop(guarantees.handling(&record(1)));
+    assert_eq!(guarantees.outstanding(), 1);
+    guarantees.assert_holds();
 }
 
 #[test]
-fn a_message_settled_by_policy_is_no_loss_and_lets_others_pass() {
-    let kept = all();
-    kept.acknowledged(&record(0));
-    drop(kept.handling(&record(0)));
-    kept.settled(&record(0));
-    kept.handling(&record(1)).done();
-    kept.committed("a", 0, 2);
-    kept.assert_holds();
+fn message_completed_by_policy_is_not_lost() {
+    let guarantees = all();
+    guarantees.acknowledged(&record(0));
+    drop(guarantees.handling(&record(0)));
+    guarantees.settled(&record(0));
+    guarantees.handling(&record(1)).done();
+    guarantees.committed("a", 0, 2);
+    guarantees.assert_holds();
 }
 
 #[test]
-fn a_position_above_a_running_call_is_a_breach() {
-    let kept = all();
-    let running = kept.handling(&record(3));
-    kept.committed("a", 0, 3);
-    kept.assert_holds();
-    kept.committed("a", 0, 4);
+fn commit_past_a_running_call_is_a_violation() {
+    let guarantees = all();
+    let running = guarantees.handling(&record(3));
+    guarantees.committed("a", 0, 3);
+    guarantees.assert_holds();
+    guarantees.committed("a", 0, 4);
     running.done();
-    assert!(broken(&kept).contains("a/0: position 4 was committed when 3 was not done"), "{kept:?}");
+    assert!(
+        violations(&guarantees).contains("a/0: offset 4 was committed when 3 was not done"),
+        "{guarantees:?}"
+    );
 }
 
 #[test]
-fn a_position_above_an_acknowledged_message_that_never_started_is_a_breach() {
+fn commit_past_an_undelivered_message_is_a_violation() {
     for early in [true, false] {
-        let kept = all();
+        let guarantees = all();
         if early {
-            kept.acknowledged(&record(0));
+            guarantees.acknowledged(&record(0));
         }
-        kept.committed("a", 0, 1);
+        guarantees.committed("a", 0, 1);
         if !early {
-            kept.acknowledged(&record(0));
+            guarantees.acknowledged(&record(0));
         }
-        kept.handling(&record(0)).done();
-        assert!(broken(&kept).contains("G2 at least once: 1 times"), "{}", broken(&kept));
+        guarantees.handling(&record(0)).done();
+        assert!(violations(&guarantees).contains("G2 at least once: 1 times"), "{}", violations(&guarantees));
     }
 }
 
 #[test]
-fn a_position_that_goes_back_is_a_breach() {
-    let kept = all();
-    kept.committed("a", 0, 10);
-    kept.committed("b", 0, 3);
-    kept.assert_holds();
-    kept.committed("a", 0, 3);
-    assert!(broken(&kept).contains("a/0: position 3 was committed after 10"));
+fn decreasing_commit_is_a_violation() {
+    let guarantees = all();
+    guarantees.committed("a", 0, 10);
+    guarantees.committed("b", 0, 3);
+    guarantees.assert_holds();
+    guarantees.committed("a", 0, 3);
+    assert!(violations(&guarantees).contains("a/0: offset 3 was committed after 10"));
 }
 
 #[test]
-fn two_calls_of_one_partition_at_once_are_a_breach_and_of_two_partitions_are_not() {
-    let kept = Guarantees::of_group("g", &[Kept::PartitionOrder]);
-    let calls = (kept.handling(&at(0, 0, 0)), kept.handling(&at(1, 1, 0)));
-    kept.assert_holds();
-    kept.handling(&at(2, 0, 1)).done();
+fn overlapping_calls_are_a_violation_only_within_a_partition() {
+    let guarantees = Guarantees::of_group("g", &[Check::PartitionOrder]);
+    let calls = (guarantees.handling(&at(0, 0, 0)), guarantees.handling(&at(1, 1, 0)));
+    guarantees.assert_holds();
+    guarantees.handling(&at(2, 0, 1)).done();
     calls.0.done();
     calls.1.done();
-    assert!(broken(&kept).contains("a/0: 1 started while 0 was running"));
+    assert!(violations(&guarantees).contains("a/0: 1 started while 0 was running"));
 }
 
 #[test]
 fn key_order_reaches_across_partitions() {
-    let kept = Guarantees::of_group("g", &[Kept::KeyOrder]);
-    kept.handling(&at(1, 0, 0)).done();
-    kept.handling(&at(0, 1, 0)).done();
-    assert!(broken(&kept).contains("key `k` from `p`: 0 first started after 1"));
+    let guarantees = Guarantees::of_group("g", &[Check::KeyOrder]);
+    guarantees.handling(&at(1, 0, 0)).done();
+    guarantees.handling(&at(0, 1, 0)).done();
+    assert!(violations(&guarantees).contains("key `k` from `p`: 0 first started after 1"));
 }
 
 #[test]
-fn a_duplicate_is_a_breach_where_none_may_be_and_only_there() {
-    let (clean, crash) = (all(), Guarantees::of_group("g", Kept::ALWAYS));
-    for kept in [&clean, &crash] {
-        kept.handling(&record(0)).done();
-        kept.handling(&record(0)).done();
+fn duplicate_is_a_violation_only_when_checked() {
+    let (clean, crash) = (all(), Guarantees::of_group("g", Check::ALWAYS));
+    for guarantees in [&clean, &crash] {
+        guarantees.handling(&record(0)).done();
+        guarantees.handling(&record(0)).done();
     }
-    assert!(broken(&clean).contains("G4 no duplicates") && broken(&clean).contains("1 delivered again"));
+    assert!(
+        violations(&clean).contains("G4 no duplicates") && violations(&clean).contains("1 delivered again")
+    );
     crash.assert_holds();
 }
 
 #[test]
-fn a_promise_of_the_scenarios_own_is_asked_too() {
+fn custom_checker_is_included_in_the_verdict() {
     struct Never;
     impl Guarantee for Never {
         fn name(&self) -> &'static str {
@@ -131,39 +136,39 @@ fn a_promise_of_the_scenarios_own_is_asked_too() {
             Err("no".into())
         }
     }
-    assert_eq!(broken(&all().and(Box::new(Never))), "never: no");
+    assert_eq!(violations(&all().and(Box::new(Never))), "never: no");
 }
 
 #[test]
-fn copies_and_redeliveries_are_told_apart() {
-    let kept = Guarantees::of_group("g", &[Kept::NoCopies]);
-    kept.handling(&record(0)).done();
-    kept.handling(&record(0)).done();
-    kept.assert_holds();
-    kept.handling(&at(0, 1, 0)).done();
-    assert!(broken(&kept).contains("1 stored twice"), "{}", broken(&kept));
+fn copies_are_distinguished_from_redeliveries() {
+    let guarantees = Guarantees::of_group("g", &[Check::NoCopies]);
+    guarantees.handling(&record(0)).done();
+    guarantees.handling(&record(0)).done();
+    guarantees.assert_holds();
+    guarantees.handling(&at(0, 1, 0)).done();
+    assert!(violations(&guarantees).contains("1 stored twice"), "{}", violations(&guarantees));
 }
 
 #[test]
-fn what_was_committed_must_not_come_again_and_the_rest_may() {
-    let kept = Guarantees::of_group("g", &[Kept::NothingCommittedAgain]);
-    kept.handling(&record(6)).done();
-    kept.committed("a", 0, 5);
-    kept.handling(&record(5)).done();
-    kept.assert_holds();
-    kept.handling(&record(4)).done();
-    assert!(broken(&kept).contains("after position 5"), "{}", broken(&kept));
+fn only_committed_messages_must_not_be_redelivered() {
+    let guarantees = Guarantees::of_group("g", &[Check::NoCommittedRedelivery]);
+    guarantees.handling(&record(6)).done();
+    guarantees.committed("a", 0, 5);
+    guarantees.handling(&record(5)).done();
+    guarantees.assert_holds();
+    guarantees.handling(&record(4)).done();
+    assert!(violations(&guarantees).contains("after offset 5"), "{}", violations(&guarantees));
 }
 
 #[test]
-fn what_was_noted_as_done_must_not_come_again_either() {
-    let kept = Guarantees::of_group("g", &[Kept::NothingCommittedAgain]);
-    kept.committed("a", 0, 5);
-    kept.noted("a", 0, 7);
-    kept.noted("b", 0, 6);
-    kept.handling(&record(6)).done();
-    kept.handling(&record(8)).done();
-    kept.assert_holds();
-    kept.handling(&record(7)).done();
-    assert!(broken(&kept).contains("noted as done"), "{}", broken(&kept));
+fn offsets_listed_as_done_must_not_be_redelivered() {
+    let guarantees = Guarantees::of_group("g", &[Check::NoCommittedRedelivery]);
+    guarantees.committed("a", 0, 5);
+    guarantees.listed_done("a", 0, 7);
+    guarantees.listed_done("b", 0, 6);
+    guarantees.handling(&record(6)).done();
+    guarantees.handling(&record(8)).done();
+    guarantees.assert_holds();
+    guarantees.handling(&record(7)).done();
+    assert!(violations(&guarantees).contains("listed as done"), "{}", violations(&guarantees));
 }

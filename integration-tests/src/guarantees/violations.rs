@@ -1,9 +1,9 @@
-//! Collected breaches of one promise.
+//! Collects the violations of one guarantee.
 
-/// How many are told in words; the rest is counted.
+/// The number of violations that are described. The rest are only counted.
 const EXAMPLES: usize = 5;
 
-/// Counts breaches and keeps the first few.
+/// Counts violations and keeps the first few as examples.
 #[derive(Clone, Debug, Default)]
 pub struct Violations {
     count: u64,
@@ -11,7 +11,7 @@ pub struct Violations {
 }
 
 impl Violations {
-    /// Notes a breach.
+    /// Records a violation.
     pub fn add(&mut self, example: impl FnOnce() -> String) {
         self.count += 1;
         if self.examples.len() < EXAMPLES {
@@ -19,10 +19,10 @@ impl Violations {
         }
     }
 
-    /// `Ok` if there was none.
+    /// Checks that there was no violation.
     ///
     /// # Errors
-    /// The count and the examples.
+    /// Returns the count and the examples.
     pub fn verdict(&self) -> Result<(), String> {
         if self.count == 0 {
             return Ok(());

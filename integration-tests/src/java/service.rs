@@ -2,9 +2,9 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tempfile::NamedTempFile;
 
 use crate::guarantees::Record;
@@ -60,7 +60,7 @@ impl ZmsService {
         Self { dies_at_restart: true, ..self }
     }
 
-    /// Returns the command for [`Fleet::launch`](crate::multiprocess::Fleet::launch).
+    /// Returns the command for [`ProcessWorkload::launch`](crate::multiprocess::ProcessWorkload::launch).
     pub fn command(&self, journal: &Path) -> Command {
         let properties = [
             format!("name={}", self.name),
@@ -132,7 +132,7 @@ impl RunningService {
 
     /// Shuts the service down and blocks until it has exited. Its events remain available.
     pub fn stop(&self) {
-        self.process.lock().unwrap_or_else(PoisonError::into_inner).stop();
+        self.process.lock().stop();
     }
 
     fn events(&self) -> MutexGuard<'_, Events> {
@@ -142,12 +142,12 @@ impl RunningService {
             offset: at.offset,
             time: span.ended,
         };
-        let mut events = self.events.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut events = self.events.lock();
         while let Some(entry) = events.tail.read() {
             match entry {
                 Entry::Acknowledged { span, record } => events.acknowledged.push(event(span, record)),
                 Entry::Handled { span, record } => events.handled.push(event(span, record)),
-                Entry::Failed { why, .. } => events.failed.push(why),
+                Entry::Failed { error, .. } => events.failed.push(error),
                 Entry::Committed { .. } | Entry::Entered { .. } => {}
             }
         }

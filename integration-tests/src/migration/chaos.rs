@@ -1,4 +1,4 @@
-//! A topic moves while clients, whoever runs the move, or the registry are under attack.
+//! Migrates a topic while clients, the coordinator or the registry fail.
 
 use std::fmt;
 use std::path::Path;
@@ -9,79 +9,79 @@ use tokio::sync::Mutex;
 use tokio::time::sleep;
 use zms_core::migration::{Mode, PastOutcome, Phase};
 
-use super::fault_plan::{Harm, Plan, Role, Strike};
-use super::{finish, see_through};
+use super::fault_plan::{Fault, FaultPlan, FaultTarget, ScheduledFault};
+use super::{finish, wait_for_exit};
 use crate::deployment::Deployment;
-use crate::guarantees::Kept;
-use crate::multiprocess::{Errand, Findings, Fleet, Part, Process};
+use crate::guarantees::Check;
+use crate::multiprocess::{MigrationTask, Process, ProcessWorkload, Role, WorkloadReport};
 use crate::proxy::Proxy;
 use crate::services::{Shared, ZooKeeperServer};
 
-/// Every client comes back within seconds, and a session lasts ten: a move that takes longer than this hangs.
+/// Clients return within seconds and a session lasts ten, so a migration that takes longer than this is stuck.
 const TIMEOUT: Duration = Duration::from_secs(300);
-const SOME: u64 = 300;
+const WARM_UP_MESSAGES: u64 = 300;
 const RATE: u64 = 200;
-const PACE: Duration = Duration::from_millis(1);
+const HANDLER_TIME: Duration = Duration::from_millis(1);
 
-/// What came of a random run.
+/// The result of a chaos run.
 #[derive(Debug)]
-pub struct Attack {
-    /// What befell it.
-    pub plan: Plan,
-    /// How the move ended; `None` if it was never begun.
+pub struct ChaosReport {
+    /// The injected faults.
+    pub plan: FaultPlan,
+    /// The migration's outcome, or `None` if it never started.
     pub outcome: Option<PastOutcome>,
-    /// What became of the messages.
-    pub findings: Findings,
+    /// The results of the messages.
+    pub report: WorkloadReport,
 }
 
-impl fmt::Display for Attack {
+impl fmt::Display for ChaosReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let outcome = match self.outcome {
-            Some(PastOutcome::Moved) => "moved",
+            Some(PastOutcome::Moved) => "migrated",
             Some(PastOutcome::Aborted) => "aborted",
-            None => "never begun",
+            None => "never started",
         };
-        write!(f, "{}\n  {outcome}; {}", self.plan, self.findings)
+        write!(f, "{}\n  {outcome}; {}", self.plan, self.report)
     }
 }
 
-/// Moves a new topic from `a` to `b`, on the shared clusters, and lets the plan befall it.
+/// Migrates a new topic from `a` to `b` on the shared clusters, and injects the plan's faults.
 ///
 /// # Panics
-/// When the move does not end, or a process does not work.
-pub async fn attack(program: &Path, plan: Plan) -> Attack {
-    let siege = Siege::begin(program, plan).await;
-    let strikes = join_all(siege.plan.strikes.iter().map(|strike| siege.strike(strike)));
-    let (_, outcome) = tokio::join!(strikes, siege.see_through());
+/// If the migration does not end, or a process fails.
+pub async fn run_chaos(program: &Path, plan: FaultPlan) -> ChaosReport {
+    let run = ChaosRun::start(program, plan).await;
+    let faults = join_all(run.plan.faults.iter().map(|scheduled| run.inject(scheduled)));
+    let (_, outcome) = tokio::join!(faults, run.run_to_end());
     let cluster = if outcome == Some(PastOutcome::Moved) { "b" } else { "a" };
-    siege.fleet.until_handled(SOME, cluster).await;
-    siege.end(outcome).await
+    run.workload.until_handled(WARM_UP_MESSAGES, cluster).await;
+    run.finish(outcome).await
 }
 
-/// Processes under attack, one for each role, and others that are left alone.
-struct Siege {
-    plan: Plan,
+/// One process per role that faults can hit, and others that are left alone.
+struct ChaosRun {
+    plan: FaultPlan,
     zookeeper: ZooKeeperServer,
     _deployment: Deployment,
-    fleet: Fleet,
-    sender: Post,
-    member: Post,
-    coordinator: Post,
-    steady_senders: Vec<Process>,
+    workload: ProcessWorkload,
+    producer: Victim,
+    member: Victim,
+    coordinator: Victim,
+    steady_producers: Vec<Process>,
     steady_member: Process,
 }
 
-/// A place that one process after another takes.
-struct Post {
+/// A process that reaches the registry through its own proxy, and is replaced when it is killed.
+struct Victim {
     process: Mutex<Process>,
-    line: Proxy,
-    /// The registry's connect string through the line.
+    proxy: Proxy,
+    /// The registry's connect string through the proxy.
     connect: String,
 }
 
-impl Siege {
-    async fn begin(program: &Path, plan: Plan) -> Self {
-        let has_own_registry = plan.strikes.iter().any(|strike| strike.harm == Harm::RestartRegistry);
+impl ChaosRun {
+    async fn start(program: &Path, plan: FaultPlan) -> Self {
+        let has_own_registry = plan.faults.iter().any(|scheduled| scheduled.fault == Fault::RestartRegistry);
         let servers = move || {
             let shared = Shared::get();
             let own = has_own_registry.then(|| ZooKeeperServer::start().expect("ZooKeeper starts"));
@@ -89,139 +89,160 @@ impl Siege {
         };
         let (shared, zookeeper) = tokio::task::spawn_blocking(servers).await.expect("the servers start");
         let deployment = Deployment::on(&zookeeper, &[("a", shared.a()), ("b", shared.b())]).await;
-        let fleet = Fleet::new(program, &deployment, 8, 1).await;
-        let handle = Part::Handle { group: fleet.groups()[0].to_string(), pace: PACE };
+        let workload = ProcessWorkload::new(program, &deployment, 8, 1).await;
+        let handle = Role::Consume { group: workload.groups()[0].to_string(), handler_time: HANDLER_TIME };
 
-        let steady_member = fleet.start("steady-member", handle.clone()).await;
-        let member = Post::fill(&zookeeper, &deployment, &fleet, ("member", handle)).await;
-        let mut steady_senders = Vec::new();
-        for name in ["steady-sender-1", "steady-sender-2"] {
-            steady_senders.push(fleet.start(name, Part::Send { rate: RATE }).await);
+        let steady_member = workload.start("steady-member", handle.clone()).await;
+        let member = Victim::start(&zookeeper, &deployment, &workload, "member", handle).await;
+        let mut steady_producers = Vec::new();
+        for name in ["steady-producer-1", "steady-producer-2"] {
+            steady_producers.push(workload.start(name, Role::Produce { rate: RATE }).await);
         }
-        let sender = Post::fill(&zookeeper, &deployment, &fleet, ("sender", Part::Send { rate: RATE })).await;
-        fleet.until_handled(SOME, "a").await;
-        let task = Part::Move(Errand::to("b", &plan.mode));
-        let coordinator = Post::fill(&zookeeper, &deployment, &fleet, ("coordinator", task)).await;
+        let producer =
+            Victim::start(&zookeeper, &deployment, &workload, "producer", Role::Produce { rate: RATE }).await;
+        workload.until_handled(WARM_UP_MESSAGES, "a").await;
+        let task = Role::Coordinate(MigrationTask::to("b", &plan.mode));
+        let coordinator = Victim::start(&zookeeper, &deployment, &workload, "coordinator", task).await;
         Self {
             plan,
             zookeeper,
             _deployment: deployment,
-            fleet,
-            sender,
+            workload,
+            producer,
             member,
             coordinator,
-            steady_senders,
+            steady_producers,
             steady_member,
         }
     }
 
-    fn post(&self, role: Role) -> &Post {
-        match role {
-            Role::Sender => &self.sender,
-            Role::Member => &self.member,
-            Role::Coordinator => &self.coordinator,
+    fn victim(&self, target: FaultTarget) -> &Victim {
+        match target {
+            FaultTarget::Producer => &self.producer,
+            FaultTarget::Member => &self.member,
+            FaultTarget::Coordinator => &self.coordinator,
         }
     }
 
-    async fn strike(&self, strike: &Strike) {
-        while !self.fleet.has_reached(&strike.phase) {
+    async fn inject(&self, scheduled: &ScheduledFault) {
+        while !self.workload.has_reached(&scheduled.phase) {
             sleep(Duration::from_millis(1)).await;
         }
-        sleep(strike.after).await;
-        match strike.harm {
-            Harm::Kill(role) => {
-                let post = self.post(role);
-                let mut process = post.process.lock().await;
+        sleep(scheduled.after).await;
+        match scheduled.fault {
+            Fault::Kill(target) => {
+                let victim = self.victim(target);
+                let mut process = victim.process.lock().await;
                 process.kill();
-                sleep(strike.lasts).await;
-                *process =
-                    self.fleet.start_by(&post.connect, &format!("next-{role:?}"), self.next(role)).await;
+                sleep(scheduled.duration).await;
+                *process = self
+                    .workload
+                    .start_with_registry(
+                        &victim.connect,
+                        &format!("next-{target:?}"),
+                        self.replacement_role(target),
+                    )
+                    .await;
             }
-            Harm::CutOff(role) => {
-                let line = &self.post(role).line;
-                line.cut();
-                // Somebody else goes on with the move, and there are two of them when the first one is back.
+            Fault::Disconnect(target) => {
+                let proxy = &self.victim(target).proxy;
+                proxy.cut();
+                // A second coordinator resumes the migration, so two are running when the first one reconnects.
                 let rival = async {
-                    if role == Role::Coordinator {
-                        see_through(self.fleet.start("rival", Part::Move(Errand::Resume)).await).await;
+                    if target == FaultTarget::Coordinator {
+                        wait_for_exit(
+                            self.workload.start("rival", Role::Coordinate(MigrationTask::Resume)).await,
+                        )
+                        .await;
                     }
                 };
-                let back = async {
-                    sleep(strike.lasts).await;
-                    line.restore().expect("the proxy listens again");
+                let recovery = async {
+                    sleep(scheduled.duration).await;
+                    proxy.restore().expect("the proxy listens again");
                 };
-                tokio::join!(rival, back);
+                tokio::join!(rival, recovery);
             }
-            Harm::RestartRegistry => {
+            Fault::RestartRegistry => {
                 self.zookeeper.kill();
-                sleep(strike.lasts).await;
+                sleep(scheduled.duration).await;
                 let zookeeper = self.zookeeper.clone();
-                let back = tokio::task::spawn_blocking(move || zookeeper.restart()).await;
-                back.expect("restarting does not panic").expect("ZooKeeper is back");
+                let recovery = tokio::task::spawn_blocking(move || zookeeper.restart()).await;
+                recovery.expect("restarting does not panic").expect("ZooKeeper is back");
             }
         }
     }
 
-    /// What a process does that takes another one's place.
-    fn next(&self, role: Role) -> Part {
-        match role {
-            Role::Sender => Part::Send { rate: RATE },
-            Role::Member => Part::Handle { group: self.fleet.groups()[0].to_string(), pace: PACE },
-            Role::Coordinator if self.plan.aborts => Part::Move(Errand::Abort),
-            Role::Coordinator => Part::Move(Errand::Resume),
+    /// Returns the role of a process that replaces a killed one.
+    fn replacement_role(&self, target: FaultTarget) -> Role {
+        match target {
+            FaultTarget::Producer => Role::Produce { rate: RATE },
+            FaultTarget::Member => {
+                Role::Consume { group: self.workload.groups()[0].to_string(), handler_time: HANDLER_TIME }
+            }
+            FaultTarget::Coordinator if self.plan.aborts => Role::Coordinate(MigrationTask::Abort),
+            FaultTarget::Coordinator => Role::Coordinate(MigrationTask::Resume),
         }
     }
 
-    /// Has somebody run the move until it is over.
-    async fn see_through(&self) -> Option<PastOutcome> {
-        let limit = Instant::now() + TIMEOUT;
+    /// Starts new coordinators until the migration has ended.
+    async fn run_to_end(&self) -> Option<PastOutcome> {
+        let deadline = Instant::now() + TIMEOUT;
         for number in 0.. {
             let mut process = self.coordinator.process.lock().await;
-            while !process.has_ended() {
-                assert!(Instant::now() < limit, "the move does not end: {}", self.plan);
+            while !process.has_exited() {
+                assert!(Instant::now() < deadline, "the migration did not end: {}", self.plan);
                 drop(process);
                 sleep(Duration::from_millis(20)).await;
                 process = self.coordinator.process.lock().await;
             }
-            let record = self.fleet.record().await;
+            let record = self.workload.record().await;
             match record.filter(|record| record.phase != Phase::Idle) {
                 None => break,
-                // It was to be aborted, and cannot be any more.
+                // The abort came too late.
                 Some(_) => {
-                    *process =
-                        self.fleet.start(&format!("resume-{number}"), Part::Move(Errand::Resume)).await;
+                    *process = self
+                        .workload
+                        .start(&format!("resume-{number}"), Role::Coordinate(MigrationTask::Resume))
+                        .await;
                 }
             }
         }
-        self.fleet.record().await.and_then(|record| record.past.last().map(|past| past.outcome))
+        self.workload.record().await.and_then(|record| record.past.last().map(|past| past.outcome))
     }
 
-    async fn end(self, outcome: Option<PastOutcome>) -> Attack {
-        let kept: &[Kept] = match (&self.plan.mode, self.plan.strikes.iter().any(Strike::kills)) {
-            (Mode::Strict, _) | (_, true) => KEEPS_ORDER,
-            _ => &KEEPS_ORDER[1..],
+    async fn finish(self, outcome: Option<PastOutcome>) -> ChaosReport {
+        let guarantees: &[Check] = match (&self.plan.mode, self.plan.faults.iter().any(ScheduledFault::kills))
+        {
+            (Mode::Strict, _) | (_, true) => CHECKS,
+            _ => &CHECKS[1..],
         };
-        let mut senders = self.steady_senders;
-        senders.push(self.sender.process.into_inner());
+        let mut producers = self.steady_producers;
+        producers.push(self.producer.process.into_inner());
         let members = vec![self.steady_member, self.member.process.into_inner()];
-        Attack { plan: self.plan, outcome, findings: finish(self.fleet, senders, members, kept).await }
+        ChaosReport {
+            plan: self.plan,
+            outcome,
+            report: finish(self.workload, producers, members, guarantees).await,
+        }
     }
 }
 
-/// Order comes first: the ordered mode does not promise it to producers that lose their session.
-const KEEPS_ORDER: &[Kept] =
-    &[Kept::KeyOrder, Kept::NoLoss, Kept::AtLeastOnce, Kept::NoCopies, Kept::NothingCommittedAgain];
+/// `KeyOrder` is first so that it can be left out: ordered mode does not guarantee it for a producer that loses its
+/// session.
+const CHECKS: &[Check] =
+    &[Check::KeyOrder, Check::NoLoss, Check::AtLeastOnce, Check::NoCopies, Check::NoCommittedRedelivery];
 
-impl Post {
-    async fn fill(
+impl Victim {
+    async fn start(
         zookeeper: &ZooKeeperServer,
         deployment: &Deployment,
-        fleet: &Fleet,
-        (name, part): (&str, Part),
+        workload: &ProcessWorkload,
+        name: &str,
+        role: Role,
     ) -> Self {
-        let line = Proxy::start(zookeeper.port()).expect("a port is free");
-        let (_, chroot) = deployment.connect_string().split_once('/').expect("an estate has its own path");
-        let connect = format!("{}/{chroot}", line.address());
-        Self { process: Mutex::new(fleet.start_by(&connect, name, part).await), line, connect }
+        let proxy = Proxy::start(zookeeper.port()).expect("a port is free");
+        let (_, chroot) = deployment.connect_string().split_once('/').expect("a deployment has a chroot");
+        let connect = format!("{}/{chroot}", proxy.address());
+        Self { process: Mutex::new(workload.start_with_registry(&connect, name, role).await), proxy, connect }
     }
 }

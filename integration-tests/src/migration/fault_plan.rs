@@ -1,4 +1,4 @@
-//! What befalls a move, drawn from a seed.
+//! The faults of a chaos run, derived from a seed.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,116 +6,118 @@ use std::time::Duration;
 use fastrand::Rng;
 use zms_core::migration::{Mode, Phase};
 
-/// Kinds of random runs.
+/// The kinds of chaos run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Kind {
-    /// A producer, a member and whoever runs the move are killed, in ordered mode.
+pub enum ChaosKind {
+    /// Kill a producer, a member and the coordinator, in ordered mode.
     Kill,
-    /// The registry restarts, or a client is cut off from it, in ordered mode.
+    /// Restart the registry or disconnect a client from it, in ordered mode.
     Registry,
-    /// The same in strict mode.
+    /// Restart the registry or disconnect a client from it, in strict mode.
     RegistryStrict,
 }
 
-/// Who is struck.
+/// The process that a fault hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub enum FaultTarget {
     /// One of the producers.
-    Sender,
+    Producer,
     /// One of the group's members.
     Member,
-    /// Whoever runs the move.
+    /// The migration's coordinator.
     Coordinator,
 }
 
-/// What is done to them.
+/// A fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Harm {
-    /// `kill -9`; a new process takes its place after a time.
-    Kill(Role),
-    /// It cannot reach the registry for a time.
-    CutOff(Role),
-    /// The registry dies, and is back after a time.
+pub enum Fault {
+    /// The process gets SIGKILL, and is replaced later.
+    Kill(FaultTarget),
+    /// The process is disconnected from the registry for a while.
+    Disconnect(FaultTarget),
+    /// The registry is killed, and restarted later.
     RestartRegistry,
 }
 
-/// One attack.
+/// A fault and its timing.
 #[derive(Clone, Debug)]
-pub struct Strike {
-    /// What.
-    pub harm: Harm,
-    /// It waits until the move is in this phase, or past it,
+pub struct ScheduledFault {
+    /// The fault.
+    pub fault: Fault,
+    /// The phase that the migration must have reached.
     pub phase: Phase,
-    /// and so much longer.
+    /// The delay after reaching that phase.
     pub after: Duration,
-    /// How long it lasts.
-    pub lasts: Duration,
+    /// The fault's duration.
+    pub duration: Duration,
 }
 
-/// A random run. The same seed gives the same plan; what comes of it also depends on the machine.
+/// The faults of one run. The same seed gives the same plan, but the outcome also depends on the machine's timing.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct FaultPlan {
     /// The seed.
     pub seed: u64,
-    /// What the move promises.
+    /// The migration's mode.
     pub mode: Mode,
-    /// The attacks, at most one on each.
-    pub strikes: Vec<Strike>,
-    /// Whoever takes over from a killed coordinator wants the topic to stay, if it still can.
+    /// The faults, at most one per process.
+    pub faults: Vec<ScheduledFault>,
+    /// Whether the coordinator that replaces a killed one tries to abort.
     pub aborts: bool,
 }
 
-impl Plan {
-    /// Draws a plan.
-    pub fn new(kind: Kind, seed: u64) -> Self {
+impl FaultPlan {
+    /// Derives a plan from `seed`.
+    pub fn new(kind: ChaosKind, seed: u64) -> Self {
         let mut random = Rng::with_seed(seed);
-        let mode = if kind == Kind::RegistryStrict { Mode::Strict } else { Mode::Ordered };
+        let mode = if kind == ChaosKind::RegistryStrict { Mode::Strict } else { Mode::Ordered };
         let harms = match kind {
-            Kind::Kill => [Role::Sender, Role::Member, Role::Coordinator].map(Harm::Kill).to_vec(),
-            Kind::Registry | Kind::RegistryStrict => vec![match random.u8(0..5) {
-                0 => Harm::CutOff(Role::Sender),
-                1 => Harm::CutOff(Role::Member),
-                2 => Harm::CutOff(Role::Coordinator),
-                _ => Harm::RestartRegistry,
+            ChaosKind::Kill => [FaultTarget::Producer, FaultTarget::Member, FaultTarget::Coordinator]
+                .map(Fault::Kill)
+                .to_vec(),
+            ChaosKind::Registry | ChaosKind::RegistryStrict => vec![match random.u8(0..5) {
+                0 => Fault::Disconnect(FaultTarget::Producer),
+                1 => Fault::Disconnect(FaultTarget::Member),
+                2 => Fault::Disconnect(FaultTarget::Coordinator),
+                _ => Fault::RestartRegistry,
             }],
         };
-        let strikes = harms.into_iter().map(|harm| Strike::new(harm, &mut random)).collect();
-        Self { seed, mode, strikes, aborts: random.u8(0..4) == 0 }
+        let faults = harms.into_iter().map(|fault| ScheduledFault::new(fault, &mut random)).collect();
+        Self { seed, mode, faults, aborts: random.u8(0..4) == 0 }
     }
 }
 
-impl Strike {
-    fn new(harm: Harm, random: &mut Rng) -> Self {
+impl ScheduledFault {
+    fn new(fault: Fault, random: &mut Rng) -> Self {
         let phases = [Phase::Init, Phase::Prepare, Phase::Fence, Phase::Drain, Phase::Closing];
         let phase = phases[random.usize(0..phases.len())].clone();
-        // A fence takes some tenths of a second, the others take seconds.
+        // The fence takes a fraction of a second; the other phases take seconds.
         let latest = if phase == Phase::Fence { 300 } else { 1500 };
         let after = Duration::from_millis(random.u64(0..latest));
-        // Up to one and a half sessions.
-        let lasts = Duration::from_millis(random.u64(100..15_000));
-        Self { harm, phase, after, lasts }
+        // Up to one and a half session timeouts.
+        let duration = Duration::from_millis(random.u64(100..15_000));
+        Self { fault, phase, after, duration }
     }
 
-    /// Whether it ends a process.
+    /// Returns `true` if the fault kills a process.
     pub fn kills(&self) -> bool {
-        matches!(self.harm, Harm::Kill(_))
+        matches!(self.fault, Fault::Kill(_))
     }
 }
 
-impl fmt::Display for Plan {
+impl fmt::Display for FaultPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "seed {}, {}", self.seed, self.mode)?;
         if self.aborts {
             f.write_str(", to be aborted")?;
         }
-        for Strike { harm, phase, after, lasts } in &self.strikes {
-            let (harm, role) = match harm {
-                Harm::Kill(role) => ("kill", Some(role)),
-                Harm::CutOff(role) => ("cut off", Some(role)),
-                Harm::RestartRegistry => ("restart the registry", None),
+        for ScheduledFault { fault, phase, after, duration } in &self.faults {
+            let (fault, target) = match fault {
+                Fault::Kill(target) => ("kill", Some(target)),
+                Fault::Disconnect(target) => ("disconnect", Some(target)),
+                Fault::RestartRegistry => ("restart the registry", None),
             };
-            let role = role.map(|role| format!(" the {role:?}").to_lowercase()).unwrap_or_default();
-            write!(f, "; {harm}{role} {after:?} into {phase} for {lasts:?}")?;
+            let target = target.map(|target| format!(" the {target:?}").to_lowercase()).unwrap_or_default();
+            write!(f, "; {fault}{target} {after:?} into {phase} for {duration:?}")?;
         }
         Ok(())
     }
@@ -126,8 +128,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_the_same_plan_again_and_another_seed_another() {
-        let plan = |seed| Plan::new(Kind::Kill, seed).to_string();
+    fn plan_depends_only_on_the_seed() {
+        let plan = |seed| FaultPlan::new(ChaosKind::Kill, seed).to_string();
         assert_eq!(plan(7), plan(7));
         assert_ne!(plan(7), plan(8));
     }

@@ -13,7 +13,7 @@ use crate::java::{Event, RunningService, ZmsConsole, ZmsService};
 use crate::multiprocess::journal;
 use crate::wait::eventually;
 
-/// A way to take a topic from cluster `a` to `b`.
+/// A way to move a topic from cluster `a` to `b`.
 #[derive(Clone, Debug)]
 pub enum Switch {
     /// A migration with default settings.

@@ -1,5 +1,5 @@
-//! Moves of topics between real clusters, under load and under attack: what the tests run small, and
-//! `./dev bench migrate` and `./dev chaos` run large.
+//! Migration scenarios on real clusters, under load and with injected faults. The tests run them at a small scale;
+//! `./dev bench` and `./dev chaos` run them at a large one.
 
 mod chaos;
 mod drain;
@@ -7,26 +7,31 @@ mod fault_plan;
 mod java_pause;
 mod round_trip;
 
-pub use chaos::{Attack, attack};
-pub use drain::{Drained, drain};
-pub use fault_plan::{Harm, Kind, Plan, Role, Strike};
+pub use chaos::{ChaosReport, run_chaos};
+pub use drain::{DrainReport, drain};
+pub use fault_plan::{ChaosKind, Fault, FaultPlan, FaultTarget, ScheduledFault};
 pub use java_pause::{JavaPause, Switch, java_pause};
-pub use round_trip::{Load, see_through, there_and_back};
+pub use round_trip::{Load, migrate_back_and_forth, wait_for_exit};
 
-use crate::guarantees::Kept;
-use crate::multiprocess::{Findings, Fleet, Process};
+use crate::guarantees::Check;
+use crate::multiprocess::{Process, ProcessWorkload, WorkloadReport};
 
-/// Ends the senders, waits until everything is handled, ends the members, and judges.
+/// Stops the producers, waits until every message is handled, stops the members, and checks the journals.
 ///
 /// # Panics
-/// When that does not happen within the limits of the waits.
-pub async fn finish(fleet: Fleet, senders: Vec<Process>, members: Vec<Process>, kept: &[Kept]) -> Findings {
-    for sender in senders {
-        sender.finish().await;
+/// If a step does not complete in time.
+pub async fn finish(
+    workload: ProcessWorkload,
+    producers: Vec<Process>,
+    members: Vec<Process>,
+    guarantees: &[Check],
+) -> WorkloadReport {
+    for producer in producers {
+        producer.finish().await;
     }
-    fleet.settled().await;
+    workload.until_all_handled().await;
     for member in members {
         member.finish().await;
     }
-    fleet.judge(kept)
+    workload.check(guarantees)
 }

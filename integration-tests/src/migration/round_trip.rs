@@ -1,4 +1,4 @@
-//! A topic moves under load, and back.
+//! Migrates a topic back and forth under load.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,15 +7,15 @@ use zms_core::migration::{PastOutcome, Phase};
 
 use super::finish;
 use crate::deployment::Deployment;
-use crate::guarantees::Kept;
-use crate::multiprocess::{Errand, Findings, Fleet, Part, Process};
+use crate::guarantees::Check;
+use crate::multiprocess::{MigrationTask, Process, ProcessWorkload, Role, WorkloadReport};
 
-/// How much goes on while a topic moves.
+/// The traffic during a migration.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
     /// Producer processes.
-    pub senders: usize,
-    /// Messages that all of them send in a second.
+    pub producers: usize,
+    /// Messages per second, over all producers.
     pub rate: u64,
     /// Groups.
     pub groups: usize,
@@ -23,52 +23,56 @@ pub struct Load {
     pub members: usize,
 }
 
-/// The partitions of a topic that moves.
 const PARTITIONS: i32 = 8;
 
-/// Moves a new topic from the estate's first cluster to its second one and back, so often; what came of it.
+/// Migrates a new topic `migrations` times, alternating between the first two clusters.
 ///
 /// # Panics
-/// When it does not get there.
-pub async fn there_and_back(program: &Path, deployment: &Deployment, load: Load, moves: usize) -> Findings {
-    let fleet = Fleet::new(program, deployment, PARTITIONS, load.groups).await;
+/// If a migration does not complete.
+pub async fn migrate_back_and_forth(
+    program: &Path,
+    deployment: &Deployment,
+    load: Load,
+    migrations: usize,
+) -> WorkloadReport {
+    let workload = ProcessWorkload::new(program, deployment, PARTITIONS, load.groups).await;
     let mut members = Vec::new();
-    for group in fleet.groups() {
+    for group in workload.groups() {
         for number in 0..load.members {
-            let part = Part::Handle { group: group.to_string(), pace: Duration::ZERO };
-            members.push(fleet.start(&format!("{group}-member-{number}"), part).await);
+            let role = Role::Consume { group: group.to_string(), handler_time: Duration::ZERO };
+            members.push(workload.start(&format!("{group}-member-{number}"), role).await);
         }
     }
-    let mut senders = Vec::new();
-    let rate = load.rate / u64::try_from(load.senders).unwrap_or(1);
-    for number in 0..load.senders {
-        senders.push(fleet.start(&format!("sender-{number}"), Part::Send { rate }).await);
+    let mut producers = Vec::new();
+    let rate = load.rate / u64::try_from(load.producers).unwrap_or(1);
+    for number in 0..load.producers {
+        producers.push(workload.start(&format!("producer-{number}"), Role::Produce { rate }).await);
     }
 
     let names: Vec<String> = deployment.clusters().iter().map(|(name, _)| name.to_string()).collect();
-    // About two seconds of traffic before each move, so that it meets running services and old data.
-    let some = 2 * load.rate;
-    fleet.until_handled(some, &names[0]).await;
-    for number in 0..moves {
+    // About two seconds of traffic before each migration, so that it meets running clients and existing data.
+    let warm_up = 2 * load.rate;
+    workload.until_handled(warm_up, &names[0]).await;
+    for number in 0..migrations {
         let to = &names[(number + 1) % 2];
-        let part = Part::Move(Errand::ordered(to));
-        see_through(fleet.start(&format!("move-{number}"), part).await).await;
-        let record = fleet.record().await.expect("a move leaves its record");
+        let role = Role::Coordinate(MigrationTask::ordered(to));
+        wait_for_exit(workload.start(&format!("migration-{number}"), role).await).await;
+        let record = workload.record().await.expect("a migration leaves its record");
         let outcome = record.past.last().map(|past| past.outcome);
-        assert_eq!((record.phase, outcome), (Phase::Idle, Some(PastOutcome::Moved)), "move {number}");
-        fleet.until_handled(some, to).await;
+        assert_eq!((record.phase, outcome), (Phase::Idle, Some(PastOutcome::Moved)), "migration {number}");
+        workload.until_handled(warm_up, to).await;
     }
-    finish(fleet, senders, members, Kept::CLEAN).await
+    finish(workload, producers, members, Check::CLEAN).await
 }
 
-/// Waits until a process that runs a move has ended; it may take several times as long as other waits.
+/// Waits for a coordinator process to exit, for up to five times the usual timeout.
 ///
 /// # Panics
-/// When it does not end, or fails.
-pub async fn see_through(mut run: Process) {
+/// If it does not exit in time, or fails.
+pub async fn wait_for_exit(mut run: Process) {
     for _ in 0..5 {
         let waited = tokio::time::timeout(crate::wait::TIMEOUT, async {
-            while !run.has_ended() {
+            while !run.has_exited() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         });
@@ -76,5 +80,5 @@ pub async fn see_through(mut run: Process) {
             return;
         }
     }
-    panic!("{} does not end", run.name());
+    panic!("{} did not exit", run.name());
 }

@@ -1,4 +1,4 @@
-//! Running a move, in a process that can be killed at any moment.
+//! Runs a migration's coordinator in a child process, which can be killed at any time.
 
 use std::error::Error;
 use std::time::Duration;
@@ -11,27 +11,27 @@ use zms_sdk::migration::{
 use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
 use zms_sdk::{ClusterName, TopicName};
 
-use super::role::{Order, READY, tell};
+use super::process::{READY, print_line};
 
-/// What somebody wants of a move.
+/// The task of a coordinator process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Errand {
-    /// A move to this cluster, from its beginning to its end.
-    To {
-        /// The cluster.
+pub enum MigrationTask {
+    /// Runs a new migration to its end.
+    Start {
+        /// The target cluster.
         cluster: String,
-        /// What it promises: a [`Mode`] by its name.
+        /// The name of a [`Mode`].
         mode: String,
-        /// Clients are accepted that take no part in moves.
+        /// Whether to accept clients that do not take part in migrations.
         legacy: bool,
     },
-    /// Whatever move is under way, to its end.
+    /// Resumes the running migration.
     Resume,
-    /// The end of the move that is under way, with the topic where it is.
+    /// Aborts the running migration.
     Abort,
 }
 
-/// Shorter than for people's clusters: brokers here are single, and requests end in milliseconds.
+/// Returns shorter waits than production needs: these clusters have one broker, and requests take milliseconds.
 fn settings(name: &str) -> CoordinatorConfig {
     let second = Duration::from_secs(1);
     CoordinatorConfig {
@@ -44,49 +44,56 @@ fn settings(name: &str) -> CoordinatorConfig {
     }
 }
 
-impl Errand {
-    /// An ordered move to this cluster.
+impl MigrationTask {
+    /// Returns a migration to `cluster` in ordered mode.
     pub fn ordered(cluster: &str) -> Self {
         Self::to(cluster, &Mode::Ordered)
     }
 
-    /// A move to this cluster.
+    /// Returns a migration to `cluster` in the given mode.
     pub fn to(cluster: &str, mode: &Mode) -> Self {
-        Self::To { cluster: cluster.to_owned(), mode: mode.to_string(), legacy: false }
+        Self::Start { cluster: cluster.to_owned(), mode: mode.to_string(), legacy: false }
     }
 
-    /// Does it. Dropping what runs when `end` comes is as good as a kill: the move stays as it is.
-    pub(super) async fn run(&self, order: &Order, end: oneshot::Receiver<()>) -> Result<(), Box<dyn Error>> {
-        let registry = ZooKeeper::connect(ZooKeeperOptions::new(&order.connect)).await?;
-        let moves = Migrator::with(std::sync::Arc::new(registry), settings(&order.name));
-        let run = self.begin(&moves, &TopicName::new(&order.topic)?)?;
-        tell(READY);
-        follow(run, end).await;
+    /// Runs the task. When `stop` fires the run is dropped, which like a kill leaves the migration in its current
+    /// phase.
+    pub(super) async fn run(
+        &self,
+        connect: &str,
+        name: &str,
+        topic: &str,
+        stop: oneshot::Receiver<()>,
+    ) -> Result<(), Box<dyn Error>> {
+        let registry = ZooKeeper::connect(ZooKeeperOptions::new(connect)).await?;
+        let migrator = Migrator::with(std::sync::Arc::new(registry), settings(name));
+        let run = self.start(&migrator, &TopicName::new(topic)?)?;
+        print_line(READY);
+        follow(run, stop).await;
         Ok(())
     }
 
-    fn begin(&self, moves: &Migrator, topic: &TopicName) -> Result<MigrationHandle, Box<dyn Error>> {
+    fn start(&self, migrator: &Migrator, topic: &TopicName) -> Result<MigrationHandle, Box<dyn Error>> {
         Ok(match self {
-            Self::To { cluster, mode, legacy } => {
+            Self::Start { cluster, mode, legacy } => {
                 let mode = [Mode::Ordered, Mode::Strict, Mode::Fast, Mode::Forced]
                     .into_iter()
                     .find(|known| known.to_string() == *mode)
                     .ok_or("no such mode")?;
-                let wanted = MigrationOptions::to(ClusterName::new(cluster)?).mode(mode);
-                moves.start(topic, if *legacy { wanted.accept_legacy() } else { wanted })
+                let options = MigrationOptions::to(ClusterName::new(cluster)?).mode(mode);
+                migrator.start(topic, if *legacy { options.accept_legacy() } else { options })
             }
-            Self::Resume => moves.resume(topic, SafetyOverrides::default()),
-            Self::Abort => moves.abort(topic),
+            Self::Resume => migrator.resume(topic, SafetyOverrides::default()),
+            Self::Abort => migrator.abort(topic),
         })
     }
 }
 
-async fn follow(run: MigrationHandle, end: oneshot::Receiver<()>) {
+async fn follow(run: MigrationHandle, stop: oneshot::Receiver<()>) {
     tokio::select! {
-        _ = end => {}
+        _ = stop => {}
         outcome = run.end() => match outcome {
-            Ok(report) => tell(&report.to_string()),
-            Err(error) => tell(&format!("refused: {error}")),
+            Ok(report) => print_line(&report.to_string()),
+            Err(error) => print_line(&format!("failed: {error}")),
         },
     }
 }

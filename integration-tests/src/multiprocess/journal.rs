@@ -1,7 +1,7 @@
-//! What processes write down, a line for each event, so that it survives them however they end.
+//! Journals: files with one line per event, which survive the process that writes them.
 //!
-//! Times are those of the machine's monotonic clock, which all its processes share, Java's `System.nanoTime` included:
-//! read together, journals tell what happened before what.
+//! Timestamps come from the machine's monotonic clock, which all processes share, including Java's `System.nanoTime`.
+//! They therefore order events across journals.
 
 use std::fmt;
 use std::fs::File;
@@ -14,29 +14,29 @@ use zms_core::verify::{Position, Stream};
 
 use crate::guarantees::Record;
 
-/// The time since the machine started.
+/// Returns the time on the monotonic clock.
 pub fn now() -> Duration {
     let time = clock_gettime(ClockId::Monotonic);
     let part = |number: i64| u64::try_from(number).unwrap_or_default();
     Duration::from_secs(part(time.tv_sec)) + Duration::from_nanos(part(time.tv_nsec))
 }
 
-/// From when to when something lasted.
+/// An interval on the monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// Its beginning.
+    /// The start.
     pub began: Duration,
-    /// Its end.
+    /// The end.
     pub ended: Duration,
 }
 
 impl Span {
-    /// What began then and ends now.
+    /// Returns the interval from `began` until now.
     pub fn since(began: Duration) -> Self {
         Self { began, ended: now() }
     }
 
-    /// How long it lasted.
+    /// Returns the interval's length.
     pub fn length(&self) -> Duration {
         self.ended.saturating_sub(self.began)
     }
@@ -51,66 +51,68 @@ impl fmt::Display for Span {
 /// One line of a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
-    /// A sender was told that its message is stored.
+    /// A send was acknowledged.
     Acknowledged {
         /// From the call to the result.
         span: Span,
         /// The message.
         record: Record,
     },
-    /// A sender was told that its message is not stored, or that nobody knows.
+    /// A send failed.
     Failed {
         /// From the call to the result.
         span: Span,
         /// `not-sent`, or `unknown`.
         outcome: String,
         /// The error.
-        why: String,
+        error: String,
     },
-    /// A handler did a message.
+    /// A handler completed a message.
     Handled {
         /// The handler's call.
         span: Span,
         /// The message.
         record: Record,
     },
-    /// A group's position was seen.
+    /// A committed offset was observed.
     Committed {
-        /// When the answer was there.
+        /// The time of the response.
         at: Duration,
         /// The cluster.
         cluster: String,
         /// The partition.
         partition: i32,
-        /// The next offset to be read.
-        position: i64,
+        /// The committed offset.
+        offset: i64,
     },
-    /// A topic's move was seen in a phase.
+    /// A migration phase was observed.
     Entered {
-        /// When.
+        /// The time of the observation.
         at: Duration,
-        /// Its name.
+        /// The phase's name.
         phase: String,
-        /// The number of its fence.
+        /// The fence round.
         round: u64,
     },
 }
 
 impl Entry {
-    /// Reads a line; `None` for what is none.
+    /// Parses a line. Returns `None` if it is not an entry.
     pub fn read(line: &str) -> Option<Self> {
         let mut fields = Fields(line.split(' '));
         Some(match fields.word()? {
             "acknowledged" => Self::Acknowledged { span: fields.span()?, record: fields.record()? },
-            "failed" => {
-                Self::Failed { span: fields.span()?, outcome: fields.word()?.to_owned(), why: fields.rest() }
-            }
+            "failed" => Self::Failed {
+                span: fields.span()?,
+                outcome: fields.word()?.to_owned(),
+                error: fields.rest(),
+            },
             "handled" => Self::Handled { span: fields.span()?, record: fields.record()? },
             "committed" => Self::Committed {
                 at: fields.time()?,
                 cluster: fields.word()?.to_owned(),
                 partition: fields.number()?,
-                position: fields.number()?,
+                offset: fields.number()?,
             },
             "entered" => Self::Entered {
                 at: fields.time()?,
@@ -125,23 +127,23 @@ impl Entry {
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Acknowledged { span, record } => write!(f, "acknowledged {span} {}", Place(record)),
-            Self::Failed { span, outcome, why } => {
-                write!(f, "failed {span} {outcome} {}", why.replace('\n', " "))
+            Self::Acknowledged { span, record } => write!(f, "acknowledged {span} {}", RecordFields(record)),
+            Self::Failed { span, outcome, error } => {
+                write!(f, "failed {span} {outcome} {}", error.replace('\n', " "))
             }
-            Self::Handled { span, record } => write!(f, "handled {span} {}", Place(record)),
-            Self::Committed { at, cluster, partition, position } => {
-                write!(f, "committed {} {cluster} {partition} {position}", at.as_nanos())
+            Self::Handled { span, record } => write!(f, "handled {span} {}", RecordFields(record)),
+            Self::Committed { at, cluster, partition, offset } => {
+                write!(f, "committed {} {cluster} {partition} {offset}", at.as_nanos())
             }
             Self::Entered { at, phase, round } => write!(f, "entered {} {phase} {round}", at.as_nanos()),
         }
     }
 }
 
-/// A message as lines have it: `<cluster> <partition> <offset> <number> <producer> <key>`.
-struct Place<'a>(&'a Record);
+/// Formats a message as `<cluster> <partition> <offset> <number> <producer> <key>`.
+struct RecordFields<'a>(&'a Record);
 
-impl fmt::Display for Place<'_> {
+impl fmt::Display for RecordFields<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Record { stream, number, at } = self.0;
         write!(f, "{} {} {} {number} ", at.cluster, at.partition, at.offset)?;
@@ -181,12 +183,12 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// A journal that is written.
+/// The writing end of a journal.
 #[derive(Debug)]
 pub struct Journal(File);
 
 impl Journal {
-    /// Opens the journal, or begins it.
+    /// Opens or creates a journal.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -194,21 +196,21 @@ impl Journal {
         File::options().append(true).create(true).open(path).map(Self)
     }
 
-    /// Adds a line, by one call: it is there when this returns, even if the process is killed right after. It takes
-    /// microseconds, for the system writes to disk later.
+    /// Appends a line with one `write`, so it survives a kill right afterwards. This takes microseconds because nothing
+    /// is synced to disk.
     ///
     /// # Panics
-    /// When the disk is full: a scenario without its journals proves nothing.
-    pub fn note(&self, entry: &Entry) {
+    /// If the disk is full. A scenario with incomplete journals proves nothing.
+    pub fn append(&self, entry: &Entry) {
         (&self.0).write_all(format!("{entry}\n").as_bytes()).expect("a journal can be written");
     }
 }
 
-/// A journal that is read while it grows.
+/// Reads a journal while it grows.
 #[derive(Debug)]
 pub(crate) struct Tail {
     file: BufReader<File>,
-    /// A line that is still written.
+    /// The incomplete last line.
     line: String,
 }
 
@@ -217,7 +219,7 @@ impl Tail {
         Ok(Self { file: BufReader::new(File::open(path)?), line: String::new() })
     }
 
-    /// The next line that is complete, if there is one now.
+    /// Returns the next entry, if a complete line is available.
     pub(crate) fn read(&mut self) -> Option<Entry> {
         loop {
             self.file.read_line(&mut self.line).expect("a journal can be read");
@@ -241,13 +243,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn entries_round_trip() {
         let (at, span) = (now(), Span::since(Duration::from_micros(250)));
         for entry in [
             Entry::Acknowledged { span, record: record() },
-            Entry::Failed { span, outcome: "unknown".into(), why: "it did not answer".into() },
+            Entry::Failed { span, outcome: "unknown".into(), error: "it did not answer".into() },
             Entry::Handled { span, record: record() },
-            Entry::Committed { at, cluster: "a".into(), partition: 3, position: 12 },
+            Entry::Committed { at, cluster: "a".into(), partition: 3, offset: 12 },
             Entry::Entered { at, phase: "fence".into(), round: 2 },
         ] {
             assert_eq!(Entry::read(&entry.to_string()), Some(entry));
@@ -266,7 +268,7 @@ mod tests {
         (&journal.0).write_all(b"entered 5 in").unwrap();
         assert_eq!(tail.read(), None);
         (&journal.0).write_all(b"it 0\n").unwrap();
-        journal.note(&entry);
+        journal.append(&entry);
         assert!(matches!(tail.read(), Some(Entry::Entered { round: 0, .. })));
         assert_eq!(tail.read(), Some(entry));
         assert_eq!(tail.read(), None);

@@ -1,5 +1,5 @@
-//! Services as processes of their own, at rates that a test's process could not look at message by message: they write
-//! [journals](journal), which survive `kill -9` and are judged together at the end.
+//! Producers, members and coordinators as child processes. Each writes a [journal] that survives `kill -9`, and the
+//! journals are checked together at the end. This sustains higher rates than checking each message as it happens.
 
 mod coordinator;
 pub mod journal;
@@ -12,66 +12,68 @@ mod role;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use zms_core::metadata::path;
 use zms_core::migration::{Phase, Record};
 use zms_sdk::spi::SharedRegistry;
 use zms_sdk::{GroupName, TopicName};
 
 use journal::Journal;
-use journal_set::{Books, Scribe};
-use monitor::Lookout;
+use journal_set::{JournalScope, JournalSet};
+use monitor::MigrationMonitor;
 
 use crate::deployment::Deployment;
-use crate::guarantees::Kept;
+use crate::guarantees::Check;
 use crate::services::run_directory;
 use crate::wait::{TIMEOUT, eventually};
 
+pub use coordinator::MigrationTask;
 pub use process::Process;
-pub use report::{Failures, Findings, GroupFindings, Standstill};
-pub use role::{Errand, Order, Part};
+pub use report::{Failures, GroupReport, Pauses, WorkloadReport};
+pub use role::{ProcessSpec, Role};
 
-/// A topic, its groups, and the processes that send and handle.
+/// A topic, its groups, and the child processes that produce and consume it.
 #[derive(Debug)]
-pub struct Fleet {
+pub struct ProcessWorkload {
     program: PathBuf,
     directory: PathBuf,
     connect: String,
     registry: SharedRegistry,
     topic: TopicName,
     groups: Vec<GroupName>,
-    books: Mutex<Books>,
-    lookout: Lookout,
+    journals: Mutex<JournalSet>,
+    monitor: MigrationMonitor,
 }
 
-impl Fleet {
-    /// A new topic and new groups on the estate's first cluster. `program` takes an [`Order`] as JSON behind the word
-    /// `part`.
+impl ProcessWorkload {
+    /// Creates a topic and groups on the first cluster. `program` must accept the arguments `process SPEC`, where
+    /// `SPEC` is a [`ProcessSpec`] as JSON.
     ///
     /// # Panics
-    /// When the estate refuses.
+    /// If the topic or a group cannot be created.
     pub async fn new(program: &Path, deployment: &Deployment, partitions: i32, groups: usize) -> Self {
-        let topic = deployment.topic("moved", partitions).await;
+        let topic = deployment.topic("migrated", partitions).await;
         let mut names = Vec::new();
         for _ in 0..groups {
             names.push(deployment.group(&topic).await);
         }
-        let directory = run_directory("fleet").expect("a directory can be made");
-        let mut books = Books::of_groups(names.iter().map(ToString::to_string));
-        let mut begin = |scribe, name: &str| {
+        let directory = run_directory("workload").expect("a directory can be created");
+        let mut journals = JournalSet::of_groups(names.iter().map(ToString::to_string));
+        let mut create_journal = |scope, name: &str| {
             let path = directory.join(name);
-            let journal = Journal::open(&path).expect("a journal can be begun");
-            books.add(scribe, &path);
+            let journal = Journal::open(&path).expect("a journal can be created");
+            journals.add(scope, &path);
             Arc::new(journal)
         };
-        let phases = begin(Scribe::Topic, "phases");
-        let positions = names.iter().map(|group| {
-            let journal = begin(Scribe::Group(group.to_string()), &format!("positions-of-{group}"));
-            (deployment.places(&topic, group, partitions), journal)
+        let phases = create_journal(JournalScope::Topic, "phases");
+        let offsets = names.iter().map(|group| {
+            let journal =
+                create_journal(JournalScope::Group(group.to_string()), &format!("offsets-of-{group}"));
+            (deployment.offset_queries(&topic, group, partitions), journal)
         });
-        let lookout = Lookout::begin(deployment, &topic, phases, positions.collect());
+        let monitor = MigrationMonitor::start(deployment, &topic, phases, offsets.collect());
         Self {
             program: program.to_owned(),
             connect: deployment.connect_string().to_owned(),
@@ -79,144 +81,140 @@ impl Fleet {
             directory,
             topic,
             groups: names,
-            books: Mutex::new(books),
-            lookout,
+            journals: Mutex::new(journals),
+            monitor,
         }
     }
 
-    /// The topic.
+    /// Returns the topic.
     pub fn topic(&self) -> &TopicName {
         &self.topic
     }
 
-    /// The groups.
+    /// Returns the groups.
     pub fn groups(&self) -> &[GroupName] {
         &self.groups
     }
 
-    /// Starts a process for one of the parts; they all see the registry by the same way.
+    /// Starts a child process in a role.
     ///
     /// # Panics
-    /// When it does not get to work.
-    pub async fn start(&self, name: &str, part: Part) -> Process {
-        self.start_by(&self.connect, name, part).await
+    /// If the process does not become ready.
+    pub async fn start(&self, name: &str, role: Role) -> Process {
+        self.start_with_registry(&self.connect, name, role).await
     }
 
-    /// The same with another way to the registry.
+    /// Like [`start`](Self::start), with another connect string, such as a proxy's.
     ///
     /// # Panics
-    /// When it does not get to work.
-    pub async fn start_by(&self, connect: &str, name: &str, part: Part) -> Process {
-        let group = match &part {
-            Part::Handle { group, .. } => Some(group.clone()),
-            Part::Send { .. } | Part::Move { .. } => None,
+    /// If the process does not become ready.
+    pub async fn start_with_registry(&self, connect: &str, name: &str, role: Role) -> Process {
+        let group = match &role {
+            Role::Consume { group, .. } => Some(group.clone()),
+            Role::Produce { .. } | Role::Coordinate { .. } => None,
         };
         let (connect, topic) = (connect.to_owned(), self.topic.to_string());
-        let order = |journal| Order { connect, name: name.to_owned(), topic, journal, part };
+        let spec = |journal| ProcessSpec { connect, name: name.to_owned(), topic, journal, role };
         let command = |journal: PathBuf| {
-            let order = serde_json::to_string(&order(journal)).expect("an order is plain data");
+            let spec = serde_json::to_string(&spec(journal)).expect("the specification is serializable");
             let mut command = Command::new(&self.program);
-            command.args(["part", &order]);
+            command.args(["process", &spec]);
             command
         };
         self.launch(name, group, command).await
     }
 
-    /// Starts any program that writes a [journal], prints `ready` when it is at work, and ends when its standard input
-    /// does. It is a member of a group, or else a sender.
+    /// Starts any program that writes a [journal], prints `ready` and exits when its standard input closes. It is a
+    /// member of `group`, or a producer if that is `None`.
     ///
     /// # Panics
-    /// When it does not get to work.
+    /// If the process does not become ready.
     pub async fn launch(
         &self,
         name: &str,
         group: Option<String>,
         command: impl FnOnce(PathBuf) -> Command,
     ) -> Process {
-        let journal = self.journal(name, group.map_or(Scribe::Topic, Scribe::Group));
+        let journal = self.journal(name, group.map_or(JournalScope::Topic, JournalScope::Group));
         let (name, mut command) = (name.to_owned(), command(journal));
         let started = tokio::task::spawn_blocking(move || Process::start(&name, &mut command)).await;
         started.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
     }
 
-    fn journal(&self, name: &str, scribe: Scribe) -> PathBuf {
+    fn journal(&self, name: &str, scope: JournalScope) -> PathBuf {
         let path = self.directory.join(name);
-        Journal::open(&path).expect("a journal can be begun");
-        self.books().add(scribe, &path);
+        Journal::open(&path).expect("a journal can be created");
+        self.journals.lock().add(scope, &path);
         path
     }
 
-    /// Waits until every group has handled so many more messages on a cluster.
+    /// Waits until every group has handled `more` additional messages on a cluster.
     ///
     /// # Panics
-    /// When they do not within the limit of the wait.
+    /// If that does not happen in time.
     pub async fn until_handled(&self, more: u64, cluster: &str) {
         let handled = || {
-            self.books().look();
-            self.books().handled_on(cluster)
+            self.journals.lock().poll();
+            self.journals.lock().handled_on(cluster)
         };
         let before = handled();
         eventually(&format!("messages are handled on {cluster}"), || handled() >= before + more).await;
     }
 
-    /// The record of the topic's present or last move.
+    /// Returns the record of the topic's current or last migration.
     ///
     /// # Panics
-    /// When the registry does not answer within the limit of the wait, or the record cannot be read.
+    /// If the registry does not respond in time, or the record is invalid.
     pub async fn record(&self) -> Option<Record> {
         let path = path::migration(&self.topic);
-        let limit = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match self.registry.read(&path).await {
                 Ok(node) => return Record::parse(&path, &node?.data).expect("the record can be read"),
-                Err(error) => assert!(Instant::now() < limit, "{error}"),
+                Err(error) => assert!(Instant::now() < deadline, "{error}"),
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 
-    /// Whether the topic's last move was seen in this phase, or past it.
+    /// Returns `true` if the last migration has reached or passed `phase`.
     pub fn has_reached(&self, phase: &Phase) -> bool {
-        self.lookout.has_reached(phase)
+        self.monitor.has_reached(phase)
     }
 
-    /// Waits until the topic's last move is in this phase, or past it.
+    /// Waits until the last migration has reached or passed `phase`.
     ///
     /// # Panics
-    /// When it does not get there within the limit of the wait.
+    /// If that does not happen in time.
     pub async fn until_phase(&self, phase: &Phase) {
-        eventually(&format!("the move is in phase {phase}"), || self.lookout.has_reached(phase)).await;
+        eventually(&format!("the migration is in phase {phase}"), || self.monitor.has_reached(phase)).await;
     }
 
     /// Waits until every group has handled everything acknowledged so far.
     ///
     /// # Panics
-    /// When they have not within the limit of the wait.
-    pub async fn settled(&self) {
-        let is_settled = || {
-            self.books().look();
-            self.books().outstanding() == 0
+    /// If that does not happen in time.
+    pub async fn until_all_handled(&self) {
+        let is_all_handled = || {
+            self.journals.lock().poll();
+            self.journals.lock().outstanding() == 0
         };
-        eventually("everything acknowledged is handled", is_settled).await;
+        eventually("everything acknowledged is handled", is_all_handled).await;
     }
 
-    /// What the journals come to. All processes have to have ended.
+    /// Checks the journals. All processes must have exited.
     ///
     /// # Panics
     /// When a journal cannot be read.
-    pub fn judge(self, kept: &[Kept]) -> Findings {
-        drop(self.lookout);
-        let books = self.books.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-        let findings = tokio::task::block_in_place(|| books.judge(kept));
-        if findings.verdict().is_ok() {
+    pub fn check(self, guarantees: &[Check]) -> WorkloadReport {
+        drop(self.monitor);
+        let journals = self.journals.into_inner();
+        let report = tokio::task::block_in_place(|| journals.check(guarantees));
+        if report.verdict().is_ok() {
             let _ = std::fs::remove_dir_all(&self.directory);
         } else {
             eprintln!("the journals are in {}", self.directory.display());
         }
-        findings
-    }
-
-    fn books(&self) -> std::sync::MutexGuard<'_, Books> {
-        self.books.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        report
     }
 }

@@ -1,8 +1,9 @@
-//! Looks at a topic's move and at the positions of its groups, and writes down what it sees.
+//! Journals the phases of a topic's migrations and the committed offsets of its groups.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use zms_core::metadata::path;
 use zms_core::migration::{Phase, Record};
@@ -10,60 +11,60 @@ use zms_sdk::TopicName;
 use zms_sdk::spi::SharedRegistry;
 
 use super::journal::{Entry, Journal, now};
-use crate::deployment::{Deployment, Place, Watch};
+use crate::deployment::{Deployment, OffsetQuery, OffsetWatcher};
 
-const PAUSE: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Looks on until it is dropped.
+/// Polls the registry and the brokers until it is dropped.
 #[derive(Debug)]
-pub(super) struct Lookout {
+pub(super) struct MigrationMonitor {
     seen: Arc<Mutex<Option<Phase>>>,
     task: JoinHandle<()>,
-    _positions: Vec<Watch>,
+    _watchers: Vec<OffsetWatcher>,
 }
 
-impl Lookout {
-    pub(super) fn begin(
+impl MigrationMonitor {
+    pub(super) fn start(
         deployment: &Deployment,
         topic: &TopicName,
         phases: Arc<Journal>,
-        groups: Vec<(Vec<Place>, Arc<Journal>)>,
+        groups: Vec<(Vec<OffsetQuery>, Arc<Journal>)>,
     ) -> Self {
-        let positions = groups.into_iter().map(|(places, journal)| {
-            Watch::start(places, move |cluster, found| {
-                let (partition, position) = (found.partition, found.position);
-                journal.note(&Entry::Committed {
+        let watchers = groups.into_iter().map(|(queries, journal)| {
+            OffsetWatcher::start(queries, move |cluster, found| {
+                let (partition, offset) = (found.partition, found.offset);
+                journal.append(&Entry::Committed {
                     at: now(),
                     cluster: cluster.to_owned(),
                     partition,
-                    position,
+                    offset,
                 });
             })
         });
         let seen = Arc::new(Mutex::new(None));
-        let task = tokio::spawn(look(
+        let task = tokio::spawn(poll_phases(
             Arc::clone(deployment.registry()),
             path::migration(topic),
             phases,
             Arc::clone(&seen),
         ));
-        Self { seen, task, _positions: positions.collect() }
+        Self { seen, task, _watchers: watchers.collect() }
     }
 
-    /// Whether the topic's last move was seen in this phase or a later one.
+    /// Returns `true` if the last migration has reached or passed `phase`.
     pub(super) fn has_reached(&self, phase: &Phase) -> bool {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.seen.lock();
         seen.as_ref().is_some_and(|seen| rank(seen) >= rank(phase))
     }
 }
 
-impl Drop for Lookout {
+impl Drop for MigrationMonitor {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-async fn look(
+async fn poll_phases(
     registry: SharedRegistry,
     path: String,
     journal: Arc<Journal>,
@@ -71,22 +72,22 @@ async fn look(
 ) {
     let mut last = None;
     loop {
-        // A registry that is away is asked again.
+        // An unavailable registry is retried on the next poll.
         let found = registry.read(&path).await.ok().flatten();
         let record = found.and_then(|node| Record::parse(&path, &node.data).ok().flatten());
-        // Before the first move there is a record, too.
+        // A record also exists before the first migration.
         let record = record.filter(|record| record.is_running() || !record.past.is_empty());
         let state = record.map(|record| (record.phase, record.round, record.id));
         if let Some((phase, round, _)) = state.as_ref().filter(|_| state != last) {
-            journal.note(&Entry::Entered { at: now(), phase: phase.to_string(), round: *round });
-            *seen.lock().unwrap_or_else(PoisonError::into_inner) = Some(phase.clone());
+            journal.append(&Entry::Entered { at: now(), phase: phase.to_string(), round: *round });
+            *seen.lock() = Some(phase.clone());
             last = state;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The order of phases; [`Phase::Idle`] is that after a move.
+/// Orders the phases. [`Phase::Idle`] counts as the end of a migration.
 fn rank(phase: &Phase) -> u8 {
     match phase {
         Phase::Init => 0,

@@ -1,4 +1,4 @@
-//! What a fleet's journals come to.
+//! The result of checking a workload's journals.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,47 +8,47 @@ use zms_core::verify::Report;
 
 use super::journal::{Entry, Span};
 
-/// What became of messages, and how long services stood still.
+/// The results of all messages, and how long clients paused.
 #[derive(Debug, Default)]
-pub struct Findings {
+pub struct WorkloadReport {
     acknowledged: BTreeMap<(String, String), u64>,
-    /// Sends that certainly did not arrive: their errors, the first few of them.
+    /// Sends that certainly failed.
     pub failed: Failures,
-    /// Sends of which nobody knows.
+    /// Sends whose outcome is unknown.
     pub unknown: Failures,
-    /// While each move of the topic was under way, for some of the time at least.
-    pub moves: Vec<Standstill>,
-    /// Otherwise: what the machine does by itself.
-    pub otherwise: Standstill,
-    /// By group.
-    pub groups: BTreeMap<String, GroupFindings>,
-    /// The phases of the topic's moves, and when each was first seen.
+    /// The pauses that overlapped each migration.
+    pub migrations: Vec<Pauses>,
+    /// The pauses outside migrations, which the machine's load causes.
+    pub baseline: Pauses,
+    /// The result of each group.
+    pub groups: BTreeMap<String, GroupReport>,
+    /// The migration phases, each with the time at which it was first seen.
     pub phases: Vec<(Duration, String)>,
     last_call: BTreeMap<String, Duration>,
 }
 
-/// How long services stood still.
+/// The longest pauses of clients.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Standstill {
+pub struct Pauses {
     /// The longest time from the call of a send to its acknowledgement.
     pub send: Duration,
-    /// The longest time in which a group handled nothing, whichever it was.
+    /// The longest time without a handler call in any one group.
     pub gap: Duration,
 }
 
-/// Counted errors.
+/// A count of errors, with examples.
 #[derive(Clone, Debug, Default)]
 pub struct Failures {
-    /// How many.
+    /// The number of errors.
     pub count: u64,
-    /// The first few.
+    /// The first few errors.
     pub examples: Vec<String>,
 }
 
-/// What became of one group's messages.
+/// The result of one group.
 #[derive(Debug)]
-pub struct GroupFindings {
-    /// Loss, duplicates and order, counted.
+pub struct GroupReport {
+    /// Counts of loss, duplicates and reordering.
     pub report: Report,
     /// Whether the guarantees held.
     pub verdict: Result<(), String>,
@@ -57,31 +57,31 @@ pub struct GroupFindings {
 const EXAMPLES: usize = 3;
 
 impl Failures {
-    fn add(&mut self, why: &str, took: Duration) {
+    fn add(&mut self, error: &str, took: Duration) {
         self.count += 1;
         if self.examples.len() < EXAMPLES {
-            self.examples.push(format!("after {took:?}: {why}"));
+            self.examples.push(format!("after {took:?}: {error}"));
         }
     }
 }
 
-impl Findings {
-    /// Events must come in the order in which they happened.
-    pub(super) fn note(&mut self, entry: &Entry, is_end: bool, group: Option<&str>) {
+impl WorkloadReport {
+    /// Records an event. Events must arrive in timestamp order.
+    pub(super) fn record(&mut self, entry: &Entry, is_end: bool, group: Option<&str>) {
         match entry {
             Entry::Acknowledged { span, record } => {
-                let place = (record.stream.producer.clone(), record.at.cluster.clone());
-                *self.acknowledged.entry(place).or_default() += 1;
-                self.note_longest(*span, |standstill| &mut standstill.send);
+                let key = (record.stream.producer.clone(), record.at.cluster.clone());
+                *self.acknowledged.entry(key).or_default() += 1;
+                self.record_pause(*span, |pauses| &mut pauses.send);
             }
-            Entry::Failed { span, outcome, why } if outcome == "unknown" => {
-                self.unknown.add(why, span.length());
+            Entry::Failed { span, outcome, error } if outcome == "unknown" => {
+                self.unknown.add(error, span.length());
             }
-            Entry::Failed { span, why, .. } => self.failed.add(why, span.length()),
+            Entry::Failed { span, error, .. } => self.failed.add(error, span.length()),
             Entry::Handled { span, .. } if !is_end => {
                 let Some(group) = group else { return };
                 if let Some(began) = self.last_call.insert(group.to_owned(), span.began) {
-                    self.note_longest(Span { began, ended: span.began }, |standstill| &mut standstill.gap);
+                    self.record_pause(Span { began, ended: span.began }, |pauses| &mut pauses.gap);
                 }
             }
             Entry::Entered { at, phase, .. } => self.enter(*at, phase),
@@ -89,82 +89,82 @@ impl Findings {
         }
     }
 
-    /// Something has ended just now.
-    fn note_longest(&mut self, span: Span, of: fn(&mut Standstill) -> &mut Duration) {
+    /// Records the length of a span that has just ended.
+    fn record_pause(&mut self, span: Span, of: fn(&mut Pauses) -> &mut Duration) {
         let last = self.phases.last();
-        let was_moving = last.is_some_and(|(at, phase)| phase != IDLE || span.began < *at);
-        let standstill = self.moves.last_mut().filter(|_| was_moving).unwrap_or(&mut self.otherwise);
-        let longest = of(standstill);
+        let was_migrating = last.is_some_and(|(at, phase)| phase != IDLE || span.began < *at);
+        let pauses = self.migrations.last_mut().filter(|_| was_migrating).unwrap_or(&mut self.baseline);
+        let longest = of(pauses);
         *longest = span.length().max(*longest);
     }
 
     fn enter(&mut self, at: Duration, phase: &str) {
         if phase != IDLE && self.phases.last().is_none_or(|(_, last)| last == IDLE) {
-            self.moves.push(Standstill::default());
+            self.migrations.push(Pauses::default());
         }
         self.phases.push((at, phase.to_owned()));
     }
 
-    /// The longest of all moves.
-    pub fn longest(&self) -> Standstill {
-        let longest = |of: fn(&Standstill) -> Duration| self.moves.iter().map(of).max().unwrap_or_default();
-        Standstill { send: longest(|each| each.send), gap: longest(|each| each.gap) }
+    /// Returns the longest pauses over all migrations.
+    pub fn longest(&self) -> Pauses {
+        let longest = |of: fn(&Pauses) -> Duration| self.migrations.iter().map(of).max().unwrap_or_default();
+        Pauses { send: longest(|each| each.send), gap: longest(|each| each.gap) }
     }
 
-    /// Messages acknowledged.
+    /// Returns the number of acknowledged messages.
     pub fn acknowledged(&self) -> u64 {
         self.acknowledged.values().sum()
     }
 
-    /// Those of one sender that a cluster stored.
-    pub fn acknowledged_to(&self, sender: &str, cluster: &str) -> u64 {
-        self.acknowledged.get(&(sender.to_owned(), cluster.to_owned())).copied().unwrap_or_default()
+    /// Returns the number of one producer's messages that `cluster` acknowledged.
+    pub fn acknowledged_to(&self, producer: &str, cluster: &str) -> u64 {
+        self.acknowledged.get(&(producer.to_owned(), cluster.to_owned())).copied().unwrap_or_default()
     }
 
-    /// Messages that some group handled more than once.
-    pub fn repeated(&self) -> u64 {
-        let of = |group: &GroupFindings| group.report.redelivered.count + group.report.copied.count;
+    /// Returns the number of duplicates over all groups.
+    pub fn duplicates(&self) -> u64 {
+        let of = |group: &GroupReport| group.report.redelivered.count + group.report.copied.count;
         self.groups.values().map(of).sum()
     }
 
-    /// Whether every guarantee held; if not, which did not, by group.
+    /// Checks that every guarantee held.
     ///
     /// # Errors
-    /// The breaches in words.
+    /// Returns a description of the violations, by group.
     pub fn verdict(&self) -> Result<(), String> {
-        let broken: Vec<_> = self
+        let violations: Vec<_> = self
             .groups
             .iter()
             .filter_map(|(group, of)| Some(format!("group {group}: {}", of.verdict.as_ref().err()?)))
             .collect();
-        if broken.is_empty() { Ok(()) } else { Err(broken.join("\n")) }
+        if violations.is_empty() { Ok(()) } else { Err(violations.join("\n")) }
     }
 }
 
-/// The phase in which no move is under way.
+/// The phase when no migration is running.
 const IDLE: &str = "idle";
 
-impl fmt::Display for Findings {
+impl fmt::Display for WorkloadReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sum = |of: fn(&Report) -> u64| self.groups.values().map(|group| of(&group.report)).sum::<u64>();
         write!(
             f,
-            "{} acknowledged, {} failed, {} unknown; by {} groups: {} lost, {} handled again, {} out of order; longest \
-             send {:?} ({:?} while nothing moved), longest time without a handler call {:?} ({:?})",
+            "{} acknowledged, {} failed, {} unknown; by {} groups: {} lost, {} duplicates, {} out of order; longest \
+             send {:?} ({:?} outside migrations), longest time without a handler call {:?} ({:?})",
             self.acknowledged(),
             self.failed.count,
             self.unknown.count,
             self.groups.len(),
             sum(|report| report.lost.count),
-            self.repeated(),
+            self.duplicates(),
             sum(|report| report.reordered.count),
             self.longest().send,
-            self.otherwise.send,
+            self.baseline.send,
             self.longest().gap,
-            self.otherwise.gap,
+            self.baseline.gap,
         )?;
-        for why in self.failed.examples.iter().chain(&self.unknown.examples) {
-            write!(f, "\n  {why}")?;
+        for error in self.failed.examples.iter().chain(&self.unknown.examples) {
+            write!(f, "\n  {error}")?;
         }
         Ok(())
     }

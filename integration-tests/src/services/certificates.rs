@@ -7,10 +7,10 @@ use std::{
 
 use tempfile::TempDir;
 
-/// Of every key store.
+/// The password of every key store.
 pub const PASSWORD: &str = "changeit";
 
-/// An authority that signs certificates for this machine.
+/// A certificate authority for the loopback address.
 #[derive(Debug)]
 pub struct Authority {
     directory: TempDir,
@@ -31,17 +31,17 @@ impl Authority {
         authority
     }
 
-    /// Its own certificate.
+    /// Returns the path of the CA certificate.
     pub fn pem(&self) -> PathBuf {
         self.directory.path().join("ca.pem")
     }
 
-    /// A store that trusts it.
+    /// Returns the path of a trust store with the CA certificate.
     pub fn trust_store(&self) -> PathBuf {
         self.directory.path().join("trusted.p12")
     }
 
-    /// A store with a new key and its certificate.
+    /// Creates a key store with a new key and its signed certificate.
     pub fn key_store(&self, name: &str) -> PathBuf {
         self.generate(name, &["-signer", "ca", "-ext", "SAN=IP:127.0.0.1"]);
         let store = self.directory.path().join(name).with_extension("p12");
@@ -51,7 +51,7 @@ impl Authority {
         store
     }
 
-    /// The same as one PEM file.
+    /// Creates a new key and its signed certificate as one PEM file.
     pub fn key_pem(&self, name: &str) -> PathBuf {
         let store = self.key_store(name);
         let pem = store.with_extension("pem");
@@ -73,7 +73,7 @@ impl Authority {
 }
 
 fn keytool(store: &Path, arguments: &[&str]) {
-    // The names that it has for the store of an import differ.
+    // `keytool` names the store options differently for an import.
     let is_copy = arguments.contains(&"-importkeystore");
     let names = if is_copy {
         ["-destkeystore", "-deststoretype", "-deststorepass"]
@@ -85,6 +85,6 @@ fn keytool(store: &Path, arguments: &[&str]) {
 }
 
 fn run(command: &mut Command) {
-    let ended = command.output().expect("the program is installed");
-    assert!(ended.status.success(), "{command:?}: {ended:?}");
+    let output = command.output().expect("the program is installed");
+    assert!(output.status.success(), "{command:?}: {output:?}");
 }

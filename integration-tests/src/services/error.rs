@@ -1,4 +1,4 @@
-//! Why a server could not be started or steered.
+//! Errors of the test servers.
 
 use std::fmt;
 use std::io;
@@ -13,12 +13,12 @@ pub enum ServiceError {
     /// The jars could not be fetched.
     #[error("fetching the servers with maven failed:\n{0}")]
     Fetch(String),
-    /// The server ended, or did not answer in time.
+    /// The server exited, or did not become ready in time.
     #[error("{name} {problem}; the end of its log ({log}):\n{tail}")]
     NotReady {
         /// The server's name.
         name: String,
-        /// What happened instead.
+        /// What went wrong.
         problem: String,
         /// The path of the whole log.
         log: String,
@@ -28,12 +28,12 @@ pub enum ServiceError {
     /// An operation on a server that is not running.
     #[error("{0} is not running")]
     NotRunning(String),
-    /// A request to a running server was refused or not answered.
+    /// A request to a running server failed or timed out.
     #[error("{name}: {problem}")]
     Request {
         /// The server's name.
         name: String,
-        /// What was asked and what came back.
+        /// The request and the response.
         problem: String,
     },
     /// A file, process or socket operation failed.
@@ -52,13 +52,13 @@ impl fmt::Debug for ServiceError {
     }
 }
 
-/// Adds what was attempted to an I/O error.
-pub(crate) trait Attempting<T> {
-    fn attempting(self, what: impl fmt::Display) -> Result<T, ServiceError>;
+/// Adds context to an I/O error.
+pub(crate) trait IoContext<T> {
+    fn context(self, what: impl fmt::Display) -> Result<T, ServiceError>;
 }
 
-impl<T, E: Into<io::Error>> Attempting<T> for Result<T, E> {
-    fn attempting(self, what: impl fmt::Display) -> Result<T, ServiceError> {
+impl<T, E: Into<io::Error>> IoContext<T> for Result<T, E> {
+    fn context(self, what: impl fmt::Display) -> Result<T, ServiceError> {
         self.map_err(|source| ServiceError::Io { what: what.to_string(), source: source.into() })
     }
 }

@@ -1,24 +1,25 @@
-//! Finds the tools, fetches the servers once, and gates the tests that need them.
+//! Finds Java and Maven, fetches the servers' jars, and skips tests that cannot run.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use rustix::fs::FlockOperation;
 
-use super::error::{Attempting, ServiceError};
+use super::error::{IoContext, ServiceError};
 
-/// Directories of runs whose process is gone are kept this long, for whoever wants to read a log.
+/// How long the directories of exited test processes are kept, for their logs.
 const KEEP_RUNS: Duration = Duration::from_secs(3600);
 
 /// Whether real servers can be run on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Availability {
-    /// Java and Maven are there.
+    /// Java and Maven are installed.
     Ready,
     /// The named program is missing.
     Missing(&'static str),
@@ -29,18 +30,17 @@ pub fn availability() -> Availability {
     find(&["java", "mvn"])
 }
 
-/// Call first in each test that needs real servers, and return from the test on `false`.
+/// Returns `true` if real servers can run. A test that needs them calls this first, and returns on `false`.
 ///
-/// Answers `false` and says why when Java or Maven is missing, so that the rest of the suite is of use on any machine.
+/// If Java or Maven is missing, it prints the reason, so that the rest of the suite still runs on any machine.
 ///
 /// # Panics
-/// Instead of answering `false` if the environment variable `ZMS_REQUIRE_SERVICES` is `1`: continuous integration
-/// must not skip.
+/// Instead of returning `false`, if `ZMS_REQUIRE_SERVICES` is `1`. CI must not skip tests.
 pub fn require_services() -> bool {
     require(&availability())
 }
 
-/// As [`require_services`], for tests that run Java programs of their own from source, which takes a JDK.
+/// Like [`require_services`], for tests that compile Java programs and so need a JDK.
 ///
 /// # Panics
 /// As [`require_services`].
@@ -60,7 +60,7 @@ fn require(availability: &Availability) -> bool {
     let required = std::env::var("ZMS_REQUIRE_SERVICES").is_ok_and(|value| value == "1");
     assert!(!required, "ZMS_REQUIRE_SERVICES=1, but `{tool}` is not on the PATH");
     let thread = std::thread::current();
-    // Past the capture of test output: a skipped test is to be seen.
+    // Bypass the test output capture, so that the skip is visible.
     let _ = writeln!(
         std::io::stderr(),
         "skipped {}: it needs real servers, and `{tool}` is not on the PATH",
@@ -69,28 +69,28 @@ fn require(availability: &Availability) -> bool {
     false
 }
 
-/// `target/services`: jars, data and logs.
+/// Returns `target/services`, which holds jars, data and logs.
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("target").join("services")
 }
 
-/// A new directory for one server of this process.
+/// Creates a directory for one server of this process.
 pub(crate) fn run_directory(server: &str) -> Result<PathBuf, ServiceError> {
     static SWEPT: OnceLock<()> = OnceLock::new();
     SWEPT.get_or_init(sweep);
     let runs = root().join("run").join(std::process::id().to_string());
-    fs::create_dir_all(&runs).attempting(format_args!("create {}", runs.display()))?;
+    fs::create_dir_all(&runs).context(format_args!("create {}", runs.display()))?;
     for number in 0_u32.. {
         let path = runs.join(format!("{server}-{number}"));
         match fs::create_dir(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
-            result => return result.attempting(format_args!("create {}", path.display())).map(|()| path),
+            result => return result.context(format_args!("create {}", path.display())).map(|()| path),
         }
     }
     unreachable!("a free number is found first")
 }
 
-/// The class path of the servers and of Java's Kafka client, fetched on first use and after each change of the pom.
+/// Returns the class path of the servers and the Java client. Fetches the jars on first use and when the pom changes.
 ///
 /// Test processes run in parallel: the first one fetches under a file lock, the others wait for it.
 ///
@@ -106,7 +106,7 @@ pub fn java_class_path() -> Result<String, ServiceError> {
     Ok(format!("{}/*", lib.display()))
 }
 
-/// The class path of what another pom names, fetched like that of the servers and kept beside it under `name`.
+/// Returns the class path for another pom, whose jars are fetched and cached under `name`.
 ///
 /// # Errors
 /// When Maven is missing or fails.
@@ -121,27 +121,27 @@ pub(super) fn jars_with(pom: &Path, name: &str, properties: &[(&str, &str)]) -> 
     Ok(format!("{}/*", lib.display()))
 }
 
-/// Where jars and classes are kept under `name`.
+/// Returns the directory of the jars or classes cached under `name`.
 pub fn jar_directory(name: &str) -> PathBuf {
     root().join(name)
 }
 
 fn fetch(pom: &Path, lib: &Path, properties: &[(&str, &str)]) -> Result<(), ServiceError> {
-    let wanted = fs::read(pom).attempting(format_args!("read {}", pom.display()))?;
-    fs::create_dir_all(root()).attempting("create target/services")?;
-    let lock = File::create(root().join("fetch.lock")).attempting("create target/services/fetch.lock")?;
-    rustix::fs::flock(&lock, FlockOperation::LockExclusive).attempting("lock target/services/fetch.lock")?;
+    let wanted = fs::read(pom).context(format_args!("read {}", pom.display()))?;
+    fs::create_dir_all(root()).context("create target/services")?;
+    let lock = File::create(root().join("fetch.lock")).context("create target/services/fetch.lock")?;
+    rustix::fs::flock(&lock, FlockOperation::LockExclusive).context("lock target/services/fetch.lock")?;
 
-    // The stamp is the pom itself, written last: a fetch that was interrupted is done again.
+    // The stamp is a copy of the pom, written last, so an interrupted fetch is repeated.
     let stamp = lib.join("pom.xml");
     if fs::read(&stamp).is_ok_and(|found| found == wanted) {
         return Ok(());
     }
     if lib.exists() {
-        fs::remove_dir_all(lib).attempting(format_args!("remove {}", lib.display()))?;
+        fs::remove_dir_all(lib).context(format_args!("remove {}", lib.display()))?;
     }
     copy_dependencies(pom, lib, properties)?;
-    fs::write(&stamp, wanted).attempting(format_args!("write {}", stamp.display()))
+    fs::write(&stamp, wanted).context(format_args!("write {}", stamp.display()))
 }
 
 fn copy_dependencies(pom: &Path, lib: &Path, properties: &[(&str, &str)]) -> Result<(), ServiceError> {
@@ -165,10 +165,10 @@ fn copy_dependencies(pom: &Path, lib: &Path, properties: &[(&str, &str)]) -> Res
     }
 }
 
-/// Asked once in a process: each answer starts a virtual machine.
+/// Returns `true` if `tool` runs. The result is cached, since each check starts a JVM.
 fn runs(tool: &'static str) -> bool {
     static KNOWN: Mutex<BTreeMap<&str, bool>> = Mutex::new(BTreeMap::new());
-    let answers = || {
+    let check = || {
         let status = Command::new(tool)
             .arg("-version")
             .stdin(Stdio::null())
@@ -177,10 +177,10 @@ fn runs(tool: &'static str) -> bool {
             .status();
         status.is_ok_and(|status| status.success())
     };
-    *KNOWN.lock().unwrap_or_else(PoisonError::into_inner).entry(tool).or_insert_with(answers)
+    *KNOWN.lock().entry(tool).or_insert_with(check)
 }
 
-/// Removes what earlier, ended test processes left behind. Best effort: two processes may sweep at once.
+/// Deletes the directories of exited test processes. Errors are ignored, since two processes may sweep at once.
 fn sweep() {
     let Ok(entries) = fs::read_dir(root().join("run")) else { return };
     for entry in entries.flatten() {

@@ -1,4 +1,4 @@
-//! Servers for people: started once, used from any terminal, stopped by command.
+//! Long-running servers for local development, behind `./dev services`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::error::{Attempting, ServiceError};
+use super::error::{IoContext, ServiceError};
 use super::install;
 use super::kafka::{Broker, KafkaCluster};
 use super::port::PortLease;
@@ -19,28 +19,28 @@ const ZOOKEEPER_PORT: u16 = 2181;
 const CLUSTERS: [(&str, u16); 2] = [("a", 9092), ("b", 9192)];
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Servers that are up, as written down in `target/services/state.json`.
+/// The running servers, as recorded in `target/services/state.json`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Running {
     /// `ZooKeeper`'s connect string.
     pub zookeeper: String,
     /// Name and bootstrap addresses of each Kafka cluster.
     pub clusters: Vec<(String, String)>,
-    /// The processes; empty when docker runs the servers.
+    /// The processes, or none if docker runs the servers.
     pub processes: Vec<Process>,
 }
 
 /// A server's process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// What it is.
+    /// The server's name.
     pub name: String,
     /// Its process id.
     pub pid: u32,
 }
 
 impl Running {
-    /// What was started last and not stopped since; its processes may have ended.
+    /// Returns the servers that were started and not yet stopped. Their processes may have exited.
     pub fn recorded() -> Option<Self> {
         let state: Value = serde_json::from_slice(&fs::read(state_file()).ok()?).ok()?;
         let text = |value: &Value| value.as_str().map(str::to_owned);
@@ -57,7 +57,7 @@ impl Running {
         })
     }
 
-    /// What `docker-compose.yml` publishes.
+    /// Returns the addresses that `docker-compose.yml` publishes.
     pub fn in_docker() -> Self {
         let clusters = CLUSTERS.map(|(name, port)| (name.to_owned(), format!("127.0.0.1:{port}")));
         Self {
@@ -67,7 +67,7 @@ impl Running {
         }
     }
 
-    /// Writes it down.
+    /// Saves the state file.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -77,69 +77,69 @@ impl Running {
         let processes: serde_json::Map<_, _> =
             self.processes.iter().map(|process| (process.name.clone(), json!(process.pid))).collect();
         let state = json!({ "zookeeper": self.zookeeper, "clusters": clusters, "processes": processes });
-        fs::create_dir_all(install::root()).attempting("create target/services")?;
-        fs::write(state_file(), format!("{state:#}\n")).attempting("write target/services/state.json")
+        fs::create_dir_all(install::root()).context("create target/services")?;
+        fs::write(state_file(), format!("{state:#}\n")).context("write target/services/state.json")
     }
 
-    /// Lines for a shell that make the addresses known to programs.
+    /// Returns shell commands that export the addresses.
     pub fn exports(&self) -> String {
         let mut lines = vec![format!("export ZMS_ZK={}", self.zookeeper)];
         let cluster =
             |(name, at): &(String, String)| format!("export ZMS_KAFKA_{}={at}", name.to_uppercase());
         lines.extend(self.clusters.iter().map(cluster));
-        // What programs remember of this registry is to go with it.
+        // Snapshots of this registry are deleted together with it.
         lines.push(format!("export ZMS_STATE_DIR='{}'", directory().join("state").display()));
         lines.join("\n")
     }
 }
 
 impl Process {
-    /// Whether the process runs and is the one that was started: its command line names our directory.
+    /// Returns `true` if the process is running and its id was not reused: its command line names our directory.
     pub fn is_ours(&self) -> bool {
         command_line(self.pid).is_some_and(|line| line.contains(&directory().display().to_string()))
     }
 
-    /// Starts it again where it ran, with its data, below `directory`.
-    fn revive(&mut self, directory: &Path, zookeeper: &str) -> Result<(), ServiceError> {
+    /// Restarts the server with its data under `directory`.
+    fn restart_detached(&mut self, directory: &Path, zookeeper: &str) -> Result<(), ServiceError> {
         let unknown = || ServiceError::Request {
             name: self.name.clone(),
-            problem: "nothing tells how it was started".to_owned(),
+            problem: "cannot determine how it was started".to_owned(),
         };
         self.pid = if let Some((cluster, id)) = self.name.rsplit_once('-') {
             let id: i32 = id.parse().map_err(|_| unknown())?;
-            Broker::revive(id, &directory.join(cluster).join(format!("broker-{id}")))?
+            Broker::restart_detached(id, &directory.join(cluster).join(format!("broker-{id}")))?
         } else {
             let port = zookeeper.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-            ZooKeeperServer::revive(&directory.join(&self.name), port.ok_or_else(unknown)?)?
+            ZooKeeperServer::restart_detached(&directory.join(&self.name), port.ok_or_else(unknown)?)?
         };
         Ok(())
     }
 
-    /// SIGTERM, then SIGKILL; does nothing if the process is gone or its id has another owner.
+    /// Sends SIGTERM and then SIGKILL. Does nothing if the process is gone or its id was reused.
     fn stop(&self) {
         let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw) else { return };
         for signal in [Signal::TERM, Signal::KILL] {
-            let limit = Instant::now() + STOP_TIMEOUT;
+            let deadline = Instant::now() + STOP_TIMEOUT;
             if self.is_ours() {
                 let _ = kill_process(pid, signal);
             }
-            while self.is_ours() && Instant::now() < limit {
+            while self.is_ours() && Instant::now() < deadline {
                 std::thread::sleep(Duration::from_millis(20));
             }
         }
     }
 }
 
-/// Starts `ZooKeeper` and the clusters `a` and `b` with empty data, to go on when this process ends. They take their
-/// usual ports if those are free. If one does not come up, or this process is interrupted, none stays.
+/// Starts `ZooKeeper` and the clusters `a` and `b` with empty data, on their usual ports if those are free. The servers
+/// outlive this process, unless one fails to start or this process is interrupted.
 ///
 /// # Errors
-/// When one does not start.
+/// When a server fails to start.
 pub fn up(brokers: usize) -> Result<Running, ServiceError> {
     clear()?;
     let at = |name: &str| -> Result<PathBuf, ServiceError> {
         let path = directory().join(name);
-        fs::create_dir_all(&path).attempting(format_args!("create {}", path.display()))?;
+        fs::create_dir_all(&path).context(format_args!("create {}", path.display()))?;
         Ok(path)
     };
     let zookeeper = ZooKeeperServer::launch(at("zookeeper")?, PortLease::preferring(ZOOKEEPER_PORT)?)?;
@@ -155,33 +155,34 @@ pub fn up(brokers: usize) -> Result<Running, ServiceError> {
         clusters: clusters.iter().map(|(name, cluster)| ((*name).to_owned(), cluster.bootstrap())).collect(),
         processes: Vec::new(),
     };
-    let mut note =
+    let mut add =
         |name: String, pid: Option<u32>| running.processes.extend(pid.map(|pid| Process { name, pid }));
-    note("zookeeper".into(), zookeeper.pid());
+    add("zookeeper".into(), zookeeper.pid());
     for (name, cluster) in &clusters {
-        cluster.brokers().iter().for_each(|broker| note(format!("{name}-{}", broker.id()), broker.pid()));
+        cluster.brokers().iter().for_each(|broker| add(format!("{name}-{}", broker.id()), broker.pid()));
     }
-    // Written down before they are let go: what runs on is always on record.
+    // Record the servers before detaching them, so that none runs unrecorded.
     running.record()?;
     zookeeper.detach();
     clusters.iter().flat_map(|(_, cluster)| cluster.brokers()).for_each(Broker::detach);
     Ok(running)
 }
 
-/// Starts the recorded processes that have ended again, on their ports and with their data, and records what runs now.
-/// What runs already goes on. Those that do not come up stay ended, and no data is removed.
+/// Restarts the recorded processes that have exited, with their ports and data, and updates the state file. No data is
+/// deleted, even if one fails to start.
 ///
 /// # Errors
-/// When one does not start, for example because another program took its port; the others may have started.
-pub fn revive(running: &mut Running) -> Result<(), ServiceError> {
+/// When a server fails to start, for example because its port is taken. The others may have started.
+pub fn restart_exited(running: &mut Running) -> Result<(), ServiceError> {
     let zookeeper = running.zookeeper.clone();
-    // All at once: brokers of a cluster wait for one another.
+    // Start them in parallel, because the brokers of a cluster wait for one another.
     let outcomes: Vec<_> = std::thread::scope(|scope| {
-        let ended = running.processes.iter_mut().filter(|process| !process.is_ours());
+        let exited = running.processes.iter_mut().filter(|process| !process.is_ours());
         let zookeeper = &zookeeper;
-        let revived: Vec<_> =
-            ended.map(|process| scope.spawn(move || process.revive(&directory(), zookeeper))).collect();
-        let joined = revived.into_iter().map(std::thread::ScopedJoinHandle::join);
+        let restarts: Vec<_> = exited
+            .map(|process| scope.spawn(move || process.restart_detached(&directory(), zookeeper)))
+            .collect();
+        let joined = restarts.into_iter().map(std::thread::ScopedJoinHandle::join);
         joined.map(|outcome| outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
     });
     running.record()?;
@@ -200,9 +201,7 @@ pub fn down(running: &Running) -> Result<(), ServiceError> {
     });
     clear()?;
     match fs::remove_file(state_file()) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(error).attempting("remove state.json")
-        }
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error).context("remove state.json"),
         _ => Ok(()),
     }
 }
@@ -210,12 +209,12 @@ pub fn down(running: &Running) -> Result<(), ServiceError> {
 fn clear() -> Result<(), ServiceError> {
     let directory = directory();
     if directory.exists() {
-        fs::remove_dir_all(&directory).attempting(format_args!("remove {}", directory.display()))?;
+        fs::remove_dir_all(&directory).context(format_args!("remove {}", directory.display()))?;
     }
     Ok(())
 }
 
-/// Data and logs of the servers.
+/// Returns the directory of the servers' data and logs.
 pub fn directory() -> PathBuf {
     install::root().join("up")
 }
@@ -224,7 +223,7 @@ fn state_file() -> PathBuf {
     install::root().join("state.json")
 }
 
-/// The command line of a process, from `/proc` or, where there is none, from `ps`.
+/// Returns a process's command line, from `/proc` or else from `ps`.
 fn command_line(pid: u32) -> Option<String> {
     if Path::new("/proc/self/cmdline").exists() {
         let bytes = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
@@ -239,10 +238,10 @@ mod tests {
     use super::*;
     use crate::services::require_services;
 
-    /// Ends the server also when the test fails.
-    struct Ended(Process);
+    /// Kills the server even if the test fails.
+    struct KillOnDrop(Process);
 
-    impl Drop for Ended {
+    impl Drop for KillOnDrop {
         fn drop(&mut self) {
             if let Some(pid) = i32::try_from(self.0.pid).ok().and_then(Pid::from_raw) {
                 let _ = kill_process(pid, Signal::KILL);
@@ -251,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_ended_goes_on_with_its_data_and_on_its_port_alone() {
+    fn exited_server_restarts_with_its_data_and_only_on_its_port() {
         if !require_services() {
             return;
         }
@@ -265,16 +264,18 @@ mod tests {
         fs::write(data.join("marker"), "").expect("its data");
 
         let mut process = Process { name: "zookeeper".to_owned(), pid: 0 };
-        process.revive(directory.path(), &zookeeper).expect("a start");
-        let mut running = Ended(process);
+        process.restart_detached(directory.path(), &zookeeper).expect("a start");
+        let mut running = KillOnDrop(process);
         assert!(command_line(running.0.pid).expect("a process").contains(&own.display().to_string()));
         assert!(std::net::TcpStream::connect(&zookeeper).is_ok());
 
-        let taken = running.0.clone().revive(directory.path(), &zookeeper).expect_err("its port is taken");
+        let taken =
+            running.0.clone().restart_detached(directory.path(), &zookeeper).expect_err("its port is taken");
         assert!(taken.to_string().contains("another program listens"), "{taken}");
         running.0.name = "what-else".to_owned();
-        let unknown = running.0.revive(directory.path(), &zookeeper).expect_err("nobody knows it");
+        let unknown =
+            running.0.restart_detached(directory.path(), &zookeeper).expect_err("the server is unknown");
         assert!(unknown.to_string().contains("how it was started"), "{unknown}");
-        assert!(data.join("marker").exists(), "its data stay whatever fails");
+        assert!(data.join("marker").exists(), "a failed restart keeps the data");
     }
 }

@@ -1,4 +1,4 @@
-//! Servers for tests, and the gate in front of tests that need them.
+//! Real servers for tests, and the check that skips a test if they cannot run.
 
 pub mod certificates;
 mod error;

@@ -1,21 +1,21 @@
-//! Loopback ports that stay ours while their server is down.
+//! Loopback ports that stay reserved while their server is down.
 
 use std::fs::File;
-use std::hash::{BuildHasher, RandomState};
+
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 use rustix::fs::FlockOperation;
 
 use super::error::ServiceError;
 
-/// Below the range from which Linux takes the ports of outgoing connections (32768 and up).
+/// Below Linux's ephemeral port range, which starts at 32768.
 ///
-/// A server that is killed and restarted must find its port free. From the usual range a client that keeps trying to
-/// connect could be given exactly that port as its own, and even connect to itself.
+/// A restarted server must find its port free. In the ephemeral range, a client that keeps reconnecting could be given
+/// that port as its own, and even connect to itself.
 const FIRST: u16 = 18_000;
 const COUNT: u16 = 14_000;
 
-/// A port that no other lease on this machine has, until dropped.
+/// A port that is reserved among all test processes on this machine until it is dropped.
 #[derive(Debug)]
 pub(crate) struct PortLease {
     port: u16,
@@ -25,8 +25,7 @@ pub(crate) struct PortLease {
 impl PortLease {
     /// Takes any free port.
     pub(crate) fn any() -> Result<Self, ServiceError> {
-        let start =
-            u16::try_from(RandomState::new().hash_one(std::process::id()) % u64::from(COUNT)).unwrap_or(0);
+        let start = fastrand::u16(..COUNT);
         let candidates = (0..COUNT).map(|step| FIRST + (start + step) % COUNT);
         candidates.into_iter().find_map(Self::try_take).ok_or_else(|| ServiceError::Request {
             name: "loopback".into(),
@@ -61,7 +60,7 @@ pub(crate) fn loopback(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
 
-/// Lock files live where all checkouts on this machine see them. Where that is not possible, the bind alone decides.
+/// Lock files are shared by all checkouts on this machine. If one cannot be created, only the bind is checked.
 fn lock_file(port: u16) -> std::io::Result<File> {
     let directory = std::env::temp_dir().join("zms-test-ports");
     std::fs::create_dir_all(&directory)?;

@@ -1,4 +1,4 @@
-//! One JVM: started, signalled, restarted, and gone when its owner is.
+//! A server's JVM process, which never outlives its owner unless it is detached.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -7,26 +7,27 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, test_kill_process, waitid};
 
-use super::error::{Attempting, ServiceError};
+use super::error::{IoContext, ServiceError};
 use super::kafka::KafkaVersion;
 use super::port::loopback;
 use super::zookeeper::ZooKeeperVersion;
 
-/// How long a start may take on a machine with much else to do.
+/// The timeout for a start on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long an orderly stop may take before the process is killed.
+/// The timeout for a graceful stop, after which the process is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(20);
 const TAIL_LINES: usize = 40;
 
-/// Holds the JVM back until its watchdog stands: `exec` keeps the process id, and end of file means the owner died.
-const HELD: &str = r#"trap "" HUP; read -r go || exit 1; exec "$@" </dev/null"#;
-/// Waits for its standard input to close, which is when the owner ends in whatever way, and kills the server.
+/// Delays the JVM until its watchdog is running. `exec` keeps the process id, and end of file means that the owner
+/// died.
+const WAIT_FOR_WATCHDOG: &str = r#"trap "" HUP; read -r go || exit 1; exec "$@" </dev/null"#;
+/// Kills the server when standard input closes, which happens however the owner exits.
 const WATCHDOG: &str = r#"read -r closed; kill -9 "$1" 2>/dev/null"#;
 
 /// How to run a server.
@@ -57,7 +58,7 @@ impl Release {
     }
 }
 
-/// A JVM process that can be started again and again with the same directory.
+/// A JVM process that can be restarted in the same directory.
 #[derive(Debug)]
 pub(crate) struct Jvm {
     launch: Launch,
@@ -80,7 +81,7 @@ impl Jvm {
         &self.launch.name
     }
 
-    /// Starts the process and waits until `ready` holds. Nothing happens if it is running already.
+    /// Starts the process unless it is running, and waits until `ready` returns `true`.
     pub(crate) fn start(&self, ready: impl Fn() -> bool) -> Result<(), ServiceError> {
         self.spawn()?;
         self.await_ready(ready)
@@ -88,7 +89,7 @@ impl Jvm {
 
     /// Starts the process without waiting.
     pub(crate) fn spawn(&self) -> Result<(), ServiceError> {
-        let mut running = self.lock();
+        let mut running = self.running.lock();
         if running.as_mut().is_some_and(Running::is_alive) {
             return Ok(());
         }
@@ -96,17 +97,17 @@ impl Jvm {
         Ok(())
     }
 
-    /// Waits until `ready` holds; fails early if the process ends.
+    /// Waits until `ready` returns `true`. Fails early if the process exits.
     fn await_ready(&self, ready: impl Fn() -> bool) -> Result<(), ServiceError> {
-        let limit = Instant::now() + START_TIMEOUT;
+        let deadline = Instant::now() + START_TIMEOUT;
         loop {
             if !self.is_running() {
-                return Err(self.not_ready("ended while starting"));
+                return Err(self.not_ready("exited while starting"));
             }
             if ready() {
                 return Ok(());
             }
-            if Instant::now() > limit {
+            if Instant::now() > deadline {
                 return Err(self.not_ready(&format!("was not ready after {START_TIMEOUT:?}")));
             }
             std::thread::sleep(POLL);
@@ -114,29 +115,29 @@ impl Jvm {
     }
 
     pub(crate) fn pid(&self) -> Option<u32> {
-        self.lock().as_ref().map(|running| running.server.id())
+        self.running.lock().as_ref().map(|running| running.server.id())
     }
 
     pub(crate) fn is_running(&self) -> bool {
-        self.lock().as_mut().is_some_and(Running::is_alive)
+        self.running.lock().as_mut().is_some_and(Running::is_alive)
     }
 
-    /// SIGKILL, and waits for the end. Nothing happens if it is not running.
+    /// Sends SIGKILL and waits for the exit. Does nothing if the process is not running.
     pub(crate) fn kill(&self) {
-        if let Some(running) = self.lock().take() {
+        if let Some(running) = self.running.lock().take() {
             running.kill();
         }
     }
 
-    /// SIGTERM, and waits for the end; kills when that takes too long.
+    /// Sends SIGTERM and waits for the exit. Kills the process if that takes too long.
     pub(crate) fn stop(&self) -> Result<(), ServiceError> {
-        let mut guard = self.lock();
+        let mut guard = self.running.lock();
         let Some(running) = guard.as_mut() else { return Ok(()) };
         if running.is_alive() {
-            running.signal(Signal::TERM).attempting(format_args!("stop {}", self.name()))?;
+            running.signal(Signal::TERM).context(format_args!("stop {}", self.name()))?;
         }
-        let limit = Instant::now() + STOP_TIMEOUT;
-        while running.is_alive() && Instant::now() < limit {
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        while running.is_alive() && Instant::now() < deadline {
             std::thread::sleep(POLL);
         }
         if let Some(running) = guard.take() {
@@ -145,48 +146,48 @@ impl Jvm {
         Ok(())
     }
 
-    /// SIGSTOP, and waits until every thread stands: the signal alone lets them run on for a moment.
+    /// Sends SIGSTOP and waits until every thread has stopped, which takes a moment after the signal.
     pub(crate) fn pause(&self) -> Result<(), ServiceError> {
         let what = format!("pause {}", self.name());
         let pid = self.signal(Signal::STOP)?;
-        // The report is left in place, so that pausing twice is fine.
+        // `NOWAIT` leaves the status in place, so pausing twice works.
         let stopped = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        let limit = Instant::now() + STOP_TIMEOUT;
-        while waitid(WaitId::Pid(pid), stopped).attempting(&what)?.is_none() {
-            if Instant::now() > limit {
-                return Err(self.not_ready(&format!("did not stand still within {STOP_TIMEOUT:?}")));
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        while waitid(WaitId::Pid(pid), stopped).context(&what)?.is_none() {
+            if Instant::now() > deadline {
+                return Err(self.not_ready(&format!("did not stop within {STOP_TIMEOUT:?}")));
             }
             std::thread::sleep(Duration::from_millis(1));
         }
         Ok(())
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     pub(crate) fn resume(&self) -> Result<(), ServiceError> {
         self.signal(Signal::CONT).map(drop)
     }
 
     fn signal(&self, signal: Signal) -> Result<Pid, ServiceError> {
-        let mut guard = self.lock();
+        let mut guard = self.running.lock();
         let running = guard.as_mut().ok_or_else(|| ServiceError::NotRunning(self.name().to_owned()))?;
         if !running.is_alive() {
             return Err(ServiceError::NotRunning(self.name().to_owned()));
         }
-        running.signal(signal).attempting(format_args!("signal {}", self.name()))?;
+        running.signal(signal).context(format_args!("signal {}", self.name()))?;
         Ok(Pid::from_child(&running.server))
     }
 
     /// Lets the process outlive this one and its handle, and gives up control over it.
     pub(crate) fn detach(&self) {
         self.detached.store(true, Ordering::Relaxed);
-        if let Some(mut running) = self.lock().take() {
+        if let Some(mut running) = self.running.lock().take() {
             running.release();
         }
     }
 
-    /// Starts the process, to outlive this one, with what an earlier one left in the same directory, and waits until
-    /// `ready` holds. If `port` is taken or it does not come up, it is ended, and the directory stays. Its process id.
-    pub(crate) fn revive(&self, port: u16, ready: impl Fn() -> bool) -> Result<u32, ServiceError> {
+    /// Starts a detached process on an existing directory, waits until `ready` returns `true`, and returns its id. If
+    /// `port` is taken or the start fails, the process is killed and the directory is kept.
+    pub(crate) fn restart_detached(&self, port: u16, ready: impl Fn() -> bool) -> Result<u32, ServiceError> {
         self.detached.store(true, Ordering::Relaxed);
         if accepts(port) {
             let problem = format!("another program listens on port {port}");
@@ -201,10 +202,6 @@ impl Jvm {
         Ok(pid)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Running>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn not_ready(&self, problem: &str) -> ServiceError {
         let log = self.launch.log();
         ServiceError::NotReady {
@@ -217,7 +214,7 @@ impl Jvm {
 }
 
 impl Drop for Jvm {
-    /// Kills the server and removes its directory; after a failed test the directory stays, to be looked at.
+    /// Kills the server and deletes its directory. After a failed test the directory is kept for inspection.
     fn drop(&mut self) {
         if self.detached.load(Ordering::Relaxed) {
             return;
@@ -231,7 +228,7 @@ impl Drop for Jvm {
     }
 }
 
-/// Tests want servers that start soon; measurements, which are built optimised, servers as they run in earnest.
+/// Tests need servers that start quickly. Benchmarks, which are release builds, need fully optimised ones.
 const COMPILERS: &str =
     if cfg!(debug_assertions) { "-XX:TieredStopAtLevel=1" } else { "-XX:+TieredCompilation" };
 
@@ -241,21 +238,20 @@ impl Launch {
     }
 
     fn run(&self) -> Result<Running, ServiceError> {
-        let mut server = self.held_command()?.spawn().attempting(format_args!("start {}", self.name))?;
-        let watchdog = watch(server.id()).attempting("start a watchdog")?;
+        let mut server = self.command()?.spawn().context(format_args!("start {}", self.name))?;
+        let watchdog = watch(server.id()).context("start a watchdog")?;
         let mut gate = server.stdin.take().ok_or_else(|| ServiceError::NotRunning(self.name.clone()))?;
-        gate.write_all(b"go\n").attempting(format_args!("start {}", self.name))?;
+        gate.write_all(b"go\n").context(format_args!("start {}", self.name))?;
         Ok(Running { server, watchdog })
     }
 
-    fn held_command(&self) -> Result<Command, ServiceError> {
+    fn command(&self) -> Result<Command, ServiceError> {
         let log_path = self.log();
-        let log =
-            File::options().create(true).append(true).open(&log_path).attempting("open a server's log")?;
-        let errors = log.try_clone().attempting("open a server's log")?;
+        let log = File::options().create(true).append(true).open(&log_path).context("open a server's log")?;
+        let errors = log.try_clone().context("open a server's log")?;
         let mut command = Command::new("sh");
         command
-            .args(["-c", HELD, "sh", "java"])
+            .args(["-c", WAIT_FOR_WATCHDOG, "sh", "java"])
             .args(&self.jvm_options)
             .args(["-XX:+UseSerialGC", COMPILERS, "-XX:-UsePerfData"])
             .args(["-Djava.net.preferIPv4Stack=true", "-Dorg.slf4j.simpleLogger.showDateTime=true"])
@@ -266,7 +262,7 @@ impl Launch {
             .stdin(Stdio::piped())
             .stdout(log)
             .stderr(errors)
-            // An interrupt from the terminal is for the test alone; it takes the servers along.
+            // Ctrl-C reaches only the test, whose exit then kills the servers.
             .process_group(0);
         Ok(command)
     }
@@ -276,7 +272,7 @@ impl Running {
     fn is_alive(&mut self) -> bool {
         let alive = matches!(self.server.try_wait(), Ok(None));
         if !alive {
-            // It is reaped now, and its process id may become anybody's, whom the watchdog must not kill.
+            // The process is reaped and its id may be reused, so the watchdog must not kill it.
             self.release();
         }
         alive
@@ -287,26 +283,26 @@ impl Running {
         Ok(kill_process(pid, signal)?)
     }
 
-    /// Ends the watchdog alone.
+    /// Stops only the watchdog.
     fn release(&mut self) {
         let _ = self.watchdog.kill();
         let _ = self.watchdog.wait();
     }
 
     fn kill(mut self) {
-        // The watchdog goes first: once the server is reaped, its process id may belong to anybody.
+        // Stop the watchdog first: once the server is reaped, its process id may be reused.
         self.release();
         let _ = self.server.kill();
         let _ = self.server.wait();
     }
 }
 
-/// Whether something accepts connections on a loopback port.
+/// Returns `true` if a loopback port accepts connections.
 pub(crate) fn accepts(port: u16) -> bool {
     TcpStream::connect_timeout(&loopback(port), Duration::from_secs(1)).is_ok()
 }
 
-/// Whether a process with this id exists, whichever user owns it.
+/// Returns `true` if a process with this id exists, whichever user owns it.
 pub fn process_exists(pid: u32) -> bool {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
     pid.is_some_and(|pid| test_kill_process(pid) != Err(rustix::io::Errno::SRCH))

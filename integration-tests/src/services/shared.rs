@@ -8,10 +8,10 @@ use super::error::ServiceError;
 use super::kafka::{KafkaBuilder, KafkaCluster, KafkaVersion};
 use super::zookeeper::ZooKeeperServer;
 
-/// One `ZooKeeper` and the Kafka clusters `a` and `b`, one broker each, started on first use and ended with the
+/// One `ZooKeeper` server and the single-broker clusters `a` and `b`. They start on first use and exit with the
 /// process.
 ///
-/// For tests that leave the servers alone. They are told apart by names of their own: [`Shared::unique`].
+/// They are for tests that do not stop servers. Such tests avoid each other by using [`Shared::unique`] names.
 #[derive(Debug)]
 pub struct Shared {
     zookeeper: ZooKeeperServer,
@@ -20,10 +20,10 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// The servers; the first call starts them, in parallel, and later ones return at once.
+    /// Returns the servers. The first call starts them in parallel.
     ///
     /// # Panics
-    /// When they do not start. Ask [`require_services`](super::require_services) first.
+    /// If they fail to start. Call [`require_services`](super::require_services) first.
     pub fn get() -> &'static Self {
         static SHARED: OnceLock<Shared> = OnceLock::new();
         SHARED.get_or_init(|| {
@@ -31,7 +31,7 @@ impl Shared {
         })
     }
 
-    /// A name that no other test of this process uses: `<prefix>-<number>`.
+    /// Returns `<prefix>-<number>`, which is unique within this process.
     pub fn unique(prefix: &str) -> String {
         static NEXT: AtomicU32 = AtomicU32::new(1);
         format!("{prefix}-{}", NEXT.fetch_add(1, Ordering::Relaxed))
@@ -66,17 +66,17 @@ impl Shared {
         CLUSTER.get_or_init(|| started(KafkaCluster::builder().brokers(2)))
     }
 
-    /// The registry's server.
+    /// Returns the `ZooKeeper` server.
     pub fn zookeeper(&self) -> &ZooKeeperServer {
         &self.zookeeper
     }
 
-    /// The first cluster.
+    /// Returns the first cluster.
     pub fn a(&self) -> &KafkaCluster {
         &self.a
     }
 
-    /// The second cluster.
+    /// Returns the second cluster.
     pub fn b(&self) -> &KafkaCluster {
         &self.b
     }

@@ -1,4 +1,4 @@
-//! Other ways to read than as a plain member of a group, on real brokers.
+//! Timestamp starts, static members, broadcast, standalone consumers and assignment strategies on real brokers.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -63,7 +63,7 @@ async fn setup(partitions: i32) -> (Deployment, TopicName, GroupName, Zms) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_group_begins_at_a_time_and_seeks_to_times() {
+async fn new_group_starts_at_a_timestamp_and_seeks_by_timestamp() {
     if !require_services() {
         return;
     }
@@ -75,20 +75,21 @@ async fn a_new_group_begins_at_a_time_and_seeks_to_times() {
     deployment.admin().set_group(&group, Safety::Forced, change).await.unwrap();
     let seen = Seen::default();
     let sub = seen.subscribe(zms.subscribe(group.as_str())).await;
-    eventually("what is younger is handled", || seen.of(0).len() == 10).await;
+    eventually("later messages are handled", || seen.of(0).len() == 10).await;
     send(&zms, &topic, 1, 5..7).await;
-    eventually("what is sent is handled where nothing was that young", || seen.count() == 12).await;
+    eventually("new messages are handled on the partition that had no later ones", || seen.count() == 12)
+        .await;
     assert_eq!((seen.of(0), seen.of(1)), (numbers(10..20), numbers(5..7)));
 
     let back = SeekTo::Timestamp(*YESTERDAY_MS + 18_000);
     assert_eq!(sub.seek(0, back).await, Ok(18));
-    eventually("it is handled again from there", || seen.of(0).len() == 12).await;
+    eventually("messages are redelivered from that offset", || seen.of(0).len() == 12).await;
     assert_eq!(seen.of(0), [numbers(10..20), numbers(18..20)].concat());
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_static_members_of_one_name_the_first_is_told_once_and_does_not_fight() {
+async fn duplicate_instance_id_fences_the_first_member_for_good() {
     if !require_services() {
         return;
     }
@@ -101,19 +102,19 @@ async fn of_two_static_members_of_one_name_the_first_is_told_once_and_does_not_f
     let second = seen.subscribe(member(&other)).await;
     let ended = timeout(Duration::from_secs(60), first.ended()).await.unwrap();
     assert!(matches!(&ended, Err(Fault::Fenced { instance, .. }) if instance == "pod-1"), "{ended:?}");
-    eventually("the other one has it all", || second.inspect().partitions.len() == 2).await;
+    eventually("the second member has all partitions", || second.inspect().partitions.len() == 2).await;
     for partition in 0..2 {
         send(&zms, &topic, partition, 0..10).await;
     }
-    eventually("it handles messages", || seen.count() == 20).await;
+    eventually("the second member handles messages", || seen.count() == 20).await;
     let counts = second.inspect().counts;
-    assert_eq!((counts.rebuilds, counts.losses), (0, 0), "nobody took it away again");
+    assert_eq!((counts.rebuilds, counts.losses), (0, 0), "the second member was not fenced");
     zms.close(CLOSE_TIMEOUT).await.unwrap();
     other.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_static_member_that_starts_again_has_its_partitions_without_a_rebalance() {
+async fn restarted_static_member_keeps_its_partitions_without_a_rebalance() {
     if !require_services() {
         return;
     }
@@ -126,18 +127,20 @@ async fn a_static_member_that_starts_again_has_its_partitions_without_a_rebalanc
     let seen = Seen::default();
     let steady = seen.subscribe(member(&other, "pod-0")).await;
     let first = seen.subscribe(member(&zms, "pod-1")).await;
-    eventually("both have one", || [&steady, &first].iter().all(|sub| sub.inspect().partitions.len() == 1))
-        .await;
-    let had = first.inspect().partitions[0].partition;
-    let before = steady.inspect().counts;
-    first.shutdown(CLOSE_TIMEOUT).await.unwrap();
-    send(&zms, &topic, had, 0..10).await;
-    let again = seen.subscribe(member(&zms, "pod-1")).await;
-    eventually("it has its partition again", || {
-        again.inspect().partitions.first().is_some_and(|view| view.partition == had)
+    eventually("each member has one partition", || {
+        [&steady, &first].iter().all(|sub| sub.inspect().partitions.len() == 1)
     })
     .await;
-    eventually("what came meanwhile is handled", || seen.count() == 10).await;
+    let partition_before = first.inspect().partitions[0].partition;
+    let before = steady.inspect().counts;
+    first.shutdown(CLOSE_TIMEOUT).await.unwrap();
+    send(&zms, &topic, partition_before, 0..10).await;
+    let again = seen.subscribe(member(&zms, "pod-1")).await;
+    eventually("the member has its partition again", || {
+        again.inspect().partitions.first().is_some_and(|view| view.partition == partition_before)
+    })
+    .await;
+    eventually("the backlog is handled", || seen.count() == 10).await;
     let after = steady.inspect().counts;
     assert_eq!((after.assignments, after.revocations), (before.assignments, before.revocations));
     zms.close(CLOSE_TIMEOUT).await.unwrap();
@@ -145,7 +148,7 @@ async fn a_static_member_that_starts_again_has_its_partitions_without_a_rebalanc
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broadcast_group_gives_every_message_to_every_instance_and_named_ones_go_on_where_they_were() {
+async fn broadcast_instances_receive_every_message_and_named_ones_resume() {
     if !require_services() {
         return;
     }
@@ -155,26 +158,26 @@ async fn a_broadcast_group_gives_every_message_to_every_instance_and_named_ones_
     let other = deployment.open("other").await;
     let seen = [Seen::default(), Seen::default()];
     let named = seen[0].subscribe(zms.subscribe(group.as_str()).instance_id("pod-1")).await;
-    let nameless = seen[1].subscribe(other.subscribe(group.as_str())).await;
+    let unnamed = seen[1].subscribe(other.subscribe(group.as_str())).await;
     for partition in 0..2 {
         send(&zms, &topic, partition, 0..10).await;
     }
     eventually("both handle all", || seen.iter().all(|seen| seen.count() == 20)).await;
 
-    // Both stand on their own: one starts again and goes on where it was, the other from the beginning.
+    // After a restart, the named instance resumes at its offsets and the unnamed one starts from the beginning.
     named.shutdown(CLOSE_TIMEOUT).await.unwrap();
-    nameless.shutdown(CLOSE_TIMEOUT).await.unwrap();
+    unnamed.shutdown(CLOSE_TIMEOUT).await.unwrap();
     send(&zms, &topic, 0, 10..12).await;
     let _named = seen[0].subscribe(zms.subscribe(group.as_str()).instance_id("pod-1")).await;
-    let _nameless = seen[1].subscribe(other.subscribe(group.as_str())).await;
-    eventually("each has what it needs", || (seen[0].count(), seen[1].count()) == (22, 42)).await;
+    let _unnamed = seen[1].subscribe(other.subscribe(group.as_str())).await;
+    eventually("both instances have caught up", || (seen[0].count(), seen[1].count()) == (22, 42)).await;
     assert_eq!(seen[0].of(0), numbers(0..12));
     zms.close(CLOSE_TIMEOUT).await.unwrap();
     other.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standalone_reader_follows_its_topic_and_is_seen_by_nobody() {
+async fn standalone_consumer_follows_its_topic() {
     if !require_services() {
         return;
     }
@@ -185,18 +188,18 @@ async fn a_standalone_reader_follows_its_topic_and_is_seen_by_nobody() {
     let sub = seen.subscribe(reader.switch_limit(Duration::from_secs(3600))).await;
     let all = Seen::default();
     let second = all.subscribe(zms.standalone(topic.as_str())).await;
-    eventually("it reads", || seen.count() == 5 && all.count() == 10).await;
+    eventually("both consumers have caught up", || seen.count() == 5 && all.count() == 10).await;
     deployment.set_topic_cluster(&topic, "b").await;
-    eventually("it has heard", || sub.inspect().route.as_str() == "b").await;
+    eventually("the consumer has the new route", || sub.inspect().route.as_str() == "b").await;
     send(&zms, &topic, 1, 10..13).await;
-    eventually("it reads on", || seen.count() == 8 && all.count() == 13).await;
+    eventually("both consumers read the new cluster", || seen.count() == 8 && all.count() == 13).await;
     assert_eq!(seen.of(1), numbers(5..13));
     assert_eq!((sub.inspect().cluster.as_str(), second.inspect().counts.forced_switches), ("b", 0));
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_share_by_either_kind_of_strategy_and_repeat_nothing_over_rebalances() {
+async fn eager_and_cooperative_rebalances_cause_no_duplicates() {
     if !require_services() {
         return;
     }
@@ -210,7 +213,7 @@ async fn share(strategy: AssignmentStrategy) {
     let other = deployment.open("other").await;
     let member = |zms: &Zms| {
         let subscriber = zms.subscribe(group.as_str()).assignment(strategy);
-        // Only what is committed inside the rebalance counts.
+        // Only the commits during a rebalance count.
         subscriber.commit_interval(Duration::from_secs(3600))
     };
     let seen = Seen::default();
@@ -222,13 +225,13 @@ async fn share(strategy: AssignmentStrategy) {
     eventually("all is handled", || seen.count() == 40).await;
     let second = seen.subscribe(member(&other)).await;
     let held = |sub: &Subscription| sub.inspect().partitions.len();
-    eventually("they share", || held(&first) == 2 && held(&second) == 2).await;
+    eventually("the partitions are shared", || held(&first) == 2 && held(&second) == 2).await;
     for partition in 0..4 {
         send(&zms, &topic, partition, 10..20).await;
     }
     eventually("all is handled", || seen.count() == 80).await;
     other.close(CLOSE_TIMEOUT).await.unwrap();
-    eventually("one has all", || held(&first) == 4).await;
+    eventually("one member has all partitions", || held(&first) == 4).await;
     for partition in 0..4 {
         send(&zms, &topic, partition, 20..30).await;
     }
@@ -238,9 +241,10 @@ async fn share(strategy: AssignmentStrategy) {
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
-/// A group waits for members that it takes for living, here for longer than the test does.
+/// A member that does not leave properly stalls the group for its session timeout, which here exceeds the test's
+/// timeout.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_was_given_nothing_holds_up_nobody_after_it_has_left() {
+async fn closed_member_without_partitions_does_not_stall_the_group() {
     if !require_services() {
         return;
     }
@@ -250,7 +254,7 @@ async fn a_member_that_was_given_nothing_holds_up_nobody_after_it_has_left() {
         let join = async |zms: &Zms| {
             let subscriber = zms.subscribe(group.as_str()).assignment(strategy);
             let joined = seen.subscribe(subscriber.property("session.timeout.ms", "200000")).await;
-            timeout(TIMEOUT, joined.ready()).await.expect("the group waits for nobody").unwrap();
+            timeout(TIMEOUT, joined.ready()).await.expect("the rebalance completes").unwrap();
             joined
         };
         let holder = join(&zms).await;
@@ -267,28 +271,29 @@ async fn a_member_that_was_given_nothing_holds_up_nobody_after_it_has_left() {
     }
 }
 
-/// Joining has many steps, and what ends a client in one of them leaves the group waiting in another.
+/// A member that closes in the middle of the join protocol must still leave the group.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_ends_at_any_moment_of_its_joining_holds_up_nobody() {
+async fn member_closed_while_joining_does_not_stall_the_group() {
     if !require_services() {
         return;
     }
     let (deployment, _, group, zms) = setup(4).await;
     let seen = Seen::default();
     let join = async |zms: &Zms| {
-        // Rebalances take as long as a heartbeat; a member that is taken for living is waited for longer than the test does.
+        // A rebalance takes one heartbeat interval. A member that fails to leave would stall the group beyond the
+        // test's timeout.
         let subscriber = zms.subscribe(group.as_str()).property("heartbeat.interval.ms", "200");
         seen.subscribe(subscriber.property("session.timeout.ms", "200000")).await
     };
     let holder = join(&zms).await;
     timeout(TIMEOUT, holder.ready()).await.unwrap().unwrap();
-    for moment in (0..700).step_by(20) {
+    for delay_ms in (0..700).step_by(20) {
         let brief = deployment.open("brief").await;
         let _joining = join(&brief).await;
-        tokio::time::sleep(Duration::from_millis(moment)).await;
+        tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         let closed = brief.close(CLOSE_TIMEOUT).await;
-        assert!(closed.is_ok(), "ended after {moment} ms: {closed:?}");
+        assert!(closed.is_ok(), "ended after {delay_ms} ms: {closed:?}");
     }
-    eventually("one has all", || holder.inspect().partitions.len() == 4).await;
+    eventually("one member has all partitions", || holder.inspect().partitions.len() == 4).await;
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }

@@ -1,9 +1,9 @@
-//! Services send to a topic's name and handle by a group's name.
+//! Sending by topic name and consuming by group name.
 
 use std::sync::{Arc, Mutex};
 
-use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Trial};
-use zms_integration_tests::guarantees::Kept;
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Workload};
+use zms_integration_tests::guarantees::Check;
 use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::{Delivery, Header, Message, Outcome};
@@ -11,7 +11,7 @@ use zms_sdk::{Delivery, Header, Message, Outcome};
 use crate::timestamps::YESTERDAY_MS;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_parts_of_a_message_arrive_where_the_receipt_says() {
+async fn message_arrives_unchanged_at_the_offset_in_its_receipt() {
     if !require_services() {
         return;
     }
@@ -60,19 +60,19 @@ async fn all_parts_of_a_message_arrive_where_the_receipt_says() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_delivers_nothing_again_and_loses_nothing() {
+async fn restart_causes_no_loss_or_redelivery() {
     if !require_services() {
         return;
     }
     let deployment = Deployment::shared().await;
-    let trial = Trial::begin(&deployment, 8, Kept::CLEAN).await;
-    let sending = deployment.open("sender").await;
-    let sender = trial.sender("steady", &sending).await;
+    let workload = Workload::start(&deployment, 8, Check::CLEAN).await;
+    let sending = deployment.open("producer").await;
+    let producer = workload.producer("steady", &sending).await;
 
     let first = [deployment.open("member-1").await, deployment.open("member-2").await];
     let mut subscriptions = Vec::new();
     for zms in &first {
-        subscriptions.push(trial.member(zms).await);
+        subscriptions.push(workload.member(zms).await);
     }
     eventually("both members handle messages", || {
         subscriptions.iter().all(|member| member.inspect().counts.handled > 50)
@@ -81,22 +81,24 @@ async fn a_restart_delivers_nothing_again_and_loses_nothing() {
     for zms in &first {
         zms.close(CLOSE_TIMEOUT).await.unwrap();
     }
-    let before = trial.handled().count();
-    eventually("messages are sent while nobody handles", || sender.sent().acknowledged() > before + 100)
-        .await;
+    let before = workload.handled().count();
+    eventually("messages are sent while the group is stopped", || {
+        producer.sent().acknowledged() > before + 100
+    })
+    .await;
 
     let second = [deployment.open("member-1").await, deployment.open("member-2").await];
     for zms in &second {
-        subscriptions.push(trial.member(zms).await);
+        subscriptions.push(workload.member(zms).await);
     }
-    let target = sender.sent().acknowledged() + 200;
-    eventually("the new members catch up", || trial.handled().count() > target).await;
-    let sent = sender.finish().await;
-    trial.settled().await;
+    let target = producer.sent().acknowledged() + 200;
+    eventually("the new members catch up", || workload.handled().count() > target).await;
+    let sent = producer.finish().await;
+    workload.until_all_handled().await;
     assert_eq!(sent.failed, Vec::<String>::new());
     for zms in second.iter().chain([&sending]) {
         zms.close(CLOSE_TIMEOUT).await.unwrap();
     }
-    assert_eq!(trial.handled().count(), sent.acknowledged());
-    trial.assert_holds();
+    assert_eq!(workload.handled().count(), sent.acknowledged());
+    workload.assert_holds();
 }

@@ -1,4 +1,4 @@
-//! What cannot work is refused with an error that names it and says what to do, within its limit.
+//! Operations that cannot succeed fail in time, with an error that names the cause and the remedy.
 
 use std::time::Duration;
 
@@ -17,21 +17,19 @@ use zms_sdk::{
 };
 use zms_sdk::{consumer::IntoOutcome, status::State};
 
-/// How long a name that leads nowhere is waited for, and one that leads somewhere at most.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a message may be on its way.
 const DELIVERY_TIMEOUT: &str = "9000";
-/// None of the refusals here may take longer.
+/// Every failure must arrive within this time.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Table {
+struct Fixture {
     deployment: Deployment,
     registry: ZooKeeper,
     zms: Zms,
 }
 
-impl Table {
-    async fn lay() -> Self {
+impl Fixture {
+    async fn start() -> Self {
         let deployment = Deployment::shared().await;
         let registry = ZooKeeper::connect(ZooKeeperOptions::new(deployment.connect_string())).await.unwrap();
         let producer = ProducerOptions::new().property("message.timeout.ms", DELIVERY_TIMEOUT);
@@ -41,9 +39,9 @@ impl Table {
         Self { deployment, registry, zms }
     }
 
-    async fn node(&self, path: &str, data: &str) {
+    async fn create_node(&self, path: &str, data: &str) {
         for (end, _) in path.match_indices('/').skip(1) {
-            // Somebody may have made it.
+            // The parent may already exist.
             let _ = self.registry.create(&path[..end], "".into()).await;
         }
         self.registry.create(path, data.to_owned().into()).await.unwrap();
@@ -51,20 +49,20 @@ impl Table {
 
     async fn send_error(&self, topic: &str) -> SendError {
         let sent = timeout(TIMEOUT, self.zms.send(topic, Message::new("refused"))).await;
-        sent.expect("it ends within its limit").unwrap_err()
+        sent.expect("the call returns in time").unwrap_err()
     }
 
     async fn resolve_error(&self, topic: &str) -> ResolveError {
         let error = self.send_error(topic).await;
         assert_eq!((error.outcome(), error.topic()), (SendOutcome::NotSent, topic));
         let SendError::Unresolved { source, message, .. } = error else { panic!("{error:?}") };
-        assert_eq!(message.into_inner(), Some(Message::new("refused")), "the message comes back");
+        assert_eq!(message.into_inner(), Some(Message::new("refused")), "the error returns the message");
         source
     }
 
     async fn subscribe_error(&self, group: &str) -> SubscribeError {
         let begun = timeout(TIMEOUT, self.zms.subscribe(group).handle(done)).await;
-        begun.expect("it ends within its limit").unwrap_err()
+        begun.expect("the call returns in time").unwrap_err()
     }
 }
 
@@ -72,7 +70,7 @@ async fn done(_: Delivery) -> impl IntoOutcome {
     Outcome::Done
 }
 
-fn assert_says(error: &impl std::fmt::Display, words: &[&str]) {
+fn assert_mentions(error: &impl std::fmt::Display, words: &[&str]) {
     let text = error.to_string();
     println!("{text}");
     for word in words {
@@ -81,78 +79,78 @@ fn assert_says(error: &impl std::fmt::Display, words: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_that_lead_nowhere_are_told_with_the_way_to_mend_them() {
+async fn unresolvable_names_fail_with_a_remedy() {
     if !require_services() {
         return;
     }
-    let table = Table::lay().await;
-    let error = table.resolve_error("nowhere").await;
+    let fixture = Fixture::start().await;
+    let error = fixture.resolve_error("nowhere").await;
     assert!(matches!(error, ResolveError::UnknownTopic { .. }), "{error:?}");
-    assert_says(&error, &["nowhere", "zmsctl topic add"]);
+    assert_mentions(&error, &["nowhere", "zmsctl topic add"]);
 
-    let error = table.subscribe_error("nobody").await;
+    let error = fixture.subscribe_error("nobody").await;
     assert!(matches!(error, SubscribeError::Unresolved(ResolveError::UnknownGroup { .. })), "{error:?}");
-    assert_says(&error, &["nobody", "zmsctl group add"]);
+    assert_mentions(&error, &["nobody", "zmsctl group add"]);
 
-    table.node("/zms/topic/torn", r#"{"schema":1,"cluster":"#).await;
-    let error = table.resolve_error("torn").await;
+    fixture.create_node("/zms/topic/torn", r#"{"schema":1,"cluster":"#).await;
+    let error = fixture.resolve_error("torn").await;
     assert!(matches!(error, ResolveError::Unreadable { .. }), "{error:?}");
-    assert_says(&error, &["/zms/topic/torn", "doctor"]);
+    assert_mentions(&error, &["/zms/topic/torn", "doctor"]);
 
-    table.node("/zms/topic/lost", "clusterName=atlantis\ntype=topic").await;
-    let error = table.resolve_error("lost").await;
+    fixture.create_node("/zms/topic/lost", "clusterName=atlantis\ntype=topic").await;
+    let error = fixture.resolve_error("lost").await;
     assert!(matches!(error, ResolveError::UnknownCluster { .. }), "{error:?}");
-    assert_says(&error, &["topic lost", "atlantis", "zmsctl cluster add"]);
+    assert_mentions(&error, &["topic lost", "atlantis", "zmsctl cluster add"]);
 
-    table.node("/zms/cluster/rocket", "bootAddr=127.0.0.1:9876\nbrokerType=rocketmq").await;
-    table.node("/zms/topic/launch", "clusterName=rocket\ntype=topic").await;
-    let error = table.resolve_error("launch").await;
+    fixture.create_node("/zms/cluster/rocket", "bootAddr=127.0.0.1:9876\nbrokerType=rocketmq").await;
+    fixture.create_node("/zms/topic/launch", "clusterName=rocket\ntype=topic").await;
+    let error = fixture.resolve_error("launch").await;
     assert!(matches!(error, ResolveError::UnsupportedBroker { .. }), "{error:?}");
-    assert_says(&error, &["topic launch", "rocket", "rocketmq", "kafka"]);
+    assert_mentions(&error, &["topic launch", "rocket", "rocketmq", "kafka"]);
 
-    table.node("/zms/cluster/empty", r#"{"schema":1,"bootstrap":""}"#).await;
-    table.node("/zms/topic/homeless", r#"{"schema":1,"cluster":"empty"}"#).await;
-    assert_says(&table.resolve_error("homeless").await, &["/zms/cluster/empty", "bootstrap"]);
+    fixture.create_node("/zms/cluster/empty", r#"{"schema":1,"bootstrap":""}"#).await;
+    fixture.create_node("/zms/topic/homeless", r#"{"schema":1,"cluster":"empty"}"#).await;
+    assert_mentions(&fixture.resolve_error("homeless").await, &["/zms/cluster/empty", "bootstrap"]);
 
-    let error = table.resolve_error("no/name").await;
+    let error = fixture.resolve_error("no/name").await;
     assert!(matches!(error, ResolveError::Name(_)), "{error:?}");
-    table.zms.close(CLOSE_TIMEOUT).await.unwrap();
+    fixture.zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_cluster_does_not_take_comes_back_with_the_reason() {
+async fn undeliverable_messages_fail_with_the_reason() {
     if !require_services() {
         return;
     }
-    let table = Table::lay().await;
-    table.node("/zms/cluster/dark", r#"{"schema":1,"bootstrap":"127.0.0.1:1"}"#).await;
-    table.node("/zms/topic/unheard", r#"{"schema":1,"cluster":"dark"}"#).await;
-    let error = table.send_error("unheard").await;
+    let fixture = Fixture::start().await;
+    fixture.create_node("/zms/cluster/dark", r#"{"schema":1,"bootstrap":"127.0.0.1:1"}"#).await;
+    fixture.create_node("/zms/topic/unheard", r#"{"schema":1,"cluster":"dark"}"#).await;
+    let error = fixture.send_error("unheard").await;
     assert_eq!(error.outcome(), SendOutcome::NotSent, "{error:?}");
     assert!(error.is_retryable());
-    assert_says(&error, &["topic unheard", "cluster dark"]);
+    assert_mentions(&error, &["topic unheard", "cluster dark"]);
 
-    let topic = table.deployment.topic("narrow", 1).await;
+    let topic = fixture.deployment.topic("narrow", 1).await;
     let large = Message::new(vec![7; 2_000_000]);
-    let error = timeout(TIMEOUT, table.zms.send(topic.as_str(), large.clone())).await.unwrap().unwrap_err();
+    let error = timeout(TIMEOUT, fixture.zms.send(topic.as_str(), large.clone())).await.unwrap().unwrap_err();
     assert!(matches!(error, SendError::TooLarge { .. }), "{error:?}");
-    assert_says(&error, &[topic.as_str(), "2000000", "limit"]);
+    assert_mentions(&error, &[topic.as_str(), "2000000", "limit"]);
     assert_eq!(error.into_message(), Some(large));
 
     let (absent, a) = (TopicName::new("absent").unwrap(), ClusterName::new("a").unwrap());
-    table.deployment.admin().add_topic(&absent, Format::Json, &a, |_| ()).await.unwrap();
-    let error = table.send_error("absent").await;
+    fixture.deployment.admin().add_topic(&absent, Format::Json, &a, |_| ()).await.unwrap();
+    let error = fixture.send_error("absent").await;
     let is_unknown = matches!(error, SendError::NotSent { kind: FailureKind::UnknownTopic, .. });
     assert!(is_unknown, "{error:?}");
-    assert_says(&error, &["topic absent", "cluster a"]);
-    let (_, cluster) = table.deployment.clusters()[0].clone();
+    assert_mentions(&error, &["topic absent", "cluster a"]);
+    let (_, cluster) = fixture.deployment.clusters()[0].clone();
     tokio::task::spawn_blocking(move || cluster.create_topic("absent", 1).unwrap()).await.unwrap();
-    let receipt = timeout(TIMEOUT, send_until_taken(&table.zms, "absent")).await.expect("it is found");
+    let receipt = timeout(TIMEOUT, send_until_accepted(&fixture.zms, "absent")).await.expect("it is found");
     assert_eq!(receipt.offset, Some(0));
-    table.zms.close(CLOSE_TIMEOUT).await.unwrap();
+    fixture.zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
-async fn send_until_taken(zms: &Zms, topic: &str) -> zms_sdk::Receipt {
+async fn send_until_accepted(zms: &Zms, topic: &str) -> zms_sdk::Receipt {
     loop {
         if let Ok(receipt) = zms.send(topic, Message::new("found")).await {
             return receipt;
@@ -162,22 +160,23 @@ async fn send_until_taken(zms: &Zms, topic: &str) -> zms_sdk::Receipt {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_and_a_group_that_appear_while_they_are_waited_for_are_found() {
+async fn topic_and_group_registered_during_the_wait_are_found() {
     if !require_services() {
         return;
     }
-    let table = Table::lay().await;
-    let patient = table.deployment.builder("patient").resolve_timeout(TIMEOUT).connect().await.unwrap();
-    let topic = table.deployment.topic("late", 1).await;
-    table.deployment.admin().remove_topic(&topic, zms_sdk::admin::Safety::Forced).await.unwrap();
-    let (zms, name) = (patient.clone(), topic.to_string());
+    let fixture = Fixture::start().await;
+    let long_timeout =
+        fixture.deployment.builder("patient").resolve_timeout(TIMEOUT).connect().await.unwrap();
+    let topic = fixture.deployment.topic("late", 1).await;
+    fixture.deployment.admin().remove_topic(&topic, zms_sdk::admin::Safety::Forced).await.unwrap();
+    let (zms, name) = (long_timeout.clone(), topic.to_string());
     let sending = tokio::spawn(async move { zms.send(&name, Message::new("early")).await });
-    let zms = patient.clone();
+    let zms = long_timeout.clone();
     let joining = tokio::spawn(async move { zms.subscribe("latecomer").handle(done).await });
-    eventually("both are waited for", || patient.status().troubles.len() == 2).await;
+    eventually("both names are being resolved", || long_timeout.status().troubles.len() == 2).await;
     assert!(!sending.is_finished() && !joining.is_finished());
 
-    let (admin, group) = (table.deployment.admin(), GroupName::new("latecomer").unwrap());
+    let (admin, group) = (fixture.deployment.admin(), GroupName::new("latecomer").unwrap());
     admin.add_topic(&topic, Format::Properties, &ClusterName::new("b").unwrap(), |_| ()).await.unwrap();
     admin.add_group(&group, Format::Properties, &topic, |_| ()).await.unwrap();
     let receipt = timeout(TIMEOUT, sending).await.expect("the topic is found").unwrap().unwrap();
@@ -185,36 +184,36 @@ async fn a_topic_and_a_group_that_appear_while_they_are_waited_for_are_found() {
     let subscription: Subscription =
         timeout(TIMEOUT, joining).await.expect("the group is found").unwrap().unwrap();
     eventually("its message is handled", || subscription.inspect().counts.handled == 1).await;
-    patient.close(CLOSE_TIMEOUT).await.unwrap();
+    long_timeout.close(CLOSE_TIMEOUT).await.unwrap();
     assert_eq!(subscription.inspect().state, State::Closed);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_is_subscribed_to_once_and_a_closed_handle_takes_nothing() {
+async fn second_subscription_and_closed_handle_are_rejected() {
     if !require_services() {
         return;
     }
-    let table = Table::lay().await;
-    let topic = table.deployment.topic("once", 1).await;
-    let group = table.deployment.group(&topic).await;
-    let producer = table.zms.producer(topic.as_str()).await.unwrap();
-    let first = table.zms.subscribe(group.as_str()).handle(done).await.unwrap();
-    let error = table.subscribe_error(group.as_str()).await;
+    let fixture = Fixture::start().await;
+    let topic = fixture.deployment.topic("once", 1).await;
+    let group = fixture.deployment.group(&topic).await;
+    let producer = fixture.zms.producer(topic.as_str()).await.unwrap();
+    let first = fixture.zms.subscribe(group.as_str()).handle(done).await.unwrap();
+    let error = fixture.subscribe_error(group.as_str()).await;
     assert!(matches!(error, SubscribeError::AlreadySubscribed { .. }), "{error:?}");
-    assert_says(&error, &[group.as_str(), "workers"]);
+    assert_mentions(&error, &[group.as_str(), "workers"]);
     first.shutdown(TIMEOUT).await.unwrap();
-    let again = table.zms.subscribe(group.as_str()).handle(done).await.unwrap();
+    let again = fixture.zms.subscribe(group.as_str()).handle(done).await.unwrap();
     again.ready().await.unwrap();
 
-    table.zms.close(CLOSE_TIMEOUT).await.unwrap();
+    fixture.zms.close(CLOSE_TIMEOUT).await.unwrap();
     let message = Message::new("late").key("k");
     let error = timeout(TIMEOUT, producer.send(message.clone())).await.unwrap().unwrap_err();
     assert!(matches!(error, SendError::Closed { .. }), "{error:?}");
-    assert_says(&error, &[topic.as_str(), "closed"]);
+    assert_mentions(&error, &[topic.as_str(), "closed"]);
     assert_eq!(error.into_message(), Some(message));
-    let error = table.send_error("another").await;
+    let error = fixture.send_error("another").await;
     assert_eq!(error.outcome(), SendOutcome::NotSent);
-    assert_says(&error, &["closed"]);
-    assert_says(&table.subscribe_error(group.as_str()).await, &["closed"]);
-    timeout(TIMEOUT, table.zms.close(CLOSE_TIMEOUT)).await.expect("a second close returns").unwrap();
+    assert_mentions(&error, &["closed"]);
+    assert_mentions(&fixture.subscribe_error(group.as_str()).await, &["closed"]);
+    timeout(TIMEOUT, fixture.zms.close(CLOSE_TIMEOUT)).await.expect("a second close returns").unwrap();
 }

@@ -24,7 +24,7 @@ fn only(name: &str, value: &str) -> impl FnMut(&mut GroupMeta) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_returns_to_its_previous_settings_when_the_broker_refuses_the_new_ones() {
+async fn consumer_rolls_back_settings_that_the_broker_rejects() {
     if !require_services() {
         return;
     }

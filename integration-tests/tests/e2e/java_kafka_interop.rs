@@ -1,4 +1,4 @@
-//! Java and Rust services share topics: the same key goes to the same partition, and nothing is changed on the way.
+//! Java and Rust clients share topics: a key maps to the same partition, and records arrive unchanged.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -11,7 +11,7 @@ use zms_integration_tests::wait::eventually;
 use zms_sdk::admin::{ClusterMeta, Format};
 use zms_sdk::{ClusterName, Delivery, GroupName, Outcome, TopicName, Zms};
 
-/// Many, so that two partitioners agree by chance on hardly any table of keys.
+/// Enough partitions that two different partitioners are unlikely to agree by chance.
 const PARTITIONS: i32 = 31;
 
 type Bytes = Option<Vec<u8>>;
@@ -24,7 +24,7 @@ struct Message {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_sides_choose_the_same_partition_and_read_what_the_other_wrote() {
+async fn java_and_rust_choose_the_same_partition_and_read_each_others_records() {
     if !require_services_and_jdk() {
         return;
     }
@@ -38,7 +38,7 @@ async fn both_sides_choose_the_same_partition_and_read_what_the_other_wrote() {
     let java_chose = java_produce(&bootstrap, from_java.as_str(), &sent);
     let rust_chose = rust_produce(&zms, from_rust.as_str(), &sent).await;
     for (message, (java, rust)) in sent.iter().zip(java_chose.iter().zip(&rust_chose)) {
-        // A message without a key goes anywhere.
+        // A message without a key may go to any partition.
         assert!(message.key.is_none() || java == rust, "{message:?}: Java chose {java}, Rust {rust}");
     }
 
@@ -50,7 +50,7 @@ async fn both_sides_choose_the_same_partition_and_read_what_the_other_wrote() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_java_service_follows_what_the_operator_wrote_in_its_own_format() {
+async fn java_client_reads_entries_written_in_the_properties_format() {
     if !require_services_and_jdk() {
         return;
     }
@@ -78,7 +78,7 @@ async fn a_java_service_follows_what_the_operator_wrote_in_its_own_format() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn zstd_batches_of_a_java_producer_are_read_between_plain_ones() {
+async fn zstd_batches_from_java_are_read_between_uncompressed_ones() {
     if !require_services_and_jdk() {
         return;
     }
@@ -220,7 +220,7 @@ fn java(arguments: &[&str], input: &str) -> String {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    // It reads all its input before it answers, so this cannot block on a full pipe.
+    // The program reads all its input before it writes, so this cannot block on a full pipe.
     java.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
     let output = java.wait_with_output().unwrap();
     assert!(output.status.success(), "{arguments:?}: {}", output.status);

@@ -1,7 +1,7 @@
-//! Guarantees on real `ZooKeeper` and Kafka servers. They are in one program, so that all tests that leave the servers alone
-//! share them; those that stop or cut servers have their own.
+//! Tests on real `ZooKeeper` and Kafka servers. They form one binary so that they can share servers; a test that stops
+//! or disconnects a server starts its own.
 
-#![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod assumptions;
 mod broker_failures;
@@ -26,5 +26,6 @@ mod routing_zookeeper;
 mod services_kafka;
 mod services_zookeeper;
 mod timestamps;
+mod traffic;
 mod work_stealing;
 mod workers;

@@ -1,6 +1,6 @@
 //! Java's own `java.util.Properties` and the SDK read and write the same nodes.
 //!
-//! One virtual machine answers all questions of a test; needs a JDK, which runs the single source file.
+//! Each test sends all its requests to one JVM. Running the source file needs a JDK.
 
 use std::{
     collections::BTreeMap,
@@ -15,11 +15,11 @@ use zms_sdk::admin::{ClusterMeta, Format};
 type Entries = BTreeMap<String, String>;
 
 const PATH: &str = "/zms/cluster/a";
-/// What the keys begin with that a cluster node passes on unchanged: a view of the whole syntax.
+/// The prefix of keys that a cluster entry passes through unchanged, which exposes the whole syntax.
 const PREFIX: &str = "properties.";
 
 /// Keys and values that a careless reader or writer changes.
-const NASTY: &[&str] = &[
+const TRICKY: &[&str] = &[
     "plain",
     " leading",
     "trailing ",
@@ -58,8 +58,8 @@ const NASTY: &[&str] = &[
     "%20+",
 ];
 
-/// Pieces of text in which everything that matters for the syntax is frequent.
-const PIECES: &[&[u8]] = &[
+/// Fragments in which every syntactically significant character is frequent.
+const FRAGMENTS: &[&[u8]] = &[
     b"properties.",
     b"properties.k",
     b"\nproperties.a",
@@ -91,56 +91,56 @@ const PIECES: &[&[u8]] = &[
 #[test]
 fn java_reads_what_the_sdk_writes() {
     let Some(java) = Java::find() else { return };
-    let written: Vec<Entries> = NASTY
+    let written: Vec<Entries> = TRICKY
         .iter()
-        .map(|key| NASTY.iter().map(|value| (format!("{value}{key}"), (*value).to_owned())).collect())
+        .map(|key| TRICKY.iter().map(|value| (format!("{value}{key}"), (*value).to_owned())).collect())
         .collect();
-    let questions: Vec<String> = written.iter().map(|entries| load(&encode(entries))).collect();
-    for (entries, answer) in written.iter().zip(java.ask(&questions)) {
-        assert_eq!(java_entries(&answer).as_ref(), Some(entries));
+    let requests: Vec<String> = written.iter().map(|entries| load(&encode(entries))).collect();
+    for (entries, response) in written.iter().zip(java.ask(&requests)) {
+        assert_eq!(java_entries(&response).as_ref(), Some(entries));
     }
 }
 
 #[test]
 fn the_sdk_reads_what_java_writes() {
     let Some(java) = Java::find() else { return };
-    let entries: Entries = NASTY.iter().map(|value| ((*value).to_owned(), (*value).to_owned())).collect();
+    let entries: Entries = TRICKY.iter().map(|value| ((*value).to_owned(), (*value).to_owned())).collect();
     let words: Vec<String> = entries
         .iter()
         .map(|(key, value)| format!("{}={}", hex(format!("{PREFIX}{key}")), hex(value)))
         .collect();
-    for answer in java.ask(&[format!("store {}", words.join(" ")), format!("escape {}", words.join(" "))]) {
-        assert_eq!(sdk_entries(&unhex(&answer)).as_ref(), Some(&entries));
+    for response in java.ask(&[format!("store {}", words.join(" ")), format!("escape {}", words.join(" "))]) {
+        assert_eq!(sdk_entries(&unhex(&response)).as_ref(), Some(&entries));
     }
 }
 
 #[test]
-fn both_read_any_text_alike() {
+fn java_and_the_sdk_parse_random_text_alike() {
     let Some(java) = Java::find() else { return };
     let texts: Vec<Vec<u8>> = texts(3000).collect();
-    let questions: Vec<String> = texts.iter().map(|text| load(text)).collect();
+    let requests: Vec<String> = texts.iter().map(|text| load(text)).collect();
     let mut refused = 0;
-    for (text, answer) in texts.iter().zip(java.ask(&questions)) {
-        let read = java_entries(&answer);
+    for (text, response) in texts.iter().zip(java.ask(&requests)) {
+        let read = java_entries(&response);
         refused += usize::from(read.is_none());
         assert_eq!(sdk_entries(text), read, "{:?}", String::from_utf8_lossy(text));
     }
-    assert!(refused > 0 && refused < texts.len() / 2, "{refused} refused: the texts do not try both");
+    assert!(refused > 0 && refused < texts.len() / 2, "{refused} rejected: the texts must cover both cases");
 }
 
 #[test]
-fn java_finds_everything_else_unchanged_after_a_rewrite_by_the_sdk() {
+fn rewrite_preserves_the_other_entries_for_java() {
     let Some(java) = Java::find() else { return };
-    let mut questions = Vec::new();
+    let mut requests = Vec::new();
     for text in texts(1500) {
         let Ok(Some(mut meta)) = ClusterMeta::parse(PATH, &text) else { continue };
         meta.properties.insert("k".to_owned(), " new\\value".to_owned());
-        questions.push(load(&text));
-        questions.push(load(&meta.encode()));
+        requests.push(load(&text));
+        requests.push(load(&meta.encode()));
     }
-    let answers = java.ask(&questions);
-    assert!(answers.len() > 1000, "only {} texts could be read", answers.len() / 2);
-    for pair in answers.chunks(2) {
+    let responses = java.ask(&requests);
+    assert!(responses.len() > 1000, "only {} texts could be read", responses.len() / 2);
+    for pair in responses.chunks(2) {
         let mut expected = java_entries(&pair[0]).expect("the SDK read it");
         expected.insert("k".to_owned(), " new\\value".to_owned());
         assert_eq!(java_entries(&pair[1]), Some(expected));
@@ -151,7 +151,7 @@ fn java_finds_everything_else_unchanged_after_a_rewrite_by_the_sdk() {
 struct Java;
 
 impl Java {
-    /// `None`, with the reason printed, if there is none.
+    /// Returns `None`, and prints the reason, if there is no JDK.
     ///
     /// # Panics
     /// Instead, if `ZMS_REQUIRE_SERVICES` is `1`.
@@ -170,8 +170,8 @@ impl Java {
         None
     }
 
-    /// The answers of one virtual machine, line by line.
-    fn ask(&self, questions: &[String]) -> Vec<String> {
+    /// Sends the requests to one JVM, and returns its responses.
+    fn ask(&self, requests: &[String]) -> Vec<String> {
         let Self = self;
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/PropertiesInterop.java");
         let mut child = Command::new("java")
@@ -182,20 +182,20 @@ impl Java {
             .spawn()
             .expect("java starts");
         let mut stdin = child.stdin.take().expect("piped");
-        let lines = questions.join("\n");
-        // Apart, so that neither side waits for the other with a full pipe.
+        let lines = requests.join("\n");
+        // Write on another thread, so that neither side blocks on a full pipe.
         let writer = std::thread::spawn(move || stdin.write_all(lines.as_bytes()));
         let output = child.wait_with_output().expect("java ends");
         writer.join().expect("no panic").expect("java reads all questions");
         assert!(output.status.success(), "java failed: {}", output.status);
-        let answers: Vec<String> =
+        let responses: Vec<String> =
             String::from_utf8(output.stdout).expect("ASCII").lines().map(str::to_owned).collect();
-        assert_eq!(answers.len(), questions.len());
-        answers
+        assert_eq!(responses.len(), requests.len());
+        responses
     }
 }
 
-/// Texts put together from the pieces, always the same ones.
+/// Returns a fixed sequence of random texts made of the fragments.
 fn texts(count: usize) -> impl Iterator<Item = Vec<u8>> {
     let mut state = 0x2545_F491_4F6C_DD1D_u64;
     let mut random = move |below: usize| {
@@ -207,7 +207,7 @@ fn texts(count: usize) -> impl Iterator<Item = Vec<u8>> {
     (0..count).map(move |_| {
         let length = 1 + random(14);
         let mut text = b"x=y\n".to_vec();
-        (0..length).for_each(|_| text.extend_from_slice(PIECES[random(PIECES.len())]));
+        (0..length).for_each(|_| text.extend_from_slice(FRAGMENTS[random(FRAGMENTS.len())]));
         text
     })
 }
@@ -218,14 +218,14 @@ fn encode(entries: &Entries) -> Vec<u8> {
     meta.encode().to_vec()
 }
 
-/// What the SDK reads; `None` if it refuses the text.
+/// Returns the entries that the SDK reads, or `None` if it rejects the text.
 fn sdk_entries(text: &[u8]) -> Option<Entries> {
     ClusterMeta::parse(PATH, text).ok().map(|meta| meta.expect("the text is not blank").properties)
 }
 
-/// The same of Java's answer.
-fn java_entries(answer: &str) -> Option<Entries> {
-    if answer == "refused" {
+/// Returns the entries in Java's response, or `None` if it rejected the text.
+fn java_entries(response: &str) -> Option<Entries> {
+    if response == "refused" {
         return None;
     }
     let entry = |word: &str| {
@@ -234,7 +234,7 @@ fn java_entries(answer: &str) -> Option<Entries> {
         let key = text(key).strip_prefix(PREFIX).filter(|key| !key.is_empty())?.to_owned();
         Some((key, text(value)))
     };
-    Some(answer.split_whitespace().filter_map(entry).collect())
+    Some(response.split_whitespace().filter_map(entry).collect())
 }
 
 fn load(data: &[u8]) -> String {

@@ -1,10 +1,10 @@
-//! Operators see which services send and handle.
+//! Operators can list the live producers and members.
 
 use std::time::Duration;
 
 use zms_core::migration::registration::RegistrationName;
-use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Trial};
-use zms_integration_tests::guarantees::Kept;
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Workload};
+use zms_integration_tests::guarantees::Check;
 use zms_integration_tests::proxy::Proxy;
 use zms_integration_tests::services::{Shared, require_services};
 use zms_integration_tests::wait::TIMEOUT;
@@ -13,22 +13,22 @@ use zms_sdk::registry::ZooKeeperOptions;
 use zms_sdk::spi::SessionState;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_is_listed_while_it_lives_and_again_after_its_session_expired() {
+async fn client_is_listed_while_it_runs_and_again_after_session_expiry() {
     if !require_services() {
         return;
     }
     let deployment = Deployment::shared().await;
-    let trial = Trial::begin(&deployment, 4, Kept::CLEAN).await;
+    let workload = Workload::start(&deployment, 4, Check::CLEAN).await;
     let proxy = Proxy::start(Shared::get().zookeeper().port()).unwrap();
     let (_, chroot) = deployment.connect_string().split_once('/').unwrap();
     let options = ZooKeeperOptions::new(format!("{}/{chroot}", proxy.address()));
     let options = options.session_timeout(Duration::from_secs(2));
     let builder = deployment.builder("billing").addresses(["10.1.1.1"]).zookeeper_with(options);
     let zms = builder.connect().await.unwrap();
-    let subscription = trial.member(&zms).await;
-    let sender = trial.sender("steady", &zms).await;
+    let subscription = workload.member(&zms).await;
+    let producer = workload.producer("steady", &zms).await;
 
-    let listed = until_listed(&deployment, &trial, (1, 1)).await;
+    let listed = until_listed(&deployment, &workload, (1, 1)).await;
     for client in &listed {
         assert_eq!(client.ip.as_deref(), Some("10.1.1.1"), "{client:?}");
         assert_eq!(client.instance.as_deref(), Some("billing"), "{client:?}");
@@ -40,35 +40,43 @@ async fn a_client_is_listed_while_it_lives_and_again_after_its_session_expired()
 
     let session = zms.status().registry;
     proxy.cut();
-    until_listed(&deployment, &trial, (0, 0)).await;
+    until_listed(&deployment, &workload, (0, 0)).await;
     proxy.restore().unwrap();
-    let again = until_listed(&deployment, &trial, (1, 1)).await;
+    let again = until_listed(&deployment, &workload, (1, 1)).await;
     let renewed = zms.status().registry;
     assert_eq!(renewed.state, SessionState::Connected);
     assert!(renewed.epoch > session.epoch, "{session:?} {renewed:?}");
     let names = |clients: &[LiveClient]| clients.iter().map(|client| client.node.clone()).collect::<Vec<_>>();
     assert_eq!(names(&again), names(&listed), "a client keeps its name");
 
-    let sent = sender.finish().await;
-    trial.settled().await;
+    let sent = producer.finish().await;
+    workload.until_all_handled().await;
     assert_eq!(sent.failed, Vec::<String>::new());
     subscription.shutdown(CLOSE_TIMEOUT).await.unwrap();
-    until_listed(&deployment, &trial, (1, 0)).await;
+    until_listed(&deployment, &workload, (1, 0)).await;
     zms.close(CLOSE_TIMEOUT).await.unwrap();
-    assert_eq!(listing(&deployment, &trial).await, (vec![], vec![]), "it has left when the close returns");
-    trial.assert_holds();
+    assert_eq!(
+        listing(&deployment, &workload).await,
+        (vec![], vec![]),
+        "clients are unregistered when the close returns"
+    );
+    workload.assert_holds();
 }
 
-async fn listing(deployment: &Deployment, trial: &Trial) -> (Vec<LiveClient>, Vec<LiveClient>) {
-    let producers = deployment.admin().producers(trial.topic()).await.unwrap();
-    (producers, deployment.admin().members(trial.group()).await.unwrap())
+async fn listing(deployment: &Deployment, workload: &Workload) -> (Vec<LiveClient>, Vec<LiveClient>) {
+    let producers = deployment.admin().producers(workload.topic()).await.unwrap();
+    (producers, deployment.admin().members(workload.group()).await.unwrap())
 }
 
-/// Waits until so many producers and members are listed.
-async fn until_listed(deployment: &Deployment, trial: &Trial, wanted: (usize, usize)) -> Vec<LiveClient> {
+/// Waits until the wanted numbers of producers and members are listed.
+async fn until_listed(
+    deployment: &Deployment,
+    workload: &Workload,
+    wanted: (usize, usize),
+) -> Vec<LiveClient> {
     let found = tokio::time::timeout(TIMEOUT, async {
         loop {
-            let (producers, members) = listing(deployment, trial).await;
+            let (producers, members) = listing(deployment, workload).await;
             if (producers.len(), members.len()) == wanted {
                 return [producers, members].concat();
             }

@@ -1,4 +1,4 @@
-//! What every registry does, asked of the one in memory and of `ZooKeeper` by the same scenarios.
+//! The contract of `Registry`. The same scenarios run in memory and on every `ZooKeeper` release.
 
 use std::sync::{
     OnceLock,
@@ -29,7 +29,7 @@ fn in_memory() -> Clients {
     Clients { one: one.shared(), two: two.shared(), uses_placeholders: false }
 }
 
-/// On one server for all scenarios, each under a chroot of its own.
+/// Connects to the release's shared server, under a new chroot.
 async fn on_zookeeper(server: &'static OnceLock<ZooKeeperServer>, version: ZooKeeperVersion) -> Clients {
     static CHROOT: AtomicUsize = AtomicUsize::new(0);
     let start = move || {
@@ -72,12 +72,12 @@ macro_rules! on_both {
 }
 
 on_both!(
-    versions_start_anew_and_changes_only_grow,
+    versions_restart_and_change_ids_grow,
     a_stale_version_changes_nothing,
-    creating_makes_parents_and_shows_data_at_once,
+    create_makes_parents_and_is_atomic,
     children_are_direct_and_sorted,
-    a_multi_takes_effect_whole_or_not_at_all,
-    a_multi_says_which_write_failed,
+    a_multi_is_atomic,
+    a_multi_reports_which_write_failed,
     a_multi_reports_its_first_failure_and_creates_nothing,
     a_multi_can_change_a_node_that_it_creates,
     exactly_one_competing_multi_creates_the_nodes,
@@ -86,19 +86,19 @@ on_both!(
     closing_with_armed_watches_ends_the_session,
     a_watch_fires_once_for_each_way_a_node_can_change,
     watches_on_one_path_fire_once_together,
-    a_node_made_deleted_and_made_again_is_seen_each_time,
+    a_watch_sees_each_creation_and_deletion,
     children_do_not_fire_the_watch_of_their_parent,
     registering_creates_once_and_then_only_changes_data,
     registering_replaces_the_node_of_another_session,
     registering_refuses_a_node_that_is_not_ephemeral,
     unregistering_is_idempotent_and_spares_other_nodes,
     ephemeral_nodes_have_no_children,
-    closing_removes_what_was_registered_and_refuses_what_follows,
-    dropping_the_client_removes_what_was_registered,
+    closing_removes_registrations_and_rejects_later_calls,
+    dropping_the_client_removes_registrations,
     malformed_requests_are_refused,
 );
 
-async fn versions_start_anew_and_changes_only_grow(clients: Clients) {
+async fn versions_restart_and_change_ids_grow(clients: Clients) {
     let registry = clients.one;
     registry.create("/n", "a".into()).await.unwrap();
     let created = registry.read("/n").await.unwrap().unwrap();
@@ -114,7 +114,7 @@ async fn versions_start_anew_and_changes_only_grow(clients: Clients) {
     registry.create("/n", "c".into()).await.unwrap();
     let again = registry.read("/n").await.unwrap().unwrap();
     assert_eq!(again.version, 0);
-    assert!(again.changed > changed.changed, "a node made again is a later change");
+    assert!(again.changed > changed.changed, "a recreated node has a later change id");
 }
 
 async fn a_stale_version_changes_nothing(clients: Clients) {
@@ -129,7 +129,7 @@ async fn a_stale_version_changes_nothing(clients: Clients) {
     assert_missing(registry.delete("/none", 0).await, "/none");
 }
 
-async fn creating_makes_parents_and_shows_data_at_once(clients: Clients) {
+async fn create_makes_parents_and_is_atomic(clients: Clients) {
     let Clients { one: registry, two: other, .. } = clients;
     let recorder = Recorder::listening_to(&*other);
     other.watch("/a/b/c").await.unwrap();
@@ -159,7 +159,7 @@ async fn children_are_direct_and_sorted(clients: Clients) {
     assert!(matches!(is_not_empty, Err(RegistryError::NotEmpty { path }) if path == "/top/c"));
 }
 
-async fn a_multi_takes_effect_whole_or_not_at_all(clients: Clients) {
+async fn a_multi_is_atomic(clients: Clients) {
     let registry = clients.one;
     for path in ["/a", "/b", "/c"] {
         registry.create(path, "0".into()).await.unwrap();
@@ -186,7 +186,7 @@ async fn a_multi_takes_effect_whole_or_not_at_all(clients: Clients) {
     registry.commit(Vec::new()).await.unwrap();
 }
 
-async fn a_multi_says_which_write_failed(clients: Clients) {
+async fn a_multi_reports_which_write_failed(clients: Clients) {
     let registry = clients.one;
     registry.create("/a/child", "data".into()).await.unwrap();
     let check = || Op::Check { path: "/a".into(), version: 0 };
@@ -316,7 +316,7 @@ async fn a_watch_fires_once_for_each_way_a_node_can_change(clients: Clients) {
     operator.delete("/n", 2).await.unwrap();
     assert_eq!(recorder.take(1).await, ["/n"]);
 
-    // A client's own writes are changes like any other's; reading arms nothing.
+    // A client's own writes fire its watches. A plain read sets no watch.
     registry.watch("/sentinel").await.unwrap();
     registry.read("/n").await.unwrap();
     registry.create("/n", "d".into()).await.unwrap();
@@ -339,10 +339,10 @@ async fn watches_on_one_path_fire_once_together(clients: Clients) {
 
     assert_eq!(&registry.watch("/n").await.unwrap().unwrap().data[..], b"b");
     operator.set("/n", "c".into(), 1).await.unwrap();
-    assert_eq!(recorder.take(1).await, ["/n"], "armed anew by the next read");
+    assert_eq!(recorder.take(1).await, ["/n"], "the next read sets the watch again");
 }
 
-async fn a_node_made_deleted_and_made_again_is_seen_each_time(clients: Clients) {
+async fn a_watch_sees_each_creation_and_deletion(clients: Clients) {
     let Clients { one: registry, two: operator, .. } = clients;
     let recorder = Recorder::listening_to(&*registry);
     let mut last = None;
@@ -379,11 +379,11 @@ async fn registering_creates_once_and_then_only_changes_data(clients: Clients) {
     assert_eq!(registry.register("/topic/me", "a".into()).await.unwrap(), epoch);
     let first = other.read("/topic/me").await.unwrap().unwrap();
     assert_eq!(registry.register("/topic/me", "a".into()).await.unwrap(), epoch);
-    assert_eq!(other.read("/topic/me").await.unwrap().unwrap(), first, "nothing to do, nothing written");
+    assert_eq!(other.read("/topic/me").await.unwrap().unwrap(), first, "unchanged data is not written");
 
     registry.register("/topic/me", "b".into()).await.unwrap();
     let second = other.read("/topic/me").await.unwrap().unwrap();
-    assert_eq!((second.version, &second.data[..]), (1, &b"b"[..]), "changed, not made anew");
+    assert_eq!((second.version, &second.data[..]), (1, &b"b"[..]), "the node is updated, not recreated");
     assert_missing(registry.register("/none/me", "a".into()).await, "/none");
 }
 
@@ -423,7 +423,7 @@ async fn ephemeral_nodes_have_no_children(clients: Clients) {
     assert_invalid(registry.create("/topic/me/child", "".into()).await);
 }
 
-async fn closing_removes_what_was_registered_and_refuses_what_follows(clients: Clients) {
+async fn closing_removes_registrations_and_rejects_later_calls(clients: Clients) {
     let Clients { one: registry, two: other, .. } = clients;
     let recorder = Recorder::listening_to(&*other);
     registry.create("/topic", "".into()).await.unwrap();
@@ -438,7 +438,7 @@ async fn closing_removes_what_was_registered_and_refuses_what_follows(clients: C
     assert!(matches!(registry.register("/topic/me", "".into()).await, Err(RegistryError::Closed)));
 }
 
-async fn dropping_the_client_removes_what_was_registered(clients: Clients) {
+async fn dropping_the_client_removes_registrations(clients: Clients) {
     let Clients { one: registry, two: other, .. } = clients;
     let recorder = Recorder::listening_to(&*other);
     registry.create("/topic", "".into()).await.unwrap();

@@ -1,9 +1,9 @@
-//! Traffic goes on while the registry is away, and its changes are followed when it is back.
+//! Traffic continues during a registry outage, and changes are applied when it ends.
 
 use std::time::{Duration, Instant};
 
-use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Trial};
-use zms_integration_tests::guarantees::Kept;
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Workload};
+use zms_integration_tests::guarantees::Check;
 use zms_integration_tests::proxy::Proxy;
 use zms_integration_tests::services::{Shared, ZooKeeperServer, require_services};
 use zms_integration_tests::wait::eventually;
@@ -12,17 +12,17 @@ use zms_sdk::{Zms, ZmsBuilder};
 
 /// Longer than any session, so that all of them expire.
 const OUTAGE: Duration = Duration::from_secs(60);
-/// Between the registry's return and the adoption of what was changed meanwhile.
-const ADOPTION_LIMIT: Duration = Duration::from_secs(30);
+/// The longest allowed time from the registry's return until clients apply its changes.
+const MAX_CATCH_UP: Duration = Duration::from_secs(30);
 
-/// A registry that can be taken away from services, and not from the operator.
-struct Apart {
+/// A deployment whose services reach the registry through a proxy. The admin client connects directly.
+struct ProxiedDeployment {
     zookeeper: ZooKeeperServer,
     deployment: Deployment,
     proxy: Proxy,
 }
 
-impl Apart {
+impl ProxiedDeployment {
     async fn start() -> Self {
         let (shared, zookeeper) =
             tokio::task::spawn_blocking(|| (Shared::get(), ZooKeeperServer::start().unwrap())).await.unwrap();
@@ -31,7 +31,7 @@ impl Apart {
         Self { zookeeper, deployment, proxy }
     }
 
-    /// Settings of a service, which sees the registry through the proxy.
+    /// Returns a builder that connects through the proxy.
     fn builder(&self, instance: &str) -> ZmsBuilder {
         let (_, chroot) = self.deployment.connect_string().split_once('/').unwrap();
         self.deployment.builder(instance).zookeeper(format!("{}/{chroot}", self.proxy.address()))
@@ -41,8 +41,8 @@ impl Apart {
         self.builder(instance).connect().await.unwrap()
     }
 
-    /// The server restarts with its data while services still cannot see it.
-    async fn restart_unseen(&self) {
+    /// Restarts the server with its data while the proxy is still cut.
+    async fn restart_behind_cut_proxy(&self) {
         self.proxy.cut();
         let zookeeper = self.zookeeper.clone();
         tokio::task::spawn_blocking(move || zookeeper.restart().unwrap()).await.unwrap();
@@ -51,23 +51,24 @@ impl Apart {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outage_of_a_minute_harms_no_send_and_no_handler_and_hides_no_change() {
+async fn one_minute_outage_does_not_affect_traffic_and_changes_are_applied_afterwards() {
     if !require_services() {
         return;
     }
-    let apart = Apart::start().await;
-    let trial = Trial::begin(&apart.deployment, 8, Kept::CLEAN).await;
-    let handles = [apart.open("member-1").await, apart.open("member-2").await, apart.open("sender").await];
-    let members = [trial.member(&handles[0]).await, trial.member(&handles[1]).await];
-    let sender = trial.sender("steady", &handles[2]).await;
-    eventually("messages are handled", || trial.handled().on("a") > 100).await;
+    let proxied = ProxiedDeployment::start().await;
+    let workload = Workload::start(&proxied.deployment, 8, Check::CLEAN).await;
+    let handles =
+        [proxied.open("member-1").await, proxied.open("member-2").await, proxied.open("producer").await];
+    let members = [workload.member(&handles[0]).await, workload.member(&handles[1]).await];
+    let producer = workload.producer("steady", &handles[2]).await;
+    eventually("messages are handled", || workload.handled().on("a") > 100).await;
 
-    apart.zookeeper.kill();
-    let before = (sender.sent().acknowledged(), trial.handled().count());
+    proxied.zookeeper.kill();
+    let before = (producer.sent().acknowledged(), workload.handled().count());
     let back = Instant::now() + OUTAGE;
     tokio::time::sleep_until(back.into()).await;
-    let during = (sender.sent(), trial.handled().count());
-    let gap = trial.handled().longest_gap();
+    let during = (producer.sent(), workload.handled().count());
+    let gap = workload.handled().longest_gap();
     println!(
         "in {OUTAGE:?} without the registry: {} sent, {} handled, longest send {:?}, longest time without a handler \
          call {gap:?}",
@@ -79,57 +80,57 @@ async fn an_outage_of_a_minute_harms_no_send_and_no_handler_and_hides_no_change(
     assert!(during.0.longest < OUTAGE / 2 && gap < OUTAGE / 2);
     assert!(handles.iter().all(|zms| zms.status().registry.state != SessionState::Connected));
 
-    apart.restart_unseen().await;
-    apart.deployment.set_topic_cluster(trial.topic(), "b").await;
-    apart.deployment.set_group_cluster(trial.group(), "b").await;
-    assert_eq!(sender.sent().by_cluster.get("b"), None, "nobody can know of the change yet");
-    apart.proxy.restore().unwrap();
+    proxied.restart_behind_cut_proxy().await;
+    proxied.deployment.set_topic_cluster(workload.topic(), "b").await;
+    proxied.deployment.set_group_cluster(workload.group(), "b").await;
+    assert_eq!(producer.sent().by_cluster.get("b"), None, "the change cannot be visible yet");
+    proxied.proxy.restore().unwrap();
     let returned = Instant::now();
-    eventually("sends follow the change", || sender.sent().by_cluster.contains_key("b")).await;
+    eventually("sends follow the change", || producer.sent().by_cluster.contains_key("b")).await;
     let sends = returned.elapsed();
     eventually("members learn of the change", || members.iter().all(|m| m.inspect().route.as_str() == "b"))
         .await;
     let learnt = returned.elapsed();
-    eventually("messages are handled on b", || trial.handled().on("b") > 100).await;
+    eventually("messages are handled on b", || workload.handled().on("b") > 100).await;
     println!(
         "after the return: first send on b after {sends:?}, members knew after {learnt:?}, handled on b {:?}",
         returned.elapsed()
     );
-    assert!(sends < ADOPTION_LIMIT && learnt < ADOPTION_LIMIT);
+    assert!(sends < MAX_CATCH_UP && learnt < MAX_CATCH_UP);
 
-    let sent = sender.finish().await;
-    trial.settled().await;
+    let sent = producer.finish().await;
+    workload.until_all_handled().await;
     assert_eq!(sent.failed, Vec::<String>::new());
     for zms in &handles {
         zms.close(CLOSE_TIMEOUT).await.unwrap();
     }
-    assert_eq!(trial.handled().count(), sent.acknowledged());
-    trial.assert_holds();
+    assert_eq!(workload.handled().count(), sent.acknowledged());
+    workload.assert_holds();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_without_the_registry_works_from_the_snapshot_and_catches_up() {
+async fn start_during_an_outage_uses_the_snapshot_and_catches_up() {
     if !require_services() {
         return;
     }
-    let apart = Apart::start().await;
+    let proxied = ProxiedDeployment::start().await;
     let directory = tempfile::tempdir().unwrap();
-    let builder = |instance: &str| apart.builder(instance).snapshot_directory(directory.path());
-    let trial = Trial::begin(&apart.deployment, 4, Kept::CLEAN).await;
+    let builder = |instance: &str| proxied.builder(instance).snapshot_directory(directory.path());
+    let workload = Workload::start(&proxied.deployment, 4, Check::CLEAN).await;
 
     let last_run = builder("service").connect().await.unwrap();
-    let sender = trial.sender("last-run", &last_run).await;
-    drop(trial.member(&last_run).await);
-    eventually("messages are sent", || sender.sent().acknowledged() > 100).await;
-    let sent_before = sender.finish().await;
+    let producer = workload.producer("last-run", &last_run).await;
+    drop(workload.member(&last_run).await);
+    eventually("messages are sent", || producer.sent().acknowledged() > 100).await;
+    let sent_before = producer.finish().await;
     last_run.close(CLOSE_TIMEOUT).await.unwrap();
 
-    apart.zookeeper.kill();
-    apart.proxy.cut();
+    proxied.zookeeper.kill();
+    proxied.proxy.cut();
     let zms = builder("service").connect().await.unwrap();
-    let sender = trial.sender("this-run", &zms).await;
-    let member = trial.member(&zms).await;
-    eventually("messages are handled from the snapshot's routes", || trial.handled().on("a") > 200).await;
+    let producer = workload.producer("this-run", &zms).await;
+    let member = workload.member(&zms).await;
+    eventually("messages are handled from the snapshot's routes", || workload.handled().on("a") > 200).await;
     let status = zms.status();
     println!("started without the registry: {status:?}");
     assert_eq!((status.topics, status.groups, status.routes_from_snapshot), (1, 1, 2));
@@ -138,20 +139,20 @@ async fn a_start_without_the_registry_works_from_the_snapshot_and_catches_up() {
     let unknown = zms.producer("not-in-the-snapshot").await.unwrap_err();
     assert!(matches!(unknown, zms_sdk::ResolveError::RegistryUnavailable { .. }), "{unknown}");
 
-    apart.restart_unseen().await;
-    apart.deployment.set_topic_cluster(trial.topic(), "b").await;
-    apart.deployment.set_group_cluster(trial.group(), "b").await;
-    apart.proxy.restore().unwrap();
+    proxied.restart_behind_cut_proxy().await;
+    proxied.deployment.set_topic_cluster(workload.topic(), "b").await;
+    proxied.deployment.set_group_cluster(workload.group(), "b").await;
+    proxied.proxy.restore().unwrap();
     eventually("routes come from the registry", || zms.status().routes_from_snapshot == 0).await;
-    eventually("messages are handled on b", || trial.handled().on("b") > 100).await;
+    eventually("messages are handled on b", || workload.handled().on("b") > 100).await;
     assert_eq!(zms.status().registry.state, SessionState::Connected);
-    let registered = apart.deployment.admin().producers(trial.topic()).await.unwrap();
+    let registered = proxied.deployment.admin().producers(workload.topic()).await.unwrap();
     assert_eq!(registered.len(), 1, "{registered:?}");
 
-    let sent = sender.finish().await;
-    trial.settled().await;
+    let sent = producer.finish().await;
+    workload.until_all_handled().await;
     assert_eq!((sent_before.failed, sent.failed), (vec![], vec![]));
     assert_eq!(member.inspect().counts.forced_switches, 0);
     zms.close(CLOSE_TIMEOUT).await.unwrap();
-    trial.assert_holds();
+    workload.assert_holds();
 }

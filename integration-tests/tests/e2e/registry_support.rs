@@ -1,4 +1,4 @@
-//! What the registry tests share; each uses some of it.
+//! Helpers for the registry tests.
 
 #![allow(dead_code, reason = "each test program uses a part of it")]
 
@@ -14,10 +14,10 @@ use tokio::{sync::watch, time::timeout};
 use zms_sdk::spi::{ChangeListener, Registry, Session, SharedRegistry};
 use zookeeper_client::{Acls, Client, CreateMode};
 
-/// Generous: reached only by a test that fails.
+/// Only a failing test reaches this timeout.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Keeps the paths that changed, in order.
+/// Records the paths that changed, in order.
 pub(crate) struct Recorder {
     events: Mutex<Vec<String>>,
     count: watch::Sender<usize>,
@@ -31,12 +31,12 @@ impl Recorder {
         recorder
     }
 
-    /// Waits for the events so far to be at least as many, and takes them all.
+    /// Waits for at least `at_least` events, and takes all of them.
     pub(crate) async fn take(&self, at_least: usize) -> Vec<String> {
         let mut count = self.count.subscribe();
         let arrived = timeout(TIMEOUT, count.wait_for(|count| *count >= at_least)).await.is_ok();
         let mut events = self.events.lock().unwrap();
-        assert!(arrived, "waited for {at_least} events in vain, got {events:?}");
+        assert!(arrived, "timed out waiting for {at_least} events, got {events:?}");
         self.count.send_replace(0);
         std::mem::take(&mut *events)
     }
@@ -54,13 +54,13 @@ impl ChangeListener for Recorder {
 pub(crate) async fn session(registry: &SharedRegistry, wanted: impl FnMut(&Session) -> bool) -> Session {
     let mut session = registry.session();
     let Ok(found) = timeout(TIMEOUT, session.wait_for(wanted)).await else {
-        panic!("waited in vain, the session is {:?}", registry.session().borrow());
+        panic!("timed out; the session is {:?}", registry.session().borrow());
     };
     *found.expect("the handle lives")
 }
 
-/// Makes a node that only this user may touch.
-pub(crate) async fn create_protected(server: &str, path: &str, (user, password): (&str, &str)) {
+/// Creates a node that only this user may access.
+pub(crate) async fn create_protected(server: &str, path: &str, user: &str, password: &str) {
     let identity = format!("{user}:{password}");
     let mut client = pin!(
         Client::connector()

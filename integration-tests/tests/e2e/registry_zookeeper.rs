@@ -1,4 +1,4 @@
-//! The registry in `ZooKeeper` when connections break, sessions expire and servers go away.
+//! The `ZooKeeper` adapter under broken connections, expired sessions and server failures.
 
 use std::{
     sync::Arc,
@@ -25,7 +25,7 @@ struct Setup {
     operator: SharedRegistry,
 }
 
-/// Take all of it apart: what is left out of a pattern ends at once. None when there is no server to be had.
+/// Returns `None` if real servers cannot run. Bind every field of the result, since an unbound one is dropped at once.
 async fn setup(session_timeout: Duration) -> Option<Setup> {
     setup_on(ZooKeeperVersion::default(), session_timeout).await
 }
@@ -51,7 +51,7 @@ async fn setup_on(version: ZooKeeperVersion, session_timeout: Duration) -> Optio
 }
 
 const LONG: Duration = Duration::from_secs(20);
-/// Sessions that are to expire, and those after them that are to last.
+/// For sessions that a test lets expire.
 const SHORT: Duration = Duration::from_secs(4);
 
 macro_rules! on_oldest_and_newest {
@@ -68,9 +68,9 @@ macro_rules! on_oldest_and_newest {
 on_oldest_and_newest!(
     a_change_missed_during_a_reconnect_is_seen_by_reading_again,
     a_registration_survives_a_reconnect_without_a_flap,
-    an_expired_session_loses_its_nodes_and_a_new_one_registers_for_good,
-    a_restarted_server_is_found_again_with_the_session,
-    protected_nodes_open_to_the_right_password_alone,
+    a_new_session_registers_again_after_expiry,
+    the_session_survives_a_server_restart,
+    protected_nodes_require_the_right_password,
     a_denied_multi_creates_nothing,
     the_server_holds_one_watch_for_a_path_until_the_client_closes,
 );
@@ -99,7 +99,7 @@ async fn a_change_missed_during_a_reconnect_is_seen_by_reading_again(version: Zo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_reconnect_counts_even_when_nobody_sees_it_happen() {
+async fn every_reconnect_is_counted_even_if_unobserved() {
     let Some(Setup { proxy, client, server: _server, operator: _operator }) = setup(LONG).await else {
         return;
     };
@@ -131,7 +131,7 @@ async fn a_registration_survives_a_reconnect_without_a_flap(version: ZooKeeperVe
     assert_eq!(recorder.take(1).await, ["/sentinel"], "nothing happened to the node");
 }
 
-async fn an_expired_session_loses_its_nodes_and_a_new_one_registers_for_good(version: ZooKeeperVersion) {
+async fn a_new_session_registers_again_after_expiry(version: ZooKeeperVersion) {
     let Some(Setup { proxy, client, operator, server: _server }) = setup_on(version, SHORT).await else {
         return;
     };
@@ -146,11 +146,11 @@ async fn an_expired_session_loses_its_nodes_and_a_new_one_registers_for_good(ver
     let after = session(&client, |session| session.epoch == 2).await;
     assert_eq!(after, Session { state: SessionState::Connected, epoch: 2, connection: 2 });
     assert_eq!(client.register("/topic/me", "b".into()).await.unwrap(), 2);
-    stays(&*operator, "/topic/me", 2 * SHORT).await;
+    assert_exists_for(&*operator, "/topic/me", 2 * SHORT).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_the_servers_are_about_to_remove_is_replaced() {
+async fn an_ephemeral_node_of_an_expiring_session_is_replaced() {
     let Some(Setup { server, proxy, client: earlier, operator }) = setup(SHORT).await else { return };
     operator.create("/topic", "".into()).await.unwrap();
     earlier.register("/topic/me", "a".into()).await.unwrap();
@@ -159,12 +159,12 @@ async fn a_node_that_the_servers_are_about_to_remove_is_replaced() {
     let later = connect(ZooKeeperOptions::new(server.connect_string())).await;
     later.register("/topic/me", "a".into()).await.unwrap();
     let registered = operator.read("/topic/me").await.unwrap();
-    stays(&*operator, "/topic/me", 3 * SHORT).await;
+    assert_exists_for(&*operator, "/topic/me", 3 * SHORT).await;
     assert_eq!(operator.read("/topic/me").await.unwrap(), registered);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_server_costs_each_call_its_limit_and_no_more() {
+async fn calls_to_a_paused_server_time_out() {
     let Some(Setup { server, client, proxy: _proxy, operator: _operator }) = setup(LONG).await else {
         return;
     };
@@ -180,7 +180,7 @@ async fn a_silent_server_costs_each_call_its_limit_and_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_answer_leaves_the_outcome_to_be_read() {
+async fn a_write_with_a_lost_response_can_be_read_back() {
     let Some(Setup { proxy, client, operator, server: _server }) = setup(LONG).await else { return };
     client.create("/n", "a".into()).await.unwrap();
     proxy.lose_replies().unwrap();
@@ -191,7 +191,7 @@ async fn a_lost_answer_leaves_the_outcome_to_be_read() {
     assert_eq!(client.read("/n").await.unwrap().unwrap().version, 1);
 }
 
-async fn a_restarted_server_is_found_again_with_the_session(version: ZooKeeperVersion) {
+async fn the_session_survives_a_server_restart(version: ZooKeeperVersion) {
     let Some(Setup { server, client, operator, proxy: _proxy }) = setup_on(version, LONG).await else {
         return;
     };
@@ -227,7 +227,7 @@ async fn a_panicking_listener_costs_a_connection_but_no_event() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_network_is_noticed_and_left_when_it_is_back() {
+async fn a_network_partition_is_detected_and_recovered_from() {
     let Some(Setup { server: _server, proxy, client, operator: _operator }) =
         setup(Duration::from_secs(3)).await
     else {
@@ -259,7 +259,7 @@ async fn many_paths_are_watched_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_good_server_among_wrong_ones_is_enough() {
+async fn one_reachable_server_in_the_connect_string_is_enough() {
     let Some(Setup { server, proxy, client: _client, operator: _operator }) = setup(LONG).await else {
         return;
     };
@@ -273,7 +273,7 @@ async fn one_good_server_among_wrong_ones_is_enough() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connecting_to_nothing_fails_within_the_limit_and_says_why() {
+async fn connecting_to_no_server_times_out_with_the_reason() {
     let proxy = blocking(|| Proxy::start(1).unwrap()).await;
     proxy.cut();
     let servers = format!("{},no-such-host.invalid", proxy.address());
@@ -287,7 +287,7 @@ async fn connecting_to_nothing_fails_within_the_limit_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_start_while_the_servers_are_down_connects_when_they_are_up() {
+async fn a_client_started_during_an_outage_connects_later() {
     let Some(Setup { server, proxy: _proxy, client: _client, operator: _operator }) = setup(LONG).await
     else {
         return;
@@ -314,7 +314,7 @@ async fn a_client_that_never_connected_closes_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn closing_while_the_servers_are_silent_ends_within_its_limit() {
+async fn closing_during_a_network_partition_times_out() {
     let Some(Setup { proxy, client, server: _server, operator: _operator }) = setup(LONG).await else {
         return;
     };
@@ -324,7 +324,7 @@ async fn closing_while_the_servers_are_silent_ends_within_its_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_chroot_stands_before_every_path() {
+async fn the_chroot_prefixes_every_path() {
     let Some(Setup { server, operator, proxy: _proxy, client: _client }) = setup(LONG).await else { return };
     let inside = connect(ZooKeeperOptions::new(format!("{}/prod/eu", server.connect_string()))).await;
     let recorder = Recorder::listening_to(&*inside);
@@ -341,12 +341,12 @@ async fn a_chroot_stands_before_every_path() {
     assert_eq!(recorder.take(1).await, ["/n"]);
 }
 
-async fn protected_nodes_open_to_the_right_password_alone(version: ZooKeeperVersion) {
+async fn protected_nodes_require_the_right_password(version: ZooKeeperVersion) {
     let Some(Setup { server, operator, proxy, client: _client }) = setup_on(version, LONG).await else {
         return;
     };
     operator.create("/open", "".into()).await.unwrap();
-    create_protected(&server.connect_string(), "/secret", ("billing", "s3cr3t")).await;
+    create_protected(&server.connect_string(), "/secret", "billing", "s3cr3t").await;
     assert!(
         matches!(operator.read("/secret").await, Err(RegistryError::Denied { path }) if path == "/secret")
     );
@@ -450,7 +450,7 @@ async fn connect(options: ZooKeeperOptions) -> SharedRegistry {
     Arc::new(ZooKeeper::connect(options).await.unwrap())
 }
 
-/// The harness blocks; the clients' tasks are to go on meanwhile.
+/// Runs a blocking harness call without stalling the clients' tasks.
 async fn blocking<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) -> T {
     tokio::task::spawn_blocking(call).await.unwrap()
 }
@@ -460,8 +460,8 @@ async fn on(server: &ZooKeeperServer, act: impl FnOnce(&ZooKeeperServer) + Send 
     blocking(move || act(&server)).await;
 }
 
-/// Watches over `period` that the node is never gone.
-async fn stays(registry: &dyn Registry, path: &str, period: Duration) {
+/// Asserts that the node exists throughout `period`.
+async fn assert_exists_for(registry: &dyn Registry, path: &str, period: Duration) {
     let until = Instant::now() + period;
     while Instant::now() < until {
         assert!(registry.read(path).await.unwrap().is_some(), "{path} is gone");
@@ -478,7 +478,7 @@ async fn eventually<T>(mut ask: impl AsyncFnMut() -> Option<T>) -> T {
             }
         }
     };
-    tokio::time::timeout(TIMEOUT, asked).await.expect("waited in vain")
+    tokio::time::timeout(TIMEOUT, asked).await.expect("the condition holds in time")
 }
 
 #[track_caller]

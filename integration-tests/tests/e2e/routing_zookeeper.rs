@@ -19,10 +19,10 @@ use zms_sdk::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// A busy machine must not lose sessions that are to last, and some are to expire.
+/// Long enough for a busy machine, and short enough for tests that let a session expire.
 const SESSION: Duration = Duration::from_secs(8);
 
-/// A server, an operator beside it, and a client behind a proxy.
+/// A server, a direct connection for the operator, and a proxy for clients.
 struct ProxiedZooKeeper {
     server: ZooKeeperServer,
     proxy: Proxy,
@@ -45,7 +45,7 @@ impl ProxiedZooKeeper {
         zookeeper
     }
 
-    /// Connects in the background, as a process does that must come up without the registry.
+    /// Connects in the background, like a process that must start without the registry.
     fn client(&self) -> SharedRegistry {
         let options = ZooKeeperOptions::new(self.proxy.address()).session_timeout(SESSION);
         Arc::new(ZooKeeper::start(options).unwrap())
@@ -55,7 +55,7 @@ impl ProxiedZooKeeper {
         Probe::start(self.client(), &self.proxy.address(), None)
     }
 
-    fn keeping(&self, snapshot: &Path) -> Probe {
+    fn probe_with_snapshot(&self, snapshot: &Path) -> Probe {
         Probe::start(self.client(), &self.proxy.address(), Some(snapshot.to_owned()))
     }
 
@@ -83,7 +83,7 @@ impl ProxiedZooKeeper {
         self.operator.children("/zms/topic/orders").await.unwrap().unwrap_or_default()
     }
 
-    /// Waits until the only registration is not `earlier`, and gives its change.
+    /// Waits until the only registration is newer than `earlier`, and returns its change id.
     async fn registered_since(&self, earlier: i64) -> i64 {
         let wait = async {
             loop {
@@ -101,7 +101,7 @@ impl ProxiedZooKeeper {
     }
 
     /// Waits until the server has ended the client's session.
-    async fn no_registration_is_left(&self) {
+    async fn until_unregistered(&self) {
         let wait = async {
             while !self.registrations().await.is_empty() {
                 sleep(Duration::from_millis(50)).await;
@@ -115,7 +115,7 @@ fn orders() -> TopicName {
     TopicName::new("orders").unwrap()
 }
 
-async fn comes_to(topic: &mut ProbedTopic, cluster: &str) -> Arc<TopicRoute> {
+async fn until_routed_to(topic: &mut ProbedTopic, cluster: &str) -> Arc<TopicRoute> {
     let on = |route: &Option<Arc<TopicRoute>>| {
         route.as_ref().is_some_and(|route| route.cluster.name.as_str() == cluster)
     };
@@ -124,7 +124,7 @@ async fn comes_to(topic: &mut ProbedTopic, cluster: &str) -> Arc<TopicRoute> {
 }
 
 #[tokio::test]
-async fn a_topic_is_followed_through_deletions_and_new_creations() {
+async fn route_follows_deletion_and_recreation_of_the_topic() {
     if !require_services() {
         return;
     }
@@ -136,11 +136,11 @@ async fn a_topic_is_followed_through_deletions_and_new_creations() {
 
     zookeeper.topic_on("a").await;
     let mut topic = probe.topic(&orders()).await.unwrap();
-    comes_to(&mut topic, "a").await;
+    until_routed_to(&mut topic, "a").await;
     for cluster in ["b", "a", "b", "a"] {
         zookeeper.delete_topic().await;
         zookeeper.topic_on(cluster).await;
-        comes_to(&mut topic, cluster).await;
+        until_routed_to(&mut topic, cluster).await;
         zookeeper.registered_since(0).await;
     }
     probe.close(TIMEOUT).await;
@@ -148,7 +148,7 @@ async fn a_topic_is_followed_through_deletions_and_new_creations() {
 }
 
 #[tokio::test]
-async fn a_change_during_a_cut_within_the_session_is_adopted_and_the_registration_stays() {
+async fn change_during_a_disconnect_is_applied_and_the_registration_survives() {
     if !require_services() {
         return;
     }
@@ -163,13 +163,13 @@ async fn a_change_during_a_cut_within_the_session_is_adopted_and_the_registratio
     sleep(SESSION / 8).await;
     assert_eq!(topic.routes.borrow().as_ref().unwrap().cluster.name.as_str(), "a");
     zookeeper.proxy.restore().unwrap();
-    comes_to(&mut topic, "b").await;
+    until_routed_to(&mut topic, "b").await;
     assert!(probe.reconnects() >= 1);
     assert_eq!(zookeeper.registered_since(0).await, registered, "neither deleted nor created");
 }
 
 #[tokio::test]
-async fn an_expired_session_is_followed_by_a_registration_that_lasts() {
+async fn client_registers_again_after_session_expiry() {
     if !require_services() {
         return;
     }
@@ -180,12 +180,12 @@ async fn an_expired_session_is_followed_by_a_registration_that_lasts() {
     let registered = zookeeper.registered_since(0).await;
 
     zookeeper.proxy.cut();
-    zookeeper.no_registration_is_left().await;
+    zookeeper.until_unregistered().await;
     zookeeper.topic_on("b").await;
     zookeeper.proxy.restore().unwrap();
-    comes_to(&mut topic, "b").await;
+    until_routed_to(&mut topic, "b").await;
     let again = zookeeper.registered_since(registered).await;
-    // Were it a leftover of the old session, the server would remove it in this time.
+    // The server would remove a leftover of the old session within this time.
     sleep(SESSION * 2).await;
     assert_eq!(zookeeper.registered_since(0).await, again);
 }
@@ -202,17 +202,17 @@ async fn a_start_without_zookeeper_uses_the_snapshot_and_catches_up() {
     zookeeper.put("/zms/consumergroup/billing", "clusterName=a\nbindingTopic=orders").await;
     let group = GroupName::new("billing").unwrap();
 
-    let earlier = zookeeper.keeping(&snapshot);
+    let earlier = zookeeper.probe_with_snapshot(&snapshot);
     let topic = earlier.topic(&orders()).await.unwrap();
     let member = earlier.group(&group).await.unwrap();
     earlier.close(TIMEOUT).await;
     drop((topic, member, earlier));
 
     zookeeper.server.kill();
-    let probe = zookeeper.keeping(&snapshot);
+    let probe = zookeeper.probe_with_snapshot(&snapshot);
     let mut topic = probe.topic(&orders()).await.unwrap();
     let mut member = probe.group(&group).await.unwrap();
-    assert!(matches!(comes_to(&mut topic, "a").await.source, Source::Snapshot { .. }));
+    assert!(matches!(until_routed_to(&mut topic, "a").await.source, Source::Snapshot { .. }));
     assert!(matches!(member.routes.borrow_and_update().source, Source::Snapshot { .. }));
 
     let server = zookeeper.server.clone();
@@ -229,7 +229,7 @@ async fn a_start_without_zookeeper_uses_the_snapshot_and_catches_up() {
     })
     .await
     .expect("the operator is connected again");
-    let route = comes_to(&mut topic, "b").await;
+    let route = until_routed_to(&mut topic, "b").await;
     assert_eq!(route.source, Source::Registry);
     let registry = |route: &Arc<zms_core::routing::route::GroupRoute>| route.source == Source::Registry;
     timeout(TIMEOUT, member.routes.wait_for(registry)).await.expect("the group catches up").unwrap();
@@ -237,7 +237,7 @@ async fn a_start_without_zookeeper_uses_the_snapshot_and_catches_up() {
 }
 
 #[tokio::test]
-async fn a_registry_that_stops_answering_keeps_routes_until_it_is_back() {
+async fn routes_are_kept_while_the_registry_hangs() {
     if !require_services() {
         return;
     }
@@ -250,6 +250,6 @@ async fn a_registry_that_stops_answering_keeps_routes_until_it_is_back() {
     sleep(SESSION * 2).await;
     assert_eq!(topic.routes.borrow().as_ref().unwrap().cluster.name.as_str(), "a");
     zookeeper.proxy.restore().unwrap();
-    comes_to(&mut topic, "b").await;
+    until_routed_to(&mut topic, "b").await;
     zookeeper.registered_since(0).await;
 }

@@ -1,4 +1,4 @@
-//! The Kafka clusters do what tests will rely on.
+//! Tests of the harness's Kafka clusters.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
-fn a_broker_keeps_its_messages_over_kill_and_restart_and_stands_still_while_paused() {
+fn broker_keeps_its_data_through_a_kill_and_hangs_while_paused() {
     if !require_services() {
         return;
     }
@@ -76,7 +76,7 @@ fn three_brokers_survive_the_loss_of_one() {
 }
 
 #[test]
-fn shared_clusters_are_two_and_have_names_of_their_own() {
+fn shared_clusters_are_distinct_and_names_are_unique() {
     if !require_services() {
         return;
     }
@@ -86,8 +86,8 @@ fn shared_clusters_are_two_and_have_names_of_their_own() {
     assert!(shared.zookeeper().pid().is_some());
 }
 
-/// Sends `count` messages with all acknowledgements; an error unless every one is delivered within a few seconds (a
-/// minute, if the cluster answers at all).
+/// Sends `count` messages with `acks=all`. Fails after a few seconds if the cluster is unreachable, and otherwise after
+/// a minute.
 fn send(bootstrap: &str, topic: &str, count: u32) -> Result<(), String> {
     let reachable =
         client(bootstrap).create::<BaseConsumer>().unwrap().fetch_metadata(Some(topic), TIMEOUT / 12);
@@ -102,7 +102,7 @@ fn send(bootstrap: &str, topic: &str, count: u32) -> Result<(), String> {
     producer.flush(TIMEOUT).map_err(|error| error.to_string())
 }
 
-/// Reads a topic from its beginning until there are `wanted` messages.
+/// Reads a topic from its start until it has `wanted` messages, and returns the count.
 fn count(bootstrap: &str, topic: &str, wanted: usize) -> usize {
     let consumer: BaseConsumer =
         client(bootstrap).set("group.id", "count").set("auto.offset.reset", "earliest").create().unwrap();
@@ -112,8 +112,8 @@ fn count(bootstrap: &str, topic: &str, wanted: usize) -> usize {
         assignment.add_partition_offset(topic, partition.id(), rdkafka::Offset::Beginning).unwrap();
     }
     consumer.assign(&assignment).unwrap();
-    let (mut found, limit) = (0, Instant::now() + TIMEOUT);
-    while found < wanted && Instant::now() < limit {
+    let (mut found, deadline) = (0, Instant::now() + TIMEOUT);
+    while found < wanted && Instant::now() < deadline {
         match consumer.poll(Duration::from_millis(100)) {
             Some(Ok(message)) if message.payload().is_some() => found += 1,
             _ => {}

@@ -1,4 +1,4 @@
-//! The `ZooKeeper` server and the proxy do what tests will rely on.
+//! Tests of the harness's `ZooKeeper` server and proxy.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -10,9 +10,9 @@ use zms_integration_tests::proxy::Proxy;
 use zms_integration_tests::services::{ZooKeeperServer, process_exists, require_services};
 use zms_integration_tests::wait::{TIMEOUT, await_that};
 
-/// Set in the process that a test starts in order to kill it.
+/// Set in the child process that a test kills.
 const HOST: &str = "ZMS_TEST_HOSTS_A_SERVER";
-/// Long enough to tell silence from slowness, for what must not happen.
+/// How long to wait for a response that must not arrive.
 const SILENCE: Duration = Duration::from_millis(300);
 
 #[test]
@@ -35,19 +35,19 @@ fn zookeeper_survives_kill_stop_and_pause_on_the_same_port() {
     assert_eq!(
         ask_within(port, SILENCE).unwrap_err().kind(),
         ErrorKind::WouldBlock,
-        "a frozen server accepts and says nothing"
+        "a paused server accepts connections but does not respond"
     );
     server.pause().unwrap();
     server.resume().unwrap();
-    await_that("a thawed server answers", || ask(port).is_ok_and(|answer| answer.contains("Mode:")));
+    await_that("the resumed server responds", || ask(port).is_ok_and(|answer| answer.contains("Mode:")));
 
     server.stop().unwrap();
     assert!(server.pause().is_err());
     server.restart().unwrap();
     assert!(ask(port).unwrap().contains("Mode:"));
 
-    end_from_outside(server.pid().unwrap());
-    await_that("the end is noticed", || server.pause().is_err());
+    kill_externally(server.pid().unwrap());
+    await_that("the exit is detected", || server.pause().is_err());
     server.restart().unwrap();
     assert!(ask(port).unwrap().contains("Mode:"));
 
@@ -120,21 +120,21 @@ fn a_hanging_proxy_holds_bytes_of_old_and_new_connections_until_restored() {
 }
 
 #[test]
-fn lost_replies_tear_only_the_connections_that_lost_some() {
+fn lost_replies_close_only_the_affected_connections() {
     let proxy = Proxy::start(echo_server()).unwrap();
-    let (mut torn, mut whole) = (connect(&proxy), connect(&proxy));
-    assert_eq!(echo(&mut torn), b"ping");
-    assert_eq!(echo(&mut whole), b"ping");
+    let (mut affected, mut unaffected) = (connect(&proxy), connect(&proxy));
+    assert_eq!(echo(&mut affected), b"ping");
+    assert_eq!(echo(&mut unaffected), b"ping");
 
     proxy.lose_replies().unwrap();
-    torn.write_all(b"ping").unwrap();
-    torn.set_read_timeout(Some(SILENCE)).unwrap();
-    assert_eq!(torn.read(&mut [0; 4]).unwrap_err().kind(), ErrorKind::WouldBlock);
+    affected.write_all(b"ping").unwrap();
+    affected.set_read_timeout(Some(SILENCE)).unwrap();
+    assert_eq!(affected.read(&mut [0; 4]).unwrap_err().kind(), ErrorKind::WouldBlock);
 
     proxy.restore().unwrap();
-    torn.set_read_timeout(Some(TIMEOUT)).unwrap();
-    assert!(is_closed(&mut torn));
-    assert_eq!(echo(&mut whole), b"ping");
+    affected.set_read_timeout(Some(TIMEOUT)).unwrap();
+    assert!(is_closed(&mut affected));
+    assert_eq!(echo(&mut unaffected), b"ping");
 }
 
 #[test]
@@ -145,14 +145,14 @@ fn a_proxy_outlives_its_server() {
     await_that("its connections are forgotten", || proxy.connections() == 0);
 }
 
-/// What the test that is to be killed does.
+/// Runs in the child process.
 fn host_a_server() {
     let server = ZooKeeperServer::start().unwrap();
     println!("\npid={}", server.pid().unwrap());
     thread::sleep(TIMEOUT);
 }
 
-fn end_from_outside(pid: u32) {
+fn kill_externally(pid: u32) {
     assert!(Command::new("sh").args(["-c", &format!("kill -9 {pid}")]).status().unwrap().success());
 }
 
@@ -160,9 +160,9 @@ fn ask(port: u16) -> std::io::Result<String> {
     ask_within(port, TIMEOUT)
 }
 
-fn ask_within(port: u16, limit: Duration) -> std::io::Result<String> {
+fn ask_within(port: u16, timeout: Duration) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(limit))?;
+    stream.set_read_timeout(Some(timeout))?;
     stream.write_all(b"srvr")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;

@@ -1,4 +1,4 @@
-//! A Kafka cluster.
+//! A Kafka cluster with TLS and SASL.
 
 use std::{
     fmt::Write as _,
@@ -25,15 +25,15 @@ use zms_sdk::{
 
 use crate::{SECRET, TIMEOUT, certificates::Authority, logs};
 
-/// Known to the broker, but for the last one.
+/// Passwords that the broker accepts.
 const PLAIN: &str = "plain-hunter2";
 const SCRAM: &str = "scram-hunter2";
-/// What the source of tokens waits for.
+/// The login that the token source requires.
 const TOKEN: &str = "token-hunter2";
 const REGISTRY: &str = "registry-hunter2";
 const WRONG: &str = "wrong-hunter2";
 
-struct Ground {
+struct SecuredKafka {
     directory: TempDir,
     authority: Authority,
     kafka: KafkaCluster,
@@ -41,8 +41,8 @@ struct Ground {
     registry: Arc<ZooKeeper>,
 }
 
-impl Ground {
-    async fn prepare() -> Self {
+impl SecuredKafka {
+    async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::new();
         let login = "org.apache.kafka.common.security";
@@ -66,7 +66,7 @@ impl Ground {
         Self { directory, authority, kafka, zookeeper, registry }
     }
 
-    /// A cluster's entry with a topic and a group of the same name; the password is in a file of that name.
+    /// Registers a cluster, a topic and a group called `name`. Returns the path of the password file.
     async fn register(&self, name: &str, mechanism: &str) -> PathBuf {
         let file = self.directory.path().join(name);
         fs::write(&file, WRONG).unwrap();
@@ -112,7 +112,7 @@ impl Ground {
     }
 }
 
-/// A JWT without a signature, as brokers take it whose tokens nobody checks.
+/// Returns an unsigned JWT, which the broker's unsecured validator accepts.
 fn unsigned_token(subject: &str, end: SystemTime) -> String {
     let seconds = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap().as_secs();
     let claims =
@@ -120,7 +120,7 @@ fn unsigned_token(subject: &str, end: SystemTime) -> String {
     format!("{}.{}.", base64(br#"{"alg":"none"}"#), base64(claims.as_bytes()))
 }
 
-/// The alphabet for addresses, without padding.
+/// Encodes as URL-safe base64 without padding.
 fn base64(bytes: &[u8]) -> String {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let letters = |chunk: &[u8]| {
@@ -132,19 +132,19 @@ fn base64(bytes: &[u8]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn credentials_change_while_services_run_and_are_shown_nowhere() {
+async fn credentials_rotate_at_runtime_and_are_never_shown() {
     if !require_services() {
         return;
     }
-    logs::keep();
-    let ground = Ground::prepare().await;
+    logs::capture();
+    let servers = SecuredKafka::start().await;
     let mut shown = String::new();
 
     for (name, mechanism, right) in
         [("plain", "PLAIN", PLAIN), ("scram", "SCRAM-SHA-256", SCRAM), ("token", "OAUTHBEARER", TOKEN)]
     {
-        let file = ground.register(name, mechanism).await;
-        let zms = ground.connect().await;
+        let file = servers.register(name, mechanism).await;
+        let zms = servers.connect().await;
         let (handled, mut deliveries) = tokio::sync::mpsc::channel(16);
         let subscription = zms.subscribe(name).handle(move |delivery: Delivery| {
             let handled = handled.clone();
@@ -154,7 +154,7 @@ async fn credentials_change_while_services_run_and_are_shown_nowhere() {
             }
         });
         let subscription = subscription.await.unwrap();
-        // The brokers refuse this password, and the clients that were opened with it for good.
+        // The broker rejects this password, and clients opened with it never recover.
         let refused = zms.send(name, Message::new("refused")).await.unwrap_err();
         let cause = if name == "token" { "no login yet" } else { "authentication failed" };
         assert!(refused.to_string().contains(cause), "{refused}");
@@ -187,25 +187,25 @@ async fn credentials_change_while_services_run_and_are_shown_nowhere() {
         zms.close(TIMEOUT).await.unwrap();
     }
 
-    ground.register("untrusted", "PLAIN").await;
-    let admin = Admin::new(Arc::clone(&ground.registry) as Arc<dyn Registry>);
+    servers.register("untrusted", "PLAIN").await;
+    let admin = Admin::new(Arc::clone(&servers.registry) as Arc<dyn Registry>);
     let untrusted = ClusterName::new("untrusted").unwrap();
     admin.set_cluster(&untrusted, |meta| drop(meta.properties.remove("ssl.ca.location"))).await.unwrap();
-    let refused = ground.connect().await.send("untrusted", Message::new("refused")).await.unwrap_err();
+    let refused = servers.connect().await.send("untrusted", Message::new("refused")).await.unwrap_err();
     assert!(refused.to_string().contains("TLS handshake failed"), "{refused}");
 
-    shown += &nodes(&*ground.registry, "/zms").await;
+    shown += &nodes(&*servers.registry, "/zms").await;
     assert!(
         shown.contains("sasl.password") && shown.contains("${file:"),
-        "the entries are among it: {shown}"
+        "the output includes the entries: {shown}"
     );
     shown += &logs::text();
-    assert!(shown.contains("credentials changed"), "what is logged is among it");
+    assert!(shown.contains("credentials changed"), "the output includes the log");
     let start_of_tokens = base64(br#"{"alg":"none"}"#);
     logs::assert_without(&shown, &[SECRET, &start_of_tokens]);
 }
 
-/// The data of a node and of all below it.
+/// Returns the names and data of a node and all its descendants.
 async fn nodes(registry: &dyn Registry, path: &str) -> String {
     let node = registry.read(path).await.unwrap();
     let mut text = node.map(|node| String::from_utf8_lossy(&node.data).into_owned()).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Everything that is logged by all tests here, down to the last detail.
+//! Captures the log of all tests in this binary at trace level.
 
 use std::{
     io::{self, Write},
@@ -9,9 +9,9 @@ use tracing_subscriber::filter::LevelFilter;
 
 static LOGGED: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
-struct Keep;
+struct Capture;
 
-impl Write for Keep {
+impl Write for Capture {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         LOGGED.lock().unwrap().write(bytes)
     }
@@ -21,20 +21,20 @@ impl Write for Keep {
     }
 }
 
-/// Call it first.
-pub(crate) fn keep() {
+/// Starts the capture. Call it first in each test.
+pub(crate) fn capture() {
     static BEGIN: Once = Once::new();
     BEGIN.call_once(|| {
-        tracing_subscriber::fmt().with_max_level(LevelFilter::TRACE).with_writer(|| Keep).init();
+        tracing_subscriber::fmt().with_max_level(LevelFilter::TRACE).with_writer(|| Capture).init();
     });
 }
 
-/// What was logged so far.
+/// Returns the log so far.
 pub(crate) fn text() -> String {
     String::from_utf8_lossy(&LOGGED.lock().unwrap()).into_owned()
 }
 
-/// Fails when one of `secrets` is in `shown`, which may be long.
+/// Asserts that `shown` contains none of `secrets`, and prints only an excerpt if it does.
 pub(crate) fn assert_without(shown: &str, secrets: &[&str]) {
     if let Some(at) = secrets.iter().find_map(|secret| shown.find(secret)) {
         let before = shown[..at].chars().count().saturating_sub(300);

@@ -1,7 +1,7 @@
-//! Servers behind TLS and SASL: credentials by reference, changed while services run, and shown nowhere.
+//! Servers with TLS and SASL. Credentials are references, rotate at runtime and never appear in any output.
 
 #![cfg(feature = "ssl")]
-#![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod kafka;
 mod logs;

@@ -1,4 +1,4 @@
-//! A registry that takes TLS alone, with client certificates, and demands SASL.
+//! A `ZooKeeper` server that requires TLS, client certificates and SASL.
 
 use std::fmt::Write as _;
 use std::{fs, path::Path, sync::Arc, time::Duration};
@@ -20,13 +20,13 @@ use crate::{
 const RIGHT: &str = "zookeeper-hunter2";
 const WRONG: &str = "mistaken-hunter2";
 
-struct Ground {
+struct SecuredZooKeeper {
     authority: Authority,
     server: ZooKeeperServer,
 }
 
-impl Ground {
-    fn prepare() -> Self {
+impl SecuredZooKeeper {
+    fn start() -> Self {
         let authority = Authority::new();
         let (keys, trusted) = (authority.key_store("zookeeper"), authority.trust_store());
         let server = ZooKeeperServer::builder().tls(&keys, &trusted, PASSWORD).sasl("svc", RIGHT);
@@ -41,7 +41,7 @@ impl Ground {
         ZooKeeperOptions::new(self.address()).session_timeout(Duration::from_secs(20)).tls(tls)
     }
 
-    /// With a client's certificate.
+    /// Returns TLS options with a client certificate.
     fn tls(&self, name: &str) -> ZooKeeperTls {
         let identity = file(&self.authority.key_pem(name));
         ZooKeeperTls::new(file(&self.authority.pem())).identity(&*identity, &*identity)
@@ -59,13 +59,13 @@ fn file(path: &Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_behind_tls_and_sasl_works_as_any_other() {
+async fn registry_works_with_tls_and_sasl() {
     if !require_services() {
         return;
     }
-    logs::keep();
-    let ground = Ground::prepare();
-    let (client, operator) = (ground.connect("client").await, ground.connect("operator").await);
+    logs::capture();
+    let secured = SecuredZooKeeper::start();
+    let (client, operator) = (secured.connect("client").await, secured.connect("operator").await);
     let recorder = Recorder::listening_to(&*client);
 
     operator.create("/topic", "a".into()).await.unwrap();
@@ -74,9 +74,9 @@ async fn a_registry_behind_tls_and_sasl_works_as_any_other() {
     assert_eq!(recorder.take(1).await, ["/topic"]);
     client.register("/topic/me", "here".into()).await.unwrap();
 
-    ground.server.kill();
+    secured.server.kill();
     session(&client, |session| session.state == SessionState::Disconnected).await;
-    ground.server.restart().unwrap();
+    secured.server.restart().unwrap();
     let after = session(&client, |session| session.state == SessionState::Connected).await;
     assert_eq!((after.epoch, after.connection), (1, 2), "the same session");
     let registered = client.read("/topic/me").await.unwrap().unwrap();
@@ -85,19 +85,19 @@ async fn a_registry_behind_tls_and_sasl_works_as_any_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_finds_certificates_and_password_by_its_file() {
+async fn config_file_supplies_certificates_and_password() {
     if !require_services() {
         return;
     }
-    logs::keep();
-    let ground = Ground::prepare();
+    logs::capture();
+    let secured = SecuredZooKeeper::start();
     let directory = tempfile::tempdir().unwrap();
     let (config, password) = (directory.path().join("zms.toml"), directory.path().join("password"));
     fs::write(&password, RIGHT).unwrap();
-    let (ca, identity) = (ground.authority.pem(), ground.authority.key_pem("client"));
+    let (ca, identity) = (secured.authority.pem(), secured.authority.key_pem("client"));
     let text = format!(
         "[zookeeper]\nconnect = {:?}\nca = {ca:?}\ncertificate = {identity:?}\nkey = {identity:?}\nsasl = {:?}\n",
-        ground.address(),
+        secured.address(),
         format!("svc:{}", file(&password)),
     );
     fs::write(&config, text).unwrap();
@@ -108,33 +108,33 @@ async fn a_service_finds_certificates_and_password_by_its_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_says_what_is_wrong_and_no_secret() {
+async fn connection_errors_name_the_cause_and_no_secret() {
     if !require_services() {
         return;
     }
-    logs::keep();
-    let (ground, stranger) = (Ground::prepare(), Authority::new());
-    let tls = ground.tls("client");
-    let anonymous = ZooKeeperTls::new(file(&ground.authority.pem()));
-    let deceived = ZooKeeperTls::new(file(&stranger.pem()));
-    let gone = ZooKeeperTls::new("${file:/surely/not/there.pem}");
+    logs::capture();
+    let (secured, other_authority) = (SecuredZooKeeper::start(), Authority::new());
+    let tls = secured.tls("client");
+    let anonymous = ZooKeeperTls::new(file(&secured.authority.pem()));
+    let wrong_ca = ZooKeeperTls::new(file(&other_authority.pem()));
+    let missing_ca = ZooKeeperTls::new("${file:/surely/not/there.pem}");
 
     let mut shown = String::new();
     for (options, is_final, words) in [
-        (ground.options(deceived).sasl("svc", RIGHT), false, "signed by the configured CA"),
-        (ground.options(anonymous).sasl("svc", RIGHT), false, "client certificate"),
-        (ground.options(tls.clone()).sasl("svc", WRONG), true, "\"svc\" or its password is wrong"),
-        (ground.options(tls), true, "probably SASL"),
-        (ground.options(gone), true, "CA certificate: ${file:/surely/not/there.pem} cannot be read"),
+        (secured.options(wrong_ca).sasl("svc", RIGHT), false, "signed by the configured CA"),
+        (secured.options(anonymous).sasl("svc", RIGHT), false, "client certificate"),
+        (secured.options(tls.clone()).sasl("svc", WRONG), true, "\"svc\" or its password is wrong"),
+        (secured.options(tls), true, "probably SASL"),
+        (secured.options(missing_ca), true, "CA certificate: ${file:/surely/not/there.pem} cannot be read"),
     ] {
         let _ = write!(shown, "{options:?}");
         let error = ZooKeeper::connect(options).await.unwrap_err();
         assert!(error.to_string().contains(words), "{error}");
-        // What may mend itself is tried for as long as the limit says.
+        // Errors that may be transient are retried until the timeout.
         assert_eq!(!matches!(error, RegistryError::Unavailable { .. }), is_final, "{error}");
         let _ = write!(shown, "{error} {error:?}");
     }
     shown += &logs::text();
-    assert!(shown.contains("cannot connect to ZooKeeper"), "what is logged is among it");
+    assert!(shown.contains("cannot connect to ZooKeeper"), "the output includes the log");
     logs::assert_without(&shown, &[SECRET, "PRIVATE KEY"]);
 }

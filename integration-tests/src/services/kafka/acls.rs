@@ -3,7 +3,8 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::super::install;
 
@@ -55,7 +56,7 @@ impl Acls {
     }
 
     fn request(&self, request: &str) -> String {
-        let mut admin = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut admin = self.0.lock();
         let stdin = admin.child.stdin.as_mut().expect("stdin is piped");
         writeln!(stdin, "{request}").expect("the admin client is running");
         let mut response = String::new();

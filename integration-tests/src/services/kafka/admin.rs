@@ -1,4 +1,4 @@
-//! What the harness asks a cluster.
+//! The harness's admin requests.
 
 use std::future::Future;
 use std::pin::pin;
@@ -17,14 +17,14 @@ use rdkafka::metadata::Metadata;
 use super::super::error::ServiceError;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const ONE_ANSWER: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(20);
 
-/// Whether the broker at `address` answers, and counts the broker `id` among those that serve.
-pub(super) fn knows(address: &str, id: i32) -> bool {
+/// Returns `true` if the broker at `address` responds and lists broker `id` in its metadata.
+pub(super) fn lists_broker(address: &str, id: i32) -> bool {
     let Ok(client) = config(address).create::<BaseConsumer>() else { return false };
-    let answer: KafkaResult<Metadata> = client.fetch_metadata(None, ONE_ANSWER);
-    answer.is_ok_and(|metadata| metadata.brokers().iter().any(|broker| broker.id() == id))
+    let result: KafkaResult<Metadata> = client.fetch_metadata(None, REQUEST_TIMEOUT);
+    result.is_ok_and(|metadata| metadata.brokers().iter().any(|broker| broker.id() == id))
 }
 
 pub(super) fn cluster_id(bootstrap: &str) -> Result<String, ServiceError> {
@@ -50,15 +50,15 @@ pub(super) fn create_topic(
         topic = topic.set(key, value);
     }
     let options = AdminOptions::new().request_timeout(Some(TIMEOUT)).operation_timeout(Some(TIMEOUT));
-    let answers =
-        wait(client.create_topics([&topic], &options)).map_err(|error| failed(error.to_string()))?;
-    for answer in answers {
-        answer.map_err(|(topic, code)| failed(format!("creating topic `{topic}`: {code}")))?;
+    let results =
+        block_on(client.create_topics([&topic], &options)).map_err(|error| failed(error.to_string()))?;
+    for result in results {
+        result.map_err(|(topic, code)| failed(format!("creating topic `{topic}`: {code}")))?;
     }
 
-    let limit = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + TIMEOUT;
     while !has_leaders(&client, name, partitions) {
-        if Instant::now() > limit {
+        if Instant::now() > deadline {
             return Err(failed(format!("topic `{name}` has partitions without a leader after {TIMEOUT:?}")));
         }
         thread::sleep(POLL);
@@ -71,14 +71,15 @@ pub(super) fn delete_topic(bootstrap: &str, name: &str) -> Result<(), ServiceErr
     let client: AdminClient<DefaultClientContext> =
         config(bootstrap).create().map_err(|error| failed(error.to_string()))?;
     let options = AdminOptions::new().request_timeout(Some(TIMEOUT)).operation_timeout(Some(TIMEOUT));
-    let answers = wait(client.delete_topics(&[name], &options)).map_err(|error| failed(error.to_string()))?;
-    for answer in answers {
-        answer.map_err(|(topic, code)| failed(format!("deleting topic `{topic}`: {code}")))?;
+    let results =
+        block_on(client.delete_topics(&[name], &options)).map_err(|error| failed(error.to_string()))?;
+    for result in results {
+        result.map_err(|(topic, code)| failed(format!("deleting topic `{topic}`: {code}")))?;
     }
 
-    let limit = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + TIMEOUT;
     while !has_leaders(&client, name, 0) {
-        if Instant::now() > limit {
+        if Instant::now() > deadline {
             return Err(failed(format!("topic `{name}` is still there after {TIMEOUT:?}")));
         }
         thread::sleep(POLL);
@@ -86,9 +87,9 @@ pub(super) fn delete_topic(bootstrap: &str, name: &str) -> Result<(), ServiceErr
     Ok(())
 }
 
-/// Whether so many partitions have leaders: of a topic that does not exist, 0.
+/// Returns `true` if exactly `partitions` partitions have leaders. A missing topic has none.
 fn has_leaders(client: &AdminClient<DefaultClientContext>, name: &str, partitions: i32) -> bool {
-    let Ok(metadata) = client.inner().fetch_metadata(Some(name), ONE_ANSWER) else { return false };
+    let Ok(metadata) = client.inner().fetch_metadata(Some(name), REQUEST_TIMEOUT) else { return false };
     let led = |topic: &rdkafka::metadata::MetadataTopic| {
         let led = topic.partitions().iter().filter(|partition| partition.leader() >= 0).count();
         i32::try_from(led).is_ok_and(|led| led == partitions)
@@ -102,8 +103,8 @@ fn config(bootstrap: &str) -> ClientConfig {
     config
 }
 
-/// Runs a future that another thread completes, from code with or without an async runtime.
-fn wait<T>(future: impl Future<Output = T>) -> T {
+/// Blocks on a future that another thread completes. Works with or without an async runtime.
+fn block_on<T>(future: impl Future<Output = T>) -> T {
     struct Unpark(Thread);
     impl Wake for Unpark {
         fn wake(self: Arc<Self>) {

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use super::super::error::{Attempting, ServiceError};
+use super::super::error::{IoContext, ServiceError};
 use super::super::install;
 use super::super::port::{PortLease, loopback};
 use super::super::process::{Jvm, Launch, Release, accepts};
@@ -12,7 +12,7 @@ use super::{KafkaVersion, admin};
 use crate::proxy::Proxy;
 
 const CONFIG: &str = "server.properties";
-/// The features that a new cluster has; brokers without it start, and then answer some commits after many seconds.
+/// Holds a new cluster's feature levels. Brokers start without it, but then take seconds to answer some commits.
 const CHECKPOINT: &str = "bootstrap.checkpoint";
 
 /// One broker of a [`KafkaCluster`](super::KafkaCluster).
@@ -24,7 +24,7 @@ pub struct Broker {
     log_directory: PathBuf,
 }
 
-/// Where a broker listens: for clients, for its peers and for those who look past the proxy, as a controller.
+/// A broker's listeners: for clients, for peers and direct access, and for the controller.
 #[derive(Debug)]
 pub(super) struct Ports {
     pub(super) client: PortLease,
@@ -34,14 +34,14 @@ pub(super) struct Ports {
 }
 
 impl Ports {
-    /// What clients are told to connect to.
+    /// Returns the port advertised to clients.
     pub(super) fn advertised(&self) -> u16 {
         self.proxy.as_ref().map_or(self.client.port(), Proxy::port)
     }
 }
 
 impl Broker {
-    /// Writes the configuration and formats the storage; does not start the broker.
+    /// Writes the configuration and formats the storage, without starting the broker.
     pub(super) fn prepare(
         id: i32,
         ports: Ports,
@@ -49,11 +49,11 @@ impl Broker {
         storage: &Storage<'_>,
     ) -> Result<Self, ServiceError> {
         let config = directory.join(CONFIG);
-        fs::write(&config, storage.properties).attempting("write server.properties")?;
+        fs::write(&config, storage.properties).context("write server.properties")?;
         if storage.version.uses_zookeeper() {
             assert!(storage.users.is_empty(), "SCRAM users need a KRaft cluster");
         } else if storage.users.is_empty() {
-            storage.format_like_the_first(id)?;
+            storage.format_from_cache(id)?;
         } else {
             storage.format(&config)?;
         }
@@ -61,10 +61,9 @@ impl Broker {
         Ok(Self { id, jvm, ports, log_directory: storage.log_directory.to_owned() })
     }
 
-    /// Starts a broker that ran in `directory` before and has ended, with its data, to outlive this process. Its process
-    /// id.
-    pub(in super::super) fn revive(id: i32, directory: &Path) -> Result<u32, ServiceError> {
-        let config = fs::read_to_string(directory.join(CONFIG)).attempting("read server.properties")?;
+    /// Restarts the exited broker in `directory` so that it outlives this process, and returns its process id.
+    pub(in super::super) fn restart_detached(id: i32, directory: &Path) -> Result<u32, ServiceError> {
+        let config = fs::read_to_string(directory.join(CONFIG)).context("read server.properties")?;
         let port = |listener: &str| {
             port_of(&config, listener).ok_or_else(|| ServiceError::Request {
                 name: format!("Kafka broker {id}"),
@@ -72,46 +71,47 @@ impl Broker {
             })
         };
         let (client, direct) = (port("CLIENT")?, port("DIRECT")?);
-        jvm(id, client, directory, KafkaVersion::default())
-            .revive(client, || accepts(client) && admin::knows(&loopback(direct).to_string(), id))
+        jvm(id, client, directory, KafkaVersion::default()).restart_detached(client, || {
+            accepts(client) && admin::lists_broker(&loopback(direct).to_string(), id)
+        })
     }
 
-    /// Kafka's node id.
+    /// Returns the node id.
     pub fn id(&self) -> i32 {
         self.id
     }
 
-    /// `127.0.0.1:<port>` for clients: the proxy's, if there is one.
+    /// Returns the address for clients, which is the proxy's if there is one.
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.ports.advertised())
     }
 
-    /// `127.0.0.1:<port>` of the listener that no proxy stands before.
+    /// Returns the address of the listener that bypasses the proxy.
     pub fn direct_address(&self) -> String {
         self.ports.direct.address().to_string()
     }
 
-    /// The broker's `log.dirs`, which holds one directory of segments for each partition.
+    /// Returns the broker's `log.dirs`, which holds one directory of segments per partition.
     pub fn log_directory(&self) -> &Path {
         &self.log_directory
     }
 
-    /// The proxy in front of this broker, if the cluster was built with [`proxied`](super::KafkaBuilder::proxied).
+    /// Returns the broker's proxy, if the cluster was built with [`proxied`](super::KafkaBuilder::proxied).
     pub fn proxy(&self) -> Option<&Proxy> {
         self.ports.proxy.as_ref()
     }
 
-    /// The process id, or `None` after [`kill`](Self::kill) or [`stop`](Self::stop).
+    /// Returns the process id, or `None` after [`kill`](Self::kill) or [`stop`](Self::stop).
     pub fn pid(&self) -> Option<u32> {
         self.jvm.pid()
     }
 
-    /// Ends the process at once (SIGKILL).
+    /// Kills the process with SIGKILL.
     pub fn kill(&self) {
         self.jvm.kill();
     }
 
-    /// Ends the process in an orderly way (SIGTERM): leadership moves first where it can.
+    /// Stops the process with SIGTERM. The broker first hands over leadership where it can.
     ///
     /// # Errors
     /// When the signal cannot be sent.
@@ -119,7 +119,7 @@ impl Broker {
         self.jvm.stop()
     }
 
-    /// Freezes the process (SIGSTOP) before it returns: connections stay open and nothing answers.
+    /// Pauses the process with SIGSTOP, and returns once it has stopped. Connections stay open but get no response.
     ///
     /// # Errors
     /// When it is not running.
@@ -127,7 +127,7 @@ impl Broker {
         self.jvm.pause()
     }
 
-    /// Lets a frozen process go on (SIGCONT).
+    /// Resumes a paused process with SIGCONT.
     ///
     /// # Errors
     /// When it is not running.
@@ -135,13 +135,14 @@ impl Broker {
         self.jvm.resume()
     }
 
-    /// Starts the process again on the same ports with the same data, and waits until it serves. A running one goes
-    /// on.
+    /// Restarts the process with the same ports and data, and waits until it is ready. Does nothing if it is running.
     ///
     /// # Errors
-    /// When the broker does not come up within two minutes, which includes a cluster without a majority.
+    /// When the broker is not ready within two minutes, for example because the cluster has no quorum.
     pub fn restart(&self) -> Result<(), ServiceError> {
-        self.jvm.start(|| accepts(self.ports.client.port()) && admin::knows(&self.direct_address(), self.id))
+        self.jvm.start(|| {
+            accepts(self.ports.client.port()) && admin::lists_broker(&self.direct_address(), self.id)
+        })
     }
 
     pub(crate) fn detach(&self) {
@@ -160,30 +161,30 @@ fn jvm(id: i32, port: u16, directory: &Path, release: KafkaVersion) -> Jvm {
     })
 }
 
-/// The port of a listener in a broker's configuration.
+/// Returns a listener's port from a broker's configuration.
 fn port_of(config: &str, listener: &str) -> Option<u16> {
     let listeners = config.lines().find_map(|line| line.strip_prefix("listeners="))?;
     let address = listeners.split(',').find_map(|one| one.strip_prefix(listener)?.strip_prefix("://"))?;
     address.rsplit_once(':')?.1.parse().ok()
 }
 
-/// What a broker's storage is formatted with.
+/// The inputs for formatting a broker's storage.
 pub(super) struct Storage<'a> {
     pub(super) version: KafkaVersion,
     pub(super) cluster_id: &'a str,
     pub(super) properties: &'a str,
     pub(super) log_directory: &'a Path,
-    /// As the storage tool takes them: `SCRAM-SHA-256=[name=..,password=..]`.
+    /// SCRAM users in the storage tool's syntax: `SCRAM-SHA-256=[name=..,password=..]`.
     pub(super) users: &'a [String],
 }
 
 impl Storage<'_> {
-    /// As the storage tool does it, without a Java process for each broker. What it writes is the same for all of them,
-    /// but for two names, and kept from the first one on this machine.
-    fn format_like_the_first(&self, id: i32) -> Result<(), ServiceError> {
-        let kept = install::jar_directory("lib").join(CHECKPOINT);
+    /// Formats the storage without starting a JVM for each broker. The storage tool's output differs only in the node
+    /// and cluster ids, so it is cached from the first run on this machine.
+    fn format_from_cache(&self, id: i32) -> Result<(), ServiceError> {
+        let cached = install::jar_directory("lib").join(CHECKPOINT);
         install::java_class_path()?;
-        if !kept.exists() {
+        if !cached.exists() {
             let directory = install::run_directory("format")?;
             let (config, log_directory) = (directory.join(CONFIG), directory.join("data"));
             let properties = format!(
@@ -193,17 +194,17 @@ impl Storage<'_> {
                  inter.broker.listener.name=CLIENT\nlog.dirs={}\n",
                 log_directory.display()
             );
-            fs::write(&config, &properties).attempting("write server.properties")?;
+            fs::write(&config, &properties).context("write server.properties")?;
             let first = Storage { properties: &properties, log_directory: &log_directory, ..*self };
             first.format(&config)?;
-            // Others may do the same at the same time.
-            fs::rename(log_directory.join(CHECKPOINT), &kept).attempting("keep a formatted storage")?;
+            // Other processes may do this concurrently, and the rename is atomic.
+            fs::rename(log_directory.join(CHECKPOINT), &cached).context("cache the formatted storage")?;
             let _ = fs::remove_dir_all(&directory);
         }
-        let names = format!("version=1\nnode.id={id}\ncluster.id={}\n", self.cluster_id);
-        fs::create_dir_all(self.log_directory).attempting("create the log directory")?;
-        fs::copy(&kept, self.log_directory.join(CHECKPOINT)).attempting("format a storage")?;
-        fs::write(self.log_directory.join("meta.properties"), names).attempting("format a storage")
+        let ids = format!("version=1\nnode.id={id}\ncluster.id={}\n", self.cluster_id);
+        fs::create_dir_all(self.log_directory).context("create the log directory")?;
+        fs::copy(&cached, self.log_directory.join(CHECKPOINT)).context("format a storage")?;
+        fs::write(self.log_directory.join("meta.properties"), ids).context("format a storage")
     }
 
     fn format(&self, config: &Path) -> Result<(), ServiceError> {
@@ -215,7 +216,7 @@ impl Storage<'_> {
             .args(self.users.iter().flat_map(|user| ["--add-scram", user]))
             .stdin(Stdio::null())
             .output()
-            .attempting("run java")?;
+            .context("run java")?;
         if output.status.success() {
             return Ok(());
         }

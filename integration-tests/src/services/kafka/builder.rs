@@ -1,13 +1,13 @@
 //! Settings of a test cluster.
 
 use std::fmt::Write as _;
-use std::hash::{BuildHasher, RandomState};
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 
 use super::super::certificates::{self, Authority};
-use super::super::error::{Attempting, ServiceError};
+use super::super::error::{IoContext, ServiceError};
 use super::super::install;
 use super::super::port::PortLease;
 use super::super::zookeeper::ZooKeeperServer;
@@ -15,7 +15,7 @@ use super::broker::{Broker, Ports, Storage};
 use super::{Inner, KafkaCluster, KafkaVersion, admin};
 use crate::proxy::Proxy;
 
-/// Builds a [`KafkaCluster`].
+/// Builder for a [`KafkaCluster`].
 #[derive(Clone, Debug)]
 pub struct KafkaBuilder {
     brokers: usize,
@@ -24,12 +24,12 @@ pub struct KafkaBuilder {
     proxied: bool,
     properties: Vec<(String, String)>,
     users: Vec<String>,
-    place: Option<Place>,
+    location: Option<FixedLocation>,
 }
 
-/// Where a cluster that people use by hand lives.
+/// The fixed directory and ports of a cluster for local development.
 #[derive(Clone, Debug)]
-struct Place {
+struct FixedLocation {
     directory: PathBuf,
     first_port: u16,
 }
@@ -43,13 +43,13 @@ impl Default for KafkaBuilder {
             proxied: false,
             properties: Vec::new(),
             users: Vec::new(),
-            place: None,
+            location: None,
         }
     }
 }
 
 impl KafkaBuilder {
-    /// How many brokers; default 1. Topics and the group offsets are replicated on up to three.
+    /// Sets the number of brokers, 1 by default. Topics and group offsets have up to three replicas.
     #[must_use]
     pub fn brokers(mut self, brokers: usize) -> Self {
         self.brokers = brokers.max(1);
@@ -85,7 +85,7 @@ impl KafkaBuilder {
             )
     }
 
-    /// Puts a [`Proxy`] in front of each broker, whose port is the one that clients are told.
+    /// Puts a [`Proxy`] in front of each broker and advertises the proxy's port.
     #[must_use]
     pub fn proxied(mut self) -> Self {
         self.proxied = true;
@@ -119,9 +119,9 @@ impl KafkaBuilder {
         self
     }
 
-    /// Puts the cluster into a directory and, if they are free, on ports that people can find again.
+    /// Uses a fixed directory and, if they are free, fixed ports.
     pub(crate) fn at(mut self, directory: &Path, first_port: u16) -> Self {
-        self.place = Some(Place { directory: directory.to_owned(), first_port });
+        self.location = Some(FixedLocation { directory: directory.to_owned(), first_port });
         self
     }
 
@@ -156,8 +156,8 @@ impl KafkaBuilder {
 
     fn take_ports(&self, index: usize) -> Result<Ports, ServiceError> {
         let offset = u16::try_from(index).unwrap_or(u16::MAX);
-        let client = match &self.place {
-            Some(place) => PortLease::preferring(place.first_port.saturating_add(offset))?,
+        let client = match &self.location {
+            Some(location) => PortLease::preferring(location.first_port.saturating_add(offset))?,
             None => PortLease::any()?,
         };
         let proxy = self.proxied.then(|| Proxy::start(client.port())).transpose()?;
@@ -165,11 +165,11 @@ impl KafkaBuilder {
     }
 
     fn prepare(&self, id: i32, ports: Ports, quorum: &str, cluster_id: &str) -> Result<Broker, ServiceError> {
-        let directory = match &self.place {
-            Some(place) => place.directory.join(format!("broker-{id}")),
+        let directory = match &self.location {
+            Some(location) => location.directory.join(format!("broker-{id}")),
             None => install::run_directory(&format!("kafka-{id}"))?,
         };
-        std::fs::create_dir_all(&directory).attempting(format_args!("create {}", directory.display()))?;
+        std::fs::create_dir_all(&directory).context(format_args!("create {}", directory.display()))?;
         let log_directory = directory.join("data");
         let properties = self.server_properties(id, &ports, quorum, &log_directory);
         let storage = Storage {
@@ -186,7 +186,7 @@ impl KafkaBuilder {
         let (client, direct, controller) =
             (ports.client.port(), ports.direct.port(), ports.controller.port());
         let listener = |name: &str, port: u16| format!("{name}://127.0.0.1:{port}");
-        let (told, peers) = (listener("CLIENT", ports.advertised()), listener("DIRECT", direct));
+        let (advertised, peers) = (listener("CLIENT", ports.advertised()), listener("DIRECT", direct));
         let listeners = format!("{},{peers}", listener("CLIENT", client));
         let replicas = self.brokers.min(3).to_string();
 
@@ -203,13 +203,14 @@ impl KafkaBuilder {
                 listener("CONTROLLER", controller)
             )
         };
-        let _ = writeln!(text, "advertised.listeners={told},{peers}\nlog.dirs={}", log_directory.display());
+        let _ =
+            writeln!(text, "advertised.listeners={advertised},{peers}\nlog.dirs={}", log_directory.display());
         if self.has_authorizer {
             let _ = writeln!(text, "authorizer.class.name={}", self.version.authorizer_class());
         }
         let replicated = REPLICATED.iter().map(|name| (*name, replicas.as_str()));
-        let own = self.properties.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        for (name, value) in FIXED.iter().copied().chain(replicated).chain(own) {
+        let overrides = self.properties.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        for (name, value) in FIXED.iter().copied().chain(replicated).chain(overrides) {
             let _ = writeln!(text, "{name}={value}");
         }
         text
@@ -239,10 +240,7 @@ fn voters(ports: &[Ports]) -> String {
     (1..).zip(ports).map(voter).collect::<Vec<_>>().join(",")
 }
 
-/// A random UUID as Kafka writes it: 22 characters of base 64, the last of which carries two bits only.
+/// Returns a random UUID in Kafka's format: 22 base64 characters, the last of which carries only two bits.
 fn random_cluster_id() -> String {
-    const LETTERS: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
-    let random = RandomState::new();
-    let letter = |index: u64| char::from(LETTERS[usize::try_from(random.hash_one(index) % 32).unwrap_or(0)]);
-    (0..21).map(letter).chain(['A']).collect()
+    std::iter::repeat_with(fastrand::alphanumeric).take(21).chain(['A']).collect()
 }

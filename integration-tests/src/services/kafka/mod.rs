@@ -19,7 +19,7 @@ pub use version::KafkaVersion;
 
 /// A Kafka cluster on loopback ports. Clones share it; the last one to be dropped kills its brokers.
 ///
-/// The brokers have Kafka's default settings, except that a dead broker's partitions move after about three seconds.
+/// The brokers have Kafka's default settings, except that leadership leaves a dead broker after about three seconds.
 #[derive(Clone, Debug)]
 pub struct KafkaCluster {
     inner: Arc<Inner>,
@@ -40,8 +40,8 @@ impl KafkaCluster {
     /// The number of users `user-1`, `user-2` and so on that such a cluster knows.
     pub(super) const USERS: u32 = 200;
 
-    /// Starts an empty cluster and waits until it serves. One broker does for most tests; three survive the loss of
-    /// one.
+    /// Starts an empty cluster and waits until it is ready. One broker suffices for most tests; three survive the loss
+    /// of one.
     ///
     /// # Errors
     /// When Java or Maven is missing, or a broker does not come up within two minutes: the error shows its log.
@@ -49,23 +49,22 @@ impl KafkaCluster {
         Self::builder().brokers(brokers).start()
     }
 
-    /// A cluster with settings of its own.
+    /// Returns a builder for a cluster with custom settings.
     pub fn builder() -> KafkaBuilder {
         KafkaBuilder::default()
     }
 
-    /// Kafka's own cluster id, the same after each restart.
+    /// Returns the cluster id, which survives restarts.
     pub fn id(&self) -> &str {
         &self.inner.id
     }
 
-    /// The addresses for clients, through the proxies if there are any.
+    /// Returns the bootstrap servers for clients, through the proxies if there are any.
     pub fn bootstrap(&self) -> String {
         self.addresses(Broker::address)
     }
 
-    /// The addresses of a second listener that no proxy stands before: for looking at a cluster that clients cannot
-    /// reach.
+    /// Returns bootstrap servers that bypass the proxies, for inspecting a cluster that clients cannot reach.
     pub fn direct_bootstrap(&self) -> String {
         self.addresses(Broker::direct_address)
     }
@@ -75,12 +74,12 @@ impl KafkaCluster {
         self.inner.acls.get_or_init(|| Acls::connect(&self.direct_bootstrap()))
     }
 
-    /// The brokers; node ids count from 1, this slice from 0.
+    /// Returns the brokers. Node ids start at 1, indexes at 0.
     pub fn brokers(&self) -> &[Broker] {
         &self.inner.brokers
     }
 
-    /// The broker at `index`, counted from 0.
+    /// Returns the broker at `index`.
     ///
     /// # Panics
     /// When the cluster has no more than `index` brokers.
@@ -88,7 +87,7 @@ impl KafkaCluster {
         &self.inner.brokers[index]
     }
 
-    /// The process ids of the brokers that run.
+    /// Returns the process ids of the running brokers.
     pub fn pids(&self) -> Vec<u32> {
         self.brokers().iter().filter_map(Broker::pid).collect()
     }
@@ -98,7 +97,7 @@ impl KafkaCluster {
         self.brokers().iter().for_each(Broker::kill);
     }
 
-    /// Stops all brokers (SIGTERM), all at once.
+    /// Stops all brokers in parallel (SIGTERM).
     ///
     /// # Errors
     /// When a signal cannot be sent.
@@ -106,7 +105,7 @@ impl KafkaCluster {
         self.each(Broker::stop)
     }
 
-    /// Freezes all brokers (SIGSTOP).
+    /// Pauses all brokers (SIGSTOP).
     ///
     /// # Errors
     /// When one is not running.
@@ -114,7 +113,7 @@ impl KafkaCluster {
         self.each(Broker::pause)
     }
 
-    /// Lets all frozen brokers go on (SIGCONT).
+    /// Resumes all paused brokers (SIGCONT).
     ///
     /// # Errors
     /// When one is not running.
@@ -122,7 +121,7 @@ impl KafkaCluster {
         self.each(Broker::resume)
     }
 
-    /// Starts all brokers that do not run, on the same ports with the same data, and waits until they serve.
+    /// Restarts the stopped brokers with the same ports and data, and waits until they are ready.
     ///
     /// # Errors
     /// As [`start`](Self::start).
@@ -130,10 +129,10 @@ impl KafkaCluster {
         self.each(Broker::restart)
     }
 
-    /// Creates a topic, on every broker (three at most), and waits until all its partitions have leaders.
+    /// Creates a topic with a replica on every broker, up to three, and waits until all partitions have leaders.
     ///
     /// # Errors
-    /// When the cluster refuses, for example because the topic exists, or does not answer within 30 seconds.
+    /// When the cluster rejects the request, for example because the topic exists, or does not respond within a minute.
     pub fn create_topic(&self, name: &str, partitions: i32) -> Result<(), ServiceError> {
         self.create_topic_with(name, partitions, &[])
     }
@@ -152,10 +151,11 @@ impl KafkaCluster {
         admin::create_topic(&self.direct_bootstrap(), name, partitions, replicas, settings)
     }
 
-    /// Deletes a topic, and waits until no broker knows it any more.
+    /// Deletes a topic and waits until it is gone from the metadata.
     ///
     /// # Errors
-    /// When the cluster refuses, for example because there is no such topic, or does not answer within a minute.
+    /// When the cluster rejects the request, for example because there is no such topic, or does not respond within a
+    /// minute.
     pub fn delete_topic(&self, name: &str) -> Result<(), ServiceError> {
         admin::delete_topic(&self.direct_bootstrap(), name)
     }
@@ -164,12 +164,14 @@ impl KafkaCluster {
         self.brokers().iter().map(address).collect::<Vec<_>>().join(",")
     }
 
-    /// Brokers wait for one another, so they are steered in parallel.
-    fn each(&self, act: impl Fn(&Broker) -> Result<(), ServiceError> + Sync) -> Result<(), ServiceError> {
+    /// Applies `action` to all brokers in parallel, because they wait for one another.
+    fn each(&self, action: impl Fn(&Broker) -> Result<(), ServiceError> + Sync) -> Result<(), ServiceError> {
         thread::scope(|scope| {
-            let acts: Vec<_> = self.brokers().iter().map(|broker| scope.spawn(|| act(broker))).collect();
-            acts.into_iter()
-                .try_for_each(|act| act.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            let threads: Vec<_> =
+                self.brokers().iter().map(|broker| scope.spawn(|| action(broker))).collect();
+            threads
+                .into_iter()
+                .try_for_each(|action| action.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         })
     }
 }

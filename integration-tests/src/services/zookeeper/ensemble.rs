@@ -1,7 +1,7 @@
 //! A `ZooKeeper` ensemble of three servers.
 
 use super::super::{error::ServiceError, install, port::PortLease};
-use super::{ZooKeeperServer, ZooKeeperVersion, ask};
+use super::{ZooKeeperServer, ZooKeeperVersion, four_letter_command};
 
 /// Three servers on loopback ports. Dropping the ensemble kills them.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ impl ZooKeeperEnsemble {
     /// Returns the leader, or `None` during an election.
     pub fn leader(&self) -> Option<&ZooKeeperServer> {
         let leads = |server: &&ZooKeeperServer| {
-            ask(server.port(), "srvr").is_ok_and(|it| it.contains("Mode: leader"))
+            four_letter_command(server.port(), "srvr").is_ok_and(|it| it.contains("Mode: leader"))
         };
         self.servers.iter().find(leads)
     }

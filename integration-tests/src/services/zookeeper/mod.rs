@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use self::{ensemble::ZooKeeperEnsemble, version::ZooKeeperVersion};
-use super::error::{Attempting, ServiceError};
+use super::error::{IoContext, ServiceError};
 use super::install;
 use super::port::{PortLease, loopback};
 use super::process::{Jvm, Launch, Release};
 
 const CONFIG: &str = "zoo.cfg";
-/// Java's name for its configuration of SASL.
+/// The JAAS configuration file for SASL.
 const LOGINS: &str = "jaas.conf";
 
 /// A `ZooKeeper` server on a loopback port. Clones share it; the last one to be dropped kills it.
@@ -33,11 +33,11 @@ pub struct ZooKeeperServer {
 struct Inner {
     jvm: Jvm,
     port: PortLease,
-    /// The one for TLS.
+    /// The TLS port.
     secure_port: Option<PortLease>,
 }
 
-/// Builds a [`ZooKeeperServer`].
+/// Builder for a [`ZooKeeperServer`].
 #[derive(Clone, Debug, Default)]
 pub struct ZooKeeperBuilder {
     version: ZooKeeperVersion,
@@ -57,7 +57,7 @@ impl ZooKeeperBuilder {
         self
     }
 
-    /// Opens a second port, for TLS alone, to clients whose certificate the trust store trusts. Both stores are PKCS12.
+    /// Opens a second, TLS-only port that requires a client certificate from the trust store. Both stores are PKCS #12.
     #[must_use]
     pub fn tls(mut self, keys: &Path, trusted: &Path, password: &str) -> Self {
         self.has_secure_port = true;
@@ -71,7 +71,7 @@ impl ZooKeeperBuilder {
         self
     }
 
-    /// Demands of every client to be this user, by SASL.
+    /// Requires every client to authenticate as this user with SASL.
     #[must_use]
     pub fn sasl(mut self, user: &str, password: &str) -> Self {
         self.properties.extend([
@@ -108,7 +108,7 @@ impl ZooKeeperServer {
         Self::builder().start()
     }
 
-    /// A server of another release, or with TLS or SASL.
+    /// Returns a builder for another release, or for TLS or SASL.
     pub fn builder() -> ZooKeeperBuilder {
         ZooKeeperBuilder::default()
     }
@@ -143,50 +143,49 @@ impl ZooKeeperServer {
         for (name, value) in &builder.properties {
             let _ = writeln!(text, "{name}={value}");
         }
-        fs::write(directory.join(CONFIG), text).attempting("write zoo.cfg")?;
+        fs::write(directory.join(CONFIG), text).context("write zoo.cfg")?;
         if let Some(logins) = &builder.logins {
-            fs::write(directory.join(LOGINS), logins).attempting("write the logins of SASL")?;
+            fs::write(directory.join(LOGINS), logins).context("write the logins of SASL")?;
         }
         if let Some(id) = builder.id {
-            fs::create_dir_all(directory.join("data")).attempting("create the data directory")?;
-            fs::write(directory.join("data/myid"), id.to_string()).attempting("write myid")?;
+            fs::create_dir_all(directory.join("data")).context("create the data directory")?;
+            fs::write(directory.join("data/myid"), id.to_string()).context("write myid")?;
         }
         let jvm = jvm(directory, port.port(), builder);
         Ok(Self { inner: Arc::new(Inner { jvm, port, secure_port }) })
     }
 
-    /// Starts a server that ran in `directory` before and has ended, with its data, to outlive this process. Its process
-    /// id.
-    pub(crate) fn revive(directory: &Path, port: u16) -> Result<u32, ServiceError> {
-        jvm(directory.to_owned(), port, &Self::builder()).revive(port, || serves(port))
+    /// Restarts the exited server in `directory` so that it outlives this process, and returns its process id.
+    pub(crate) fn restart_detached(directory: &Path, port: u16) -> Result<u32, ServiceError> {
+        jvm(directory.to_owned(), port, &Self::builder()).restart_detached(port, || serves(port))
     }
 
-    /// `127.0.0.1:<port>`, for a client.
+    /// Returns `127.0.0.1:<port>`.
     pub fn connect_string(&self) -> String {
         self.inner.port.address().to_string()
     }
 
-    /// The same for TLS; a server built with [`ZooKeeperBuilder::tls`] has such a port.
+    /// Returns the TLS address, if the server was built with [`ZooKeeperBuilder::tls`].
     pub fn secure_connect_string(&self) -> Option<String> {
         self.inner.secure_port.as_ref().map(|port| port.address().to_string())
     }
 
-    /// The port it listens on, the same after each restart.
+    /// Returns the client port, which survives restarts.
     pub fn port(&self) -> u16 {
         self.inner.port.port()
     }
 
-    /// The process id, or `None` after [`kill`](Self::kill) or [`stop`](Self::stop).
+    /// Returns the process id, or `None` after [`kill`](Self::kill) or [`stop`](Self::stop).
     pub fn pid(&self) -> Option<u32> {
         self.inner.jvm.pid()
     }
 
-    /// Ends the process at once (SIGKILL). What it had acknowledged is on disk.
+    /// Kills the process with SIGKILL. Acknowledged writes survive.
     pub fn kill(&self) {
         self.inner.jvm.kill();
     }
 
-    /// Ends the process in an orderly way (SIGTERM).
+    /// Stops the process with SIGTERM.
     ///
     /// # Errors
     /// When the signal cannot be sent.
@@ -194,7 +193,7 @@ impl ZooKeeperServer {
         self.inner.jvm.stop()
     }
 
-    /// Freezes the process (SIGSTOP) before it returns: connections stay open and nothing answers.
+    /// Pauses the process with SIGSTOP, and returns once it has stopped. Connections stay open but get no response.
     ///
     /// # Errors
     /// When it is not running.
@@ -202,7 +201,7 @@ impl ZooKeeperServer {
         self.inner.jvm.pause()
     }
 
-    /// Lets a frozen process go on (SIGCONT).
+    /// Resumes a paused process with SIGCONT.
     ///
     /// # Errors
     /// When it is not running.
@@ -210,7 +209,7 @@ impl ZooKeeperServer {
         self.inner.jvm.resume()
     }
 
-    /// Starts the process again on the same port with the same data, and waits until it serves. A running one goes on.
+    /// Restarts the process with the same port and data, and waits until it is ready. Does nothing if it is running.
     ///
     /// # Errors
     /// As [`start`](Self::start).
@@ -219,16 +218,17 @@ impl ZooKeeperServer {
         self.inner.jvm.start(|| serves(port))
     }
 
-    /// Watches that all clients together have armed.
+    /// Returns the total number of watches that clients have set.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// When the server does not respond.
     pub fn watches(&self) -> Result<usize, ServiceError> {
-        let answer = ask(self.port(), "wchs").attempting("ask for the watches")?;
-        let total = answer.lines().find_map(|line| line.strip_prefix("Total watches:")?.trim().parse().ok());
+        let response = four_letter_command(self.port(), "wchs").context("ask for the watches")?;
+        let total =
+            response.lines().find_map(|line| line.strip_prefix("Total watches:")?.trim().parse().ok());
         total.ok_or_else(|| ServiceError::Request {
             name: format!("ZooKeeper on port {}", self.port()),
-            problem: format!("it does not tell of watches: {answer:?}"),
+            problem: format!("no watch count in the response: {response:?}"),
         })
     }
 
@@ -272,17 +272,17 @@ fn configuration(directory: &Path, port: u16) -> String {
     text
 }
 
-/// Whether the server answers requests, by its own word.
+/// Returns `true` if the server reports that it is serving requests.
 fn serves(port: u16) -> bool {
-    ask(port, "srvr").is_ok_and(|answer| answer.contains("Mode:"))
+    four_letter_command(port, "srvr").is_ok_and(|response| response.contains("Mode:"))
 }
 
-/// What the server answers to one of its four-letter words.
-fn ask(port: u16, word: &str) -> std::io::Result<String> {
+/// Sends a four-letter command and returns the response.
+fn four_letter_command(port: u16, word: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&loopback(port), Duration::from_secs(1))?;
     stream.set_read_timeout(Some(Duration::from_secs(2)))?;
     stream.write_all(word.as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response)
 }

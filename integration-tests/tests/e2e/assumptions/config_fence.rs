@@ -14,10 +14,10 @@ use zms_integration_tests::wait::await_that;
 use super::support::{TIMEOUT, client, cluster, ends, open, read, send, topic, writes};
 
 const NAME: &str = "orders";
-/// Of its own, beside the one that closing changes.
+/// The topic's own settings, including one that the fence changes.
 const SETTINGS: [(&str, &str); 3] =
     [("max.message.bytes", "70000"), ("retention.ms", "86400000"), ("cleanup.policy", "compact")];
-/// Whatever a producer asks for and however it packs its records.
+/// Producer configurations that cover each `acks` level, idempotence and compression.
 const PRODUCERS: [&[(&str, &str)]; 5] = [
     &[("acks", "0")],
     &[("acks", "1")],
@@ -28,7 +28,7 @@ const PRODUCERS: [&[(&str, &str)]; 5] = [
 
 #[test]
 #[ignore = "slow: ./dev test full"]
-fn a_closed_topic_takes_no_record_while_reading_and_replication_go_on_and_it_opens_again() {
+fn fence_rejects_writes_allows_reads_and_replication_and_is_reversible() {
     if !require_services() {
         return;
     }
@@ -40,19 +40,19 @@ fn a_closed_topic_takes_no_record_while_reading_and_replication_go_on_and_it_ope
     let before = own_settings(&kafka);
 
     broker.carry_out(&topic(NAME), &BrokerAction::Close { cluster: cluster() }, TIMEOUT).unwrap();
-    await_that("every leader says that it is closed", || writes(&*broker, NAME) == WriteState::Closed);
+    await_that("every leader reports the fence", || writes(&*broker, NAME) == WriteState::Closed);
 
     for producer in PRODUCERS {
-        // A value, an empty one, and none: the smallest record that there is.
+        // A value, an empty value, and a tombstone, which is the smallest possible record.
         for outcome in send(&kafka, NAME, producer, &[Some("late"), Some(""), None]) {
             match outcome {
-                // Nobody answers these.
+                // With `acks=0` the broker sends no response.
                 Ok(()) => assert_eq!(producer, PRODUCERS[0]),
                 Err(code) => assert_eq!(code, RDKafkaErrorCode::MessageSizeTooLarge, "{producer:?}"),
             }
         }
     }
-    assert_eq!(ends(&*broker, NAME)[0].high, 10, "nothing got in");
+    assert_eq!(ends(&*broker, NAME)[0].high, 10, "no record was appended");
     assert_eq!(read(&kafka, NAME, 10), ["before"; 10]);
     a_follower_catches_up(&kafka);
 
@@ -65,42 +65,42 @@ fn a_closed_topic_takes_no_record_while_reading_and_replication_go_on_and_it_ope
 
     let open = BrokerAction::Open { cluster: cluster(), previous: Some("70000".to_owned()) };
     broker.carry_out(&topic(NAME), &open, TIMEOUT).unwrap();
-    await_that("it is open again", || matches!(writes(&*broker, NAME), WriteState::Open { .. }));
+    await_that("the fence is removed", || matches!(writes(&*broker, NAME), WriteState::Open { .. }));
     assert_eq!(own_settings(&kafka), before);
     assert_eq!(send(&kafka, NAME, PRODUCERS[2], &[Some("after")]), [Ok(())]);
 
     let default = BrokerAction::Open { cluster: cluster(), previous: None };
     broker.carry_out(&topic(NAME), &default, TIMEOUT).unwrap();
-    await_that("it has the cluster's limit", || {
+    await_that("the topic has the broker's default limit", || {
         writes(&*broker, NAME) == WriteState::Open { previous: None }
     });
 }
 
-/// A broker that was away while the topic was closed replicates it and counts as in sync.
+/// Checks that a follower restarted behind the fence rejoins the in-sync replicas.
 fn a_follower_catches_up(kafka: &KafkaCluster) {
     let leader = in_sync(kafka).0;
     let follower = kafka.brokers().iter().find(|broker| broker.id() != leader).unwrap();
     follower.kill();
-    await_that("the others notice", || in_sync(kafka).1 == 2);
+    await_that("the follower leaves the in-sync replicas", || in_sync(kafka).1 == 2);
     follower.restart().unwrap();
     await_that("the follower is in sync again", || in_sync(kafka).1 == 3);
 }
 
-/// The leader of partition 0, and how many replicas are in sync.
+/// Returns the leader of partition 0 and the number of in-sync replicas.
 fn in_sync(kafka: &KafkaCluster) -> (i32, usize) {
-    let asker: BaseConsumer = client(kafka).create().unwrap();
-    let metadata = asker.fetch_metadata(Some(NAME), TIMEOUT).unwrap();
+    let consumer: BaseConsumer = client(kafka).create().unwrap();
+    let metadata = consumer.fetch_metadata(Some(NAME), TIMEOUT).unwrap();
     let partition = &metadata.topics()[0].partitions()[0];
     (partition.leader(), partition.isr().len())
 }
 
-/// What is set for the topic itself.
+/// Returns the topic-level configuration overrides.
 fn own_settings(kafka: &KafkaCluster) -> BTreeMap<String, String> {
     let admin: AdminClient<DefaultClientContext> = client(kafka).create().unwrap();
     let options = AdminOptions::new().request_timeout(Some(Duration::from_secs(30)));
-    let asked = [ResourceSpecifier::Topic(NAME)];
+    let query = [ResourceSpecifier::Topic(NAME)];
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let described = runtime.block_on(admin.describe_configs(&asked, &options)).unwrap().remove(0).unwrap();
+    let described = runtime.block_on(admin.describe_configs(&query, &options)).unwrap().remove(0).unwrap();
     let own = described.entries.into_iter().filter(|entry| entry.source == ConfigSource::DynamicTopic);
     own.map(|entry| (entry.name, entry.value.unwrap())).collect()
 }

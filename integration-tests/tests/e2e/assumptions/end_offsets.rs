@@ -1,4 +1,4 @@
-//! Ends of a log are those of everything that was acknowledged, whatever transactions hide and whoever leads.
+//! The log end offset covers every acknowledged record, despite open transactions and leader changes.
 
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
@@ -8,7 +8,7 @@ use zms_integration_tests::wait::await_that;
 use super::support::{TIMEOUT, client, ends, open, send, topic};
 
 #[test]
-fn ends_count_what_an_open_transaction_has_written_and_tell_where_it_begins() {
+fn end_offset_includes_an_open_transaction_and_stable_offset_does_not() {
     if !require_services() {
         return;
     }
@@ -30,17 +30,17 @@ fn ends_count_what_an_open_transaction_has_written_and_tell_where_it_begins() {
     assert_eq!((found.start, found.stable, found.high), (0, 3, 7));
 
     producer.commit_transaction(TIMEOUT).unwrap();
-    await_that("nothing is hidden any more", || {
+    await_that("the last stable offset catches up", || {
         let found = ends(&*broker, &name)[0];
         found.stable == found.high
     });
-    // The mark of the end has an offset of its own.
+    // The commit marker has its own offset.
     assert_eq!(ends(&*broker, &name)[0].high, 8);
 }
 
 #[test]
 #[ignore = "slow: ./dev test full"]
-fn what_was_acknowledged_is_below_the_end_also_after_its_leader_died() {
+fn end_offset_covers_acknowledged_records_after_a_leader_failure() {
     if !require_services() {
         return;
     }
@@ -52,14 +52,16 @@ fn what_was_acknowledged_is_below_the_end_also_after_its_leader_died() {
     await_that("another broker leads", || leader(&kafka).is_some_and(|leader| leader != dead));
 
     let broker = open(&kafka);
-    // A new leader may not know its end yet. Then it says so, and nobody takes a lower one for it.
-    let asked = zms_core::migration::BrokerQuery::Ends { cluster: super::support::cluster() };
-    await_that("the new leader tells its end", || broker.answer(&topic("orders"), &asked, TIMEOUT).is_ok());
+    // A new leader may not know its high watermark yet. It then returns an error, never a lower offset.
+    let query = zms_core::migration::BrokerQuery::Ends { cluster: super::support::cluster() };
+    await_that("the new leader returns its end offset", || {
+        broker.answer(&topic("orders"), &query, TIMEOUT).is_ok()
+    });
     assert_eq!(ends(&*broker, "orders")[0].high, 100);
 }
 
 fn leader(kafka: &KafkaCluster) -> Option<i32> {
-    let asker: BaseConsumer = client(kafka).create().unwrap();
-    let metadata = asker.fetch_metadata(Some("orders"), TIMEOUT).ok()?;
+    let consumer: BaseConsumer = client(kafka).create().unwrap();
+    let metadata = consumer.fetch_metadata(Some("orders"), TIMEOUT).ok()?;
     Some(metadata.topics().first()?.partitions().first()?.leader()).filter(|leader| *leader > 0)
 }

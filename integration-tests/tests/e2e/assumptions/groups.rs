@@ -1,4 +1,4 @@
-//! Who may commit for a group.
+//! Which clients may commit a group's offsets, and how remaining records are detected.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const GAPS_TOPIC: &str = "assumptions-gaps";
 const GROUP: &str = "assumptions-billing";
 
 #[test]
-fn a_group_with_members_takes_commits_of_them_alone_and_an_empty_one_of_anybody() {
+fn outside_commits_succeed_only_while_the_group_is_empty() {
     if !require_services() {
         return;
     }
@@ -26,7 +26,7 @@ fn a_group_with_members_takes_commits_of_them_alone_and_an_empty_one_of_anybody(
     kafka.create_topic(COMMITS_TOPIC, 2).unwrap();
     assert_eq!(send(kafka, COMMITS_TOPIC, &[("acks", "all")], &[Some("message"); 9]), vec![Ok(()); 9]);
     let broker = open(kafka);
-    assert_eq!(members(&*broker), GroupMembers::default(), "a group that nobody has heard of");
+    assert_eq!(members(&*broker), GroupMembers::default(), "the group does not exist yet");
     assert_eq!(committed(&*broker), [None, None]);
 
     commit_from_outside(kafka, 2).unwrap();
@@ -36,7 +36,7 @@ fn a_group_with_members_takes_commits_of_them_alone_and_an_empty_one_of_anybody(
     let both = [Some(Commit { offset: 5, tag: tag.clone() }), Some(Commit { offset: 0, tag })];
     assert_eq!(committed(&*broker), both);
     start(&*broker, [3, 0]).unwrap();
-    assert_eq!(committed(&*broker), both, "a position is not put back");
+    assert_eq!(committed(&*broker), both, "an offset is not moved back");
 
     let member: BaseConsumer = client(kafka).set("group.id", GROUP).create().unwrap();
     member.subscribe(&[COMMITS_TOPIC]).unwrap();
@@ -57,7 +57,7 @@ fn a_group_with_members_takes_commits_of_them_alone_and_an_empty_one_of_anybody(
 }
 
 #[test]
-fn a_remainder_is_found_by_reading_and_gaps_are_none() {
+fn aborted_records_do_not_count_as_remaining() {
     if !require_services() {
         return;
     }
@@ -67,11 +67,11 @@ fn a_remainder_is_found_by_reading_and_gaps_are_none() {
     aborted_transaction(kafka);
     let broker = open(kafka);
     let remains = |from, to| {
-        let asked = BrokerQuery::Remainder { cluster: cluster(), partition: 0, from, to };
-        broker.answer(&topic(GAPS_TOPIC), &asked, TIMEOUT).unwrap()
+        let query = BrokerQuery::Remainder { cluster: cluster(), partition: 0, from, to };
+        broker.answer(&topic(GAPS_TOPIC), &query, TIMEOUT).unwrap()
     };
     assert_eq!(remains(2, 3), BrokerResponse::Remainder(true));
-    // A record and its mark that nobody will ever see, up to the end and with a message behind them.
+    // An aborted record and its marker are invisible, both at the log end and before a later message.
     assert_eq!(remains(3, 5), BrokerResponse::Remainder(false));
     assert_eq!(send(kafka, GAPS_TOPIC, &[("acks", "all")], &[Some("message")]), [Ok(())]);
     assert_eq!(remains(3, 5), BrokerResponse::Remainder(false));
@@ -118,20 +118,20 @@ fn committed(broker: &dyn MigrationClient) -> Vec<Option<Commit>> {
     }
 }
 
-/// A new cluster's first groups have no coordinator for a moment.
-fn answer(broker: &dyn MigrationClient, asked: &BrokerQuery) -> BrokerResponse {
+/// Retries, because a new cluster briefly has no group coordinator.
+fn answer(broker: &dyn MigrationClient, query: &BrokerQuery) -> BrokerResponse {
     let mut answer = None;
     await_that("the group's coordinator answers", || {
-        answer = broker.answer(&topic(COMMITS_TOPIC), asked, TIMEOUT).ok();
+        answer = broker.answer(&topic(COMMITS_TOPIC), query, TIMEOUT).ok();
         answer.is_some()
     });
     answer.unwrap()
 }
 
-/// As a program does that never joined.
+/// Commits from a client that never joined the group.
 fn commit_from_outside(kafka: &KafkaCluster, offset: i64) -> Result<(), String> {
     let outsider: BaseConsumer = client(kafka).set("group.id", GROUP).create().unwrap();
-    let mut position = TopicPartitionList::new();
-    position.add_partition_offset(COMMITS_TOPIC, 0, Offset::Offset(offset)).unwrap();
-    outsider.commit(&position, CommitMode::Sync).map_err(|error| error.to_string())
+    let mut offsets = TopicPartitionList::new();
+    offsets.add_partition_offset(COMMITS_TOPIC, 0, Offset::Offset(offset)).unwrap();
+    outsider.commit(&offsets, CommitMode::Sync).map_err(|error| error.to_string())
 }

@@ -1,4 +1,4 @@
-//! What moving a topic takes for granted of Kafka's brokers, each as a test on real ones.
+//! The broker behaviour that migrations rely on, tested on real brokers.
 
 mod config_fence;
 mod end_offsets;

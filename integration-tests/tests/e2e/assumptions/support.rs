@@ -1,4 +1,4 @@
-//! A cluster, as tests send to it and as whoever moves a topic sees it.
+//! Plain librdkafka clients, and the coordinator's broker client.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub(crate) fn topic(name: &str) -> TopicName {
     TopicName::new(name).unwrap()
 }
 
-/// The cluster as whoever moves a topic sees it.
+/// Opens the client that a migration's coordinator uses.
 pub(crate) fn open(kafka: &KafkaCluster) -> Arc<dyn MigrationClient> {
     let spec = ClusterSpec {
         name: cluster(),
@@ -60,7 +60,7 @@ pub(crate) fn writes(client: &dyn MigrationClient, name: &str) -> WriteState {
     }
 }
 
-/// Notes how each record ended.
+/// Collects the delivery reports.
 #[derive(Default)]
 struct Reports(std::sync::Mutex<Vec<Result<(), RDKafkaErrorCode>>>);
 
@@ -75,7 +75,7 @@ impl ProducerContext for Reports {
     }
 }
 
-/// Sends records to partition 0 with these settings of a producer; how each ended.
+/// Sends records to partition 0 with these producer properties, and returns each result.
 pub(crate) fn send(
     kafka: &KafkaCluster,
     name: &str,
@@ -98,14 +98,14 @@ pub(crate) fn send(
     reports
 }
 
-/// Reads partition 0 from its beginning until there are `wanted` messages.
+/// Reads `wanted` messages from the start of partition 0.
 pub(crate) fn read(kafka: &KafkaCluster, name: &str, wanted: usize) -> Vec<String> {
     let reader: BaseConsumer = client(kafka).set("group.id", "reader").create().unwrap();
-    let mut place = TopicPartitionList::new();
-    place.add_partition_offset(name, 0, Offset::Beginning).unwrap();
-    reader.assign(&place).unwrap();
-    let (mut found, limit) = (Vec::new(), Instant::now() + TIMEOUT);
-    while found.len() < wanted && Instant::now() < limit {
+    let mut assignment = TopicPartitionList::new();
+    assignment.add_partition_offset(name, 0, Offset::Beginning).unwrap();
+    reader.assign(&assignment).unwrap();
+    let (mut found, deadline) = (Vec::new(), Instant::now() + TIMEOUT);
+    while found.len() < wanted && Instant::now() < deadline {
         if let Some(Ok(message)) = reader.poll(Duration::from_millis(100)) {
             found.push(String::from_utf8(message.payload().unwrap_or_default().to_vec()).unwrap());
         }

@@ -1,5 +1,5 @@
-//! Topics move between real clusters while services in processes of their own send and read. Here small, and large by
-//! `./dev bench migrate`, `./dev bench drain` and `./dev chaos`.
+//! Migrations between real clusters under load. `./dev bench migrate`, `./dev bench drain` and `./dev chaos` run some
+//! of these scenarios at a larger scale.
 
 mod chaos;
 mod coordinator_failover;
@@ -14,7 +14,7 @@ mod target_outage;
 
 use std::path::Path;
 
-/// The program that plays services.
+/// The program for child processes.
 fn program() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_migrations"))
 }

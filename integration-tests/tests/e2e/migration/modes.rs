@@ -1,30 +1,38 @@
-//! Moves that promise more or less than the order of keys without closing anything first, there and back.
+//! Strict and fast migrations and their reversal under load.
 
 use zms_integration_tests::deployment::Deployment;
 use zms_integration_tests::services::require_services;
-use zms_sdk::migration::Mode;
+use zms_sdk::consumer::Ordering;
+use zms_sdk::migration::{MigrationOptions, MigrationOutcome, Mode};
 
-use super::support::Running;
+use super::support::{cluster, migrator, run_to_end};
+use crate::traffic::Traffic;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn services_notice_nothing_of_a_move_that_closes_the_source_first() {
-    there_and_back(Mode::Strict).await;
+async fn strict_migration_does_not_affect_clients() {
+    round_trip(Mode::Strict).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn services_notice_nothing_of_a_move_that_holds_nobody() {
-    there_and_back(Mode::Fast).await;
+async fn fast_migration_does_not_affect_clients() {
+    round_trip(Mode::Fast).await;
 }
 
-async fn there_and_back(mode: Mode) {
+async fn round_trip(mode: Mode) {
     if !require_services() {
         return;
     }
     let deployment = Deployment::shared().await;
-    let running = Running::start(&deployment).await;
-    running.until_handled_on("a").await;
+    let mut traffic = Traffic::start(&deployment, Ordering::Key).await;
     for to in ["b", "a"] {
-        running.go(&deployment, (to, mode.clone())).await;
+        let (migrator, topic) = (migrator(&deployment), traffic.workload.topic());
+        let options = MigrationOptions::to(cluster(to)).mode(mode.clone());
+        assert_eq!(migrator.plan(topic, &options).await.unwrap().refusals, []);
+        let report = run_to_end(migrator.start(topic, options)).await;
+        assert_eq!(report.ending, MigrationOutcome::Moved(cluster(to)));
+        traffic.until_handled_on(to).await;
     }
-    running.finish(&format!("there and back, {mode}")).await;
+    traffic.stop_sending(&format!("round trip, {mode}")).await;
+    traffic.members.clear();
+    traffic.close().await;
 }

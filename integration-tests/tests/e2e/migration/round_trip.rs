@@ -1,27 +1,27 @@
-//! A planned move under load.
+//! An ordered migration and its reversal under load.
 
 use std::time::Duration;
 
 use zms_integration_tests::deployment::Deployment;
-use zms_integration_tests::migration::{Load, there_and_back};
+use zms_integration_tests::migration::{Load, migrate_back_and_forth};
 use zms_integration_tests::services::require_services;
 
 use super::program;
 
-/// Far more than a move takes on a busy machine.
-const STANDSTILL_LIMIT: Duration = Duration::from_secs(10);
+/// The longest allowed pause. A migration takes far less, even on a busy machine.
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_goes_there_and_back_without_loss_duplicates_reordering_or_a_failed_send() {
+async fn round_trip_has_no_loss_duplicates_reordering_or_failed_sends() {
     if !require_services() {
         return;
     }
     let deployment = Deployment::shared().await;
-    let load = Load { senders: 4, rate: 400, groups: 2, members: 2 };
-    let findings = there_and_back(program(), &deployment, load, 2).await;
-    println!("{findings}");
-    findings.verdict().unwrap();
-    assert_eq!((findings.failed.count, findings.unknown.count, findings.repeated()), (0, 0, 0));
-    let longest = findings.longest();
-    assert!(longest.send < STANDSTILL_LIMIT && longest.gap < STANDSTILL_LIMIT, "{longest:?}");
+    let load = Load { producers: 4, rate: 400, groups: 2, members: 2 };
+    let report = migrate_back_and_forth(program(), &deployment, load, 2).await;
+    println!("{report}");
+    report.verdict().unwrap();
+    assert_eq!((report.failed.count, report.unknown.count, report.duplicates()), (0, 0, 0));
+    let longest = report.longest();
+    assert!(longest.send < MAX_PAUSE && longest.gap < MAX_PAUSE, "{longest:?}");
 }

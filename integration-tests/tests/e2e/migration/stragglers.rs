@@ -1,4 +1,4 @@
-//! Somebody writes to the cluster that the topic has left.
+//! A foreign producer writes to the source after the cutover.
 
 use std::{
     sync::{Arc, Mutex},
@@ -20,10 +20,10 @@ use zms_sdk::{
     migration::{MigrationOptions, MigrationOutcome, Phase},
 };
 
-use super::support::{cluster, moves, told};
+use super::support::{cluster, migrator, run_to_end};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_comes_to_the_source_late_is_handled_and_reported() {
+async fn late_writes_to_the_source_are_handled_and_reported() {
     if !require_services() {
         return;
     }
@@ -32,28 +32,28 @@ async fn what_comes_to_the_source_late_is_handled_and_reported() {
     let group = deployment.group(&topic).await;
     let zms = deployment.open("member").await;
     let (handled, gate) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Semaphore::new(0)));
-    let (seen, closed) = (Arc::clone(&handled), Arc::clone(&gate));
+    let (seen, permits) = (Arc::clone(&handled), Arc::clone(&gate));
     let slow = move |delivery: Delivery| {
-        let closed = Arc::clone(&closed);
+        let permits = Arc::clone(&permits);
         seen.lock().unwrap().push(String::from_utf8_lossy(delivery.payload().unwrap()).into_owned());
-        async move { closed.acquire().await.map(SemaphorePermit::forget) }
+        async move { permits.acquire().await.map(SemaphorePermit::forget) }
     };
     let subscription = zms.subscribe(group.as_str()).workers(2).handle(slow).await.unwrap();
     zms.send(topic.as_str(), Message::new("first").partition(0)).await.unwrap();
     eventually("the first is being handled", || handled.lock().unwrap().len() == 1).await;
 
-    let mut run = moves(&deployment).start(&topic, MigrationOptions::to(cluster("b")));
+    let mut run = migrator(&deployment).start(&topic, MigrationOptions::to(cluster("b")));
     while run.changed().await.expect("it waits for the first").phase != Phase::Drain {}
     let (_, source) = deployment.clusters().iter().find(|(name, _)| *name == cluster("a")).unwrap();
-    let stranger: BaseProducer =
+    let foreign: BaseProducer =
         ClientConfig::new().set("bootstrap.servers", source.bootstrap()).create().unwrap();
     for _ in 0..3 {
-        stranger.send(BaseRecord::<(), _>::to(topic.as_str()).partition(1).payload("late")).unwrap();
+        foreign.send(BaseRecord::<(), _>::to(topic.as_str()).partition(1).payload("late")).unwrap();
     }
-    stranger.flush(Duration::from_secs(60)).unwrap();
+    foreign.flush(Duration::from_secs(60)).unwrap();
     gate.add_permits(4);
 
-    let report = told(run).await;
+    let report = run_to_end(run).await;
     assert_eq!((report.ending, report.stragglers), (MigrationOutcome::Moved(cluster("b")), 3));
     assert_eq!(*handled.lock().unwrap(), ["first", "late", "late", "late"]);
     drop(subscription);

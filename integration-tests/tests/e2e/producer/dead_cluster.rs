@@ -1,5 +1,4 @@
-//! A cluster that nobody reaches beside one that works: what is sent to the other one does not notice, and topics leave
-//! it together.
+//! An unreachable cluster does not affect sends to a healthy one, and its topics switch away concurrently.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +8,7 @@ use zms_sdk::admin::Format;
 use zms_sdk::producer::ProducerOptions;
 use zms_sdk::{ClusterName, Message, Producer, TopicName, Zms};
 
-use super::support::{BUFFER, Ground, numbered};
+use super::support::{BUFFER, ClusterLease, numbered};
 
 const TASKS: u64 = 8;
 const EACH: u64 = 250;
@@ -17,28 +16,28 @@ const DEAD_TOPICS: usize = 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: ./dev test full"]
-async fn a_dead_cluster_costs_a_live_one_nothing_and_is_left_by_all_its_topics_at_once() {
-    let Some(ground) = Ground::take().await else { return };
-    let lively = ground.topic(&[&[1], &[2], &[3]], &[]).await;
+async fn dead_cluster_does_not_delay_a_healthy_one_and_its_topics_switch_concurrently() {
+    let Some(lease) = ClusterLease::acquire().await else { return };
+    let healthy = lease.topic(&[&[1], &[2], &[3]], &[]).await;
     let dead = ClusterName::new("dead").unwrap();
     let nowhere = |meta: &mut zms_sdk::admin::ClusterMeta| meta.bootstrap = "127.0.0.1:1".to_owned();
-    ground.deployment.admin().add_cluster(&dead, Format::Json, nowhere).await.unwrap();
+    lease.deployment.admin().add_cluster(&dead, Format::Json, nowhere).await.unwrap();
     let mut leaving = Vec::new();
     for _ in 0..DEAD_TOPICS {
-        let name = ground.topic(&[&[1]], &[]).await;
+        let name = lease.topic(&[&[1]], &[]).await;
         let there = |meta: &mut zms_sdk::admin::TopicMeta| meta.cluster = dead.clone();
-        ground.deployment.admin().set_topic(&name, zms_sdk::admin::Safety::Forced, there).await.unwrap();
+        lease.deployment.admin().set_topic(&name, zms_sdk::admin::Safety::Forced, there).await.unwrap();
         leaving.push(name);
     }
 
-    let alone = ground.open(options()).await;
-    let without = send_all(&alone, &lively).await;
+    let alone = lease.open(options()).await;
+    let without = send_all(&alone, &healthy).await;
     alone.close(CLOSE_TIMEOUT).await.unwrap();
 
-    let zms = ground.open(options()).await;
+    let zms = lease.open(options()).await;
     let flood = flood(&zms, &leaving).await;
     let waiting = zms.status().sends.waiting;
-    let with = send_all(&zms, &lively).await;
+    let with = send_all(&zms, &healthy).await;
     let stats = zms.status().sends;
     println!(
         "{} messages: {without:?} alone, {with:?} beside a dead cluster; {:#?}",
@@ -59,50 +58,51 @@ async fn a_dead_cluster_costs_a_live_one_nothing_and_is_left_by_all_its_topics_a
     assert_eq!(used("a"), 0);
     assert!(with < without * 10 + Duration::from_secs(10), "{with:?} against {without:?}");
 
-    // Its topics move, all at the same time: each waits for the dead cluster once, not one after the other.
+    // All topics switch at once, so their timeouts for the dead cluster overlap.
     let moved = Instant::now();
     for topic in &leaving {
-        ground.deployment.set_topic_cluster(topic, "a").await;
+        lease.deployment.set_topic_cluster(topic, "a").await;
     }
     for topic in &leaving {
         let arrives = tokio::time::timeout(TIMEOUT, zms.send(topic.as_str(), Message::new("after"))).await;
         assert_eq!(arrives.expect("it arrives").unwrap().cluster.as_str(), "a");
     }
     println!("{DEAD_TOPICS} topics have left the dead cluster after {:?}", moved.elapsed());
-    // What was for the dead cluster has a result, by the end of the close at the latest.
+    // Every send to the dead cluster has a result by the end of the close.
     let _given_up = zms.close(Duration::from_secs(5)).await;
     let mut on_a = 0;
     for task in flood {
         match tokio::time::timeout(TIMEOUT, task).await.expect("it has a result").unwrap() {
             Ok(receipt) => {
-                assert_eq!(receipt.cluster.as_str(), "a", "it waited for room, and went with its topic");
+                assert_eq!(receipt.cluster.as_str(), "a", "a waiting send follows its topic");
                 on_a += 1;
             }
             Err(error) => assert_eq!(error.cluster().unwrap().as_str(), "dead", "{error}"),
         }
     }
-    println!("{on_a} that had waited for room arrived on the other cluster");
-    eventually("all room is back", || zms.status().sends.free_bytes == BUFFER).await;
+    println!("{on_a} waiting sends arrived on the healthy cluster");
+    eventually("the buffer is free", || zms.status().sends.free_bytes == BUFFER).await;
 }
 
 fn options() -> ProducerOptions {
-    Ground::patient().switch_stall(Duration::from_secs(3))
+    ClusterLease::long_timeouts().switch_stall(Duration::from_secs(3))
 }
 
-type Sent = tokio::task::JoinHandle<Result<zms_sdk::Receipt, zms_sdk::SendError>>;
+type SendTask = tokio::task::JoinHandle<Result<zms_sdk::Receipt, zms_sdk::SendError>>;
 
-/// Fills the part of the buffer that a cluster may have, and lets some wait.
-async fn flood(zms: &Zms, topics: &[TopicName]) -> Vec<Sent> {
+/// Fills the cluster's quota and leaves some sends waiting.
+async fn flood(zms: &Zms, topics: &[TopicName]) -> Vec<SendTask> {
     let flood = (0..60).map(|number| {
         let (zms, topic) = (zms.clone(), topics[number % topics.len()].clone());
         tokio::spawn(async move { zms.send(topic.as_str(), Message::new(vec![7; 50_000])).await })
     });
     let flood = flood.collect();
-    eventually("senders to the dead cluster wait", || zms.status().sends.waits.cluster_share.now > 20).await;
+    eventually("producers to the dead cluster wait", || zms.status().sends.waits.cluster_share.now > 20)
+        .await;
     flood
 }
 
-/// How long it takes; none of them ever finds no room.
+/// Returns how long the sends take. None may find the buffer full.
 async fn send_all(zms: &Zms, topic: &TopicName) -> Duration {
     let producer = zms.producer(topic.as_str()).await.unwrap();
     let began = Instant::now();
@@ -116,6 +116,6 @@ async fn send_all(zms: &Zms, topic: &TopicName) -> Duration {
 async fn send_some(producer: Producer, task: u64) {
     for number in 0..EACH {
         let message = numbered(&format!("task-{task}"), number, 500);
-        producer.try_send(message).expect("there is room").await.unwrap();
+        producer.try_send(message).expect("the buffer has space").await.unwrap();
     }
 }

@@ -1,5 +1,5 @@
-//! Producers on a real cluster that breaks under them: brokers that stand still, die and come back, partitions without a
-//! leader, too few replicas, batches that are refused, and a dead cluster beside a live one.
+//! Producers on a failing cluster: paused and killed brokers, leaderless partitions, too few replicas, rejected
+//! batches, and a dead cluster next to a healthy one.
 
 mod broker_loss;
 mod dead_cluster;

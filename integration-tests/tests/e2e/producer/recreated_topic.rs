@@ -4,10 +4,10 @@ use zms_integration_tests::deployment::CLOSE_TIMEOUT;
 use zms_sdk::producer::ProducerOptions;
 use zms_sdk::{TopicName, Zms};
 
-use super::support::{Ground, number_of, numbered};
+use super::support::{ClusterLease, number_of, numbered};
 
 /// Sends 5 messages for each of 6 keys to an empty topic, and checks that each is stored once and in order.
-async fn assert_delivers(ground: &Ground, zms: &Zms, topic: &TopicName) {
+async fn assert_delivers(lease: &ClusterLease, zms: &Zms, topic: &TopicName) {
     let messages: Vec<_> =
         (0..30).map(|number| numbered(&format!("key-{}", number % 6), number, 10)).collect();
     let results = zms.send_batch(topic.as_str(), messages.clone()).await;
@@ -18,7 +18,7 @@ async fn assert_delivers(ground: &Ground, zms: &Zms, topic: &TopicName) {
             zms.send(topic.as_str(), message).await.unwrap();
         }
     }
-    let stored: Vec<_> = ground.stored(topic).await.into_values().flatten().collect();
+    let stored: Vec<_> = lease.stored(topic).await.into_values().flatten().collect();
     for key in 0..6 {
         let of_key = stored.iter().filter(|record| record.key == format!("key-{key}"));
         let numbers: Vec<_> = of_key.map(|record| number_of(&record.payload)).collect();
@@ -26,23 +26,23 @@ async fn assert_delivers(ground: &Ground, zms: &Zms, topic: &TopicName) {
     }
 }
 
-async fn recreate(ground: &Ground, topic: &TopicName, replicas: &[&[i32]]) {
+async fn recreate(lease: &ClusterLease, topic: &TopicName, replicas: &[&[i32]]) {
     let name = topic.to_string();
-    ground.order(move |cluster| cluster.delete_topic(&name).unwrap()).await;
-    ground.create(topic.as_str(), replicas, &[]).await;
+    lease.control(move |cluster| cluster.delete_topic(&name).unwrap()).await;
+    lease.create(topic.as_str(), replicas, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sends_reach_the_same_leader_another_leader_and_fewer_partitions() {
-    let Some(ground) = Ground::take().await else { return };
-    let topic = ground.topic(&[&[1], &[2], &[3]], &[]).await;
-    let zms = ground.open(ProducerOptions::new()).await;
-    assert_delivers(&ground, &zms, &topic).await;
+    let Some(lease) = ClusterLease::acquire().await else { return };
+    let topic = lease.topic(&[&[1], &[2], &[3]], &[]).await;
+    let zms = lease.open(ProducerOptions::new()).await;
+    assert_delivers(&lease, &zms, &topic).await;
     let layouts: [&[&[i32]]; 3] = [&[&[1], &[2], &[3]], &[&[2], &[3], &[1]], &[&[3]]];
     for replicas in layouts {
         println!("created again on {replicas:?}");
-        recreate(&ground, &topic, replicas).await;
-        assert_delivers(&ground, &zms, &topic).await;
+        recreate(&lease, &topic, replicas).await;
+        assert_delivers(&lease, &zms, &topic).await;
     }
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
@@ -50,15 +50,15 @@ async fn sends_reach_the_same_leader_another_leader_and_fewer_partitions() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: ./dev test full"]
 async fn sends_reach_a_new_leader_with_a_lower_leader_epoch() {
-    let Some(ground) = Ground::take().await else { return };
-    let topic = ground.topic(&[&[3], &[1]], &[]).await;
+    let Some(lease) = ClusterLease::acquire().await else { return };
+    let topic = lease.topic(&[&[3], &[1]], &[]).await;
     // The restart raises the leader epoch of partition 0.
-    ground
-        .order(|cluster| cluster.broker(2).stop().and_then(|()| cluster.broker(2).restart()).unwrap())
+    lease
+        .control(|cluster| cluster.broker(2).stop().and_then(|()| cluster.broker(2).restart()).unwrap())
         .await;
-    let zms = ground.open(ProducerOptions::new()).await;
-    assert_delivers(&ground, &zms, &topic).await;
-    recreate(&ground, &topic, &[&[2], &[1]]).await;
-    assert_delivers(&ground, &zms, &topic).await;
+    let zms = lease.open(ProducerOptions::new()).await;
+    assert_delivers(&lease, &zms, &topic).await;
+    recreate(&lease, &topic, &[&[2], &[1]]).await;
+    assert_delivers(&lease, &zms, &topic).await;
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }

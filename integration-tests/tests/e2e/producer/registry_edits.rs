@@ -1,4 +1,4 @@
-//! Registry edits that cannot work leave a running producer its client.
+//! A running producer keeps its client when a registry edit is invalid.
 
 use std::net::TcpListener;
 

@@ -1,17 +1,17 @@
-//! A batch that the broker refuses as a whole.
+//! The broker rejects a whole batch.
 
 use zms_integration_tests::deployment::CLOSE_TIMEOUT;
 use zms_sdk::producer::FailureKind;
 use zms_sdk::producer::SendOutcome;
 use zms_sdk::{Message, SendError};
 
-use super::support::{Ground, all_room_is_back, numbered};
+use super::support::{ClusterLease, numbered, until_buffer_is_free};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_message_of_a_refused_batch_has_its_own_result_and_the_next_one_arrives() {
-    let Some(ground) = Ground::take().await else { return };
-    let narrow = ground.topic(&[&[1]], &[("max.message.bytes", "5000")]).await;
-    let zms = ground.open(Ground::patient().property("linger.ms", "1000")).await;
+async fn each_message_of_a_rejected_batch_fails_and_the_next_send_succeeds() {
+    let Some(lease) = ClusterLease::acquire().await else { return };
+    let narrow = lease.topic(&[&[1]], &[("max.message.bytes", "5000")]).await;
+    let zms = lease.open(ClusterLease::long_timeouts().property("linger.ms", "1000")).await;
     zms.producer(narrow.as_str()).await.unwrap();
     let messages = (0..20).map(|number| numbered("k", number, 1_000).partition(0)).collect();
     let results = zms.send_batch(narrow.as_str(), messages).await;
@@ -27,11 +27,11 @@ async fn each_message_of_a_refused_batch_has_its_own_result_and_the_next_one_arr
             }
         }
     }
-    assert!(delivered < 20, "no batch was refused");
+    assert!(delivered < 20, "no batch was rejected");
     zms.send(narrow.as_str(), Message::new("small").key("k").partition(0)).await.unwrap();
-    all_room_is_back(&zms).await;
+    until_buffer_is_free(&zms).await;
     let stats = zms.status().sends;
     assert_eq!((stats.delivered, stats.not_sent, stats.replaced_clients), (delivered + 1, 20 - delivered, 0));
     zms.close(CLOSE_TIMEOUT).await.unwrap();
-    assert_eq!(ground.stored(&narrow).await[&0].len() as u64, delivered + 1);
+    assert_eq!(lease.stored(&narrow).await[&0].len() as u64, delivered + 1);
 }

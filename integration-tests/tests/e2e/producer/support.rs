@@ -1,4 +1,4 @@
-//! One cluster of three brokers for all tests of this program, which take turns on it.
+//! A three-broker cluster that the producer tests use one at a time.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -18,31 +18,31 @@ use zms_sdk::admin::Format;
 use zms_sdk::producer::ProducerOptions;
 use zms_sdk::{ClusterName, Message, TopicName, Zms};
 
-/// A buffer that is full as soon as something does not flow.
+/// A buffer small enough to fill as soon as something stalls.
 pub(crate) const BUFFER: usize = 1 << 20;
 
-/// The cluster, as long as it is one's turn, and a registry of one's own.
-pub(crate) struct Ground {
+/// Exclusive use of the cluster, with a new deployment on it.
+pub(crate) struct ClusterLease {
     pub(crate) deployment: Deployment,
     pub(crate) cluster: KafkaCluster,
-    _turn: MutexGuard<'static, ()>,
+    _guard: MutexGuard<'static, ()>,
 }
 
-/// A record as it lies in a log.
+/// A record read back from a log.
 pub(crate) struct Stored {
     pub(crate) key: String,
     pub(crate) payload: Vec<u8>,
 }
 
-impl Ground {
-    /// `None` where there are no servers.
-    pub(crate) async fn take() -> Option<Self> {
-        static TURN: Mutex<()> = Mutex::const_new(());
+impl ClusterLease {
+    /// Waits for the cluster to be free. Returns `None` if real servers cannot run.
+    pub(crate) async fn acquire() -> Option<Self> {
+        static LOCK: Mutex<()> = Mutex::const_new(());
         static SERVERS: OnceLock<(ZooKeeperServer, KafkaCluster)> = OnceLock::new();
         if !require_services() {
             return None;
         }
-        let turn = TURN.lock().await;
+        let guard = LOCK.lock().await;
         let start = || {
             std::thread::scope(|scope| {
                 let cluster = scope.spawn(|| KafkaCluster::start(3).unwrap());
@@ -52,11 +52,11 @@ impl Ground {
         let (zookeeper, cluster) =
             tokio::task::spawn_blocking(move || SERVERS.get_or_init(start)).await.unwrap();
         let deployment = Deployment::on(zookeeper, &[("a", cluster)]).await;
-        Some(Self { deployment, cluster: cluster.clone(), _turn: turn })
+        Some(Self { deployment, cluster: cluster.clone(), _guard: guard })
     }
 
-    /// Settings under which nothing times out while a broker is away.
-    pub(crate) fn patient() -> ProducerOptions {
+    /// Returns options under which nothing times out while a broker is down.
+    pub(crate) fn long_timeouts() -> ProducerOptions {
         ProducerOptions::new()
             .buffer(BUFFER)
             .max_block(Duration::from_secs(300))
@@ -66,17 +66,17 @@ impl Ground {
     }
 
     pub(crate) async fn open(&self, options: ProducerOptions) -> Zms {
-        self.deployment.builder("sender").producer(options).connect().await.unwrap()
+        self.deployment.builder("producer").producer(options).connect().await.unwrap()
     }
 
-    /// A topic whose partitions are on these brokers, each list the replicas of one.
+    /// Creates and registers a topic, with the replicas of each partition on the given brokers.
     pub(crate) async fn topic(&self, replicas: &[&[i32]], settings: &[(&str, &str)]) -> TopicName {
         let name = Shared::unique("placed");
         self.create(&name, replicas, settings).await;
         self.register(&name, &ClusterName::new("a").unwrap()).await
     }
 
-    /// Creates such a topic on the cluster only.
+    /// Creates the topic on the cluster without registering it.
     pub(crate) async fn create(&self, name: &str, replicas: &[&[i32]], settings: &[(&str, &str)]) {
         let admin: AdminClient<DefaultClientContext> = config(&self.cluster).create().unwrap();
         let mut topic =
@@ -94,13 +94,13 @@ impl Ground {
         name
     }
 
-    /// Runs an order to the cluster on a thread where it may wait.
-    pub(crate) async fn order(&self, order: impl FnOnce(&KafkaCluster) + Send + 'static) {
+    /// Runs a blocking operation on the cluster.
+    pub(crate) async fn control(&self, operation: impl FnOnce(&KafkaCluster) + Send + 'static) {
         let cluster = self.cluster.clone();
-        tokio::task::spawn_blocking(move || order(&cluster)).await.unwrap();
+        tokio::task::spawn_blocking(move || operation(&cluster)).await.unwrap();
     }
 
-    /// The leader of a partition, as the brokers that live know it; -1 for none.
+    /// Returns a partition's leader, or -1 if it has none.
     pub(crate) async fn leader(&self, topic: &TopicName, partition: i32) -> i32 {
         let (cluster, topic) = (self.cluster.clone(), topic.to_string());
         let ask = move || {
@@ -115,28 +115,28 @@ impl Ground {
         tokio::task::spawn_blocking(ask).await.unwrap()
     }
 
-    /// All records of a topic, by partition, in the order of their offsets.
+    /// Returns all records of a topic, by partition and in offset order.
     pub(crate) async fn stored(&self, topic: &TopicName) -> BTreeMap<i32, Vec<Stored>> {
         let (cluster, topic) = (self.cluster.clone(), topic.to_string());
         tokio::task::spawn_blocking(move || read_all(&cluster, &topic)).await.unwrap()
     }
 }
 
-/// Waits until all that was taken of the buffer is back.
-pub(crate) async fn all_room_is_back(zms: &Zms) {
-    eventually("all room is back", || zms.status().sends.free_bytes == BUFFER).await;
+/// Waits until all buffer memory is free again.
+pub(crate) async fn until_buffer_is_free(zms: &Zms) {
+    eventually("the buffer is free", || zms.status().sends.free_bytes == BUFFER).await;
     let stats = zms.status().sends;
     assert_eq!((stats.waiting, stats.held), (0, 0), "{stats:?}");
 }
 
-/// A message that can be told from all others of its key.
+/// Returns a message of `size` bytes that starts with `number`.
 pub(crate) fn numbered(key: &str, number: u64, size: usize) -> Message {
     let mut payload = format!("{number} ").into_bytes();
     payload.resize(size.max(payload.len()), b'.');
     Message::new(payload).key(key.to_owned())
 }
 
-/// The number of such a message.
+/// Returns the number of a [`numbered`] message.
 pub(crate) fn number_of(payload: &[u8]) -> u64 {
     let digits = payload.split(|byte| *byte == b' ').next().unwrap();
     std::str::from_utf8(digits).unwrap().parse().unwrap()
@@ -164,10 +164,10 @@ fn read_all(cluster: &KafkaCluster, topic: &str) -> BTreeMap<i32, Vec<Stored>> {
     }
     client.assign(&from).unwrap();
     let mut stored: BTreeMap<_, Vec<_>> = partitions.iter().map(|id| (*id, Vec::new())).collect();
-    let limit = Instant::now() + 2 * TIMEOUT;
+    let deadline = Instant::now() + 2 * TIMEOUT;
     let mut read = 0;
     while read < expected {
-        assert!(Instant::now() < limit, "read {read} of {expected} records");
+        assert!(Instant::now() < deadline, "read {read} of {expected} records");
         let Some(Ok(record)) = client.poll(Duration::from_millis(100)) else { continue };
         let key = String::from_utf8(record.key().unwrap_or_default().to_vec()).unwrap();
         let payload = record.payload().unwrap_or_default().to_vec();

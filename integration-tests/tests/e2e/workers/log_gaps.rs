@@ -1,4 +1,4 @@
-//! Logs that are not one message after the other: with holes, and with a new beginning.
+//! Logs with offset gaps from transactions, recreated topics and retention.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -15,14 +15,14 @@ use zms_integration_tests::wait::eventually;
 use zms_sdk::{Delivery, GroupName, Message, Subscription, TopicName, Zms};
 use zms_sdk::{consumer::Ordering, status::State};
 
-const TRANSACTION: i64 = 10;
+const TRANSACTION_SIZE: i64 = 10;
 
-/// Payloads handled, in order, and the offset they came with last.
+/// The offset and payload of each handler call, in order.
 #[derive(Clone, Default)]
 struct Seen(Arc<Mutex<Vec<(i64, String)>>>);
 
 impl Seen {
-    /// Subscribes with a handler that waits with `held` until it is let go.
+    /// Subscribes with a handler that blocks at the offset in `held` until that changes.
     async fn subscribe(
         &self,
         zms: &Zms,
@@ -50,7 +50,7 @@ impl Seen {
         self.0.lock().unwrap().len()
     }
 
-    /// How often each payload was handled.
+    /// Returns how often each payload was handled.
     fn times(&self) -> BTreeMap<String, usize> {
         let mut times = BTreeMap::new();
         for (_, payload) in self.0.lock().unwrap().iter() {
@@ -80,59 +80,62 @@ async fn send(zms: &Zms, topic: &TopicName, prefix: &str, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transactions_leave_holes_that_neither_stop_a_position_nor_let_it_pass_what_is_not_done() {
+async fn commit_passes_transaction_gaps_but_not_unfinished_messages() {
     if !require_services() {
         return;
     }
     let (deployment, topic, group, zms) = setup().await;
     let bootstrap = deployment.clusters()[0].1.bootstrap();
-    let (to, ends) = (topic.clone(), [true, false, true, false, false, true]);
-    tokio::task::spawn_blocking(move || transactions(&bootstrap, to.as_str(), &ends)).await.unwrap();
+    let (to, commits) = (topic.clone(), [true, false, true, false, false, true]);
+    tokio::task::spawn_blocking(move || transactions(&bootstrap, to.as_str(), &commits)).await.unwrap();
 
     let seen = Seen::default();
-    // Each transaction takes one offset for its end; the second message of the second one that is valid.
-    let stuck = 2 * (TRANSACTION + 1) + 1;
+    // The second message of the second committed transaction. Each transaction's marker takes one offset.
+    let stuck = 2 * (TRANSACTION_SIZE + 1) + 1;
     let held = watch::Sender::new(Some(stuck));
     let sub = seen.subscribe(&zms, &group, &held).await;
-    // Of the key of that one, what lies behind it waits too.
-    let waiting = (0..3 * TRANSACTION).filter(|n| *n > TRANSACTION && n % 4 == (TRANSACTION + 1) % 4).count();
-    let valid = usize::try_from(3 * TRANSACTION).unwrap();
+    // Later messages with the same key wait too.
+    let waiting = (0..3 * TRANSACTION_SIZE)
+        .filter(|n| *n > TRANSACTION_SIZE && n % 4 == (TRANSACTION_SIZE + 1) % 4)
+        .count();
+    let valid = usize::try_from(3 * TRANSACTION_SIZE).unwrap();
     eventually("all but one key is handled", || seen.count() == valid - waiting).await;
     let behind = stuck - 1;
-    eventually("the position moves over holes up to what is not done", || {
-        committed(&sub).is_some_and(|position| position > behind)
+    eventually("the commit passes gaps and stops at the stuck message", || {
+        committed(&sub).is_some_and(|offset| offset > behind)
     })
     .await;
     sub.shutdown(Duration::from_secs(10)).await.unwrap_err();
-    // Its end may be later than its deadline; until then the stuck handler may go on.
-    eventually("it has ended", || sub.inspect().state == State::Closed).await;
+    // The shutdown may complete after its deadline, and until then the stuck handler could still finish.
+    eventually("the subscription is closed", || sub.inspect().state == State::Closed).await;
 
     held.send_replace(None);
     let sub = seen.subscribe(&zms, &group, &held).await;
     eventually("the rest is handled", || seen.times().len() == valid).await;
-    let last = 5 * (TRANSACTION + 1) + TRANSACTION - 1;
-    eventually("the position is behind the last message", || committed(&sub) >= Some(last + 1)).await;
+    let last = 5 * (TRANSACTION_SIZE + 1) + TRANSACTION_SIZE - 1;
+    eventually("the commit passes the last message", || committed(&sub) >= Some(last + 1)).await;
     send(&zms, &topic, "plain", 5).await;
-    eventually("what comes behind a hole is handled", || seen.times().len() == valid + 5).await;
-    let position = last + 2 + 5;
-    eventually("and committed", || committed(&sub) == Some(position)).await;
+    eventually("messages after a gap are handled", || seen.times().len() == valid + 5).await;
+    let offset = last + 2 + 5;
+    eventually("the messages are committed", || committed(&sub) == Some(offset)).await;
     let twice: Vec<_> = seen.times().into_iter().filter(|(_, times)| *times > 1).collect();
-    assert!(twice.is_empty(), "only what was stuck is handled again, and it had not ended: {twice:?}");
+    assert!(twice.is_empty(), "no message completed twice: {twice:?}");
     assert_eq!(sub.inspect().counts.rewinds, 0);
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
-/// Sends transactions; `ends` tells which are committed. Numbers count the messages of those.
-fn transactions(bootstrap: &str, topic: &str, ends: &[bool]) {
-    let limit = Duration::from_secs(60);
+/// Produces one transaction per element of `commits`, and aborts it if that is `false`. Committed messages are
+/// numbered.
+fn transactions(bootstrap: &str, topic: &str, commits: &[bool]) {
+    let timeout = Duration::from_secs(60);
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", bootstrap).set("transactional.id", topic).set("log_level", "0");
     let producer: BaseProducer = config.create().unwrap();
-    producer.init_transactions(limit).unwrap();
+    producer.init_transactions(timeout).unwrap();
     let mut number = 0;
-    for valid in ends {
+    for valid in commits {
         producer.begin_transaction().unwrap();
-        for index in 0..TRANSACTION {
+        for index in 0..TRANSACTION_SIZE {
             let (payload, key) = if *valid {
                 (format!("valid-{number}"), format!("key-{}", number % 4))
             } else {
@@ -144,24 +147,24 @@ fn transactions(bootstrap: &str, topic: &str, ends: &[bool]) {
                 .unwrap();
             number += i64::from(*valid);
         }
-        producer.flush(limit).unwrap();
+        producer.flush(timeout).unwrap();
         if *valid {
-            producer.commit_transaction(limit).unwrap();
+            producer.commit_transaction(timeout).unwrap();
         } else {
-            producer.abort_transaction(limit).unwrap();
+            producer.abort_transaction(timeout).unwrap();
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_is_deleted_and_created_again_is_handled_from_its_new_beginning() {
+async fn recreated_topic_is_consumed_from_its_start() {
     if !require_services() {
         return;
     }
     let (deployment, topic, group, zms) = setup().await;
     let seen = Seen::default();
     let sub = seen.subscribe(&zms, &group, &watch::Sender::new(None)).await;
-    // Each new log ends below the old position.
+    // Each new log ends below the previous committed offset.
     for (round, count) in [100, 50, 10].into_iter().enumerate() {
         if round > 0 {
             let (cluster, name) = (deployment.clusters()[0].1.clone(), topic.to_string());
@@ -176,21 +179,21 @@ async fn a_topic_that_is_deleted_and_created_again_is_handled_from_its_new_begin
         send(&zms, &topic, &format!("round-{round}"), count).await;
         eventually("all of the log is handled", || seen.times().len() == before + count).await;
         let end = i64::try_from(count).unwrap();
-        eventually("and committed", || committed(&sub) == Some(end)).await;
+        eventually("the messages are committed", || committed(&sub) == Some(end)).await;
     }
     println!("{} calls for 160 messages; {:?}", seen.count(), sub.inspect().counts);
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reader_that_retention_overtakes_goes_on_with_the_first_message_that_is_left() {
+async fn consumer_overtaken_by_retention_continues_at_the_log_start() {
     if !require_services() {
         return;
     }
     let (deployment, topic, group, zms) = setup().await;
-    // Far more than a client fetches ahead, so that the end of the log is not in memory when its beginning goes.
+    // Far more than the client prefetches, so that the end of the log is not in memory when its start is deleted.
     let padding = "x".repeat(256 << 10);
-    for number in 0..MANY {
+    for number in 0..MESSAGES {
         let message = Message::new(format!("large-{number}-{padding}")).key("key");
         zms.send(topic.as_str(), message).await.unwrap();
     }
@@ -199,30 +202,30 @@ async fn a_reader_that_retention_overtakes_goes_on_with_the_first_message_that_i
     let sub = seen.subscribe(&zms, &group, &held).await;
     eventually("the first message is being handled", || queued(&sub) > 0).await;
     let (bootstrap, name) = (deployment.clusters()[0].1.bootstrap(), topic.to_string());
-    tokio::task::spawn_blocking(move || truncate(&bootstrap, &name, LEFT)).await.unwrap();
+    tokio::task::spawn_blocking(move || truncate(&bootstrap, &name, LOG_START)).await.unwrap();
 
     held.send_replace(None);
     let last = || seen.0.lock().unwrap().last().map(|(offset, _)| *offset);
-    eventually("the end is handled", || last() == Some(MANY - 1)).await;
+    eventually("the end is handled", || last() == Some(MESSAGES - 1)).await;
     let offsets: Vec<i64> = seen.0.lock().unwrap().iter().map(|(offset, _)| *offset).collect();
-    println!("{} of {MANY} were in memory", offsets.iter().filter(|offset| **offset < LEFT).count());
-    let left: Vec<i64> = offsets.into_iter().filter(|offset| *offset >= LEFT).collect();
-    assert_eq!(left, (LEFT..MANY).collect::<Vec<_>>());
-    eventually("all is committed", || committed(&sub) == Some(MANY)).await;
+    println!("{} of {MESSAGES} were in memory", offsets.iter().filter(|offset| **offset < LOG_START).count());
+    let left: Vec<i64> = offsets.into_iter().filter(|offset| *offset >= LOG_START).collect();
+    assert_eq!(left, (LOG_START..MESSAGES).collect::<Vec<_>>());
+    eventually("all is committed", || committed(&sub) == Some(MESSAGES)).await;
     let counts = sub.inspect().counts;
-    assert_eq!(counts.handled + counts.passed_over_retention, MANY.unsigned_abs());
+    assert_eq!(counts.handled + counts.passed_over_retention, MESSAGES.unsigned_abs());
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
-const MANY: i64 = 120;
+const MESSAGES: i64 = 120;
 /// The first offset that retention leaves.
-const LEFT: i64 = 110;
+const LOG_START: i64 = 110;
 
 fn queued(sub: &Subscription) -> usize {
     sub.inspect().partitions.iter().map(|partition| partition.queued_messages).sum()
 }
 
-/// Deletes what lies below an offset, as retention does.
+/// Deletes the records below `offset`, as retention does.
 fn truncate(bootstrap: &str, topic: &str, offset: i64) {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", bootstrap).set("log_level", "0");

@@ -1,5 +1,4 @@
-//! The pool of workers on real brokers: crashes with work done out of order, members that come and go, changes of size,
-//! and logs with holes or a new beginning.
+//! Worker pools on real brokers: crashes with out-of-order completion, rebalances, resizing, and logs with gaps.
 
 mod crash;
 mod log_gaps;
