@@ -1,4 +1,4 @@
-//! Counts allocations of the calling thread, where a measurement asks for it.
+//! Counts the calling thread's allocations during a measurement.
 
 use std::{
     alloc::{GlobalAlloc, Layout, System},
@@ -6,43 +6,43 @@ use std::{
 };
 
 thread_local! {
-    /// Counted so far, while this thread counts.
+    /// The count so far, or `None` if this thread is not counting.
     static COUNT: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// What `work` allocated on this thread: calls to the allocator, those that grow what is there included.
+/// Runs `work` and returns how often it allocated or reallocated on this thread.
 pub(crate) fn during<T>(work: impl FnOnce() -> T) -> (T, u64) {
     COUNT.set(Some(0));
     let result = work();
     (result, COUNT.take().unwrap_or_default())
 }
 
-/// The system's allocator, and a look at a thread-local flag.
+/// The system allocator, with a thread-local counter.
 struct Counting;
 
 #[global_allocator]
 static COUNTING: Counting = Counting;
 
-fn note() {
-    // Allocations go on while a thread ends and its variables are gone.
+fn count_allocation() {
+    // A thread can still allocate after its thread-locals are destroyed.
     _ = COUNT.try_with(|count| count.set(count.get().map(|counted| counted + 1)));
 }
 
 // SAFETY: every call is the system allocator's, with the caller's own arguments; counting neither allocates nor panics.
-#[expect(unsafe_code, reason = "an allocator cannot be had without")]
+#[expect(unsafe_code, reason = "GlobalAlloc is an unsafe trait")]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        note();
+        count_allocation();
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        note();
+        count_allocation();
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        note();
+        count_allocation();
         unsafe { System.realloc(block, layout, size) }
     }
 
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_allocation_of_this_thread_counts_and_growth_does_too() {
+    fn counts_allocations_and_reallocations() {
         let (kept, counted) = during(|| {
             let mut list = Vec::with_capacity(black_box(1));
             list.extend([1_u8, 2, 3]);
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn other_threads_and_other_times_do_not_count() {
+    fn ignores_other_threads() {
         let counting = thread::spawn(|| during(thread::park).1);
         (0..1000).for_each(|size| drop(black_box(Vec::<u8>::with_capacity(size))));
         counting.thread().unpark();

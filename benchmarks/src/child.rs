@@ -1,4 +1,4 @@
-//! Processes of this very program, each for one thing.
+//! Runs this program as a child process.
 
 use std::{
     env,
@@ -11,12 +11,12 @@ use std::{
 
 use crate::Failure;
 
-/// Starts this program with other arguments. Its errors go to our standard error; its input and output are ours to use.
+/// Starts this program with piped standard input and output.
 pub(crate) fn spawn<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Result<Child, Failure> {
     spawn_of(None, arguments)
 }
 
-/// The same of this program, or of another build of it.
+/// Like [`spawn`], but runs another build of this program if one is given.
 pub(crate) fn spawn_of<'a>(
     program: Option<&Path>,
     arguments: impl IntoIterator<Item = &'a str>,
@@ -36,15 +36,14 @@ fn spawn_program<'a>(program: &Path, arguments: impl IntoIterator<Item = &'a str
         .spawn()?)
 }
 
-/// A process that answers each line of its standard input with one of its standard output, after one at its start. Ends
-/// with this value.
-pub(crate) struct Servant {
+/// A child process that prints one line at startup and then one line per request. It exits when this value is dropped.
+pub(crate) struct ChildProcess {
     child: Child,
     requests: Option<ChildStdin>,
-    answers: BufReader<ChildStdout>,
+    responses: BufReader<ChildStdout>,
 }
 
-impl Servant {
+impl ChildProcess {
     /// Starts this program, or another build of it.
     pub(crate) fn start<'a>(
         program: Option<&Path>,
@@ -52,33 +51,33 @@ impl Servant {
     ) -> Result<Self, Failure> {
         let mut child = spawn_of(program, arguments)?;
         let requests = child.stdin.take();
-        let answers = BufReader::new(child.stdout.take().ok_or("a child without output")?);
-        Ok(Self { child, requests, answers })
+        let responses = BufReader::new(child.stdout.take().ok_or("the child's output is not piped")?);
+        Ok(Self { child, requests, responses })
     }
 
-    pub(crate) fn tell(&mut self, request: &str) -> Result<(), Failure> {
-        let requests = self.requests.as_mut().ok_or("the process was told to end")?;
+    pub(crate) fn send(&mut self, request: &str) -> Result<(), Failure> {
+        let requests = self.requests.as_mut().ok_or("the process is shutting down")?;
         Ok(writeln!(requests, "{request}")?)
     }
 
-    /// Waits for the next answer.
-    pub(crate) fn answer(&mut self) -> Result<String, Failure> {
-        let mut answer = String::new();
-        self.answers.read_line(&mut answer)?;
-        if answer.is_empty() {
-            return Err("a process ended that was still asked".into());
+    /// Waits for the next response.
+    pub(crate) fn read_response(&mut self) -> Result<String, Failure> {
+        let mut line = String::new();
+        self.responses.read_line(&mut line)?;
+        if line.is_empty() {
+            return Err("the process exited before it responded".into());
         }
-        Ok(answer.trim().to_owned())
+        Ok(line.trim().to_owned())
     }
 
-    pub(crate) fn ask(&mut self, request: &str) -> Result<String, Failure> {
-        self.tell(request)?;
-        self.answer()
+    pub(crate) fn request(&mut self, request: &str) -> Result<String, Failure> {
+        self.send(request)?;
+        self.read_response()
     }
 }
 
-impl Drop for Servant {
-    /// The end of its input is the process's sign to end.
+impl Drop for ChildProcess {
+    /// Closing its standard input makes the process exit.
     fn drop(&mut self) {
         drop(self.requests.take());
         if let Err(error) = self.child.wait() {
@@ -87,10 +86,10 @@ impl Drop for Servant {
     }
 }
 
-/// Waits for a child to end by itself; what it printed, which must fit a pipe's buffer (64 KiB). At the limit it is
-/// killed.
-pub(crate) fn output_within(mut child: Child, limit: Duration) -> Result<String, Failure> {
-    let deadline = Instant::now() + limit;
+/// Waits for a child to exit, and returns its output, which must fit in a pipe's buffer (64 KiB). Kills the child after
+/// `timeout`.
+pub(crate) fn output_within(mut child: Child, timeout: Duration) -> Result<String, Failure> {
+    let deadline = Instant::now() + timeout;
     let status = loop {
         if let Some(status) = child.try_wait()? {
             break status;
@@ -98,7 +97,7 @@ pub(crate) fn output_within(mut child: Child, limit: Duration) -> Result<String,
         if Instant::now() > deadline {
             child.kill()?;
             child.wait()?;
-            return Err(format!("a measurement did not end within {limit:?}").into());
+            return Err(format!("a measurement did not end within {timeout:?}").into());
         }
         thread::sleep(Duration::from_millis(20));
     };
@@ -106,6 +105,6 @@ pub(crate) fn output_within(mut child: Child, limit: Duration) -> Result<String,
         return Err(format!("a measurement ended with {status}").into());
     }
     let mut output = String::new();
-    child.stdout.take().ok_or("a child without output")?.read_to_string(&mut output)?;
+    child.stdout.take().ok_or("the child's output is not piped")?.read_to_string(&mut output)?;
     Ok(output)
 }

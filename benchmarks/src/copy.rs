@@ -51,7 +51,7 @@ type PlainProducer = ThreadedProducer<DefaultProducerContext>;
 
 #[derive(Args)]
 pub(crate) struct CopyArgs {
-    /// Counted runs of each side; one more comes first and is not counted.
+    /// Runs per side, after one warm-up run.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     runs: u32,
     /// Records in the topic.
@@ -65,7 +65,7 @@ pub(crate) struct CopyArgs {
 pub(crate) fn run(arguments: &CopyArgs) -> Result<(), Failure> {
     let CopyArgs { runs, records, size } = *arguments;
     println!("# copy records={records} size={size} partitions={PARTITIONS}");
-    println!("# rdkafka: {} {}", settings::in_words(PRODUCER), settings::in_words(CONSUMER));
+    println!("# rdkafka: {} {}", settings::format(PRODUCER), settings::format(CONSUMER));
     let (source, target) = (KafkaCluster::start(1)?, KafkaCluster::start(1)?);
     let registry = Registry::start(&[source.bootstrap(), target.bootstrap()])?;
     let runtime = tokio::runtime::Runtime::new()?;

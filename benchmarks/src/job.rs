@@ -1,4 +1,4 @@
-//! One measurement, as the frame hands it to the process that carries it out.
+//! The description of one measurement, which the runner passes to a child process.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 
 use crate::Failure;
 
-/// What one process measures.
+/// The parameters of one measurement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Job {
-    /// The work's name.
+    /// The workload's name.
     pub(crate) work: String,
     /// The side's name: `ours`, or an incumbent.
     pub(crate) side: String,
@@ -19,15 +19,15 @@ pub(crate) struct Job {
     pub(crate) registry: Option<String>,
     /// The topic, which exists and is empty or holds exactly `messages`.
     pub(crate) topic: String,
-    /// A group that nobody used before.
+    /// A new group.
     pub(crate) group: String,
     /// Messages to measure.
     pub(crate) messages: u64,
     /// Whether the cluster is librdkafka's mock.
     pub(crate) mock: bool,
-    /// How long one partition is stuck, in the work that is about that.
+    /// How long one partition is stuck in the `stuck` workload.
     pub(crate) stuck: Duration,
-    /// The SDK's send buffer, in bytes, in place of its default.
+    /// Overrides the size of the SDK's send buffer, in bytes.
     pub(crate) buffer: Option<usize>,
 }
 
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_survives_the_way_to_its_process() {
+    fn job_round_trips_through_json() {
         let job = Job {
             work: "produce".to_owned(),
             side: "ours".to_owned(),
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_lacks_a_field_is_refused_by_name() {
+    fn missing_field_is_named_in_the_error() {
         let failure = Job::from_json(r#"{"work":"produce"}"#).unwrap_err();
         assert!(failure.to_string().contains("side"), "{failure}");
     }

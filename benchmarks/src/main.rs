@@ -1,21 +1,21 @@
-//! Side-by-side measurements against what a service would use without this SDK.
+//! Compares the SDK with the clients that a service would otherwise use, called incumbents.
 //!
-//! Each work runs interleaved with its incumbents on the same cluster: ours, one incumbent, the other, ours again. Each
-//! measurement runs in a fresh process of its own, so that its CPU time is that of one client and nothing else.
+//! The SDK and the incumbents of a workload run in turn on the same cluster. Every measurement has a fresh process, so
+//! its CPU time is that of one client.
 
 mod allocations;
 mod child;
 mod cluster;
 mod copy;
-mod frame;
 mod job;
 mod registry;
 mod report;
+mod runner;
 mod scale;
 mod settings;
 mod statistics;
 mod stopwatch;
-mod works;
+mod workloads;
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -23,13 +23,13 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::{
     job::Job,
-    works::{Stage, Work},
+    workloads::{TopicSetup, Workload},
 };
 
-/// Why a benchmark could not be carried out, in words for the person who runs it.
+/// A benchmark error, as a message for the user.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Measures the SDK side by side with raw rdkafka and with its peers, on a cluster started for it.
+/// Compares the SDK with raw rdkafka and with Java clients, on a cluster started for the run.
 #[derive(Parser)]
 #[command(name = "bench", args_conflicts_with_subcommands = true)]
 struct Cli {
@@ -41,26 +41,26 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Prints the works, their incumbents and goals.
+    /// List the workloads, their incumbents and goals.
     List,
-    /// The rate of `--copy-history` beside a plain rdkafka copy loop.
+    /// Compare the rate of `--copy-history` with a plain rdkafka copy loop.
     Copy(copy::CopyArgs),
-    /// Many topics in one process: start, memory, threads, and how soon all follow the registry to other clusters.
+    /// Measure startup, memory, threads and rerouting time with many topics.
     Scale(scale::ScaleArgs),
-    /// An instance of the service that `scale` looks at.
+    /// Run one service instance for `scale`.
     #[command(hide = true)]
     Instance {
         registry: String,
         #[command(flatten)]
-        orders: scale::Orders,
+        size: scale::Size,
     },
-    /// One measurement; prints one line of JSON.
+    /// Run one measurement and print it as JSON.
     #[command(hide = true)]
     Measure { job: String },
-    /// Sends at an even pace, for a measurement.
+    /// Produce at a constant rate for a measurement.
     #[command(hide = true)]
     Feed { job: String },
-    /// A mock cluster that lives until its standard input ends; prints its address.
+    /// Run a mock cluster until standard input closes.
     #[command(hide = true)]
     MockCluster,
 }
@@ -68,33 +68,33 @@ enum Command {
 /// What to measure, and how often.
 #[derive(Args)]
 pub(crate) struct BenchArgs {
-    /// A work of `list`, or `all`; without one, `list`.
+    /// A workload from `list`, or `all`.
     name: Option<String>,
-    /// Counted runs of each side; one more comes first and is not counted.
+    /// Runs per side, after one warm-up run.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     runs: u32,
-    /// Messages of one measurement [default: as `list` shows].
+    /// Messages per measurement [default: see `list`].
     #[arg(long, value_parser = clap::value_parser!(u64).range(2..))]
     messages: Option<u64>,
-    /// Only this incumbent.
+    /// Measure only this incumbent.
     #[arg(long)]
     incumbent: Option<String>,
-    /// Another build of this program, whose SDK is measured as well: the incumbent `earlier`.
+    /// Another build of this program, to be measured as the incumbent `earlier`.
     #[arg(long, value_name = "PROGRAM")]
     earlier: Option<PathBuf>,
-    /// Seconds for which a partition's handler is stuck, in the work about that.
+    /// Seconds for which a handler is stuck in the `stuck` workload.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=200))]
     stuck: u64,
-    /// The SDK's send buffer, in bytes, in place of its default.
+    /// Size of the SDK's send buffer, in bytes.
     #[arg(long)]
     buffer: Option<usize>,
-    /// Measures each incumbent against itself: the noise of this machine.
+    /// Measure each incumbent against itself, to show this machine's noise.
     #[arg(long)]
     aa: bool,
-    /// Uses librdkafka's mock cluster in place of a real Kafka.
+    /// Use librdkafka's mock cluster instead of a real broker.
     #[arg(long)]
     mock: bool,
-    /// Also writes everything measured to this file.
+    /// Also write all measurements to this file.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
 }
@@ -111,25 +111,25 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli) -> Result<(), Failure> {
     match cli.command {
-        None if cli.bench.name.is_some() => frame::run(&cli.bench),
+        None if cli.bench.name.is_some() => runner::run(&cli.bench),
         None | Some(Command::List) => {
-            print!("{}", report::list(works::ALL));
+            print!("{}", report::list(workloads::ALL));
             Ok(())
         }
         Some(Command::Copy(arguments)) => copy::run(&arguments),
         Some(Command::Scale(arguments)) => scale::run(&arguments),
-        Some(Command::Instance { registry, orders }) => scale::serve(&registry, &orders),
+        Some(Command::Instance { registry, size }) => scale::serve(&registry, &size),
         Some(Command::Measure { job }) => {
             let job = Job::from_json(&job)?;
-            let measure = Work::named(&job.work)?.measure(&job.side)?;
+            let measure = Workload::named(&job.work)?.measure(&job.side)?;
             println!("{}", measure(&job)?.to_json());
             Ok(())
         }
         Some(Command::Feed { job }) => {
             let job = Job::from_json(&job)?;
-            match Work::named(&job.work)?.stage {
-                Stage::Fresh { partitions } => works::feed(&job, partitions),
-                _ => Err("only a work with a fresh topic is fed".into()),
+            match Workload::named(&job.work)?.stage {
+                TopicSetup::Fresh { partitions } => workloads::feed(&job, partitions),
+                _ => Err("only a workload with a fresh topic can be fed".into()),
             }
         }
         Some(Command::MockCluster) => cluster::serve_mock(),
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_documents_say_to_type_is_understood() {
+    fn documented_commands_parse() {
         let others = ["migrate", "drain"];
         let mut lines = command_lines("./dev");
         lines.retain(|line| line.words.get(1).is_some_and(|command| command == "bench"));
@@ -153,7 +153,7 @@ mod tests {
             let parsed = Cli::try_parse_from(&line.words[1..]);
             let cli = parsed.unwrap_or_else(|error| panic!("{}: {error}", line.place));
             if let Some(name) = cli.bench.name.filter(|name| name != "all") {
-                assert!(Work::named(&name).is_ok(), "{}: {name}", line.place);
+                assert!(Workload::named(&name).is_ok(), "{}: {name}", line.place);
             }
         }
     }

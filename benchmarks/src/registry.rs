@@ -1,4 +1,4 @@
-//! The registry that our side asks: a real `ZooKeeper`, filled as an operator would fill it.
+//! A real `ZooKeeper` server with the entries that the SDK needs.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,12 +13,12 @@ use zms_sdk::{
 
 use crate::Failure;
 
-/// Edits under way at a time.
+/// The number of concurrent edits.
 const PARALLEL: usize = 64;
 
-/// A running registry with its clusters. Ends with this value.
+/// A running registry, which stops when this value is dropped.
 pub(crate) struct Registry {
-    // In this order: the connection ends before its runtime and its server.
+    // Drop order matters: the connection must close before its runtime and its server.
     admin: Admin,
     runtime: Runtime,
     server: ZooKeeperServer,
@@ -26,7 +26,7 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// Starts it, with a cluster for each bootstrap address.
+    /// Starts the server and registers a cluster for each bootstrap address.
     pub(crate) fn start(bootstraps: &[String]) -> Result<Self, Failure> {
         let server = ZooKeeperServer::start()?;
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
@@ -48,12 +48,12 @@ impl Registry {
         self.server.connect_string()
     }
 
-    /// Watches that all clients have armed.
+    /// Returns the total number of watches that clients have set.
     pub(crate) fn watches(&self) -> Result<usize, Failure> {
         Ok(self.server.watches()?)
     }
 
-    /// Enters a topic on the first cluster whose producers use a profile of the SDK.
+    /// Registers a topic with a producer profile on the first cluster.
     pub(crate) fn add_topic(&self, topic: &str, profile: &str) -> Result<(), Failure> {
         let fill = |entry: &mut zms_sdk::admin::TopicMeta| {
             entry.producer.insert("profile".to_owned(), profile.to_owned());
@@ -63,7 +63,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Enters topics, each on the cluster of that index.
+    /// Registers topics, each on the cluster with the given index.
     pub(crate) fn add_topics(&self, topics: &[(String, usize)]) -> Result<(), Failure> {
         let edits = stream::iter(topics).map(async |(topic, cluster)| {
             let topic = TopicName::new(topic.clone())?;
@@ -73,20 +73,20 @@ impl Registry {
         self.runtime.block_on(edits.buffer_unordered(PARALLEL).try_collect())
     }
 
-    /// Changes the clusters of topics by hand, moving nothing.
+    /// Switches topics to other clusters manually, without a migration.
     pub(crate) fn reroute(&self, topics: &[(String, usize)]) -> Result<(), Failure> {
-        let homes: BTreeMap<&str, usize> =
-            topics.iter().map(|(topic, home)| (topic.as_str(), *home)).collect();
+        let placements: BTreeMap<&str, usize> =
+            topics.iter().map(|(topic, cluster)| (topic.as_str(), *cluster)).collect();
         let names: Vec<TopicName> =
             topics.iter().map(|(topic, _)| TopicName::new(topic.clone())).collect::<Result<_, _>>()?;
         let change = |topic: &TopicName, entry: &mut zms_sdk::admin::TopicMeta| {
-            entry.cluster = self.clusters[homes[topic.as_str()]].clone();
+            entry.cluster = self.clusters[placements[topic.as_str()]].clone();
         };
         let changed = self.runtime.block_on(self.admin.set_topics(&names, Safety::Forced, change));
         changed.into_iter().try_for_each(|result| result.map(drop)).map_err(Failure::from)
     }
 
-    /// Enters a group, bound to a topic.
+    /// Registers a group for a topic.
     pub(crate) fn add_group(&self, group: &str, topic: &str) -> Result<(), Failure> {
         let (group, topic) = (GroupName::new(group)?, TopicName::new(topic)?);
         self.runtime.block_on(self.admin.add_group(&group, Format::Json, &topic, |_| ()))?;
@@ -94,7 +94,7 @@ impl Registry {
     }
 }
 
-/// The name of a cluster by its index.
+/// Returns the name of the cluster at `index`.
 pub(crate) fn cluster_name(index: usize) -> Result<ClusterName, zms_sdk::NameError> {
     ClusterName::new(format!("bench-{}", index + 1))
 }

@@ -1,4 +1,4 @@
-//! What people and programs read of a comparison.
+//! Formats the results as text and as JSON.
 
 use std::{fmt::Write, fs, time::Duration};
 
@@ -6,37 +6,37 @@ use serde_json::{Value, json};
 
 use crate::{
     BenchArgs, Failure,
-    frame::Contest,
+    runner::Contest,
     settings,
     statistics::{Range, median},
     stopwatch::Sample,
-    works::{Incumbent, Metric, OURS, Stage, Standard, Work},
+    workloads::{AbsoluteGoal, Incumbent, Metric, OURS, TopicSetup, Workload},
 };
 
-/// All that was measured.
+/// The results of all workloads.
 #[derive(Default)]
 pub(crate) struct Results {
-    pub(crate) standings: Vec<Standing>,
+    pub(crate) standings: Vec<SideResult>,
     pub(crate) comparisons: Vec<Comparison>,
 }
 
-/// Runs of one side on one work, and what it should reach by itself.
-pub(crate) struct Standing {
-    pub(crate) work: &'static Work,
+/// One side's runs on one workload, for checking its absolute goals.
+pub(crate) struct SideResult {
+    pub(crate) work: &'static Workload,
     /// The side.
     pub(crate) first: &'static str,
     pub(crate) runs: Vec<Sample>,
 }
 
-impl Standing {
-    /// Its standards: ours alone has any.
-    fn standards(&self) -> &'static [Standard] {
+impl SideResult {
+    /// Returns the absolute goals. Only our side has any.
+    fn standards(&self) -> &'static [AbsoluteGoal] {
         if self.first == OURS { self.work.standards } else { &[] }
     }
 
-    /// One line for each: the median, and whether it meets the goal.
+    /// Returns one line per goal, with the median and the verdict.
     pub(crate) fn lines(&self) -> Result<Vec<String>, Failure> {
-        let line = |standard: &Standard| {
+        let line = |standard: &AbsoluteGoal| {
             let range = self.range(standard)?;
             Ok(format!(
                 "work={} side={OURS} {}={:.3} spread={:.3}..{:.3} goal={} {}",
@@ -52,12 +52,12 @@ impl Standing {
         self.standards().iter().map(line).collect()
     }
 
-    fn range(&self, standard: &Standard) -> Result<Range, Failure> {
+    fn range(&self, standard: &AbsoluteGoal) -> Result<Range, Failure> {
         Range::of(self.runs.iter().map(standard.of)).ok_or_else(|| "nothing was measured".into())
     }
 
     fn to_json(&self) -> Result<Value, Failure> {
-        let figure = |standard: &Standard| {
+        let figure = |standard: &AbsoluteGoal| {
             let range = self.range(standard)?;
             Ok(json!({
                 "name": standard.name,
@@ -77,13 +77,13 @@ impl Standing {
     }
 }
 
-/// Runs of two sides on one work, in turns.
+/// The alternating runs of two sides on one workload.
 pub(crate) struct Comparison {
-    pub(crate) work: &'static Work,
+    pub(crate) work: &'static Workload,
     pub(crate) incumbent: &'static Incumbent,
-    /// The side in front: ours, or the incumbent itself.
+    /// The first side: ours, or the incumbent in an A/A run.
     pub(crate) first: &'static str,
-    /// Neighbouring runs: the side in front, and the incumbent.
+    /// Pairs of adjacent runs: the first side's and the incumbent's.
     pub(crate) runs: Vec<(Sample, Sample)>,
 }
 
@@ -94,19 +94,19 @@ impl Comparison {
             .ok_or_else(|| "nothing was measured".into())
     }
 
-    /// CPU time of one message, ours by the incumbent's. It swings less than rates do on a busy machine.
+    /// Returns the ratio of CPU time per message. It varies less than the rate on a busy machine.
     fn cpu_ratio(&self) -> Result<Range, Failure> {
         Range::of_ratios(self.runs.iter().map(|(first, second)| (first.cpu_ns(), second.cpu_ns())))
             .ok_or_else(|| "nothing was measured".into())
     }
 
-    /// `ok` or `short`; of an incumbent against itself there is nothing to say.
+    /// Returns `ok` or `short`, or `noise` for an A/A run.
     fn verdict(&self) -> Result<&'static str, Failure> {
         let ratio = self.ratio()?;
         Ok(if self.first == OURS { self.incumbent.goal.verdict(ratio) } else { "noise" })
     }
 
-    /// The one line that sums it up: medians of both sides, and the ratio of neighbouring runs.
+    /// Returns the summary line: both medians and the ratio of adjacent runs.
     pub(crate) fn line(&self) -> Result<String, Failure> {
         let ratio = self.ratio()?;
         let (first, second): (Vec<Sample>, Vec<Sample>) = self.runs.iter().copied().unzip();
@@ -114,9 +114,9 @@ impl Comparison {
             "work={work}/{name} {front}={} {front}_cpu={} incumbent={} incumbent_cpu={} \
              cpu_ratio={:.3}{cpu_goal} ratio={:.3} spread={:.3}..{:.3} goal={} {}",
             figure(self.work.metric, &first),
-            nanos(middle(&first, Sample::cpu_ns)),
+            nanos(median_of(&first, Sample::cpu_ns)),
             figure(self.work.metric, &second),
-            nanos(middle(&second, Sample::cpu_ns)),
+            nanos(median_of(&second, Sample::cpu_ns)),
             self.cpu_ratio()?.median,
             ratio.median,
             ratio.min,
@@ -146,7 +146,7 @@ impl Comparison {
             "work": self.work.name,
             "first": self.first,
             "incumbent": self.incumbent.name,
-            "settings": settings_in_words(self.work),
+            "settings": describe_settings(self.work),
             "ratio": ratio.median,
             "spread": [ratio.min, ratio.max],
             "cpu_ratio": self.cpu_ratio()?.median,
@@ -158,23 +158,23 @@ impl Comparison {
     }
 }
 
-/// All that was measured, with the machine that it was measured on.
+/// Returns all results and a description of the machine.
 pub(crate) fn to_json(results: &Results, arguments: &BenchArgs) -> Result<Value, Failure> {
-    let standings: Result<Vec<_>, _> = results.standings.iter().map(Standing::to_json).collect();
+    let standings: Result<Vec<_>, _> = results.standings.iter().map(SideResult::to_json).collect();
     let comparisons: Result<Vec<_>, _> = results.comparisons.iter().map(Comparison::to_json).collect();
     Ok(json!({
         "machine": machine(),
-        "cluster": cluster_in_words(arguments),
+        "cluster": describe_cluster(arguments),
         "runs": arguments.runs,
         "standings": standings?,
         "comparisons": comparisons?,
     }))
 }
 
-/// The works with their incumbents and goals.
-pub(crate) fn list(works: &[Work]) -> String {
+/// Lists the workloads with their incumbents and goals.
+pub(crate) fn list(workloads: &[Workload]) -> String {
     let mut text = String::new();
-    for work in works {
+    for work in workloads {
         let metric = match work.metric {
             Metric::Rate => "messages per second",
             Metric::Latency => "median latency",
@@ -192,12 +192,12 @@ pub(crate) fn list(works: &[Work]) -> String {
     text
 }
 
-/// What stands above the runs of a work.
+/// Returns the heading above a workload's runs.
 pub(crate) fn heading(contest: &Contest, arguments: &BenchArgs) -> String {
     let work = contest.work;
     let mut text = format!("\n# {}: {}", work.name, work.what);
-    if work.stage != Stage::Nowhere {
-        _ = write!(text, ", on {}", cluster_in_words(arguments));
+    if work.stage != TopicSetup::None {
+        _ = write!(text, ", on {}", describe_cluster(arguments));
     }
     text.push('\n');
     for incumbent in &contest.incumbents {
@@ -206,7 +206,7 @@ pub(crate) fn heading(contest: &Contest, arguments: &BenchArgs) -> String {
     for (incumbent, failure) in &contest.left_out {
         _ = writeln!(text, "# without {}: {failure}", incumbent.name);
     }
-    for line in settings_in_words(work) {
+    for line in describe_settings(work) {
         _ = writeln!(text, "# all sides: {line}");
     }
     if let (Some(note), Ok(messages)) = (work.note, work.messages(arguments.messages, arguments.mock)) {
@@ -215,7 +215,7 @@ pub(crate) fn heading(contest: &Contest, arguments: &BenchArgs) -> String {
     text
 }
 
-/// One run, raw.
+/// Formats one run.
 pub(crate) fn run_line(run: u32, side: &str, sample: &Sample) -> String {
     let number = if run == 0 { "warm-up".to_owned() } else { run.to_string() };
     let mut line =
@@ -235,32 +235,32 @@ pub(crate) fn run_line(run: u32, side: &str, sample: &Sample) -> String {
     line
 }
 
-fn settings_in_words(work: &Work) -> Vec<String> {
-    work.settings.iter().map(|(role, settings)| format!("{role} {}", settings::in_words(settings))).collect()
+fn describe_settings(work: &Workload) -> Vec<String> {
+    work.settings.iter().map(|(role, settings)| format!("{role} {}", settings::format(settings))).collect()
 }
 
-fn cluster_in_words(arguments: &BenchArgs) -> &'static str {
+fn describe_cluster(arguments: &BenchArgs) -> &'static str {
     if arguments.mock { "librdkafka's mock cluster (consumers with fetch.wait.max.ms=5)" } else { "Kafka" }
 }
 
-/// The median of what sides are compared by, with its unit.
+/// Formats the median of the compared metric, with its unit.
 fn figure(metric: Metric, samples: &[Sample]) -> String {
-    let value = middle(samples, |sample| metric.of(sample));
+    let value = median_of(samples, |sample| metric.of(sample));
     match metric {
         Metric::Rate if samples.iter().all(|sample| sample.effort.is_some()) => {
             let (ideal, nominal) =
-                (middle(samples, Sample::of_the_ideal), middle(samples, Sample::of_nominal));
+                (median_of(samples, Sample::of_the_ideal), median_of(samples, Sample::of_nominal));
             format!("{value:.0}/s(of_the_ideal={ideal:.3},of_nominal={nominal:.3})")
         }
         Metric::Rate => format!("{value:.0}/s"),
         Metric::Latency => {
-            let p99 = middle(samples, |sample| sample.latency.map_or(f64::NAN, |l| l.p99.as_secs_f64()));
+            let p99 = median_of(samples, |sample| sample.latency.map_or(f64::NAN, |l| l.p99.as_secs_f64()));
             format!("{:.0}us(p99={:.0}us)", value * 1e6, p99 * 1e6)
         }
     }
 }
 
-fn middle(samples: &[Sample], of: impl Fn(&Sample) -> f64) -> f64 {
+fn median_of(samples: &[Sample], of: impl Fn(&Sample) -> f64) -> f64 {
     median(&samples.iter().map(of).collect::<Vec<_>>()).unwrap_or(f64::NAN)
 }
 
@@ -272,7 +272,7 @@ fn micros(duration: Duration) -> String {
     format!("{}us", duration.as_micros())
 }
 
-/// Cores, processor and kernel: numbers of different machines do not compare.
+/// Describes the machine, since results from different machines are not comparable.
 fn machine() -> Value {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let model = read("/proc/cpuinfo").lines().find_map(|line| {

@@ -1,6 +1,6 @@
 //! The librdkafka settings that both sides of a comparison run with.
 //!
-//! What is not named here is librdkafka's default on both sides.
+//! Every other property has librdkafka's default on both sides.
 
 use rdkafka::ClientConfig;
 
@@ -9,8 +9,8 @@ use crate::job::Job;
 /// Properties by librdkafka's names.
 pub(crate) type Settings = &'static [(&'static str, &'static str)];
 
-/// Every acknowledgement that Kafka can give, and batches worth their requests: the SDK's profile `durable`. What is
-/// not yet acknowledged is limited by each side's own default: the SDK's buffer, librdkafka's 100,000 messages.
+/// The SDK's `durable` profile. Each side limits unacknowledged messages by its own default: the SDK by its buffer,
+/// librdkafka to 100,000 messages.
 pub(crate) const PRODUCER: Settings = &[
     ("acks", "all"),
     ("enable.idempotence", "true"),
@@ -21,7 +21,7 @@ pub(crate) const PRODUCER: Settings = &[
     ("compression.type", "none"),
 ];
 
-/// The same in the words of Java's client, whose buffer is as large as the SDK's. Its batches are by bytes alone.
+/// The equivalent for the Java client, with a buffer as large as the SDK's. Java limits batches by bytes only.
 pub(crate) const JAVA_PRODUCER: Settings = &[
     ("acks", "all"),
     ("enable.idempotence", "true"),
@@ -32,8 +32,8 @@ pub(crate) const JAVA_PRODUCER: Settings = &[
     ("buffer.memory", "33554432"),
 ];
 
-/// No message waits for another one: the SDK's profile `latency`.
-pub(crate) const PROMPT_PRODUCER: Settings = &[
+/// The SDK's `latency` profile.
+pub(crate) const LATENCY_PRODUCER: Settings = &[
     ("acks", "all"),
     ("enable.idempotence", "true"),
     ("partitioner", "murmur2_random"),
@@ -41,18 +41,18 @@ pub(crate) const PROMPT_PRODUCER: Settings = &[
     ("compression.type", "none"),
 ];
 
-/// The SDK's own, and a short back-off: with the default of a second, fetching stalls whenever a partition's queue was
-/// full.
+/// The SDK's defaults, with a short backoff. With the default of one second, fetching stalls whenever a partition's
+/// queue was full.
 pub(crate) const CONSUMER: Settings =
     &[("auto.offset.reset", "earliest"), ("partition.assignment.strategy", "cooperative-sticky"), BACK_OFF];
 
 const BACK_OFF: (&str, &str) = ("fetch.queue.backoff.ms", "10");
 
-/// The mock answers an empty fetch only after the whole wait, where a real broker answers as soon as there is a
-/// message.
+/// The mock answers an empty fetch only after the full wait, whereas a real broker answers as soon as a message
+/// arrives.
 const FETCH_WAIT: (&str, &str) = ("fetch.wait.max.ms", "5");
 
-/// Settings of consumers that the SDK does not begin with.
+/// Returns the consumer properties that differ from the SDK's defaults.
 pub(crate) fn of_subscribers(mock: bool) -> Settings {
     if mock { &[BACK_OFF, FETCH_WAIT] } else { &[BACK_OFF] }
 }
@@ -83,7 +83,7 @@ pub(crate) fn set_all(config: &mut ClientConfig, settings: Settings) {
     }
 }
 
-/// As the output shows them: `acks=all linger.ms=5`.
-pub(crate) fn in_words(settings: Settings) -> String {
+/// Formats the settings as `acks=all linger.ms=5`.
+pub(crate) fn format(settings: Settings) -> String {
     settings.iter().map(|(property, value)| format!("{property}={value}")).collect::<Vec<_>>().join(" ")
 }

@@ -1,8 +1,8 @@
-//! What a handful of runs says: median, spread, and whether the goal is met.
+//! Medians, ranges and goals.
 
 use std::{fmt, time::Duration};
 
-/// The middle value, or the mean of the two in the middle; `None` of no values.
+/// Returns the median, or `None` if there are no values.
 pub(crate) fn median(values: &[f64]) -> Option<f64> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
@@ -11,13 +11,13 @@ pub(crate) fn median(values: &[f64]) -> Option<f64> {
     Some(f64::midpoint(lower, upper))
 }
 
-/// The smallest of the sorted values that is not exceeded by `percent` of them; zero of no values.
+/// Returns the nearest-rank percentile of sorted values, or zero if there are none.
 pub(crate) fn percentile(sorted: &[Duration], percent: usize) -> Duration {
     let rank = (sorted.len() * percent).div_ceil(100).max(1);
     sorted.get(rank - 1).copied().unwrap_or_default()
 }
 
-/// Where the values of several runs lie.
+/// The median and the range of several runs.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Range {
     /// Their median.
@@ -29,7 +29,7 @@ pub(crate) struct Range {
 }
 
 impl Range {
-    /// `None` without a value.
+    /// Returns `None` if there are no values.
     pub(crate) fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
         let values: Vec<f64> = values.into_iter().collect();
         Some(Self {
@@ -39,13 +39,13 @@ impl Range {
         })
     }
 
-    /// Of the ratios of neighbouring runs, ours by the incumbent's.
+    /// Summarises the ratios of adjacent runs: ours divided by the incumbent's.
     pub(crate) fn of_ratios(pairs: impl IntoIterator<Item = (f64, f64)>) -> Option<Self> {
         Self::of(pairs.into_iter().map(|(ours, incumbent)| ours / incumbent))
     }
 }
 
-/// What a figure of ours, or its ratio by an incumbent's, should be.
+/// The goal for a figure, or for its ratio to an incumbent's.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Goal {
     /// Where more is better.
@@ -55,7 +55,7 @@ pub(crate) enum Goal {
 }
 
 impl Goal {
-    /// `ok` or `short`, by the median.
+    /// Returns `ok` if the median meets the goal, and otherwise `short`.
     pub(crate) fn verdict(self, range: Range) -> &'static str {
         let met = match self {
             Self::AtLeast(goal) => range.median >= goal,
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn the_median_is_the_middle_whatever_the_order() {
+    fn median_ignores_the_order() {
         assert!(close(median(&[9.0, 1.0, 2.0]).unwrap(), 2.0));
         assert!(close(median(&[4.0, 1.0, 2.0, 9.0]).unwrap(), 3.0));
         assert!(close(median(&[7.0]).unwrap(), 7.0));
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ratio_pairs_neighbours_and_does_not_divide_medians() {
+    fn ratio_is_taken_over_adjacent_runs() {
         let ratio = Range::of_ratios([(10.0, 10.0), (30.0, 20.0), (2.0, 1.0)]).unwrap();
         assert!(close(ratio.median, 1.5), "{ratio:?}");
         assert!(close(ratio.min, 1.0) && close(ratio.max, 2.0), "{ratio:?}");
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_verdict_follows_the_median_not_the_luckiest_run() {
+    fn verdict_uses_the_median() {
         let ratio = Range { median: 0.99, min: 0.5, max: 3.0 };
         assert_eq!(Goal::AtLeast(1.0).verdict(ratio), "short");
         assert_eq!(Goal::AtLeast(0.99).verdict(ratio), "ok");
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_measured_meets_no_goal() {
+    fn nan_meets_no_goal() {
         let nothing = Range::of([f64::NAN]).unwrap();
         assert_eq!(Goal::AtLeast(0.0).verdict(nothing), "short");
         assert_eq!(Goal::AtMost(0.0).verdict(nothing), "short");

@@ -1,4 +1,4 @@
-//! Wall time and CPU time of the own process.
+//! Measures this process's wall time and CPU time.
 
 use std::{
     fs,
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::{Failure, statistics::percentile};
 
-/// Runs from its creation.
+/// A stopwatch for wall time and CPU time.
 pub(crate) struct Stopwatch {
     wall: Instant,
     cpu: Duration,
@@ -21,7 +21,7 @@ impl Stopwatch {
         Self { cpu: process_cpu(), wall: Instant::now() }
     }
 
-    /// What `messages` took since the start.
+    /// Returns the sample for `messages` since the start.
     pub(crate) fn stop(&self, messages: u64) -> Sample {
         let wall = self.wall.elapsed();
         Sample {
@@ -39,11 +39,11 @@ impl Stopwatch {
 /// CPU time of all threads of this process, in user and kernel mode.
 fn process_cpu() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
-    // Both are never negative: the clock counts from the start of the process.
+    // Neither is negative, since the clock starts with the process.
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or(0))
 }
 
-/// The most memory that this process ever had, where the system tells.
+/// Returns this process's peak resident memory, if the system reports it.
 fn peak_memory() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
@@ -59,13 +59,13 @@ pub(crate) struct Sample {
     pub(crate) wall: Duration,
     /// The CPU time that the process spent meanwhile, on all threads.
     pub(crate) cpu: Duration,
-    /// The most memory that the process ever had resident, in bytes.
+    /// The process's peak resident memory, in bytes.
     pub(crate) peak: Option<u64>,
-    /// Of single messages, where the work measures them.
+    /// Per-message latency, if the workload measures it.
     pub(crate) latency: Option<Latency>,
-    /// Of all handlers together, where they wait.
-    pub(crate) effort: Option<Effort>,
-    /// Of the measured thread, where the work counts them.
+    /// Total handler time, if the workload's handlers wait.
+    pub(crate) effort: Option<HandlerTime>,
+    /// Allocations on the measured thread, if the workload counts them.
     pub(crate) allocations: Option<u64>,
 }
 
@@ -78,14 +78,14 @@ pub(crate) struct Latency {
     pub(crate) p99: Duration,
 }
 
-/// How long handlers ran that wait.
+/// The total time spent in handlers.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Effort {
-    /// All runs together, as they were.
+pub(crate) struct HandlerTime {
+    /// The measured total.
     pub(crate) spent: Duration,
-    /// All runs together, as they were meant to be.
+    /// The total of the requested waits.
     pub(crate) nominal: Duration,
-    /// How many may run side by side.
+    /// The number of concurrent handlers.
     pub(crate) workers: u32,
 }
 
@@ -97,7 +97,7 @@ impl Sample {
         self
     }
 
-    pub(crate) fn with_effort(self, effort: Effort) -> Self {
+    pub(crate) fn with_effort(self, effort: HandlerTime) -> Self {
         Self { effort: Some(effort), ..self }
     }
 
@@ -105,13 +105,12 @@ impl Sample {
         Self { allocations: Some(allocations), ..self }
     }
 
-    /// How near this is to workers that never pause: their time as it was spent, by the time that there was. Not a
-    /// number where handlers do not wait.
+    /// Returns the workers' utilisation: handler time per worker divided by wall time. NaN if handlers do not wait.
     pub(crate) fn of_the_ideal(&self) -> f64 {
         self.effort.map_or(f64::NAN, |effort| self.part(effort.spent / effort.workers))
     }
 
-    /// The same of the time that handlers were meant to take: timers that are late count as well.
+    /// Like [`of_the_ideal`](Self::of_the_ideal) with the requested waits, so late timers count as overhead.
     pub(crate) fn of_nominal(&self) -> f64 {
         self.effort.map_or(f64::NAN, |effort| self.part(effort.nominal / effort.workers))
     }
@@ -120,17 +119,17 @@ impl Sample {
         time.as_secs_f64() / self.wall.as_secs_f64()
     }
 
-    /// Allocations in all; not a number where they are not counted.
+    /// Returns the number of allocations, or NaN if they were not counted.
     pub(crate) fn allocations(&self) -> f64 {
         self.allocations.map_or(f64::NAN, as_f64)
     }
 
-    /// Allocations for each message; not a number where they are not counted.
+    /// Returns the allocations per message, or NaN if they were not counted.
     pub(crate) fn allocations_each(&self) -> f64 {
         self.allocations() / as_f64(self.messages)
     }
 
-    /// Peak memory in MiB; not a number where it is unknown.
+    /// Returns the peak memory in MiB, or NaN if it is unknown.
     pub(crate) fn peak_mib(&self) -> f64 {
         self.peak.map_or(f64::NAN, |bytes| as_f64(bytes) / 1_048_576.0)
     }
@@ -188,7 +187,7 @@ impl Sample {
             effort: nanos("spent_ns")
                 .zip(nanos("nominal_ns"))
                 .zip(workers)
-                .map(|((spent, nominal), workers)| Effort { spent, nominal, workers }),
+                .map(|((spent, nominal), workers)| HandlerTime { spent, nominal, workers }),
             allocations: value["allocations"].as_u64(),
         })
     }
@@ -214,7 +213,7 @@ mod tests {
             wall: Duration::from_secs(2),
             cpu: Duration::from_micros(8),
             peak: Some(3 << 20),
-            effort: Some(Effort {
+            effort: Some(HandlerTime {
                 spent: Duration::from_secs(6),
                 nominal: Duration::from_secs(4),
                 workers: 4,
@@ -225,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_survives_the_way_back_from_its_process() {
+    fn sample_round_trips_through_json() {
         let plain = Sample { latency: None, effort: None, peak: None, allocations: None, ..sample() };
         for sample in [sample(), plain] {
             assert_eq!(Sample::from_json(&sample.to_json().to_string()).unwrap(), sample);
@@ -239,20 +238,20 @@ mod tests {
     }
 
     #[test]
-    fn the_ideal_is_all_workers_at_work_all_the_time() {
+    fn ideal_means_fully_busy_workers() {
         assert!((sample().of_the_ideal() - 0.75).abs() < 1e-9);
         assert!((sample().of_nominal() - 0.5).abs() < 1e-9);
         assert!(Sample { effort: None, ..sample() }.of_the_ideal().is_nan());
     }
 
     #[test]
-    fn this_process_has_a_peak_of_memory_where_the_system_tells() {
+    fn peak_memory_is_read_from_proc() {
         let expected = fs::exists("/proc/self/status").unwrap();
         assert_eq!(peak_memory().is_some_and(|bytes| bytes > 100_000), expected);
     }
 
     #[test]
-    fn cpu_time_counts_the_work_of_other_threads_and_not_the_wait_for_them() {
+    fn cpu_time_includes_other_threads() {
         let watch = Stopwatch::start();
         let work = || (0..20_000_000_u64).fold(0, |sum, i| std::hint::black_box(sum ^ i));
         std::thread::spawn(work).join().unwrap();

@@ -1,50 +1,47 @@
-//! librdkafka's mock cluster, in a process of its own: its CPU time is not a client's.
+//! Runs librdkafka's mock cluster in a separate process, so that its CPU time is not counted.
 
 use std::io::{self, BufRead};
 
 use rdkafka::mocking::MockCluster;
 
-use crate::{Failure, child::Servant};
+use crate::{Failure, child::ChildProcess};
 
-/// The process, which creates a topic for each line. Ends with this value.
+/// The mock cluster's process, which exits when this value is dropped.
 pub(super) struct MockProcess {
-    process: Servant,
+    process: ChildProcess,
     pub(super) bootstrap: String,
 }
 
 impl MockProcess {
     pub(super) fn start() -> Result<Self, Failure> {
-        let mut process = Servant::start(None, ["mock-cluster"])?;
-        let bootstrap = process.answer()?;
+        let mut process = ChildProcess::start(None, ["mock-cluster"])?;
+        let bootstrap = process.read_response()?;
         Ok(Self { process, bootstrap })
     }
 
     pub(super) fn create_topic(&mut self, topic: &str, partitions: i32) -> Result<(), Failure> {
-        match self.process.ask(&format!("{topic} {partitions}"))?.as_str() {
+        match self.process.request(&format!("{topic} {partitions}"))?.as_str() {
             "ok" => Ok(()),
             other => Err(format!("the mock cluster did not create {topic}: {other:?}").into()),
         }
     }
 }
 
-/// The other end of [`MockProcess`]: prints the address, then creates a topic for each line read, until the input ends.
+/// Runs the mock cluster. Prints its address, then creates a topic for each line of input.
 pub(crate) fn serve() -> Result<(), Failure> {
     let cluster = MockCluster::new(1)?;
     println!("{}", cluster.bootstrap_servers());
     for line in io::stdin().lock().lines() {
-        let answer = match create_as_asked(&cluster, &line?) {
+        let response = match create_topic(&cluster, &line?) {
             Ok(()) => "ok".to_owned(),
             Err(failure) => failure.to_string(),
         };
-        println!("{answer}");
+        println!("{response}");
     }
     Ok(())
 }
 
-fn create_as_asked(
-    cluster: &MockCluster<'_, impl rdkafka::ClientContext>,
-    line: &str,
-) -> Result<(), Failure> {
+fn create_topic(cluster: &MockCluster<'_, impl rdkafka::ClientContext>, line: &str) -> Result<(), Failure> {
     let (topic, partitions) = line.split_once(' ').ok_or("expected a name and a number of partitions")?;
     Ok(cluster.create_topic(topic, partitions.parse()?, 1)?)
 }

@@ -1,4 +1,4 @@
-//! The cluster that is measured against: started for it, in processes of its own.
+//! The cluster that a benchmark runs against.
 
 mod mock;
 
@@ -8,7 +8,7 @@ use crate::Failure;
 
 pub(crate) use mock::serve as serve_mock;
 
-/// A running cluster. Ends with this value.
+/// A running cluster, which stops when this value is dropped.
 pub(crate) struct Cluster {
     servers: Servers,
     topics: u32,
@@ -20,7 +20,7 @@ enum Servers {
 }
 
 impl Cluster {
-    /// Starts a real Kafka of one broker.
+    /// Starts a real Kafka cluster with one broker.
     pub(crate) fn start_kafka() -> Result<Self, Failure> {
         Ok(Self { servers: Servers::Kafka(KafkaCluster::start(1)?), topics: 0 })
     }
@@ -37,7 +37,7 @@ impl Cluster {
         }
     }
 
-    /// Creates a topic that nobody used before; its name.
+    /// Creates a topic with a new name, and returns the name.
     pub(crate) fn create_topic(&mut self, work: &str, partitions: i32) -> Result<String, Failure> {
         self.topics += 1;
         let topic = format!("bench-{work}-{}", self.topics);

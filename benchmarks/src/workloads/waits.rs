@@ -1,7 +1,7 @@
-//! One partition whose handler waits, as for a database: messages of different keys are handled side by side.
+//! One partition whose handler waits, as if for a database. Messages with different keys are handled concurrently.
 //!
-//! The ideal is that the workers wait all the time: the sum of all waits, divided by the number of workers. The clock
-//! runs from the entry of the first handler to the end of the last.
+//! Ideally the workers are always busy, and the run takes the sum of all waits divided by the number of workers. The
+//! clock runs from the start of the first handler to the end of the last.
 
 use std::{
     sync::{
@@ -16,33 +16,33 @@ use tokio::sync::mpsc;
 use zms_sdk::{Delivery, Outcome, consumer};
 
 use super::{
-    Incumbent, Metric, Stage, Standard, Work, java, payload,
-    schedule::{self, Turn},
+    AbsoluteGoal, Incumbent, Metric, TopicSetup, Workload, java, payload,
+    schedule::{self, Policy},
 };
 use crate::{
     Failure,
     job::Job,
     statistics::Goal,
-    stopwatch::{Effort, Sample, Stopwatch},
+    stopwatch::{HandlerTime, Sample, Stopwatch},
 };
 
-/// Handlers that may run side by side, on every side.
+/// The number of concurrent handlers, on every side.
 pub(super) const WORKERS: u32 = 64;
 
 const KEYS: u64 = 1000;
 
-pub(super) const BLOCKING: Work = Work {
+pub(super) const BLOCKING: Workload = Workload {
     name: "waits",
     what: "1 partition, 1,000 keys in order, 64 handlers side by side that block for 0 to 5 ms",
     metric: Metric::Rate,
-    stage: Stage::Filled { partitions: 1, keys: Some(KEYS) },
+    stage: TopicSetup::Filled { partitions: 1, keys: Some(KEYS) },
     messages: 10_000,
     mock_limit: 10_000,
     settings: &[],
     profile: "durable",
     note: Some(best_possible),
     ours: blocking,
-    standards: &[Standard { name: "of_the_ideal", of: Sample::of_the_ideal, goal: Goal::AtLeast(0.95) }],
+    standards: &[AbsoluteGoal { name: "of_the_ideal", of: Sample::of_the_ideal, goal: Goal::AtLeast(0.95) }],
     incumbents: &[
         Incumbent {
             name: "parallel-consumer",
@@ -63,7 +63,7 @@ pub(super) const BLOCKING: Work = Work {
     ],
 };
 
-pub(super) const ASYNC: Work = Work {
+pub(super) const ASYNC: Workload = Workload {
     name: "waits-async",
     what: "the same, but our handlers are futures that sleep on tokio's timer, which counts in milliseconds and rounds up",
     ours: asynchronous,
@@ -71,12 +71,12 @@ pub(super) const ASYNC: Work = Work {
 };
 
 fn best_possible(messages: u64) -> String {
-    let best = |turn| schedule::of_the_ideal(messages, KEYS, WORKERS, turn);
+    let best = |policy| schedule::of_the_ideal(messages, KEYS, WORKERS, policy);
     format!(
         "without any overhead of_the_ideal={:.3}, if the key with the lowest offset is next; {:.3}, if the key that \
          waits longest is",
-        best(Turn::LowestOffset),
-        best(Turn::LongestWait),
+        best(Policy::LowestOffset),
+        best(Policy::LongestWait),
     )
 }
 
@@ -124,12 +124,12 @@ async fn finish(
     mut sample: mpsc::Receiver<Sample>,
 ) -> Result<Sample, Failure> {
     let sample = sample.recv().await.ok_or("the subscription ended")?;
-    zms.close(super::CLOSE_LIMIT).await?;
+    zms.close(super::CLOSE_TIMEOUT).await?;
     drop(subscription);
     Ok(sample)
 }
 
-/// What all handlers together did.
+/// The totals of all handler calls.
 struct Account {
     messages: u64,
     watch: OnceLock<Stopwatch>,
@@ -139,14 +139,14 @@ struct Account {
     measured: mpsc::Sender<Sample>,
 }
 
-/// One run of the handler.
+/// One handler call.
 struct Run {
     began: Instant,
     wait: Duration,
 }
 
 impl Account {
-    /// And where the measurement arrives.
+    /// Also returns the receiver of the final sample.
     fn of(job: &Job) -> (Self, mpsc::Receiver<Sample>) {
         let (measured, sample) = mpsc::channel(1);
         let account = Self {
@@ -172,12 +172,12 @@ impl Account {
         self.nominal.fetch_add(nanos(run.wait), Ordering::AcqRel);
         let Some(watch) = self.watch.get() else { return };
         if self.ended.fetch_add(1, Ordering::AcqRel) + 1 == self.messages {
-            let effort = Effort {
+            let effort = HandlerTime {
                 spent: Duration::from_nanos(self.spent.load(Ordering::Acquire)),
                 nominal: Duration::from_nanos(self.nominal.load(Ordering::Acquire)),
                 workers: WORKERS,
             };
-            // There is room for the one measurement.
+            // The channel has space for the only sample.
             _ = self.measured.try_send(watch.stop(self.messages).with_effort(effort));
         }
     }

@@ -1,5 +1,5 @@
-//! How near to the ideal these very messages can come, if handing over and waking cost nothing: the last handlers end
-//! one after another, and the keys with most messages longer still.
+//! Simulates the best possible utilisation for the `waits` workload, with no dispatch overhead. It is below 1 because
+//! the last handlers, and the keys with the most messages, finish alone.
 
 use std::{
     cmp::Reverse,
@@ -9,17 +9,17 @@ use std::{
 
 use super::payload;
 
-/// Which key is next when a worker is free.
+/// The rule that picks a free worker's next key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Turn {
-    /// The one whose next message has the lowest offset.
+pub(crate) enum Policy {
+    /// The key whose next message has the lowest offset.
     LowestOffset,
-    /// The one that waits longest.
+    /// The key that has waited longest.
     LongestWait,
 }
 
-/// The sum of all waits by `workers` and by the time that it takes, with all messages there from the beginning.
-pub(crate) fn of_the_ideal(messages: u64, keys: u64, workers: u32, turn: Turn) -> f64 {
+/// Returns the total wait per worker divided by the elapsed time, with all messages available from the start.
+pub(crate) fn of_the_ideal(messages: u64, keys: u64, workers: u32, policy: Policy) -> f64 {
     let mut waiting: BTreeMap<u64, VecDeque<u64>> = BTreeMap::new();
     for number in 0..messages {
         waiting.entry(payload::key_of(number, keys)).or_default().push_back(number);
@@ -40,8 +40,8 @@ pub(crate) fn of_the_ideal(messages: u64, keys: u64, workers: u32, turn: Turn) -
         now = end;
         if let Some(number) = waiting.get(&key).and_then(VecDeque::front) {
             turns += 1;
-            let place = if turn == Turn::LowestOffset { *number } else { turns };
-            ready.push(Reverse((place, key)));
+            let priority = if policy == Policy::LowestOffset { *number } else { turns };
+            ready.push(Reverse((priority, key)));
         }
     }
     (spent / workers).as_secs_f64() / now.as_secs_f64()
@@ -52,18 +52,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_worker_is_never_idle_and_one_key_needs_but_one_worker() {
-        for turn in [Turn::LowestOffset, Turn::LongestWait] {
-            assert!((of_the_ideal(100, 10, 1, turn) - 1.0).abs() < 1e-6);
-            assert!((of_the_ideal(100, 1, 4, turn) - 0.25).abs() < 1e-6);
+    fn one_worker_is_never_idle_and_one_key_uses_one_worker() {
+        for policy in [Policy::LowestOffset, Policy::LongestWait] {
+            assert!((of_the_ideal(100, 10, 1, policy) - 1.0).abs() < 1e-6);
+            assert!((of_the_ideal(100, 1, 4, policy) - 0.25).abs() < 1e-6);
         }
     }
 
     #[test]
-    fn keys_in_turns_leave_the_long_ones_to_the_end() {
+    fn longest_wait_is_worse_than_lowest_offset() {
         let (by_offset, in_turns) = (
-            of_the_ideal(10_000, 1000, 64, Turn::LowestOffset),
-            of_the_ideal(10_000, 1000, 64, Turn::LongestWait),
+            of_the_ideal(10_000, 1000, 64, Policy::LowestOffset),
+            of_the_ideal(10_000, 1000, 64, Policy::LongestWait),
         );
         assert!(in_turns < by_offset && by_offset < 1.0, "{in_turns} {by_offset}");
     }

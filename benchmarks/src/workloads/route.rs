@@ -1,8 +1,8 @@
-//! What every send asks first: where its topic lives now.
+//! The route lookup that every send starts with.
 
 use std::hint::black_box;
 
-use super::{Metric, Stage, Standard, Work, bookkeeping};
+use super::{AbsoluteGoal, Metric, TopicSetup, Workload, tracker};
 use crate::{
     Failure, allocations,
     job::Job,
@@ -10,18 +10,18 @@ use crate::{
     stopwatch::{Sample, Stopwatch},
 };
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "route",
-    what: "a producer is asked for the cluster that its topic lives on now, as every send does",
+    what: "a producer looks up its topic's current cluster, as every send does",
     metric: Metric::Rate,
-    stage: Stage::Fresh { partitions: 1 },
+    stage: TopicSetup::Fresh { partitions: 1 },
     messages: 20_000_000,
     ours,
     standards: &[
-        Standard { name: "ns_per_lookup", of: Sample::wall_ns, goal: Goal::AtMost(20.0) },
-        Standard { name: "allocations", of: Sample::allocations, goal: Goal::AtMost(0.0) },
+        AbsoluteGoal { name: "ns_per_lookup", of: Sample::wall_ns, goal: Goal::AtMost(20.0) },
+        AbsoluteGoal { name: "allocations", of: Sample::allocations, goal: Goal::AtMost(0.0) },
     ],
-    ..bookkeeping::OUT_OF_ORDER
+    ..tracker::OUT_OF_ORDER
 };
 
 fn ours(job: &Job) -> Result<Sample, Failure> {
@@ -38,6 +38,6 @@ fn ours(job: &Job) -> Result<Sample, Failure> {
         }
     });
     let sample = watch.stop(job.messages).with_allocations(allocations);
-    runtime.block_on(zms.close(super::CLOSE_LIMIT))?;
+    runtime.block_on(zms.close(super::CLOSE_TIMEOUT))?;
     Ok(sample)
 }

@@ -1,4 +1,4 @@
-//! Sends at an even pace, in a process of its own: its CPU time is not a consumer's.
+//! Produces at a constant rate in a separate process, so that its CPU time is not counted.
 
 use std::{
     thread,
@@ -10,13 +10,13 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use super::{fill, payload};
 use crate::{Failure, job::Job, settings};
 
-/// Between bursts.
+/// The interval between bursts.
 const TICK: Duration = Duration::from_millis(5);
 
-/// Sends the job's messages to `partitions` in turns, evenly over the time that the job's partition is stuck. Each
-/// carries the time at which it was sent.
+/// Sends the job's messages round-robin to `partitions`, evenly over the time that one partition is stuck. Each carries
+/// its send time.
 pub(crate) fn feed(job: &Job, partitions: i32) -> Result<(), Failure> {
-    let producer: BaseProducer = settings::producer(job, settings::PROMPT_PRODUCER).create()?;
+    let producer: BaseProducer = settings::producer(job, settings::LATENCY_PRODUCER).create()?;
     let mut payload = payload::blank();
     let began = Instant::now();
     let mut turns = (0..partitions).cycle();
@@ -40,13 +40,13 @@ pub(crate) fn feed(job: &Job, partitions: i32) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Messages to have been sent by now.
+/// Returns how many messages should have been sent after `elapsed`.
 fn due(job: &Job, elapsed: Duration) -> u64 {
     let due = u128::from(job.messages) * elapsed.as_nanos() / job.stuck.as_nanos().max(1);
     u64::try_from(due).map_or(job.messages, |due| due.min(job.messages))
 }
 
-/// Nanoseconds since 1970, which all processes of this machine agree on.
+/// Returns nanoseconds since the Unix epoch, which all processes on this machine agree on.
 pub(crate) fn now() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)

@@ -1,16 +1,16 @@
-//! How large the estate is, as the command line says it to this program and that to the instances.
+//! The numbers of topics and clusters.
 
 use std::{fmt, ops::Range};
 
 use clap::Args;
 
-/// The size of it all.
+/// The numbers of topics and clusters.
 #[derive(Args, Clone, Copy)]
-pub(crate) struct Orders {
+pub(crate) struct Size {
     /// Topics that each instance knows.
     #[arg(long, default_value_t = 10_000)]
     pub(super) topics: usize,
-    /// Those of them that it sends to.
+    /// How many of the topics it sends to.
     #[arg(long, default_value_t = 2_000)]
     pub(super) busy: usize,
     /// Clusters that the topics are spread over.
@@ -18,18 +18,18 @@ pub(crate) struct Orders {
     pub(super) clusters: usize,
 }
 
-impl Orders {
-    /// Each topic with the index of its cluster, after so many changes.
-    pub(super) fn homes(&self, changes: usize) -> Vec<(String, usize)> {
+impl Size {
+    /// Returns each topic with the index of its cluster after `changes` switches.
+    pub(super) fn placements(&self, changes: usize) -> Vec<(String, usize)> {
         (0..self.topics).map(|number| (topic(number), (number + changes) % self.clusters)).collect()
     }
 
-    /// Numbers of the topics that are sent to: the last ones, for which no client is made ready at the start.
+    /// Returns the numbers of the busy topics. They are the last ones, which get no client at startup.
     pub(super) fn in_use(&self) -> Range<usize> {
         self.topics.saturating_sub(self.busy)..self.topics
     }
 
-    /// What an instance is started with.
+    /// Returns an instance's command line.
     pub(super) fn arguments(&self, registry: &str) -> Vec<String> {
         let Self { topics, busy, clusters } = self;
         let sizes =
@@ -38,12 +38,12 @@ impl Orders {
     }
 }
 
-/// The name of a topic.
+/// Returns a topic's name.
 pub(super) fn topic(number: usize) -> String {
     format!("topic-{number}")
 }
 
-impl fmt::Display for Orders {
+impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,

@@ -18,7 +18,7 @@ use rdkafka::{
 };
 use zms_sdk::{Delivery, Outcome, consumer::Ordering};
 
-use super::{Incumbent, Metric, Stage, Work};
+use super::{Incumbent, Metric, TopicSetup, Workload};
 use crate::{
     Failure,
     job::Job,
@@ -27,13 +27,13 @@ use crate::{
     stopwatch::{Sample, Stopwatch},
 };
 
-pub(super) const BY_PARTITION: Work = Work {
+pub(super) const BY_PARTITION: Workload = Workload {
     name: "consume",
     what: "100-byte messages of 8 partitions, by one member of a new group, with a handler that does nothing",
     metric: Metric::Rate,
-    stage: Stage::Filled { partitions: 8, keys: None },
+    stage: TopicSetup::Filled { partitions: 8, keys: None },
     messages: 2_000_000,
-    // It keeps 5 MiB of a partition, and drops the oldest beyond that.
+    // The mock keeps 5 MiB per partition and drops older records.
     mock_limit: 300_000,
     settings: &[("consumer", settings::CONSUMER)],
     profile: "durable",
@@ -43,17 +43,17 @@ pub(super) const BY_PARTITION: Work = Work {
     incumbents: &against(Goal::AtLeast(1.2), Goal::AtMost(0.7)),
 };
 
-pub(super) const BY_KEY: Work = Work {
+pub(super) const BY_KEY: Workload = Workload {
     name: "consume-keys",
     what: "the same in key order, with 10,000 keys; the incumbents handle one message after the other",
-    stage: Stage::Filled { partitions: 8, keys: Some(10_000) },
+    stage: TopicSetup::Filled { partitions: 8, keys: Some(10_000) },
     mock_limit: 200_000,
     ours: by_key,
     incumbents: &against(Goal::AtLeast(0.9), Goal::AtMost(1.1)),
     ..BY_PARTITION
 };
 
-/// Meeting a goal against both is meeting it against the faster.
+/// Both incumbents have the same goal, so it applies to the faster one.
 const fn against(goal: Goal, cpu: Goal) -> [Incumbent; 2] {
     [
         Incumbent {
@@ -94,53 +94,53 @@ fn ours(job: &Job, ordering: Ordering) -> Result<Sample, Failure> {
         };
         let _subscription = super::subscriber(&zms, job).ordering(ordering).handle(handler).await?;
         let sample = count.reached(job.messages).await?;
-        zms.close(super::CLOSE_LIMIT).await?;
+        zms.close(super::CLOSE_TIMEOUT).await?;
         Ok(sample)
     })
 }
 
-/// [`Count`] for handlers that run side by side. Each thread has a counter of its own, so that counting costs our side
-/// what it costs the others; who waits adds them up.
+/// A [`Count`] for concurrent handlers. Each thread has its own counter, so that counting costs us no more than it
+/// costs the incumbents.
 #[derive(Default)]
 struct SharedCount {
     counters: [Counter; 16],
     watch: OnceLock<Stopwatch>,
 }
 
-/// Alone in its cache lines.
+/// A counter with its own cache lines.
 #[derive(Default)]
 #[repr(align(128))]
 struct Counter(AtomicU64);
 
 impl SharedCount {
-    /// How late the end may be noticed: at most so much is measured too much.
-    const LOOK_EVERY: Duration = Duration::from_millis(1);
+    /// The poll interval, which bounds the error of the measured time.
+    const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
     fn handled(&self, payload: Option<&[u8]>) {
         std::hint::black_box(payload);
         self.watch.get_or_init(Stopwatch::start);
-        self.counters[place_of_this_thread() % self.counters.len()].0.fetch_add(1, Relaxed);
+        self.counters[thread_index() % self.counters.len()].0.fetch_add(1, Relaxed);
     }
 
-    /// The measurement, once so many are handled.
+    /// Waits until `messages` are handled, and returns the sample.
     async fn reached(&self, messages: u64) -> Result<Sample, Failure> {
         while self.counters.iter().map(|counter| counter.0.load(Relaxed)).sum::<u64>() < messages {
-            tokio::time::sleep(Self::LOOK_EVERY).await;
+            tokio::time::sleep(Self::POLL_INTERVAL).await;
         }
         Ok(self.watch.get().ok_or("there was nothing to handle")?.stop(messages - 1))
     }
 }
 
-/// A number that few other threads have.
-fn place_of_this_thread() -> usize {
+/// Returns this thread's counter index.
+fn thread_index() -> usize {
     static THREADS: AtomicUsize = AtomicUsize::new(0);
     thread_local! {
-        static PLACE: Cell<Option<usize>> = const { Cell::new(None) };
+        static INDEX: Cell<Option<usize>> = const { Cell::new(None) };
     }
-    PLACE.get().unwrap_or_else(|| {
-        let place = THREADS.fetch_add(1, Relaxed);
-        PLACE.set(Some(place));
-        place
+    INDEX.get().unwrap_or_else(|| {
+        let index = THREADS.fetch_add(1, Relaxed);
+        INDEX.set(Some(index));
+        index
     })
 }
 
@@ -184,7 +184,7 @@ impl Count {
         Self { messages, handled: 0, watch: None }
     }
 
-    /// The measurement, with the last message.
+    /// Counts a message, and returns the sample after the last one.
     fn handled(&mut self, payload: Option<&[u8]>) -> Option<Sample> {
         std::hint::black_box(payload);
         self.handled += 1;

@@ -11,7 +11,7 @@ use rdkafka::{
 use tokio::sync::mpsc;
 use zms_sdk::{Delivery, Message, Outcome};
 
-use super::{Incumbent, Metric, Stage, Work, payload};
+use super::{Incumbent, Metric, TopicSetup, Workload, payload};
 use crate::{
     Failure,
     job::Job,
@@ -20,14 +20,14 @@ use crate::{
     stopwatch::{Sample, Stopwatch},
 };
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "roundtrip",
     what: "one 100-byte message from the call to send it to the entry of its handler, one after the other",
     metric: Metric::Latency,
-    stage: Stage::Fresh { partitions: 1 },
+    stage: TopicSetup::Fresh { partitions: 1 },
     messages: 5_000,
     mock_limit: 2_000,
-    settings: &[("producer", settings::PROMPT_PRODUCER), ("consumer", settings::CONSUMER)],
+    settings: &[("producer", settings::LATENCY_PRODUCER), ("consumer", settings::CONSUMER)],
     profile: "latency",
     note: None,
     ours,
@@ -42,7 +42,7 @@ pub(super) const WORK: Work = Work {
     }],
 };
 
-/// Messages that go the way before the clock starts: the first one waits for the group to be joined.
+/// The number of warm-up messages. The first one waits for the group to join.
 const WARM_UP: u64 = 100;
 
 fn ours(job: &Job) -> Result<Sample, Failure> {
@@ -54,7 +54,7 @@ fn ours(job: &Job) -> Result<Sample, Failure> {
             let report = report.clone();
             async move {
                 drop(std::hint::black_box(delivery));
-                // Refused only once nobody measures any more.
+                // This fails only after the measurement has ended.
                 _ = report.send(arrived).await;
                 Outcome::Done
             }
@@ -67,14 +67,14 @@ fn ours(job: &Job) -> Result<Sample, Failure> {
             Ok(())
         };
         let sample = measured(job, send, &mut handled).await?;
-        zms.close(super::CLOSE_LIMIT).await?;
+        zms.close(super::CLOSE_TIMEOUT).await?;
         Ok(sample)
     })
 }
 
 fn rdkafka(job: &Job) -> Result<Sample, Failure> {
     super::runtime()?.block_on(async {
-        let producer: FutureProducer = settings::producer(job, settings::PROMPT_PRODUCER).create()?;
+        let producer: FutureProducer = settings::producer(job, settings::LATENCY_PRODUCER).create()?;
         let consumer: StreamConsumer = settings::consumer(job).create()?;
         consumer.subscribe(&[&job.topic])?;
         let (report, mut handled) = mpsc::channel(1);
@@ -116,8 +116,7 @@ async fn measured(
     Ok(watch.stop(job.messages).with_latencies(latencies))
 }
 
-/// Sends message after message, each when the one before it is acknowledged and handled; the time from each call to
-/// its handler.
+/// Sends each message once the previous one is acknowledged and handled. Returns the times from send to handler.
 async fn exchange(
     send: &impl AsyncFn(&[u8]) -> Result<(), Failure>,
     handled: &mut mpsc::Receiver<Instant>,

@@ -1,4 +1,4 @@
-//! Runs the sides of a comparison in turns, each in a process of its own.
+//! Runs the sides of a comparison in turn, each in its own process.
 
 use std::{collections::BTreeMap, iter, time::Duration};
 
@@ -7,22 +7,22 @@ use crate::{
     cluster::Cluster,
     job::Job,
     registry::Registry,
-    report::{self, Comparison, Results, Standing},
+    report::{self, Comparison, Results, SideResult},
     stopwatch::Sample,
-    works::{self, EARLIER, Incumbent, OURS, Preparation, Stage, Work},
+    workloads::{self, EARLIER, Incumbent, OURS, Preparation, TopicSetup, Workload},
 };
 
-/// No measurement takes longer than this unless something is wrong.
-pub(crate) const LIMIT: Duration = Duration::from_secs(300);
+/// The timeout for one measurement.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Measures what the arguments ask for, and prints it.
+/// Runs the selected benchmarks and prints the results.
 pub(crate) fn run(arguments: &BenchArgs) -> Result<(), Failure> {
     let contests = selected(arguments)?;
-    let mut bed = Bed { arguments, servers: None, filled: BTreeMap::new(), groups: 0 };
+    let mut runner = Runner { arguments, servers: None, filled: BTreeMap::new(), groups: 0 };
     let mut results = Results::default();
     for contest in contests {
         print!("{}", report::heading(&contest, arguments));
-        let rounds = bed.rounds(&contest)?;
+        let rounds = runner.rounds(&contest)?;
         let (standing, comparisons) = contest.results(&rounds);
         for line in standing.lines()? {
             println!("{line}");
@@ -39,10 +39,10 @@ pub(crate) fn run(arguments: &BenchArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The sides that take turns on one work.
+/// The sides that are compared on one workload.
 pub(crate) struct Contest {
-    pub(crate) work: &'static Work,
-    /// Whom the others are compared with: ours, or an incumbent with itself.
+    pub(crate) work: &'static Workload,
+    /// The side that the others are compared with: ours, or an incumbent in an A/A run.
     pub(crate) first: &'static str,
     pub(crate) incumbents: Vec<&'static Incumbent>,
     /// Incumbents that cannot be measured here, and why.
@@ -54,10 +54,10 @@ impl Contest {
         iter::once(self.first).chain(self.incumbents.iter().map(|incumbent| incumbent.name))
     }
 
-    /// Of rounds with one sample for each side.
-    fn results(&self, rounds: &[Vec<Sample>]) -> (Standing, Vec<Comparison>) {
+    /// Summarises rounds that each have one sample per side.
+    fn results(&self, rounds: &[Vec<Sample>]) -> (SideResult, Vec<Comparison>) {
         let (work, first) = (self.work, self.first);
-        let standing = Standing { work, first, runs: rounds.iter().map(|round| round[0]).collect() };
+        let standing = SideResult { work, first, runs: rounds.iter().map(|round| round[0]).collect() };
         let comparisons = self.incumbents.iter().zip(1..).map(|(incumbent, column)| Comparison {
             work,
             incumbent,
@@ -68,14 +68,14 @@ impl Contest {
     }
 }
 
-/// The works and incumbents asked for. Whatever cannot be measured is said before anything is.
+/// Returns the selected workloads and incumbents. Errors are reported before anything is measured.
 fn selected(arguments: &BenchArgs) -> Result<Vec<Contest>, Failure> {
-    let works: Vec<&Work> = match arguments.name.as_deref().unwrap_or("all") {
-        "all" => works::ALL.iter().collect(),
-        name => vec![Work::named(name)?],
+    let workloads: Vec<&Workload> = match arguments.name.as_deref().unwrap_or("all") {
+        "all" => workloads::ALL.iter().collect(),
+        name => vec![Workload::named(name)?],
     };
     let mut contests = Vec::new();
-    for work in works {
+    for work in workloads {
         work.messages(arguments.messages, arguments.mock)?;
         let wanted =
             |incumbent: &&Incumbent| arguments.incumbent.as_ref().is_none_or(|name| name == incumbent.name);
@@ -93,7 +93,7 @@ fn selected(arguments: &BenchArgs) -> Result<Vec<Contest>, Failure> {
     Ok(contests)
 }
 
-fn contest(arguments: &BenchArgs, work: &'static Work, wanted: Vec<&'static Incumbent>) -> Contest {
+fn contest(arguments: &BenchArgs, work: &'static Workload, wanted: Vec<&'static Incumbent>) -> Contest {
     let preparation = Preparation { mock: arguments.mock };
     let (mut incumbents, mut left_out) = (Vec::new(), Vec::new());
     for incumbent in wanted {
@@ -109,14 +109,14 @@ fn contest(arguments: &BenchArgs, work: &'static Work, wanted: Vec<&'static Incu
     Contest { work, first, incumbents, left_out }
 }
 
-/// Where measurements are made.
-struct Bed<'a> {
+/// Runs measurements, and owns the servers and topics that they need.
+struct Runner<'a> {
     arguments: &'a BenchArgs,
-    /// Started for the first work that needs them.
+    /// Started for the first workload that needs them.
     servers: Option<Servers>,
-    /// Topics filled so far, by work.
+    /// The filled topic of each workload.
     filled: BTreeMap<&'static str, String>,
-    /// Groups given out so far.
+    /// The number of groups created so far.
     groups: u32,
 }
 
@@ -132,8 +132,8 @@ impl Servers {
     }
 }
 
-impl Bed<'_> {
-    /// Round after round, one sample of each side.
+impl Runner<'_> {
+    /// Runs the rounds. Each takes one sample of every side.
     fn rounds(&mut self, contest: &Contest) -> Result<Vec<Vec<Sample>>, Failure> {
         let mut rounds = Vec::new();
         for run in 0..=self.arguments.runs {
@@ -148,18 +148,18 @@ impl Bed<'_> {
         Ok(rounds)
     }
 
-    fn measure(&mut self, work: &'static Work, run: u32, side: &str) -> Result<Sample, Failure> {
+    fn measure(&mut self, work: &'static Workload, run: u32, side: &str) -> Result<Sample, Failure> {
         let job = self.job(work, side)?;
         let program = self.arguments.earlier.as_deref().filter(|_| side == EARLIER.name);
         let process = child::spawn_of(program, ["measure", &job.to_json().to_string()])?;
-        let output = child::output_within(process, LIMIT)?;
+        let output = child::output_within(process, TIMEOUT)?;
         let sample = Sample::from_json(&output)?;
         println!("{}", report::run_line(run, side, &sample));
         Ok(sample)
     }
 
-    /// A measurement with everything it needs in place.
-    fn job(&mut self, work: &'static Work, side: &str) -> Result<Job, Failure> {
+    /// Creates the topic and the group for one measurement.
+    fn job(&mut self, work: &'static Workload, side: &str) -> Result<Job, Failure> {
         self.groups += 1;
         let mut job = Job {
             work: work.name.to_owned(),
@@ -174,20 +174,20 @@ impl Bed<'_> {
             buffer: self.arguments.buffer,
         };
         match work.stage {
-            Stage::Nowhere => {}
-            Stage::Fresh { partitions } => {
+            TopicSetup::None => {}
+            TopicSetup::Fresh { partitions } => {
                 self.connect(&mut job)?;
                 job.topic = self.create_topic(work, partitions)?;
                 self.add_group(&job)?;
             }
-            Stage::Filled { partitions, keys } => {
+            TopicSetup::Filled { partitions, keys } => {
                 self.connect(&mut job)?;
                 job.topic = match self.filled.get(work.name) {
                     Some(topic) => topic.clone(),
                     None => self.create_topic(work, partitions)?,
                 };
                 if self.filled.insert(work.name, job.topic.clone()).is_none() {
-                    works::fill(&job, partitions, keys)?;
+                    workloads::fill(&job, partitions, keys)?;
                 }
                 self.add_group(&job)?;
             }
@@ -209,7 +209,7 @@ impl Bed<'_> {
         Ok(())
     }
 
-    fn create_topic(&mut self, work: &Work, partitions: i32) -> Result<String, Failure> {
+    fn create_topic(&mut self, work: &Workload, partitions: i32) -> Result<String, Failure> {
         let servers = self.servers()?;
         let topic = servers.cluster.create_topic(work.name, partitions)?;
         servers.registry.add_topic(&topic, work.profile)?;

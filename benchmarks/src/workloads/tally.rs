@@ -7,7 +7,7 @@ use std::sync::{
 
 use crate::Failure;
 
-/// Counts reports down. Shared by the sender and whatever thread the reports arrive on.
+/// Counts down delivery reports. The sending thread and the report thread share it.
 #[derive(Default)]
 pub(super) struct Tally {
     outstanding: AtomicU64,
@@ -24,13 +24,13 @@ impl Tally {
     /// One message was acknowledged. Costs one atomic decrement.
     pub(super) fn acknowledged(&self) {
         if self.outstanding.fetch_sub(1, Ordering::AcqRel) == 1 {
-            // The lock orders this after a waiter's check and before its sleep is over.
+            // Taking the lock keeps the notification from falling between a waiter's check and its sleep.
             drop(self.failure.lock().unwrap_or_else(PoisonError::into_inner));
             self.settled.notify_all();
         }
     }
 
-    /// One message was not acknowledged: the measurement is void.
+    /// Records a failed send, which invalidates the measurement.
     pub(super) fn failed(&self, reason: String) {
         self.failure.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(reason);
         self.settled.notify_all();

@@ -1,4 +1,4 @@
-//! One partition's handler is stuck while messages keep arriving on all of them: what the other seven notice.
+//! Measures the latency of seven partitions while the handler of the eighth is stuck.
 
 use std::{
     sync::{
@@ -11,7 +11,7 @@ use std::{
 use tokio::sync::watch;
 use zms_sdk::{Delivery, Outcome};
 
-use super::{Incumbent, Metric, Stage, Standard, Work, feed, payload};
+use super::{AbsoluteGoal, Incumbent, Metric, TopicSetup, Workload, feed, payload};
 use crate::{
     Failure, child,
     job::Job,
@@ -22,19 +22,19 @@ use crate::{
 
 const PARTITIONS: i32 = 8;
 
-pub(super) const WORK: Work = Work {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "stuck",
     what: "messages that arrive evenly on 8 partitions while the handler of one is stuck (--stuck SECONDS, default 60); \
            counted are those of the other seven",
     metric: Metric::Latency,
-    stage: Stage::Fresh { partitions: PARTITIONS },
+    stage: TopicSetup::Fresh { partitions: PARTITIONS },
     messages: 3_000_000,
     mock_limit: 240_000,
-    settings: &[("producer", settings::PROMPT_PRODUCER)],
+    settings: &[("producer", settings::LATENCY_PRODUCER)],
     profile: "latency",
     note: None,
     ours: stuck,
-    standards: &[Standard { name: "peak_memory_mib", of: Sample::peak_mib, goal: Goal::AtMost(256.0) }],
+    standards: &[AbsoluteGoal { name: "peak_memory_mib", of: Sample::peak_mib, goal: Goal::AtMost(256.0) }],
     incumbents: &[Incumbent {
         name: "free",
         what: "the same, ours, with no partition stuck",
@@ -45,13 +45,13 @@ pub(super) const WORK: Work = Work {
     }],
 };
 
-/// Whose handler is stuck.
+/// The stuck partition.
 const STUCK: i32 = 0;
 
-/// Of so many messages, one tells its latency.
-const LOOK_AT_ONE_IN: u64 = 61;
+/// The latency of one in this many messages is recorded.
+const SAMPLE_EVERY: u64 = 61;
 
-/// How long it may take, after the last message was sent, to handle all of them.
+/// The timeout for handling all messages after the last was sent.
 const CATCH_UP: Duration = Duration::from_secs(60);
 
 fn stuck(job: &Job) -> Result<Sample, Failure> {
@@ -73,7 +73,7 @@ fn measured(job: &Job, free: bool) -> Result<Sample, Failure> {
             let counting = Arc::clone(&counting);
             async move {
                 if let Some(mut held) = held {
-                    // Its other end is there until all is handled.
+                    // The sender lives until all messages are handled.
                     _ = held.wait_for(|free| *free).await;
                 }
                 counting.handled(&delivery);
@@ -84,19 +84,19 @@ fn measured(job: &Job, free: bool) -> Result<Sample, Failure> {
         let subscription = super::subscriber(&zms, job).workers(workers).handle(handler).await?;
         subscription.ready().await?;
         let feeding = child::spawn(["feed", &job.to_json().to_string()])?;
-        let others = job.messages - of_the_stuck(job);
+        let others = job.messages - stuck_messages(job);
         wait_until(|| counted.others.load(Ordering::Acquire) >= others, job.stuck + CATCH_UP).await?;
         let sample = counted.sample(others)?;
         release.send_replace(true);
         child::output_within(feeding, CATCH_UP)?;
-        wait_until(|| counted.stuck.load(Ordering::Acquire) >= of_the_stuck(job), CATCH_UP).await?;
-        zms.close(super::CLOSE_LIMIT).await?;
+        wait_until(|| counted.stuck.load(Ordering::Acquire) >= stuck_messages(job), CATCH_UP).await?;
+        zms.close(super::CLOSE_TIMEOUT).await?;
         Ok(sample)
     })
 }
 
-/// Messages go to the partitions in turns, and the stuck one has the first turn.
-fn of_the_stuck(job: &Job) -> u64 {
+/// Returns the stuck partition's number of messages. It comes first in the round-robin.
+fn stuck_messages(job: &Job) -> u64 {
     job.messages.div_ceil(u64::from(PARTITIONS.unsigned_abs()))
 }
 
@@ -117,7 +117,7 @@ impl Counted {
         self.watch.get_or_init(Stopwatch::start);
         let number = self.others.fetch_add(1, Ordering::AcqRel);
         let sent = delivery.payload().and_then(payload::number_of);
-        if let Some(sent) = sent.filter(|_| number.is_multiple_of(LOOK_AT_ONE_IN)) {
+        if let Some(sent) = sent.filter(|_| number.is_multiple_of(SAMPLE_EVERY)) {
             let latency = Duration::from_nanos(feed::now().saturating_sub(sent));
             self.latencies.lock().unwrap_or_else(PoisonError::into_inner).push(latency);
         }
@@ -130,11 +130,11 @@ impl Counted {
     }
 }
 
-async fn wait_until(over: impl Fn() -> bool, limit: Duration) -> Result<(), Failure> {
+async fn wait_until(condition: impl Fn() -> bool, timeout: Duration) -> Result<(), Failure> {
     let waiting = async {
-        while !over() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    Ok(tokio::time::timeout(limit, waiting).await.map_err(|_| "messages were not handled in time")?)
+    Ok(tokio::time::timeout(timeout, waiting).await.map_err(|_| "messages were not handled in time")?)
 }

@@ -9,12 +9,12 @@ use std::{
 use zms_integration_tests::services;
 
 use super::{Preparation, waits::WORKERS};
-use crate::{Failure, child, frame, job::Job, settings::Settings, stopwatch::Sample};
+use crate::{Failure, child, job::Job, runner, settings::Settings, stopwatch::Sample};
 
-/// Names the jars of decaton and of what it needs, as a Java class path: they are not on Maven Central.
+/// The variable with the class path of decaton and its dependencies, which are not on Maven Central.
 const DECATON_CLASS_PATH: &str = "ZMS_DECATON_CLASS_PATH";
 
-/// It tells of its own closing as of an error.
+/// Silences parallel-consumer, which logs its own shutdown as an error.
 const QUIET: &str = "-Dorg.slf4j.simpleLogger.log.io.confluent.parallelconsumer.internal.AbstractParallelEoSStreamProcessor=off";
 
 /// Fetches its jars and compiles its program.
@@ -33,7 +33,7 @@ pub(super) fn producer(job: &Job, size: usize, settings: Settings) -> Result<Sam
     run(job, "ProducerPeer", &parallel_consumer_class_path()?, arguments)
 }
 
-/// Compiles its program, where its jars are there.
+/// Compiles the decaton program, if its jars are available.
 pub(super) fn prepare_decaton(preparation: &Preparation) -> Result<(), Failure> {
     prepare(preparation, "DecatonPeer", &decaton_class_path()?)
 }
@@ -76,7 +76,7 @@ fn prepare(preparation: &Preparation, program: &str, class_path: &str) -> Result
     Err(format!("javac: {}", String::from_utf8_lossy(&output.stderr)).into())
 }
 
-/// The program prints one line, in the form of a measurement.
+/// Runs the program, which prints one sample as JSON.
 fn run(
     job: &Job,
     program: &str,
@@ -95,14 +95,14 @@ fn run(
         .stderr(Stdio::inherit())
         .spawn()
         .map_err(|error| format!("java: {error}"))?;
-    Sample::from_json(&child::output_within(process, frame::LIMIT)?)
+    Sample::from_json(&child::output_within(process, runner::TIMEOUT)?)
 }
 
 fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("java")
 }
 
-/// Where a program's classes go: beside the jars of the services.
+/// Returns the directory for a program's classes, next to the servers' jars.
 fn classes(program: &str) -> PathBuf {
     services::jar_directory(&format!("peers-{program}"))
 }

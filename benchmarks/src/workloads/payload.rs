@@ -1,16 +1,16 @@
-//! What messages carry: 100 bytes, each message's own.
+//! Message payloads: 100 bytes that start with the message's number.
 
 use std::time::Duration;
 
 /// Bytes of one message.
 pub(super) const SIZE: usize = 100;
 
-/// Writes a message's number over the head of its payload, as a service would write its content.
+/// Writes a message's number at the start of its payload.
 pub(super) fn number(payload: &mut [u8; SIZE], number: u64) {
     payload[..8].copy_from_slice(&number.to_be_bytes());
 }
 
-/// What [`number`] wrote.
+/// Reads the number that [`number`] wrote.
 pub(super) fn number_of(payload: &[u8]) -> Option<u64> {
     payload.first_chunk().copied().map(u64::from_be_bytes)
 }
@@ -20,18 +20,17 @@ pub(super) fn blank() -> [u8; SIZE] {
     [b'x'; SIZE]
 }
 
-/// Which of `keys` the message of this number has. Keys follow one another without a pattern.
+/// Returns a message's key, which is pseudo-random in `0..keys`.
 pub(super) fn key_of(number: u64, keys: u64) -> u64 {
     scatter(!number) % keys
 }
 
-/// How long the handler of this message waits, in those works in which it does: 0 to 5 ms in steps of a microsecond,
-/// without a pattern. `Account.java` says the same.
+/// Returns how long a message's handler waits: a pseudo-random 0 to 5 ms. `Account.java` computes the same.
 pub(super) fn wait_of(number: u64) -> Duration {
     Duration::from_micros(scatter(number) % 5001)
 }
 
-/// Numbers without a pattern out of consecutive ones: the finaliser of `SplitMix64`.
+/// Hashes consecutive numbers with the finaliser of `SplitMix64`.
 pub(super) fn scatter(number: u64) -> u64 {
     let mixed = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -57,7 +56,7 @@ mod tests {
         let mean = waits.iter().sum::<Duration>() / 10_000;
         assert!((2450..2550).contains(&mean.as_micros()), "{mean:?}");
         assert!(waits.iter().max().unwrap() <= &Duration::from_millis(5));
-        // The same in Java, by the program that waits there.
+        // The Java program must compute the same value.
         assert_eq!(wait_of(0), Duration::from_micros(0xe220_a839_7b1d_cdaf % 5001));
     }
 

@@ -1,6 +1,5 @@
-//! The works: what is measured, against whom, and with which goal.
+//! The workloads, with their incumbents and goals.
 
-mod bookkeeping;
 mod consume;
 mod feed;
 mod fill;
@@ -12,6 +11,7 @@ mod route;
 mod schedule;
 mod stuck;
 mod tally;
+mod tracker;
 mod waits;
 
 use std::time::Duration;
@@ -30,86 +30,86 @@ pub(crate) use feed::{feed, now};
 pub(crate) use fill::fill;
 
 /// Everything that can be measured.
-pub(crate) const ALL: &[Work] = &[
-    roundtrip::WORK,
+pub(crate) const ALL: &[Workload] = &[
+    roundtrip::WORKLOAD,
     produce::SMALL,
     produce::AWAITED,
     produce::KIB,
     produce::LARGE,
     produce::HUGE,
-    route::WORK,
+    route::WORKLOAD,
     consume::BY_PARTITION,
     consume::BY_KEY,
     waits::BLOCKING,
     waits::ASYNC,
-    stuck::WORK,
-    bookkeeping::IN_ORDER,
-    bookkeeping::OUT_OF_ORDER,
+    stuck::WORKLOAD,
+    tracker::IN_ORDER,
+    tracker::OUT_OF_ORDER,
 ];
 
 /// The name of our side.
 pub(crate) const OURS: &str = "ours";
 
-/// Carries a job out in this process.
+/// Runs a job in this process.
 pub(crate) type Measure = fn(&Job) -> Result<Sample, Failure>;
 
-/// Makes ready what a side needs.
+/// Fetches and builds what a side needs.
 pub(crate) type Prepare = fn(&Preparation) -> Result<(), Failure>;
 
-/// One thing that services do.
-pub(crate) struct Work {
+/// A workload.
+pub(crate) struct Workload {
     pub(crate) name: &'static str,
-    /// In words for `list`.
+    /// The description for `list`.
     pub(crate) what: &'static str,
-    /// What sides are compared by.
+    /// The metric that sides are compared by.
     pub(crate) metric: Metric,
-    pub(crate) stage: Stage,
-    /// Messages of one measurement, unless the user says otherwise.
+    pub(crate) stage: TopicSetup,
+    /// The default number of messages per measurement.
     pub(crate) messages: u64,
-    /// The most that the mock cluster can carry.
+    /// The most messages that the mock cluster can hold.
     pub(crate) mock_limit: u64,
     /// The librdkafka settings of both sides, by role.
     pub(crate) settings: &'static [(&'static str, Settings)],
     /// The SDK's producer profile with these settings.
     pub(crate) profile: &'static str,
-    /// What else its heading tells, by the number of messages.
+    /// Returns an extra line for the heading, given the number of messages.
     pub(crate) note: Option<fn(u64) -> String>,
     pub(crate) ours: Measure,
-    /// What our side should reach whatever the incumbents do.
-    pub(crate) standards: &'static [Standard],
+    /// Our side's absolute goals.
+    pub(crate) standards: &'static [AbsoluteGoal],
     pub(crate) incumbents: &'static [Incumbent],
 }
 
-/// What a work needs to stand ready.
+/// The topic that a workload needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stage {
+pub(crate) enum TopicSetup {
     /// No cluster: nothing is sent.
-    Nowhere,
-    /// A topic of its own for each measurement, empty.
+    None,
+    /// A new, empty topic for each measurement.
     Fresh { partitions: i32 },
     /// One topic that all measurements read, filled before the first one.
     Filled {
         partitions: i32,
-        /// How many keys its messages have; without one, they have none.
+        /// The number of distinct keys, or `None` for messages without a key.
         keys: Option<u64>,
     },
 }
 
-/// What a service would use without the SDK.
+/// A client that a service would use instead of the SDK.
 pub(crate) struct Incumbent {
     pub(crate) name: &'static str,
-    /// In words for `list`.
+    /// The description for `list`.
     pub(crate) what: &'static str,
-    /// What ours by its figure should be.
+    /// The goal for our figure divided by the incumbent's.
     pub(crate) goal: Goal,
-    /// What our CPU time per message by its own should be.
+    /// The goal for our CPU time per message divided by the incumbent's.
     pub(crate) cpu_goal: Option<Goal>,
-    /// Fetches what it needs, or says why it cannot be measured here.
+    /// Fetches its dependencies, or fails if it cannot be measured here.
     pub(crate) prepare: Option<Prepare>,
     pub(crate) measure: Measure,
 }
 
-/// The SDK as another build of this program has it, to see what a change of it came to.
+/// The SDK in another build of this program, for measuring the effect of a change.
 pub(crate) const EARLIER: Incumbent = Incumbent {
     name: "earlier",
     what: "the SDK in the other build",
@@ -119,20 +119,20 @@ pub(crate) const EARLIER: Incumbent = Incumbent {
     measure: |_| Err("the other build measures that".into()),
 };
 
-/// What is known before the first measurement.
+/// The information available before the first measurement.
 pub(crate) struct Preparation {
     /// Whether the cluster is librdkafka's mock.
     pub(crate) mock: bool,
 }
 
-/// A figure of our side alone, and what it should be.
-pub(crate) struct Standard {
+/// An absolute goal for one of our figures.
+pub(crate) struct AbsoluteGoal {
     pub(crate) name: &'static str,
     pub(crate) of: fn(&Sample) -> f64,
     pub(crate) goal: Goal,
 }
 
-/// What sides are compared by.
+/// The metric that sides are compared by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Metric {
     /// Messages per second.
@@ -142,7 +142,7 @@ pub(crate) enum Metric {
 }
 
 impl Metric {
-    /// The figure to compare; the unit is of no importance, since only ratios are taken.
+    /// Returns the figure to compare. Its unit does not matter, since only ratios are used.
     pub(crate) fn of(self, sample: &Sample) -> f64 {
         match self {
             Self::Rate => sample.rate(),
@@ -151,14 +151,14 @@ impl Metric {
     }
 }
 
-impl Work {
+impl Workload {
     pub(crate) fn named(name: &str) -> Result<&'static Self, Failure> {
         ALL.iter()
             .find(|work| work.name == name)
-            .ok_or_else(|| format!("no work is named {name}; `bench list` shows them").into())
+            .ok_or_else(|| format!("no workload is named {name}; `bench list` shows them").into())
     }
 
-    /// How a side is measured.
+    /// Returns the function that measures `side`.
     pub(crate) fn measure(&self, side: &str) -> Result<Measure, Failure> {
         if side == OURS {
             return Ok(self.ours);
@@ -167,7 +167,7 @@ impl Work {
         Ok(incumbent.ok_or_else(|| format!("{} has no incumbent {side}", self.name))?.measure)
     }
 
-    /// Messages of one measurement.
+    /// Returns the number of messages per measurement.
     pub(crate) fn messages(&self, wanted: Option<u64>, mock: bool) -> Result<u64, Failure> {
         match wanted {
             Some(wanted) if mock && wanted > self.mock_limit => {
@@ -181,15 +181,15 @@ impl Work {
     }
 }
 
-/// How long our side may take to stop, after the measurement.
-const CLOSE_LIMIT: Duration = Duration::from_secs(10);
+/// The timeout for closing our handle after a measurement.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The runtime that `#[tokio::main]` makes, for either side.
+/// Builds the same runtime as `#[tokio::main]`, for either side.
 pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
     Ok(tokio::runtime::Builder::new_multi_thread().enable_all().build()?)
 }
 
-/// Our side's handle.
+/// Connects our handle.
 async fn connect(job: &Job) -> Result<Zms, Failure> {
     let registry = job.registry.as_deref().ok_or("our side needs a registry")?;
     let default = ProducerOptions::new();
@@ -200,7 +200,7 @@ async fn connect(job: &Job) -> Result<Zms, Failure> {
     Ok(Zms::builder().zookeeper(registry).without_snapshot().producer(options).connect().await?)
 }
 
-/// Our side's subscription.
+/// Returns our subscriber.
 fn subscriber(zms: &Zms, job: &Job) -> Subscriber {
     let settings = settings::of_subscribers(job.mock);
     settings.iter().fold(zms.subscribe(&job.group), |with, (name, value)| with.property(*name, *value))
@@ -211,20 +211,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_side_is_found_by_its_name_and_nothing_else_is() {
+    fn workloads_and_sides_are_found_by_name() {
         for work in ALL {
-            let found = Work::named(work.name).unwrap();
+            let found = Workload::named(work.name).unwrap();
             for incumbent in work.incumbents {
                 assert!(found.measure(incumbent.name).is_ok(), "{} {}", work.name, incumbent.name);
             }
             assert!(found.measure("nobody").is_err());
         }
-        assert!(Work::named("nothing").is_err());
+        assert!(Workload::named("nothing").is_err());
     }
 
     #[test]
-    fn more_messages_than_the_mock_keeps_are_refused_not_lost() {
-        let work = Work::named("consume").unwrap();
+    fn message_count_is_limited_for_the_mock() {
+        let work = Workload::named("consume").unwrap();
         assert!(work.mock_limit < work.messages);
         assert_eq!(work.messages(None, false).unwrap(), work.messages);
         assert_eq!(work.messages(None, true).unwrap(), work.mock_limit);

@@ -1,4 +1,4 @@
-//! What an instance says of itself, one line of JSON each.
+//! The requests to an instance, and its responses as lines of JSON.
 
 use std::{fmt, time::Instant};
 
@@ -6,38 +6,38 @@ use serde::{Deserialize, Serialize};
 use zms_integration_tests::resources::Resources;
 use zms_sdk::{Receipt, SendError};
 
-/// Request: say when each topic that is followed has its next cluster.
+/// Request: report when every watched topic has its new cluster.
 pub(super) const FOLLOW: &str = "follow";
-/// Request: send a first message to some of the topics that are not followed yet, and say where they went.
+/// Request: send a first message to a sample of the unwatched topics.
 pub(super) const REACH: &str = "reach";
-/// Request: stop sending, and say what it came to.
+/// Request: stop sending and report the results.
 pub(super) const END: &str = "end";
 
-/// An instance has started and goes on sending.
+/// The measurements of an instance's startup.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Started {
     pub(super) topics: usize,
-    /// Until it was connected to the registry.
+    /// The time to connect to the registry.
     pub(super) connected_ms: u128,
-    /// With one topic on each cluster.
+    /// Resource usage with one topic on each cluster.
     pub(super) first: Resources,
-    /// From there until all topics were known.
+    /// The time to resolve all topics.
     pub(super) known_ms: u128,
     pub(super) known: Resources,
-    /// From there until each topic in use had its first message acknowledged.
+    /// The time until every busy topic had its first message acknowledged.
     pub(super) used_ms: u128,
     pub(super) used: Resources,
 }
 
 impl Started {
-    /// Memory for each topic that is known.
-    #[expect(clippy::cast_precision_loss, reason = "figures for people")]
+    /// Returns the memory per resolved topic.
+    #[expect(clippy::cast_precision_loss, reason = "the figures are only printed")]
     pub(super) fn bytes_per_topic(&self) -> f64 {
         self.known.resident.saturating_sub(self.first.resident) as f64 / self.topics as f64
     }
 
-    /// Threads of Kafka clients that came with topics, not with clusters.
-    #[expect(clippy::cast_precision_loss, reason = "figures for people")]
+    /// Returns the number of librdkafka threads added by topics rather than clusters.
+    #[expect(clippy::cast_precision_loss, reason = "the figures are only printed")]
     pub(super) fn threads_by_topics(&self) -> f64 {
         self.used.kafka_threads.saturating_sub(self.first.kafka_threads) as f64
     }
@@ -59,30 +59,30 @@ impl fmt::Display for Started {
     }
 }
 
-/// What became of first messages to topics that were not followed before.
+/// The results of first messages to unwatched topics.
 #[derive(Debug, Default, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Reached {
     pub(super) topics: usize,
-    /// Those whose message went to another cluster than the topic's.
+    /// The number of messages that went to the wrong cluster.
     pub(super) elsewhere: usize,
-    /// When the last one was acknowledged, in nanoseconds since 1970.
+    /// The time of the last acknowledgement, in nanoseconds since the Unix epoch.
     pub(super) at: u64,
 }
 
-/// What became of an instance's messages.
+/// The results of an instance's sends.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
-pub(super) struct Ended {
+pub(super) struct SendStats {
     pub(super) acknowledged: u64,
     pub(super) failed: u64,
     /// The longest time from a send's call to its acknowledgement.
     pub(super) longest_ms: u128,
-    /// The first failure, in words.
+    /// The first error.
     pub(super) failure: Option<String>,
 }
 
-impl Ended {
-    /// A send that was `called` then has its result.
-    pub(super) fn note(&mut self, called: Instant, result: Result<Receipt, SendError>) {
+impl SendStats {
+    /// Records the result of a send that started at `called`.
+    pub(super) fn record(&mut self, called: Instant, result: Result<Receipt, SendError>) {
         match result {
             Ok(_) => {
                 self.acknowledged += 1;
@@ -96,7 +96,7 @@ impl Ended {
     }
 }
 
-impl fmt::Display for Ended {
+impl fmt::Display for SendStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { acknowledged, failed, longest_ms, failure } = self;
         write!(f, "acknowledged={acknowledged} failed={failed} longest_send={longest_ms}ms")?;

@@ -12,7 +12,7 @@ use rdkafka::{
 };
 use zms_sdk::{Producer, Receipt, SendError, Sending};
 
-use super::{Incumbent, Metric, Stage, Standard, Work, java, tally::Tally};
+use super::{AbsoluteGoal, Incumbent, Metric, TopicSetup, Workload, java, tally::Tally};
 use crate::{
     Failure, allocations,
     job::Job,
@@ -21,18 +21,18 @@ use crate::{
     stopwatch::{Sample, Stopwatch},
 };
 
-pub(super) const SMALL: Work = Work {
+pub(super) const SMALL: Workload = Workload {
     name: "produce",
     what: "100-byte messages without a key, from one thread, to 8 partitions, until all are acknowledged",
     metric: Metric::Rate,
-    stage: Stage::Fresh { partitions: 8 },
+    stage: TopicSetup::Fresh { partitions: 8 },
     messages: 2_000_000,
     mock_limit: u64::MAX,
     settings: &[("producer", settings::PRODUCER)],
     profile: "durable",
     note: None,
     ours: ours::<100>,
-    standards: &[Standard {
+    standards: &[AbsoluteGoal {
         name: "allocations_per_send",
         of: allocations_per_send,
         goal: Goal::AtMost(0.01),
@@ -65,7 +65,7 @@ pub(super) const SMALL: Work = Work {
     ],
 };
 
-pub(super) const AWAITED: Work = Work {
+pub(super) const AWAITED: Workload = Workload {
     name: "produce-awaited",
     what: "the same, each message a future that is awaited, with 10,000 in flight",
     ours: awaited::<100>,
@@ -81,7 +81,7 @@ pub(super) const AWAITED: Work = Work {
     ..SMALL
 };
 
-pub(super) const KIB: Work = Work {
+pub(super) const KIB: Workload = Workload {
     name: "produce-1k",
     what: "1-KiB messages without a key, from one thread, to 8 partitions, until all are acknowledged",
     messages: 500_000,
@@ -91,7 +91,7 @@ pub(super) const KIB: Work = Work {
     ..SMALL
 };
 
-pub(super) const LARGE: Work = Work {
+pub(super) const LARGE: Workload = Workload {
     name: "produce-4k",
     what: "4-KiB messages without a key, from one thread, to 8 partitions, until all are acknowledged",
     messages: 200_000,
@@ -100,7 +100,7 @@ pub(super) const LARGE: Work = Work {
     ..KIB
 };
 
-pub(super) const HUGE: Work = Work {
+pub(super) const HUGE: Workload = Workload {
     name: "produce-64k",
     what: "64-KiB messages without a key, from one thread, to 8 partitions, until all are acknowledged",
     messages: 20_000,
@@ -131,15 +131,15 @@ const fn copying<const SIZE: usize>(goal: Goal, cpu_goal: Goal) -> [Incumbent; 2
     ]
 }
 
-/// Messages sent before the clock starts, so that connections stand, metadata is there, and what is used again and again has
-/// been made: those that fill our buffer twice.
+/// Returns the number of warm-up messages: enough to fill our buffer twice, so that connections, metadata and pooled
+/// objects exist before the clock starts.
 const fn warm_up(size: u64) -> u64 {
     const BUFFER: u64 = 32 << 20;
-    const BESIDE: u64 = 700;
-    2 * BUFFER / (size + BESIDE)
+    const OVERHEAD: u64 = 700;
+    2 * BUFFER / (size + OVERHEAD)
 }
 
-/// Writes a message's number over the head of its payload, as a service would write its content.
+/// Writes a message's number at the start of its payload.
 fn number<const SIZE: usize>(payload: &mut [u8; SIZE], number: u64) {
     payload[..8].copy_from_slice(&number.to_be_bytes());
 }
@@ -149,19 +149,19 @@ fn ours<const SIZE: usize>(job: &Job) -> Result<Sample, Failure> {
     let (zms, producer) = runtime.block_on(async {
         let zms = super::connect(job).await?;
         let producer = zms.producer(&job.topic).await?;
-        hand_over::<SIZE>(&producer, warm_up(SIZE as u64)).await?;
+        send_with_callbacks::<SIZE>(&producer, warm_up(SIZE as u64)).await?;
         Ok::<_, Failure>((zms, producer))
     })?;
     let watch = Stopwatch::start();
     let (sent, allocations) =
-        allocations::during(|| runtime.block_on(hand_over::<SIZE>(&producer, job.messages)));
+        allocations::during(|| runtime.block_on(send_with_callbacks::<SIZE>(&producer, job.messages)));
     let sample = watch.stop(job.messages).with_allocations(allocations);
     sent?;
-    runtime.block_on(zms.close(super::CLOSE_LIMIT))?;
+    runtime.block_on(zms.close(super::CLOSE_TIMEOUT))?;
     Ok(sample)
 }
 
-/// On the thread that sends, but for the one of each payload, which is the service's.
+/// Returns the sending thread's allocations per send, excluding the caller's allocation of the payload.
 fn allocations_per_send(sample: &Sample) -> f64 {
     sample.allocations_each() - 1.0
 }
@@ -174,7 +174,7 @@ fn awaited<const SIZE: usize>(job: &Job) -> Result<Sample, Failure> {
         let watch = Stopwatch::start();
         await_windowed::<SIZE>(&producer, job.messages).await?;
         let sample = watch.stop(job.messages);
-        zms.close(super::CLOSE_LIMIT).await?;
+        zms.close(super::CLOSE_TIMEOUT).await?;
         Ok(sample)
     })
 }
@@ -201,9 +201,9 @@ fn java<const SIZE: usize>(job: &Job) -> Result<Sample, Failure> {
     java::producer(job, SIZE, settings::JAVA_PRODUCER)
 }
 
-/// Every message is a value of its own, as the SDK's users make them: the copy and its allocation are ours to pay.
-async fn hand_over<const SIZE: usize>(producer: &Producer, messages: u64) -> Result<(), Failure> {
-    // As with the incumbents nothing travels with a message that costs a shared counter.
+/// Allocates and copies each payload, as the SDK's users do. That cost counts against us.
+async fn send_with_callbacks<const SIZE: usize>(producer: &Producer, messages: u64) -> Result<(), Failure> {
+    // The tally is leaked so that, as with the incumbents, no message carries a reference count.
     let tally: &'static Tally = Box::leak(Box::default());
     tally.expect(messages);
     let mut payload = [b'x'; SIZE];
@@ -215,7 +215,7 @@ async fn hand_over<const SIZE: usize>(producer: &Producer, messages: u64) -> Res
         };
         producer.send_with(zms_sdk::Message::new(payload.to_vec()), callback).await;
     }
-    // On the thread that sends, which has nothing else to do.
+    // Blocking is fine: this thread has nothing else to do.
     tally.wait()
 }
 
@@ -241,7 +241,7 @@ fn send_all<const SIZE: usize>(
         self::number(&mut payload, number);
         let mut record: BaseRecord<'_, (), [u8]> = BaseRecord::to(topic).payload(&payload[..]);
         while let Err((error, refused)) = producer.send(record) {
-            wait_for_room(error)?;
+            wait_if_full(error)?;
             record = refused;
         }
     }
@@ -258,7 +258,7 @@ fn base<const SIZE: usize>(job: &Job) -> Result<Sample, Failure> {
     Ok(watch.stop(job.messages))
 }
 
-/// Messages between two looks for reports.
+/// The number of messages between polls for delivery reports.
 const POLL_EVERY: u64 = 1000;
 
 fn send_and_poll<const SIZE: usize>(
@@ -290,8 +290,9 @@ fn send_and_poll<const SIZE: usize>(
     tally.wait()
 }
 
-/// The client's own thread empties the queue; a full one holds work for tens of milliseconds.
-fn wait_for_room(error: KafkaError) -> Result<(), Failure> {
+/// Waits briefly if the queue is full. The client's thread drains it, and a full queue holds tens of milliseconds of
+/// work.
+fn wait_if_full(error: KafkaError) -> Result<(), Failure> {
     if error != KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull) {
         return Err(error.into());
     }
@@ -299,8 +300,8 @@ fn wait_for_room(error: KafkaError) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Receives delivery reports on the producer's own thread. Nothing travels with a message: anything that does costs
-/// the incumbent an allocation or a shared counter.
+/// Receives delivery reports. Messages carry no opaque value, which would cost the incumbent an allocation or a
+/// reference count.
 struct Reports(Arc<Tally>);
 
 impl ClientContext for Reports {}
@@ -316,7 +317,7 @@ impl ProducerContext for Reports {
     }
 }
 
-/// What [`future`] keeps in flight.
+/// The number of awaited sends in flight.
 const IN_FLIGHT: usize = 10_000;
 
 fn future<const SIZE: usize>(job: &Job) -> Result<Sample, Failure> {

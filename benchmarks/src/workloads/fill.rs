@@ -44,7 +44,7 @@ pub(super) fn send<K: ToBytes + ?Sized>(
     Ok(())
 }
 
-/// A cluster that keeps less than was sent would make consumers wait for ever.
+/// Checks that the cluster retained every message. Otherwise consumers would wait forever.
 fn verify(producer: &BaseProducer, job: &Job, partitions: i32) -> Result<(), Failure> {
     let mut held = 0;
     for partition in 0..partitions {
