@@ -1,31 +1,15 @@
-//! Subscriptions and handles that are dropped, without a word, on a runtime of one thread.
+//! Dropping subscriptions and handles without closing them, on a current-thread runtime.
 
 #![cfg(feature = "testing")]
-#![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::SeqCst},
-    },
-    time::{Duration, Instant},
-};
+mod common;
+
+use std::time::Duration;
 
 use zms_sdk::{Delivery, Message, Outcome, testing::Sandbox};
 
-/// The longest wait for a processor, in milliseconds.
-#[derive(Clone, Default)]
-struct Gap(Arc<AtomicU64>);
-
-impl Gap {
-    fn note(&self, since: Instant) {
-        self.0.fetch_max(u64::try_from(since.elapsed().as_millis()).unwrap(), SeqCst);
-    }
-
-    fn longest(&self) -> u64 {
-        self.0.load(SeqCst)
-    }
-}
+use common::StallDetector;
 
 #[test]
 fn dropping_without_shutdown_never_stops_a_current_thread_runtime() {
@@ -36,28 +20,7 @@ fn dropping_without_shutdown_never_stops_a_current_thread_runtime() {
         for index in 0..4 {
             sandbox.group(&format!("g{index}"), "orders").await.unwrap();
         }
-        let (gap, machine) = (Gap::default(), Gap::default());
-        let ticker = tokio::spawn({
-            let gap = gap.clone();
-            async move {
-                loop {
-                    let before = Instant::now();
-                    tokio::time::sleep(Duration::from_millis(10)).await;
-                    gap.note(before);
-                }
-            }
-        });
-        // Tells how long the machine lets a thread wait that nothing blocks.
-        std::thread::spawn({
-            let machine = machine.clone();
-            move || {
-                loop {
-                    let before = Instant::now();
-                    std::thread::sleep(Duration::from_millis(10));
-                    machine.note(before);
-                }
-            }
-        });
+        let stalls = StallDetector::start();
         for down in [false, true] {
             let zms = sandbox.connect().await.unwrap();
             let mut subscriptions = Vec::new();
@@ -86,11 +49,6 @@ fn dropping_without_shutdown_never_stops_a_current_thread_runtime() {
             tokio::time::sleep(Duration::from_secs(1)).await;
             sandbox.cluster("a").unwrap().all_brokers_up().unwrap();
         }
-        ticker.abort();
-        let (longest, usual) = (gap.longest(), machine.longest());
-        assert!(
-            longest < 1_000 + 10 * usual,
-            "nothing ran for {longest} ms; other threads wait up to {usual} ms"
-        );
+        stalls.assert_never_blocked().await;
     });
 }

@@ -1,18 +1,18 @@
-//! What waits for a cluster that is gone takes no more memory than the send buffer counts for it, whatever the messages
-//! are made of. Each kind has a process of its own, whose memory is looked at.
+//! Messages that wait for a dead cluster use no more memory than the send buffer accounts for, whatever their shape.
+//! Each shape is measured in its own process.
 
 #![cfg(all(feature = "testing", target_os = "linux"))]
-#![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 use std::{env, process::Command};
 
 use zms_sdk::{Message, SendError, Zms, producer::ProducerOptions, testing::Sandbox};
 
 const BUFFER: usize = 24 << 20;
-/// Names the kind that a process is for.
+/// The variable that selects a child process's shape.
 const KIND: &str = "ZMS_TEST_MEMORY_KIND";
 
-/// Bytes of this process that are in memory.
+/// Returns this process's resident memory in bytes.
 fn resident() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
@@ -20,7 +20,7 @@ fn resident() -> usize {
     kilobytes << 10
 }
 
-/// What is sent, and the message with a number.
+/// A shape's name, and a function that builds a numbered message.
 type Kind = (&'static str, fn(usize) -> Message);
 
 const KINDS: [Kind; 4] = [
@@ -35,7 +35,7 @@ fn with_headers(number: usize, count: usize) -> Message {
 }
 
 #[test]
-fn messages_that_wait_take_no_more_memory_than_is_counted_for_them() {
+fn waiting_messages_use_no_more_memory_than_accounted() {
     for (kind, _) in KINDS {
         let test = ["--exact", "one_kind_of_messages", "--nocapture"];
         let child = Command::new(env::current_exe().unwrap()).args(test).env(KIND, kind).output().unwrap();
@@ -44,7 +44,7 @@ fn messages_that_wait_take_no_more_memory_than_is_counted_for_them() {
     }
 }
 
-/// For the processes that the other test starts.
+/// Runs in the child processes of the other test.
 #[test]
 fn one_kind_of_messages() {
     let Ok(kind) = env::var(KIND) else { return };
@@ -53,11 +53,11 @@ fn one_kind_of_messages() {
     let (accepted, grown) = runtime.block_on(fill(make));
     println!("{kind}: {accepted} messages, {} KiB for {} KiB counted", grown >> 10, BUFFER >> 10);
     assert!(grown < BUFFER * 5 / 4 + (8 << 20), "{kind}: {grown} bytes for {BUFFER} counted");
-    // To end each of them by itself would take longer than all the rest.
+    // Failing every message individually would take longer than the whole test.
     std::process::exit(0);
 }
 
-/// How many messages the buffer took, and how much the process has grown by them.
+/// Fills the buffer, and returns the number of messages and the growth of resident memory.
 async fn fill(make: fn(usize) -> Message) -> (usize, usize) {
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     sandbox.topic("orders", 4, "a").await.unwrap();
@@ -76,7 +76,7 @@ async fn fill(make: fn(usize) -> Message) -> (usize, usize) {
     };
     assert!(matches!(error, SendError::BufferFull { .. }), "{error}");
     let grown = resident().saturating_sub(before);
-    // Nothing of it ends before it was looked at.
+    // Leak everything, so that no destructor runs.
     std::mem::forget((zms, sandbox, results));
     (accepted, grown)
 }

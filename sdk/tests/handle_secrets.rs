@@ -1,8 +1,7 @@
-//! What a reference in a cluster's properties leads to shows nowhere: not in errors, not in what a handle says of
-//! itself, not in the log.
+//! A resolved secret never appears in errors, status output or the log.
 
 #![cfg(feature = "testing")]
-#![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod common;
 
@@ -16,13 +15,13 @@ use zms_sdk::{
 use common::Log;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_reference_leads_to_shows_nowhere() {
+async fn resolved_secret_is_never_shown() {
     let log = Log::at(Level::TRACE);
     let secret = std::env::var("PATH").unwrap();
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     let admin = sandbox.admin();
     let secured = [("security.protocol", "sasl_plaintext"), ("sasl.username", "u")];
-    // The last two as somebody would try who can write to the registry and read logs.
+    // The last two imitate someone who can write to the registry and read logs.
     for (number, property) in
         ["sasl.password", "sasl.mechanisms", "security.protocol"].into_iter().enumerate()
     {
@@ -46,8 +45,8 @@ async fn what_a_reference_leads_to_shows_nowhere() {
         let handler = |_: Delivery| async { Outcome::Done };
         let subscription = zms.subscribe(group.as_str()).handle(handler).await.unwrap();
         let ready = tokio::time::timeout(limit, subscription.ready()).await;
-        let said = format!("{sent:?} {ready:?} {:?} {:?}", subscription.inspect(), zms.status());
-        assert!(!said.contains(&secret), "{property}: {said}");
+        let shown = format!("{sent:?} {ready:?} {:?} {:?}", subscription.inspect(), zms.status());
+        assert!(!shown.contains(&secret), "{property}: {shown}");
         let _undelivered = zms.close(limit).await;
         let logged = log.take();
         assert!(logged.contains(cluster.as_str()) && !logged.contains(&secret), "{property}: {logged}");

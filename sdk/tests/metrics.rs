@@ -1,7 +1,7 @@
-//! What a recorder is told is what docs/operations.md says: the same names, kinds, units and labels.
+//! The recorded metrics match the documented names, kinds, units and labels.
 
 #![cfg(feature = "testing")]
-#![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,56 +21,56 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 type Described = BTreeMap<String, (String, BTreeSet<String>)>;
 
 #[derive(Clone, Default)]
-struct Seen(Arc<Mutex<Inner>>);
+struct TestRecorder(Arc<Mutex<Inner>>);
 
 #[derive(Default)]
 struct Inner {
     described: BTreeMap<String, String>,
-    /// With their values; of histograms how many there were.
-    told: BTreeMap<(String, BTreeMap<String, String>), f64>,
+    /// The value of each series. For a histogram, the number of samples.
+    recorded: BTreeMap<(String, BTreeMap<String, String>), f64>,
 }
 
 /// One metric with its labels.
-struct Series(Seen, (String, BTreeMap<String, String>));
+struct Series(TestRecorder, (String, BTreeMap<String, String>));
 
 impl Series {
     fn change(&self, change: impl FnOnce(&mut f64)) {
-        change(self.0.0.lock().unwrap().told.entry(self.1.clone()).or_default());
+        change(self.0.0.lock().unwrap().recorded.entry(self.1.clone()).or_default());
     }
 }
 
 impl CounterFn for Series {
     fn increment(&self, value: u64) {
-        self.change(|told| *told += f64::from(u32::try_from(value).unwrap()));
+        self.change(|recorded| *recorded += f64::from(u32::try_from(value).unwrap()));
     }
 
-    /// As the recorders of Prometheus do it: at least so much.
+    /// Keeps the maximum, as the Prometheus recorder does.
     fn absolute(&self, value: u64) {
-        self.change(|told| *told = told.max(f64::from(u32::try_from(value).unwrap())));
+        self.change(|recorded| *recorded = recorded.max(f64::from(u32::try_from(value).unwrap())));
     }
 }
 
 impl GaugeFn for Series {
     fn increment(&self, value: f64) {
-        self.change(|told| *told += value);
+        self.change(|recorded| *recorded += value);
     }
 
     fn decrement(&self, value: f64) {
-        self.change(|told| *told -= value);
+        self.change(|recorded| *recorded -= value);
     }
 
     fn set(&self, value: f64) {
-        self.change(|told| *told = value);
+        self.change(|recorded| *recorded = value);
     }
 }
 
 impl HistogramFn for Series {
     fn record(&self, _: f64) {
-        self.change(|told| *told += 1.0);
+        self.change(|recorded| *recorded += 1.0);
     }
 }
 
-impl Seen {
+impl TestRecorder {
     fn describe(&self, name: &KeyName, kind: &str, unit: Option<Unit>) {
         let unit = match unit.unwrap() {
             Unit::Count => String::new(),
@@ -87,14 +87,14 @@ impl Seen {
     /// The sum of a metric's series that have these labels among theirs.
     fn value(&self, name: &str, labels: &[(&str, &str)]) -> f64 {
         let inner = self.0.lock().unwrap();
-        let told = inner.told.iter().filter(|((of, with), _)| {
+        let recorded = inner.recorded.iter().filter(|((of, with), _)| {
             of == name && labels.iter().all(|(key, value)| with.get(*key).is_some_and(|it| it == value))
         });
-        told.map(|(_, value)| *value).sum()
+        recorded.map(|(_, value)| *value).sum()
     }
 }
 
-impl Recorder for Seen {
+impl Recorder for TestRecorder {
     fn describe_counter(&self, name: KeyName, unit: Option<Unit>, _: SharedString) {
         self.describe(&name, "counter", unit);
     }
@@ -150,15 +150,15 @@ fn released_metrics_keep_their_names_kinds_and_labels() {
 async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = tokio::time::Instant::now() + TIMEOUT;
     while !condition() {
-        assert!(tokio::time::Instant::now() < deadline, "it never happened: {what}");
+        assert!(tokio::time::Instant::now() < deadline, "timed out: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_recorder_is_told_what_the_document_says() {
-    let seen = Seen::default();
-    metrics::set_global_recorder(seen.clone()).ok().unwrap();
+async fn recorded_metrics_match_the_documentation() {
+    let sink = TestRecorder::default();
+    metrics::set_global_recorder(sink.clone()).ok().unwrap();
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     sandbox.topic("orders", 2, "a").await.unwrap();
     sandbox.group("billing", "orders").await.unwrap();
@@ -176,7 +176,7 @@ async fn the_recorder_is_told_what_the_document_says() {
     let group = ("messaging.consumer.group.name", "billing");
     let topic = ("messaging.destination.name", "orders");
     let is = |name: &str, labels: &[(&str, &str)], value: f64| {
-        (seen.value(name, labels) - value).abs() < f64::EPSILON
+        (sink.value(name, labels) - value).abs() < f64::EPSILON
     };
     until("all were sent", || is("messaging.client.sent.messages", &[topic], 10.0)).await;
     until("none is handled", || is("zms.consumer.lag", &[group, topic], 10.0)).await;
@@ -186,9 +186,9 @@ async fn the_recorder_is_told_what_the_document_says() {
     until("and timed", || is("messaging.process.duration", &[group], 10.0)).await;
     assert!(is("zms.consumer.partitions", &[group], 2.0));
     billing.shutdown(TIMEOUT).await.unwrap();
-    until("what is over is told as zero", || is("zms.consumer.partitions", &[group], 0.0)).await;
+    until("a closed subscription reports zero", || is("zms.consumer.partitions", &[group], 0.0)).await;
 
-    // Begun again in the same process it counts on from there, and so does another handle.
+    // Counters continue across a new subscription and a second handle.
     let handler = async |_: Delivery| ();
     let billing = zms.subscribe("billing").handle(handler).await.unwrap();
     zms.send("orders", Message::new("paid")).await.unwrap();
@@ -202,18 +202,18 @@ async fn the_recorder_is_told_what_the_document_says() {
     zms.close(TIMEOUT).await.unwrap();
 
     let documented = documented();
-    let inner = seen.0.lock().unwrap();
+    let inner = sink.0.lock().unwrap();
     let kinds = documented.iter().map(|(name, (kind, _))| (name.clone(), kind.clone()));
     assert_eq!(inner.described, kinds.collect(), "docs/operations.md");
-    let mut told: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for (name, labels) in inner.told.keys() {
-        told.entry(name.clone()).or_default().extend(labels.keys().cloned());
+    let mut recorded: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for (name, labels) in inner.recorded.keys() {
+        recorded.entry(name.clone()).or_default().extend(labels.keys().cloned());
     }
-    // No topic has moved here.
-    told.insert(
+    // No migration runs here.
+    recorded.insert(
         "zms.migration.running".to_owned(),
         ["messaging.destination.name", "zms.phase"].map(Into::into).into(),
     );
     let labels = documented.into_iter().map(|(name, (_, labels))| (name, labels));
-    assert_eq!(told, labels.collect(), "docs/operations.md");
+    assert_eq!(recorded, labels.collect(), "docs/operations.md");
 }

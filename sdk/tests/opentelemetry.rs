@@ -1,7 +1,7 @@
-//! A trace goes from a sender by its message to the handler, and on to what the handler sends.
+//! A trace propagates from the producer to the handler, and on to the handler's sends.
 
 #![cfg(all(feature = "testing", feature = "opentelemetry"))]
-#![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,7 +14,7 @@ use zms_sdk::{Delivery, Message, Outcome, testing::Sandbox};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The spans of a trace by name, once there are so many. Other tests have traces of their own.
+/// Waits for `count` spans of a trace, and returns them by name.
 async fn spans(exporter: &InMemorySpanExporter, trace: TraceId, count: usize) -> BTreeMap<String, SpanData> {
     let all = async {
         loop {
@@ -36,7 +36,7 @@ fn attribute(span: &SpanData, name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_trace_goes_from_the_sender_to_the_handler_and_on() {
+async fn trace_propagates_through_a_message_and_its_handler() {
     let exporter = InMemorySpanExporter::default();
     global::set_tracer_provider(SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build());
     let sandbox = Sandbox::start(["a"]).await.unwrap();
@@ -90,21 +90,21 @@ async fn a_trace_goes_from_the_sender_to_the_handler_and_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_names_a_trace_keeps_it() {
+async fn existing_traceparent_header_is_kept() {
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     sandbox.topic("audits", 1, "a").await.unwrap();
     let zms = sandbox.connect().await.unwrap();
-    let (tell, mut told) = tokio::sync::mpsc::channel(10);
+    let (sender, mut receiver) = tokio::sync::mpsc::channel(10);
     let handler = move |message: Delivery| {
         let parents = message.headers().iter().filter(|header| header.name == "traceparent");
         let parents: Vec<_> = parents.map(|header| header.value.unwrap().to_vec()).collect();
-        let tell = tell.clone();
-        async move { tell.send(parents).await.unwrap() }
+        let sender = sender.clone();
+        async move { sender.send(parents).await.unwrap() }
     };
     let _reading = zms.standalone("audits").handle(handler).await.unwrap();
     let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     zms.send("audits", Message::new("paid").header("traceparent", parent)).await.unwrap();
-    let parents = tokio::time::timeout(TIMEOUT, told.recv()).await.unwrap().unwrap();
+    let parents = tokio::time::timeout(TIMEOUT, receiver.recv()).await.unwrap().unwrap();
     assert_eq!(parents, [parent.as_bytes()]);
     zms.close(Duration::from_secs(10)).await.unwrap();
 }

@@ -1,8 +1,7 @@
-//! The log at its usual level has no line per message, whether messages succeed or fail, and those about a message say
-//! where it lies.
+//! At the default level the log has no line per message, and lines about a message give its location.
 
 #![cfg(feature = "testing")]
-#![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod common;
 
@@ -19,7 +18,7 @@ use common::{Log, TIMEOUT, until};
 const MESSAGES: u64 = 2_000;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn thousands_of_messages_that_fail_make_some_lines() {
+async fn thousands_of_failures_log_only_a_few_lines() {
     let log = Log::at(Level::INFO);
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     sandbox.topic("orders", 1, "a").await.unwrap();

@@ -1,8 +1,7 @@
-//! ZMS's statistics on their way: to their topics where there are some, to the log where an entry says so, and never in the
-//! way of the service.
+//! ZMS statistics go to their topics or to the log, and never delay the service.
 
 #![cfg(feature = "testing")]
-#![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod common;
 
@@ -31,30 +30,30 @@ async fn sandbox(topics: &[&str]) -> Sandbox {
     sandbox
 }
 
-/// All that comes to a topic from now on, as text.
+/// Subscribes to a topic, and returns its messages as text.
 async fn read(zms: &Zms, topic: &str) -> (Subscription, mpsc::Receiver<String>) {
     let (to, texts) = mpsc::channel(10_000);
-    let tell = move |message: Delivery| {
+    let forward = move |message: Delivery| {
         let text = String::from_utf8(message.payload().unwrap().to_vec()).unwrap();
         to.try_send(text).unwrap();
         async {}
     };
-    (zms.standalone(topic).handle(tell).await.unwrap(), texts)
+    (zms.standalone(topic).handle(forward).await.unwrap(), texts)
 }
 
-/// The first report of this client that fits.
-async fn report(texts: &mut mpsc::Receiver<String>, client: &str, fits: impl Fn(&Value) -> bool) -> Value {
+/// Returns the client's first report that matches.
+async fn report(texts: &mut mpsc::Receiver<String>, client: &str, matches: impl Fn(&Value) -> bool) -> Value {
     loop {
         let text = within(client, texts.recv()).await.unwrap();
         let report: Value = serde_json::from_str(&text).unwrap();
-        if report["clientInfo"]["clientName"] == client && fits(&report) {
+        if report["clientInfo"]["clientName"] == client && matches(&report) {
             return report;
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn producers_and_groups_are_reported_about_and_the_statistics_themselves_are_not() {
+async fn producers_and_groups_are_reported_but_the_statistics_producer_is_not() {
     let sandbox = sandbox(&["orders", PRODUCERS, CONSUMERS]).await;
     sandbox.group("billing", "orders").await.unwrap();
     let watcher = sandbox.connect().await.unwrap();
@@ -83,7 +82,7 @@ async fn producers_and_groups_are_reported_about_and_the_statistics_themselves_a
     let handled = report(&mut of_consumers, "billing", |report| count(report, 3)).await;
     assert_eq!(handled["timers"][0]["type"], "userCostTimeMs");
 
-    // The service sees nothing of it in its own numbers, and neither do those who look who is connected.
+    // Statistics do not appear in the service's own counters or in the registry.
     let status = zms.status();
     assert_eq!((status.sends.delivered, status.sends.clients, status.topics), (3, 1, 1));
     let registered = sandbox.registry().shared().children(&format!("{}/{PRODUCERS}", path::TOPICS)).await;
@@ -96,7 +95,7 @@ async fn producers_and_groups_are_reported_about_and_the_statistics_themselves_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_of_statistics_that_is_dead_holds_neither_sends_nor_the_close() {
+async fn dead_statistics_cluster_delays_neither_sends_nor_close() {
     let sandbox = Sandbox::start(["a", "b"]).await.unwrap();
     sandbox.topic("orders", 1, "a").await.unwrap();
     sandbox.topic(PRODUCERS, 1, "b").await.unwrap();
@@ -116,7 +115,7 @@ async fn a_cluster_of_statistics_that_is_dead_holds_neither_sends_nor_the_close(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_whose_entry_says_disk_is_reported_about_in_the_log() {
+async fn disk_logger_reports_to_the_log() {
     let sandbox = sandbox(&[PRODUCERS]).await;
     sandbox.cluster("a").unwrap().create_topic("audited", 1).unwrap();
     let (topic, cluster) = (TopicName::new("audited").unwrap(), ClusterName::new("a").unwrap());

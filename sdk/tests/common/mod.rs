@@ -1,22 +1,26 @@
-//! What tests of the handle share.
+//! Helpers shared by the SDK's test binaries.
 
 #![allow(dead_code, reason = "each test target uses a part of it")]
 
 use std::{
     future::Future,
     io, mem,
-    sync::{Arc, Mutex, OnceLock},
-    time::Duration,
+    sync::{
+        Arc, Mutex, OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    thread,
+    time::{Duration, Instant},
 };
 
 use tracing::Level;
 use zms_sdk::testing::Sandbox;
 
-/// Longer than anything takes that comes at all.
+/// Only a failing test reaches this timeout.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, future).await.unwrap_or_else(|_| panic!("it never happened: {what}"))
+    tokio::time::timeout(TIMEOUT, future).await.unwrap_or_else(|_| panic!("timed out: {what}"))
 }
 
 pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
@@ -28,7 +32,7 @@ pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     .await;
 }
 
-/// Clusters `a` and `b`, and topics of so many partitions on them.
+/// Starts clusters `a` and `b`, and creates the topics, each on its cluster.
 pub(crate) async fn sandbox(partitions: i32, topics: &[(&str, &str)]) -> Sandbox {
     let sandbox = Sandbox::start(["a", "b"]).await.unwrap();
     for (topic, cluster) in topics {
@@ -37,12 +41,12 @@ pub(crate) async fn sandbox(partitions: i32, topics: &[(&str, &str)]) -> Sandbox
     sandbox
 }
 
-/// What was logged.
+/// The captured log.
 #[derive(Clone, Default)]
 pub(crate) struct Log(Arc<Mutex<Vec<u8>>>);
 
 impl Log {
-    /// Of this process from now on; the same for all who ask, at the level of the first.
+    /// Captures this process's log. All callers share it, at the level of the first.
     pub(crate) fn at(level: Level) -> &'static Self {
         static LOG: OnceLock<Log> = OnceLock::new();
         LOG.get_or_init(|| {
@@ -54,12 +58,12 @@ impl Log {
         })
     }
 
-    /// All of it since the last time.
+    /// Returns the log since the last call.
     pub(crate) fn take(&self) -> String {
         String::from_utf8(mem::take(&mut *self.0.lock().unwrap())).unwrap()
     }
 
-    /// How many lines have this in them.
+    /// Returns the number of lines that contain `with`.
     pub(crate) fn lines(&self, with: &str) -> usize {
         let log = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
         log.lines().filter(|line| line.contains(with)).count()
@@ -74,5 +78,50 @@ impl io::Write for Log {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+/// Detects calls that block a current-thread runtime.
+///
+/// A task and a plain thread each tick every 10 ms. The thread shows how long the machine's load alone delays a tick.
+pub(crate) struct StallDetector {
+    task: tokio::task::JoinHandle<Duration>,
+    thread: thread::JoinHandle<Duration>,
+    stop: Arc<AtomicBool>,
+}
+
+impl StallDetector {
+    pub(crate) fn start() -> Self {
+        const TICK: Duration = Duration::from_millis(10);
+        let stop = Arc::new(AtomicBool::new(false));
+        let (stop_task, stop_thread) = (Arc::clone(&stop), Arc::clone(&stop));
+        let task = tokio::spawn(async move {
+            let mut longest = Duration::ZERO;
+            while !stop_task.load(Relaxed) {
+                let before = Instant::now();
+                tokio::time::sleep(TICK).await;
+                longest = longest.max(before.elapsed());
+            }
+            longest
+        });
+        let thread = thread::spawn(move || {
+            let mut longest = Duration::ZERO;
+            while !stop_thread.load(Relaxed) {
+                let before = Instant::now();
+                thread::sleep(TICK);
+                longest = longest.max(before.elapsed());
+            }
+            longest
+        });
+        Self { task, thread, stop }
+    }
+
+    pub(crate) async fn assert_never_blocked(self) {
+        self.stop.store(true, Relaxed);
+        let (longest, usual) = (self.task.await.unwrap(), self.thread.join().unwrap());
+        assert!(
+            longest < Duration::from_secs(1) + 10 * usual,
+            "the runtime was blocked for {longest:?}; other threads wait up to {usual:?}"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Back-pressure: what is paused, and that it goes on.
+//! Backpressure: which partitions are paused, and when they resume.
 
 use std::time::Duration;
 
@@ -6,14 +6,14 @@ use zms_sdk::{consumer::Ordering, status::PauseReason};
 
 use crate::{
     fake::Event,
-    fixture::{Fixture, Script, TIMEOUT, counts, partition, until},
+    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, partition, until},
 };
 
 #[tokio::test]
-async fn a_stuck_message_fills_its_share_and_no_more() {
+async fn stuck_message_fills_only_its_partitions_quota() {
     let (fixture, cluster) = Fixture::new(4);
     (0..4).for_each(|p| cluster.fill(p, 3000));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 0);
     let sub = script.subscribe(fixture.subscriber().workers(2).max_buffered_messages(400));
     until("the other worker's partitions are done", || {
@@ -27,17 +27,17 @@ async fn a_stuck_message_fills_its_share_and_no_more() {
     }
     let stuck = partition(&sub, 0);
     assert_eq!(stuck.oldest.map(|oldest| oldest.offset), Some(0));
-    assert!(script.begun(2).len() <= 100);
+    assert!(script.started(2).len() <= 100);
     script.release(0, 0);
     until("everything is done", || (0..4).all(|p| cluster.committed(p) == Some(3000))).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn bytes_are_limited_whatever_the_number_of_messages() {
+async fn byte_limit_holds_regardless_of_the_message_count() {
     let (fixture, cluster) = Fixture::new(2);
     (0..2).for_each(|p| cluster.append(p, 1000, 1, 10_000));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     (0..2).for_each(|p| script.hold(p, 0));
     let sub = script.subscribe(fixture.subscriber().max_buffered_bytes(300_000));
     until("both are paused", || {
@@ -58,60 +58,60 @@ async fn bytes_are_limited_whatever_the_number_of_messages() {
 }
 
 #[tokio::test]
-async fn partitions_that_arrive_while_the_buffer_is_full_wait_and_then_flow() {
+async fn partitions_assigned_while_the_buffer_is_full_resume_later() {
     let (fixture, cluster) = Fixture::new(4);
-    let cluster = cluster.scripted();
+    let cluster = cluster.manual_assignment();
     (0..4).for_each(|p| cluster.fill(p, 10_000));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     (0..4).for_each(|p| script.hold(p, 0));
     let sub = script.subscribe(fixture.subscriber().workers(4).max_buffered_messages(1000));
-    until("a member is there", || !cluster.state().members.is_empty()).await;
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
     let paused = || sub.inspect().partitions.iter().filter(|p| p.paused.is_some()).count();
-    cluster.tell(0, Event::Assign(vec![0]));
+    cluster.push_event(0, Event::Assign(vec![0]));
     until("the first is paused", || paused() == 1).await;
-    cluster.tell(0, Event::Assign(vec![1, 2, 3]));
+    cluster.push_event(0, Event::Assign(vec![1, 2, 3]));
     until("all four are paused", || paused() == 4).await;
-    assert!(sub.inspect().buffered_messages <= 1000, "shares shrink, but the total holds all the same");
+    assert!(sub.inspect().buffered_messages <= 1000, "quotas shrink, but the total limit holds");
     (0..4).for_each(|p| script.release(p, 0));
     until("everything is done", || (0..4).all(|p| cluster.committed(p) == Some(10_000))).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_paused_partition_that_is_taken_and_given_back_flows_again() {
+async fn paused_partition_resumes_after_reassignment() {
     let (fixture, cluster) = Fixture::new(2);
-    let cluster = cluster.scripted();
+    let cluster = cluster.manual_assignment();
     (0..2).for_each(|p| cluster.fill(p, 1000));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     (0..2).for_each(|p| script.hold(p, 0));
     let limit = Duration::from_millis(50);
     let sub = script.subscribe(fixture.subscriber().max_buffered_messages(100).drain_limit(limit));
-    until("a member is there", || !cluster.state().members.is_empty()).await;
-    cluster.tell(0, Event::Assign(vec![0, 1]));
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    cluster.push_event(0, Event::Assign(vec![0, 1]));
     until("both are paused", || cluster.state().members[0].paused.len() == 2).await;
-    cluster.tell(0, Event::Revoke(vec![0, 1]));
-    until("both are taken", || counts(&sub).revocations == 1).await;
+    cluster.push_event(0, Event::Revoke(vec![0, 1]));
+    until("both are revoked", || counts(&sub).revocations == 1).await;
     (0..2).for_each(|p| script.release(p, 0));
-    cluster.tell(0, Event::Assign(vec![0, 1]));
+    cluster.push_event(0, Event::Assign(vec![0, 1]));
     until("all is done", || (0..2).all(|p| cluster.committed(p) == Some(1000))).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn memory_of_a_taken_partition_is_freed_although_its_worker_is_stuck() {
+async fn revoked_partition_frees_its_memory_although_its_worker_is_stuck() {
     let (fixture, cluster) = Fixture::new(1);
-    let cluster = cluster.scripted();
+    let cluster = cluster.manual_assignment();
     cluster.fill(0, 10_000);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 0);
     let limit = Duration::from_millis(10);
     let sub = script.subscribe(fixture.subscriber().max_buffered_messages(3000).drain_limit(limit));
-    until("a member is there", || !cluster.state().members.is_empty()).await;
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
     for round in 1..=5 {
-        cluster.tell(0, Event::Assign(vec![0]));
+        cluster.push_event(0, Event::Assign(vec![0]));
         until("it is full", || sub.inspect().partitions.iter().any(|p| p.paused.is_some())).await;
-        cluster.tell(0, Event::Revoke(vec![0]));
-        until("it is taken", || counts(&sub).revocations == round).await;
+        cluster.push_event(0, Event::Revoke(vec![0]));
+        until("the partition is revoked", || counts(&sub).revocations == round).await;
         until("its messages are gone", || sub.inspect().buffered_messages <= 64).await;
     }
     script.release(0, 0);
@@ -120,16 +120,16 @@ async fn memory_of_a_taken_partition_is_freed_although_its_worker_is_stuck() {
 }
 
 #[tokio::test]
-async fn polling_goes_on_while_everything_is_stuck() {
+async fn polling_continues_while_all_handlers_are_stuck() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 100);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 0);
     let sub = script.subscribe(fixture.subscriber().max_buffered_messages(10));
     until("it is full", || sub.inspect().partitions.iter().any(|p| p.paused.is_some())).await;
     let polls = cluster.state().members[0].polls;
-    until("it is polled on", || cluster.state().members[0].polls > polls + 20).await;
-    assert_eq!(script.begun(0), [0]);
+    until("polling continues", || cluster.state().members[0].polls > polls + 20).await;
+    assert_eq!(script.started(0), [0]);
     script.release(0, 0);
     until("all is done", || cluster.committed(0) == Some(100)).await;
     sub.shutdown(TIMEOUT).await.unwrap();
@@ -140,7 +140,7 @@ async fn a_suspended_group_stays_joined_and_handles_nothing() {
     let (fixture, cluster) = Fixture::new(1);
     fixture.change(|route| route.suspended = true);
     cluster.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
     sub.ready().await.unwrap();
     until("it is paused", || {
@@ -150,21 +150,21 @@ async fn a_suspended_group_stays_joined_and_handles_nothing() {
     let calls = script.calls();
     assert_eq!(calls, 0);
     fixture.change(|route| route.suspended = false);
-    until("it goes on", || cluster.committed(0) == Some(5)).await;
+    until("handling continues", || cluster.committed(0) == Some(5)).await;
     fixture.change(|route| route.suspended = true);
     until("it is paused again", || partition(&sub, 0).paused == Some(PauseReason::Suspended)).await;
     cluster.fill(0, 5);
     fixture.change(|route| route.suspended = false);
-    until("it goes on again", || cluster.committed(0) == Some(10)).await;
-    assert_eq!(script.begun(0), (0..10).collect::<Vec<_>>());
+    until("handling resumes again", || cluster.committed(0) == Some(10)).await;
+    assert_eq!(script.started(0), (0..10).collect::<Vec<_>>());
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_key_that_never_gets_done_leaves_other_partitions_their_shares() {
+async fn stuck_key_does_not_use_the_quota_of_other_partitions() {
     let (fixture, cluster) = Fixture::new(2);
     cluster.fill_keys(0, (0..2_000).map(|number| (number % 10).to_string()));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 0);
     let subscriber = fixture.subscriber().ordering(Ordering::Key).workers(2).max_buffered_messages(400);
     let sub = script.subscribe(subscriber);

@@ -1,4 +1,4 @@
-//! Handlers that take several messages at once.
+//! Batch handlers.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -16,20 +16,20 @@ const QUICK: RetryPolicy =
 /// Partition and offsets of each call.
 type Calls = Arc<Mutex<Vec<(i32, Vec<i64>)>>>;
 
-fn note(calls: &Calls, batch: &Batch) {
+fn record_call(calls: &Calls, batch: &Batch) {
     let partition = batch.as_slice()[0].partition();
     assert!(batch.iter().all(|delivery| delivery.partition() == partition));
     calls.lock().unwrap().push((partition, batch.iter().map(Delivery::offset).collect()));
 }
 
 #[tokio::test]
-async fn batches_are_of_one_partition_in_order_and_bounded() {
+async fn batches_are_bounded_ordered_and_from_one_partition() {
     for blocking in [false, true] {
         let (fixture, cluster) = Fixture::new(2);
         (0..2).for_each(|p| cluster.fill(p, 500));
         let calls = Calls::default();
         let seen = Arc::clone(&calls);
-        let handler = move |batch: Batch| note(&seen, &batch);
+        let handler = move |batch: Batch| record_call(&seen, &batch);
         let sub = if blocking {
             now(fixture.subscriber().handle_batch_blocking(100, handler)).unwrap()
         } else {
@@ -42,8 +42,11 @@ async fn batches_are_of_one_partition_in_order_and_bounded() {
         until("all is done", || (0..2).all(|p| cluster.committed(p) == Some(500))).await;
         let calls = calls.lock().unwrap().clone();
         for p in 0..2 {
-            let of_it = calls.iter().filter(|(of, _)| *of == p);
-            assert_eq!(of_it.flat_map(|(_, o)| o.clone()).collect::<Vec<_>>(), (0..500).collect::<Vec<_>>());
+            let matching = calls.iter().filter(|(of, _)| *of == p);
+            assert_eq!(
+                matching.flat_map(|(_, o)| o.clone()).collect::<Vec<_>>(),
+                (0..500).collect::<Vec<_>>()
+            );
         }
         assert!(calls.iter().all(|(_, offsets)| offsets.len() <= 100));
         assert!(calls.iter().any(|(_, offsets)| offsets.len() > 1));
@@ -53,22 +56,22 @@ async fn batches_are_of_one_partition_in_order_and_bounded() {
 }
 
 #[tokio::test]
-async fn with_keys_a_batch_is_of_one_key() {
+async fn key_ordering_gives_batches_of_one_key() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill_keys(0, (0..400).map(|n| format!("k{}", n % 4)));
     let calls = Calls::default();
     let seen = Arc::clone(&calls);
     let handler = move |batch: Batch| {
         assert!(batch.iter().all(|delivery| delivery.key() == batch.as_slice()[0].key()));
-        note(&seen, &batch);
+        record_call(&seen, &batch);
     };
     let sub = now(fixture.subscriber().ordering(Ordering::Key).handle_batch_blocking(10, handler)).unwrap();
     until("all is done", || cluster.committed(0) == Some(400)).await;
     assert_eq!(counts(&sub).failures, 0);
     let calls = calls.lock().unwrap().clone();
     for key in 0..4 {
-        let of_it = calls.iter().filter(|(_, offsets)| offsets[0] % 4 == key);
-        let offsets: Vec<i64> = of_it.flat_map(|(_, offsets)| offsets.clone()).collect();
+        let matching = calls.iter().filter(|(_, offsets)| offsets[0] % 4 == key);
+        let offsets: Vec<i64> = matching.flat_map(|(_, offsets)| offsets.clone()).collect();
         assert_eq!(offsets, (0..400).filter(|offset| offset % 4 == key).collect::<Vec<_>>());
     }
     assert!(calls.iter().any(|(_, offsets)| offsets.len() > 1));
@@ -76,14 +79,14 @@ async fn with_keys_a_batch_is_of_one_key() {
 }
 
 #[tokio::test]
-async fn what_failed_is_handled_again_in_order_without_the_rest_and_is_not_overtaken() {
+async fn only_failed_messages_are_retried_and_they_are_not_overtaken() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 30);
     let calls = Calls::default();
     let seen = Arc::clone(&calls);
     // Odd offsets fail at first.
     let handler = move |batch: Batch| {
-        note(&seen, &batch);
+        record_call(&seen, &batch);
         let outcome = |delivery: &Delivery| {
             let fails = delivery.offset() % 2 == 1 && delivery.attempt() == 1;
             if fails { Outcome::Retry } else { Outcome::Done }
@@ -105,13 +108,13 @@ async fn what_failed_is_handled_again_in_order_without_the_rest_and_is_not_overt
 }
 
 #[tokio::test]
-async fn messages_without_an_outcome_are_handled_again() {
+async fn messages_without_an_outcome_are_retried() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
     let calls = Calls::default();
     let seen = Arc::clone(&calls);
     let handler = move |batch: Batch| {
-        note(&seen, &batch);
+        record_call(&seen, &batch);
         let answers = if batch.as_slice()[0].attempt() == 1 { 4 } else { 100 };
         async move { Ok::<_, String>(vec![Outcome::Done; answers]) }
     };
@@ -122,7 +125,7 @@ async fn messages_without_an_outcome_are_handled_again() {
 }
 
 #[tokio::test]
-async fn what_is_done_is_committed_although_others_wait() {
+async fn completed_prefix_of_a_batch_is_committed() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
     let never = Outcome::RetryAfter(Duration::from_secs(3600));
@@ -131,7 +134,7 @@ async fn what_is_done_is_committed_although_others_wait() {
         batch.iter().map(outcome).collect::<Vec<_>>()
     };
     let sub = now(fixture.subscriber().handle_batch_blocking(10, handler)).unwrap();
-    until("what is before it is committed", || cluster.committed(0) == Some(4)).await;
+    until("the earlier offsets are committed", || cluster.committed(0) == Some(4)).await;
     until("the rest is done", || counts(&sub).handled == 9).await;
     assert_eq!(partition(&sub, 0).trouble.map(|trouble| trouble.offset), Some(4));
     sub.shutdown(TIMEOUT).await.unwrap();
@@ -149,14 +152,14 @@ async fn a_panic_fails_the_whole_batch() {
 }
 
 #[tokio::test]
-async fn without_an_order_batches_run_beside_one_another() {
+async fn unordered_batches_run_concurrently() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 500);
     let calls = Calls::default();
     let (seen, blocked) = (Arc::clone(&calls), Arc::new(tokio::sync::Notify::new()));
     let gate = Arc::clone(&blocked);
     let handler = move |batch: Batch| {
-        note(&seen, &batch);
+        record_call(&seen, &batch);
         let waits = batch.as_slice()[0].offset() == 0;
         let gate = Arc::clone(&gate);
         async move {
@@ -176,17 +179,17 @@ async fn without_an_order_batches_run_beside_one_another() {
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
-/// Takes every letter.
-struct Drawer;
+/// Acknowledges every dead letter.
+struct AcceptAll;
 
-impl DeadLetterSink for Drawer {
+impl DeadLetterSink for AcceptAll {
     fn bury(&self, _: DeadLetter, done: DeadLetterCallback) {
         done(Ok(()));
     }
 }
 
 #[tokio::test]
-async fn messages_of_a_batch_are_given_up_one_by_one() {
+async fn messages_of_a_batch_are_dead_lettered_individually() {
     for ordering in [Ordering::Partition, Ordering::Unordered] {
         let (fixture, cluster) = Fixture::new(1);
         cluster.fill(0, 10);
@@ -199,7 +202,8 @@ async fn messages_of_a_batch_are_given_up_one_by_one() {
             batch.iter().map(outcome).collect::<Vec<_>>()
         };
         let policy = QUICK.then(Exhausted::DeadLetter);
-        let subscriber = fixture.subscriber().ordering(ordering).retry(policy).dead_letters(Arc::new(Drawer));
+        let subscriber =
+            fixture.subscriber().ordering(ordering).retry(policy).dead_letters(Arc::new(AcceptAll));
         let sub = now(subscriber.handle_batch_blocking(10, handler)).unwrap();
         until("all is done", || cluster.committed(0) == Some(10)).await;
         let counts = counts(&sub);
@@ -209,7 +213,7 @@ async fn messages_of_a_batch_are_given_up_one_by_one() {
 }
 
 #[tokio::test]
-async fn batches_of_nothing_are_refused() {
+async fn batch_size_zero_is_rejected() {
     let (fixture, _) = Fixture::new(1);
     let none = now(fixture.subscriber().handle_batch_blocking(0, |_| ()));
     assert!(matches!(none, Err(SubscribeError::Option { reason, .. }) if reason.contains("batch")));

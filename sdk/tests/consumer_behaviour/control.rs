@@ -1,4 +1,4 @@
-//! Pause, resume, seek, suspend: orders to a subscription that runs.
+//! Pausing, resuming, seeking and suspending a running subscription.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use zms_sdk::{
 
 use crate::{
     fake::{Event, failure},
-    fixture::{Fixture, Script, TIMEOUT, counts, partition, until},
+    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, partition, until},
 };
 
 const NEVER: Duration = Duration::from_secs(3600);
@@ -23,14 +23,14 @@ fn is_paused(sub: &Subscription, number: i32) -> bool {
 #[tokio::test]
 async fn a_paused_subscription_fetches_nothing_and_stays_in_the_group() {
     let (fixture, cluster) = Fixture::new(2);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
-    until("both are held", || sub.inspect().partitions.len() == 2).await;
+    until("both are assigned", || sub.inspect().partitions.len() == 2).await;
     sub.pause();
     until("both are paused", || (0..2).all(|p| is_paused(&sub, p))).await;
     (0..2).for_each(|p| cluster.fill(p, 5));
     let polls = cluster.state().members[0].polls;
-    until("it polls on", || cluster.state().members[0].polls > polls + 5).await;
+    until("polling continues", || cluster.state().members[0].polls > polls + 5).await;
     assert_eq!(script.calls(), 0);
     assert!(!cluster.state().members[0].left);
     sub.resume();
@@ -40,47 +40,47 @@ async fn a_paused_subscription_fetches_nothing_and_stays_in_the_group() {
 }
 
 #[tokio::test]
-async fn a_pause_by_number_holds_its_partition_alone_and_survives_a_rebalance() {
+async fn paused_partition_stays_paused_across_a_rebalance() {
     let (fixture, cluster) = Fixture::new(2);
-    let cluster = cluster.scripted();
-    let script = Script::new();
+    let cluster = cluster.manual_assignment();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
     sub.pause_partitions(&[1, 7]);
     until("it has joined", || !cluster.state().members.is_empty()).await;
     (0..2).for_each(|p| cluster.fill(p, 5));
-    cluster.tell(0, Event::Assign(vec![0, 1]));
-    until("the other one flows", || cluster.committed(0) == Some(5)).await;
+    cluster.push_event(0, Event::Assign(vec![0, 1]));
+    until("the other partition is handled", || cluster.committed(0) == Some(5)).await;
     assert!(is_paused(&sub, 1));
-    cluster.tell(0, Event::Revoke(vec![1]));
-    cluster.tell(0, Event::Assign(vec![1]));
-    until("it is given again", || counts(&sub).assignments == 2).await;
+    cluster.push_event(0, Event::Revoke(vec![1]));
+    cluster.push_event(0, Event::Assign(vec![1]));
+    until("the partition is reassigned", || counts(&sub).assignments == 2).await;
     cluster.fill(0, 5);
-    until("the other one flows on", || cluster.committed(0) == Some(10)).await;
+    until("the other partition continues", || cluster.committed(0) == Some(10)).await;
     assert!(is_paused(&sub, 1));
-    assert_eq!(script.begun(1).len(), 0);
+    assert_eq!(script.started(1).len(), 0);
     sub.resume();
     cluster.fill(0, 1);
-    until("the other one flows on", || cluster.committed(0) == Some(11)).await;
-    assert!(is_paused(&sub, 1), "it was not paused with all");
+    until("the other partition continues", || cluster.committed(0) == Some(11)).await;
+    assert!(is_paused(&sub, 1), "resume() does not undo pause_partitions()");
     sub.resume_partitions(&[1]);
     until("it flows", || cluster.committed(1) == Some(5)).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_pause_holds_a_move_up_instead_of_leaving_messages_behind() {
+async fn pause_delays_a_switch_instead_of_abandoning_messages() {
     let (fixture, old) = Fixture::new(1);
     let new = fixture.engine.cluster("b", 1);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().switch_limit(Duration::from_secs(2)));
     sub.ready().await.unwrap();
     sub.pause();
     until("it is paused", || is_paused(&sub, 0)).await;
     old.fill(0, 5);
     new.fill(0, 5);
-    fixture.move_to("b");
+    fixture.switch_to("b");
     until("it is switching", || sub.inspect().state == State::Switching).await;
-    // Beyond the limit.
+    // Longer than the switch timeout.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(new.state().members.is_empty());
     sub.resume();
@@ -90,11 +90,11 @@ async fn a_pause_holds_a_move_up_instead_of_leaving_messages_behind() {
 }
 
 #[tokio::test]
-async fn a_suspended_group_stays_joined_handles_nothing_and_goes_on() {
+async fn suspended_group_stays_joined_and_resumes() {
     let (fixture, cluster) = Fixture::new(2);
     fixture.change(|route| route.suspended = true);
     (0..2).for_each(|p| cluster.fill(p, 5));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
     sub.ready().await.unwrap();
     until("both are suspended", || {
@@ -103,7 +103,7 @@ async fn a_suspended_group_stays_joined_handles_nothing_and_goes_on() {
     })
     .await;
     let polls = cluster.state().members[0].polls;
-    until("it polls on", || cluster.state().members[0].polls > polls + 5).await;
+    until("polling continues", || cluster.state().members[0].polls > polls + 5).await;
     assert_eq!((script.calls(), cluster.state().members[0].left), (0, false));
     fixture.change(|route| route.suspended = false);
     until("all is handled", || (0..2).all(|p| cluster.committed(p) == Some(5))).await;
@@ -112,29 +112,29 @@ async fn a_suspended_group_stays_joined_handles_nothing_and_goes_on() {
 }
 
 #[tokio::test]
-async fn a_seek_back_handles_again_and_is_committed_below_the_old_position() {
+async fn seek_backwards_redelivers_and_lowers_the_committed_offset() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
     until("all is handled", || cluster.committed(0) == Some(10)).await;
     script.hold(0, 4);
     assert_eq!(sub.seek(0, SeekTo::Offset(3)).await, Ok(3));
-    until("the position went back", || cluster.committed(0) == Some(4)).await;
+    until("the committed offset moves back", || cluster.committed(0) == Some(4)).await;
     script.release(0, 4);
     until("all is handled again", || cluster.committed(0) == Some(10)).await;
     let expected: Vec<i64> = (0..10).chain(3..10).collect();
-    assert_eq!(script.begun(0), expected);
+    assert_eq!(script.started(0), expected);
     assert!(cluster.state().commits.contains(&(0, 3)) || cluster.state().commits.contains(&(0, 4)));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn each_place_to_seek_to_is_found() {
+async fn every_seek_target_resolves() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
     cluster.truncate(0, 2);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
     until("all is handled", || cluster.committed(0) == Some(10)).await;
     for (to, offset) in [
@@ -158,29 +158,29 @@ async fn each_place_to_seek_to_is_found() {
 }
 
 #[tokio::test]
-async fn what_ran_and_waited_before_a_seek_does_not_count() {
+async fn seek_discards_running_and_queued_messages() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 5);
     let sub = script.subscribe(fixture.subscriber());
-    until("one message runs, and more wait", || script.begun(0).len() == 6).await;
+    until("one message runs, and more wait", || script.started(0).len() == 6).await;
     until("what was done before is committed", || cluster.committed(0) == Some(5)).await;
     assert_eq!(sub.seek(0, SeekTo::Offset(8)).await, Ok(8));
     until("the seek is committed", || cluster.committed(0) == Some(8)).await;
-    assert_eq!(script.begun(0).len(), 6, "the next one begins after the one that runs");
+    assert_eq!(script.started(0).len(), 6, "the next call waits for the running one");
     script.release(0, 5);
     until("all is handled", || cluster.committed(0) == Some(10)).await;
-    assert_eq!(script.begun(0), [0, 1, 2, 3, 4, 5, 8, 9]);
+    assert_eq!(script.started(0), [0, 1, 2, 3, 4, 5, 8, 9]);
     assert_eq!((script.overlaps(), counts(&sub).late_completions), (0, 1));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_seek_that_cannot_be_is_refused_and_changes_nothing() {
+async fn invalid_seek_fails_and_changes_nothing() {
     let (fixture, cluster) = Fixture::new(2);
     cluster.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
     until("all is handled", || cluster.committed(0) == Some(5)).await;
     let refused = sub.seek(7, SeekTo::Earliest).await;
@@ -194,17 +194,17 @@ async fn a_seek_that_cannot_be_is_refused_and_changes_nothing() {
     assert!(matches!(refused, Err(SeekError::NoAnswer { partition: 0, .. })), "{refused:?}");
     cluster.fill(0, 5);
     until("it goes on where it was", || cluster.committed(0) == Some(10)).await;
-    assert_eq!(script.begun(0), (0..10).collect::<Vec<_>>());
+    assert_eq!(script.started(0), (0..10).collect::<Vec<_>>());
     sub.shutdown(TIMEOUT).await.unwrap();
     let refused = sub.seek(0, SeekTo::Earliest).await;
     assert!(matches!(refused, Err(SeekError::Closed { .. })), "{refused:?}");
 }
 
 #[tokio::test]
-async fn a_seek_while_no_client_is_open_is_answered() {
+async fn seek_without_a_client_fails() {
     let (fixture, cluster) = Fixture::new(1);
-    cluster.state().refusals = usize::MAX;
-    let script = Script::new();
+    cluster.state().open_failures = usize::MAX;
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
     let refused = tokio::time::timeout(TIMEOUT, sub.seek(0, SeekTo::Latest)).await.unwrap();
     assert!(matches!(refused, Err(SeekError::NotHeld { .. })), "{refused:?}");
@@ -212,10 +212,10 @@ async fn a_seek_while_no_client_is_open_is_answered() {
 }
 
 #[tokio::test]
-async fn a_seek_is_not_lost_to_a_shutdown_right_after_it() {
+async fn seek_is_committed_by_an_immediate_shutdown() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().commit_interval(NEVER));
     until("all is handled", || counts(&sub).handled == 10).await;
     sub.pause();

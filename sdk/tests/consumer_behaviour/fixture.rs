@@ -1,4 +1,4 @@
-//! What every test needs: routes, a handler that the test commands, and waiting for conditions.
+//! The fixture for tests on the fake engine.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,7 @@ use zms_sdk::{
 
 use crate::fake::{FakeCluster, FakeEngine};
 
-/// Generous: reached only when a test fails.
+/// Only a failing test reaches this timeout.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn route(cluster: &str) -> GroupRoute {
@@ -49,14 +49,14 @@ pub(crate) fn route(cluster: &str) -> GroupRoute {
     }
 }
 
-/// An engine, and the route of one group on it.
+/// A fake engine, and the route of one group.
 pub(crate) struct Fixture {
     pub(crate) engine: Arc<FakeEngine>,
     pub(crate) route: watch::Sender<Arc<GroupRoute>>,
 }
 
 impl Fixture {
-    /// With one cluster, `a`.
+    /// Creates the engine with one cluster, `a`.
     pub(crate) fn new(partitions: i32) -> (Self, Arc<FakeCluster>) {
         let engine = Arc::new(FakeEngine::default());
         let cluster = engine.cluster("a", partitions);
@@ -67,18 +67,18 @@ impl Fixture {
         self.route.send_modify(|route| change(Arc::make_mut(route)));
     }
 
-    pub(crate) fn move_to(&self, cluster: &str) {
+    pub(crate) fn switch_to(&self, cluster: &str) {
         self.change(|present| present.cluster = route(cluster).cluster);
     }
 
-    /// A move of the topic from `a` to `b`, at this phase of its record and with the group's node as it is now.
-    pub(crate) fn planned(&self, phase: &str, marks: &CutoverOffsets) {
+    /// Publishes a migration from `a` to `b` in `phase`, with the group's current entry.
+    pub(crate) fn set_migration(&self, phase: &str, marks: &CutoverOffsets) {
         let moving = self.moving(phase, marks);
         self.change(|route| route.moving = Some(Arc::new(moving)));
     }
 
-    /// The same as one sees it who reads without a group, and whose route leads to `b` already.
-    pub(crate) fn planned_for_readers(&self, phase: &str, marks: &CutoverOffsets) {
+    /// Like [`set_migration`](Self::set_migration), for a standalone consumer whose route already points to `b`.
+    pub(crate) fn set_standalone_migration(&self, phase: &str, marks: &CutoverOffsets) {
         let moving = ActiveMigration { part: None, node: None, ..self.moving(phase, marks) };
         self.change(|present| {
             present.cluster = route("b").cluster;
@@ -116,9 +116,9 @@ impl Fixture {
     }
 }
 
-/// A handler that records its calls and stops at the messages that the test holds.
+/// A handler that records its calls, and blocks on the messages that the test holds.
 #[derive(Debug, Default)]
-pub(crate) struct Script {
+pub(crate) struct ScriptedHandler {
     state: Mutex<Calls>,
     released: Notify,
 }
@@ -126,7 +126,7 @@ pub(crate) struct Script {
 #[derive(Debug, Default)]
 struct Calls {
     held: BTreeSet<(i32, i64)>,
-    begun: Vec<(String, i32, i64)>,
+    started: Vec<(String, i32, i64)>,
     running: BTreeSet<(String, i32)>,
     overlaps: usize,
     running_keys: BTreeSet<(i32, Vec<u8>)>,
@@ -134,12 +134,12 @@ struct Calls {
     keys: Vec<(Vec<u8>, i64)>,
 }
 
-impl Script {
+impl ScriptedHandler {
     pub(crate) fn new() -> Arc<Self> {
         Arc::default()
     }
 
-    /// The next call for this message waits until it is released.
+    /// Makes calls for this message block until it is released.
     pub(crate) fn hold(&self, partition: i32, offset: i64) {
         self.state.lock().unwrap().held.insert((partition, offset));
     }
@@ -155,7 +155,7 @@ impl Script {
         let key = delivery.key().map(<[u8]>::to_vec);
         {
             let mut state = self.state.lock().unwrap();
-            state.begun.push((cluster.clone(), at.0, at.1));
+            state.started.push((cluster.clone(), at.0, at.1));
             let alone = state.running.insert((cluster.clone(), at.0));
             state.overlaps += usize::from(!alone);
             if let Some(key) = &key {
@@ -189,45 +189,43 @@ impl Script {
         now(subscriber.handle(handler)).unwrap()
     }
 
-    /// Offsets of the calls begun for a partition on any cluster.
-    pub(crate) fn begun(&self, partition: i32) -> Vec<i64> {
-        self.state.lock().unwrap().begun.iter().filter(|c| c.1 == partition).map(|c| c.2).collect()
+    /// Returns the offsets of the calls started for a partition, on any cluster.
+    pub(crate) fn started(&self, partition: i32) -> Vec<i64> {
+        self.state.lock().unwrap().started.iter().filter(|c| c.1 == partition).map(|c| c.2).collect()
     }
 
-    /// Clusters and offsets of all calls begun, in order.
+    /// Returns the cluster and offset of every call, in order.
     pub(crate) fn history(&self) -> Vec<(String, i64)> {
-        self.state.lock().unwrap().begun.iter().map(|c| (c.0.clone(), c.2)).collect()
+        self.state.lock().unwrap().started.iter().map(|c| (c.0.clone(), c.2)).collect()
     }
 
     pub(crate) fn calls(&self) -> usize {
-        self.state.lock().unwrap().begun.len()
+        self.state.lock().unwrap().started.len()
     }
 
-    /// Calls that began while another of the same partition ran.
+    /// Returns the number of calls that overlapped another of the same partition.
     pub(crate) fn overlaps(&self) -> usize {
         self.state.lock().unwrap().overlaps
     }
-}
 
-impl Script {
-    /// Offsets of the calls begun for a key.
-    pub(crate) fn begun_of(&self, key: &str) -> Vec<i64> {
+    /// Returns the offsets of the calls started for a key.
+    pub(crate) fn started_for_key(&self, key: &str) -> Vec<i64> {
         let state = self.state.lock().unwrap();
         state.keys.iter().filter(|(of, _)| of == key.as_bytes()).map(|(_, offset)| *offset).collect()
     }
 
-    /// Calls that began while another of the same key ran.
+    /// Returns the number of calls that overlapped another of the same key.
     pub(crate) fn key_overlaps(&self) -> usize {
         self.state.lock().unwrap().key_overlaps
     }
 
-    /// As [`call`](Self::call), on a thread.
+    /// The blocking form of [`call`](Self::call).
     pub(crate) fn call_blocking(&self, delivery: &Delivery) {
         tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(self.call(delivery));
     }
 }
 
-/// Waits until `condition` holds; `what` is the complaint when it never does.
+/// Waits until `condition` holds, and panics with `what` on timeout.
 pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !condition() {
@@ -245,7 +243,7 @@ pub(crate) fn partition(subscription: &Subscription, partition: i32) -> Partitio
     found.unwrap_or_else(|| panic!("partition {partition} is not held"))
 }
 
-/// Begins a subscription whose group needs no resolving, which takes no wait.
+/// Starts a subscription. Its route is already known, so the future is ready at once.
 pub(crate) fn now<T>(begin: impl Future<Output = T>) -> T {
     begin.now_or_never().expect("nothing to wait for")
 }

@@ -1,4 +1,4 @@
-//! What an inspection is for programs.
+//! The JSON form of an inspection.
 
 use std::time::{Duration, Instant};
 
@@ -7,10 +7,10 @@ use zms_sdk::status::{Counts, Health};
 
 use crate::{
     fake::Event,
-    fixture::{Fixture, Script, TIMEOUT, counts, until},
+    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, until},
 };
 
-/// Names that programs rely on. Some may be added.
+/// Keys that programs rely on. New ones may be added.
 const PARTITION: [&str; 10] = [
     "partition",
     "position",
@@ -25,20 +25,20 @@ const PARTITION: [&str; 10] = [
 ];
 
 #[tokio::test]
-async fn a_thousand_partitions_are_looked_at_again_and_again_while_messages_flow() {
+async fn a_thousand_partitions_can_be_inspected_under_load() {
     let (fixture, cluster) = Fixture::new(1000);
-    let cluster = cluster.scripted();
+    let cluster = cluster.manual_assignment();
     (0..1000).for_each(|p| cluster.fill(p, 3));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(7, 1);
     let sub = script.subscribe(fixture.subscriber().workers(8).commit_interval(Duration::from_secs(1)));
     until("a client is open", || cluster.state().members.len() == 1).await;
-    cluster.tell(0, Event::Assign((0..1000).collect()));
+    cluster.push_event(0, Event::Assign((0..1000).collect()));
     let look = || serde_json::to_value(sub.inspect()).unwrap();
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let shown = look();
-        // All but those of worker 7, which waits.
+        // All messages except those of worker 7, which is blocked.
         if shown["counts"]["handled"].as_u64() >= Some(3 * 875)
             && shown["partitions"][7]["oldest"]["worker"] == 7
         {
@@ -55,10 +55,10 @@ async fn a_thousand_partitions_are_looked_at_again_and_again_while_messages_flow
 }
 
 #[tokio::test]
-async fn names_are_as_documented() {
+async fn json_keys_are_as_documented() {
     let (fixture, cluster) = Fixture::new(2);
     cluster.fill(0, 2);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 1);
     let sub = script.subscribe(fixture.subscriber());
     until("one runs, the other is committed", || cluster.committed(0) == Some(1) && script.calls() == 2)

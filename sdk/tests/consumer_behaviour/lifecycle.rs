@@ -1,4 +1,4 @@
-//! Beginning, failing, ending.
+//! Startup, client failures and shutdown.
 
 use std::{
     sync::{
@@ -16,15 +16,15 @@ use zms_sdk::{
 
 use crate::{
     fake::{Event, failure},
-    fixture::{Fixture, Script, TIMEOUT, counts, now, until},
+    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, now, until},
 };
 
 #[tokio::test]
-async fn a_client_that_cannot_be_opened_is_reported_and_tried_again() {
+async fn open_failure_is_reported_and_retried() {
     let (fixture, cluster) = Fixture::new(1);
-    cluster.state().refusals = 1;
+    cluster.state().open_failures = 1;
     cluster.fill(0, 1);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
     let refused = sub.ready().await.unwrap_err();
     assert!(matches!(&refused, NotReady::Refused { reason, .. } if reason.contains("no such property")));
@@ -37,46 +37,46 @@ async fn a_client_that_cannot_be_opened_is_reported_and_tried_again() {
 }
 
 #[tokio::test]
-async fn errors_of_the_client_pass_and_are_shown() {
+async fn client_errors_are_transient_and_visible() {
     let (fixture, cluster) = Fixture::new(1);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
     sub.ready().await.unwrap();
     for kind in [FailureKind::Unreachable, FailureKind::UnknownTopic, FailureKind::Denied] {
-        cluster.tell(0, Event::Fail(failure(kind)));
+        cluster.push_event(0, Event::Fail(failure(kind)));
     }
     cluster.fill(0, 1);
-    until("it goes on", || cluster.committed(0) == Some(1)).await;
+    until("handling continues", || cluster.committed(0) == Some(1)).await;
     assert_eq!(counts(&sub).poll_errors, 3);
     until("the failure is shown", || sub.inspect().failure.is_some_and(|f| f.contains("Denied"))).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_client_that_fails_for_good_is_replaced_and_order_holds() {
+async fn fatal_error_replaces_the_client_and_keeps_order() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 2);
     let sub = script.subscribe(fixture.subscriber());
-    until("the third message is being handled", || script.begun(0).len() == 3).await;
-    until("what is before it is committed", || cluster.committed(0) == Some(2)).await;
-    cluster.tell(0, Event::Fail(failure(FailureKind::Fatal)));
+    until("the third message is being handled", || script.started(0).len() == 3).await;
+    until("the earlier offsets are committed", || cluster.committed(0) == Some(2)).await;
+    cluster.push_event(0, Event::Fail(failure(FailureKind::Fatal)));
     until("another client has it", || cluster.state().members.len() == 2 && counts(&sub).assignments == 2)
         .await;
-    assert_eq!(script.begun(0), [0, 1, 2], "its second delivery waits for the first run");
+    assert_eq!(script.started(0), [0, 1, 2], "its second delivery waits for the first run");
     script.release(0, 2);
     until("all is done", || cluster.committed(0) == Some(5)).await;
-    assert_eq!(script.begun(0), [0, 1, 2, 2, 3, 4]);
+    assert_eq!(script.started(0), [0, 1, 2, 2, 3, 4]);
     assert_eq!((script.overlaps(), counts(&sub).rebuilds), (0, 1));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_clean_shutdown_leaves_nothing_done_to_be_handled_again() {
+async fn clean_shutdown_causes_no_redelivery() {
     let (fixture, cluster) = Fixture::new(4);
     (0..4).for_each(|p| cluster.fill(p, 250));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let never = Duration::from_secs(3600);
     let first = script.subscribe(fixture.subscriber().workers(4).commit_interval(never));
     until("some are handled", || counts(&first).handled >= 200).await;
@@ -88,13 +88,13 @@ async fn a_clean_shutdown_leaves_nothing_done_to_be_handled_again() {
     let second = script.subscribe(fixture.subscriber());
     until("the rest is handled", || (0..4).all(|p| cluster.committed(p) == Some(250))).await;
     for p in 0..4 {
-        assert_eq!(script.begun(p), (0..250).collect::<Vec<_>>(), "partition {p}: each once");
+        assert_eq!(script.started(p), (0..250).collect::<Vec<_>>(), "partition {p}: each once");
     }
     second.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn shutdown_ends_at_its_deadline_with_dead_handlers() {
+async fn shutdown_meets_its_deadline_with_stuck_handlers() {
     for blocking in [false, true] {
         let (fixture, cluster) = Fixture::new(2);
         (0..2).for_each(|p| cluster.fill(p, 3));
@@ -121,10 +121,10 @@ async fn shutdown_ends_at_its_deadline_with_dead_handlers() {
 }
 
 #[tokio::test]
-async fn a_group_that_forms_anew_during_the_shutdown_takes_the_last_commit_when_it_stands() {
+async fn final_commit_is_retried_through_a_rebalance() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().commit_interval(Duration::from_secs(3600)));
     until("all is handled", || counts(&sub).handled == 10).await;
     cluster.state().commit_errors.extend([FailureKind::Superseded; 3].map(failure));
@@ -132,22 +132,22 @@ async fn a_group_that_forms_anew_during_the_shutdown_takes_the_last_commit_when_
     assert_eq!((cluster.committed(0), counts(&sub).commit_failures), (Some(10), 3));
 }
 
-/// A broker answers requests of a connection in their order, and joining one that forms anew takes until all have joined.
+/// A broker answers a connection's requests in order, so a commit behind a `JoinGroup` waits for the whole rebalance.
 #[tokio::test]
-async fn a_last_commit_that_is_answered_when_the_group_stands_is_waited_for() {
+async fn shutdown_waits_for_a_final_commit_delayed_by_a_rebalance() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().commit_interval(Duration::from_secs(3600)));
     until("all is handled", || counts(&sub).handled == 10).await;
-    cluster.state().mute = true;
-    let before = cluster.state().begun_commits;
-    let stands = async {
-        until("the last commit is on its way", || cluster.state().begun_commits > before).await;
+    cluster.state().withholds_commit_responses = true;
+    let before = cluster.state().async_commits;
+    let rebalance_ends = async {
+        until("the last commit is on its way", || cluster.state().async_commits > before).await;
         assert_ne!(cluster.committed(0), Some(10));
-        cluster.state().mute = false;
+        cluster.state().withholds_commit_responses = false;
     };
-    tokio::join!(stands, async { sub.shutdown(TIMEOUT).await.unwrap() });
+    tokio::join!(rebalance_ends, async { sub.shutdown(TIMEOUT).await.unwrap() });
     assert_eq!((cluster.committed(0), counts(&sub).commit_failures), (Some(10), 0));
 }
 
@@ -155,7 +155,7 @@ async fn a_last_commit_that_is_answered_when_the_group_stands_is_waited_for() {
 async fn shutdown_ends_at_its_deadline_with_a_dead_broker() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 3);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().commit_interval(Duration::from_secs(3600)));
     until("all is handled", || counts(&sub).handled == 3).await;
     (cluster.state().down, cluster.state().slow) = (true, Duration::from_secs(5));
@@ -182,7 +182,7 @@ async fn shutdown_from_within_a_handler_does_not_deadlock() {
     };
     let sub = now(fixture.subscriber().handle(handler)).unwrap();
     handle.set(sub).unwrap();
-    // The handler is cancelled at the deadline, or hears of it just before.
+    // The handler is cancelled at the deadline, or gets the result just before it.
     let within = tokio::time::timeout(TIMEOUT, result.recv()).await;
     until("it has ended", || handle.get().unwrap().inspect().state == State::Closed).await;
     drop(within);
@@ -192,7 +192,7 @@ async fn shutdown_from_within_a_handler_does_not_deadlock() {
 async fn a_dropped_subscription_ends_in_the_background_without_blocking() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().commit_interval(Duration::from_secs(3600)));
     until("all is handled", || counts(&sub).handled == 5).await;
     cluster.state().slow = Duration::from_secs(10);
@@ -204,7 +204,7 @@ async fn a_dropped_subscription_ends_in_the_background_without_blocking() {
 }
 
 #[tokio::test]
-async fn impossible_options_are_refused() {
+async fn invalid_options_are_rejected() {
     let (fixture, _) = Fixture::new(1);
     let none = now(fixture.subscriber().workers(0).handle_blocking(|_| ()));
     assert!(matches!(none, Err(SubscribeError::Option { .. })));
@@ -213,21 +213,21 @@ async fn impossible_options_are_refused() {
 }
 
 #[test]
-fn a_future_needs_a_runtime() {
+fn async_handler_needs_a_runtime() {
     let (fixture, _) = Fixture::new(1);
     let begun = now(fixture.subscriber().handle(|_| async {}));
     assert!(matches!(begun, Err(SubscribeError::NoRuntime { .. })));
 }
 
 #[tokio::test]
-async fn the_end_waits_for_handlers_also_when_their_client_is_gone() {
+async fn ended_waits_for_handlers_after_the_client_is_gone() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 1);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 0);
     let sub = script.subscribe(fixture.subscriber());
     until("it runs", || script.calls() == 1).await;
-    cluster.tell(0, Event::Fail(failure(FailureKind::Fenced)));
+    cluster.push_event(0, Event::Fail(failure(FailureKind::Fenced)));
     assert!(tokio::time::timeout(Duration::from_secs(1), sub.ended()).await.is_err());
     script.release(0, 0);
     assert!(matches!(sub.ended().await, Err(Fault::Fenced { .. })));

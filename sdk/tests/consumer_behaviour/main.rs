@@ -1,4 +1,4 @@
-//! Subscriptions against a scripted engine: rebalances, failures and moves in a known order.
+//! Subscriptions on a fake engine, which makes rebalances, failures and migrations happen in a known order.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod backpressure;

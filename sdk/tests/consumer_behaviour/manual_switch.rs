@@ -1,4 +1,4 @@
-//! Moves to another cluster.
+//! Manual switches of a group to another cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,24 +7,24 @@ use zms_sdk::status::State;
 
 use crate::{
     fake::Event,
-    fixture::{Fixture, Script, TIMEOUT, counts, until},
+    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, until},
 };
 
 const NEVER: Duration = Duration::from_secs(3600);
 
 #[tokio::test]
-async fn the_old_cluster_is_handled_to_its_end_before_the_new_one_begins() {
+async fn old_cluster_is_drained_before_the_new_one_starts() {
     let (fixture, old) = Fixture::new(3);
     let new = fixture.engine.cluster("b", 3);
     fixture.change(|route| route.consume_from = ConsumeFrom::Latest);
     old.state().committed.extend([(0, 0), (1, 0), (2, 0)]);
     (0..3).for_each(|p| old.fill(p, 20));
     (0..3).for_each(|p| new.fill(p, 10));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(1, 12);
     let sub = script.subscribe(fixture.subscriber().switch_limit(NEVER));
-    until("one message is stuck", || script.begun(1).len() == 13).await;
-    fixture.move_to("b");
+    until("one message is stuck", || script.started(1).len() == 13).await;
+    fixture.switch_to("b");
     until("it is switching", || sub.inspect().state == State::Switching).await;
     until("the others are done", || [0, 2].iter().all(|p| old.committed(*p) == Some(20))).await;
     old.fill(0, 5);
@@ -48,7 +48,7 @@ async fn a_member_waits_for_the_partitions_of_others() {
     let new = fixture.engine.cluster("b", 2);
     (0..2).for_each(|p| old.fill(p, 5));
     (0..2).for_each(|p| new.fill(p, 5));
-    let (one, two) = (Script::new(), Script::new());
+    let (one, two) = (ScriptedHandler::new(), ScriptedHandler::new());
     (0..2).for_each(|p| two.hold(p, 7));
     let first = one.subscribe(fixture.subscriber().switch_limit(NEVER).workers(1));
     until("the first messages are done", || (0..2).all(|p| old.committed(p) == Some(5))).await;
@@ -63,12 +63,12 @@ async fn a_member_waits_for_the_partitions_of_others() {
         stuck && (0..2).any(|p| old.committed(p) == Some(10))
     })
     .await;
-    fixture.move_to("b");
+    fixture.switch_to("b");
     until("both are switching", || {
         [&first, &second].iter().all(|sub| sub.inspect().state == State::Switching)
     })
     .await;
-    // Several readings by the member that has nothing left to do.
+    // Long enough for the idle member to probe the group's offsets several times.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(new.state().members.is_empty(), "nobody is on the new cluster yet");
     (0..2).for_each(|p| two.release(p, 7));
@@ -78,17 +78,17 @@ async fn a_member_waits_for_the_partitions_of_others() {
 }
 
 #[tokio::test]
-async fn a_group_without_progress_moves_at_the_limit_and_says_so() {
+async fn stalled_drain_is_forced_at_the_timeout_and_counted() {
     let (fixture, old) = Fixture::new(1);
     let new = fixture.engine.cluster("b", 1);
     old.fill(0, 5);
     new.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 2);
     let limit = Duration::from_millis(500);
     let sub = script.subscribe(fixture.subscriber().switch_limit(limit).drain_limit(limit));
-    until("one message is stuck", || script.begun(0).len() == 3).await;
-    fixture.move_to("b");
+    until("one message is stuck", || script.started(0).len() == 3).await;
+    fixture.switch_to("b");
     until("the new cluster is joined", || !new.state().members.is_empty()).await;
     assert_eq!(old.committed(0), Some(2));
     script.release(0, 2);
@@ -96,63 +96,63 @@ async fn a_group_without_progress_moves_at_the_limit_and_says_so() {
     let counts = counts(&sub);
     assert_eq!((counts.switches, counts.forced_switches, counts.late_completions), (1, 1, 1));
     assert_eq!(counts.passed_over_abandoned, 3);
-    assert_eq!(old.committed(0), Some(2), "the late end is not committed");
+    assert_eq!(old.committed(0), Some(2), "the late completion is not committed");
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn an_unreachable_old_cluster_is_left_at_its_own_limit() {
+async fn unreachable_old_cluster_is_abandoned_after_its_own_timeout() {
     let (fixture, old) = Fixture::new(1);
     let new = fixture.engine.cluster("b", 1);
     old.fill(0, 5);
     new.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let subscriber = fixture.subscriber().switch_limit(NEVER).unreachable_limit(Duration::from_millis(500));
     let sub = script.subscribe(subscriber);
     until("the old cluster is handled", || old.committed(0) == Some(5)).await;
     old.state().down = true;
     old.state().slow = Duration::from_millis(200);
-    fixture.move_to("b");
+    fixture.switch_to("b");
     until("the new cluster is handled", || new.committed(0) == Some(5)).await;
     assert_eq!(counts(&sub).forced_switches, 1);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_route_that_comes_back_leaves_the_member_where_it_is() {
+async fn reverted_route_keeps_the_member_on_its_cluster() {
     let (fixture, old) = Fixture::new(1);
     let new = fixture.engine.cluster("b", 1);
     old.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 2);
     let sub = script.subscribe(fixture.subscriber().switch_limit(NEVER));
-    until("one message is stuck", || script.begun(0).len() == 3).await;
-    fixture.move_to("b");
+    until("one message is stuck", || script.started(0).len() == 3).await;
+    fixture.switch_to("b");
     until("it is switching", || sub.inspect().state == State::Switching).await;
-    fixture.move_to("a");
+    fixture.switch_to("a");
     until("it is back", || sub.inspect().state == State::Running).await;
     script.release(0, 2);
     old.fill(0, 5);
-    until("it goes on", || old.committed(0) == Some(10)).await;
+    until("handling continues", || old.committed(0) == Some(10)).await;
     assert!(new.state().members.is_empty());
     assert_eq!((old.state().members.len(), counts(&sub).switches), (1, 0));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn every_cluster_on_the_way_is_handled() {
+async fn every_intermediate_cluster_is_drained() {
     let (fixture, a) = Fixture::new(1);
     let (b, c) = (fixture.engine.cluster("b", 1), fixture.engine.cluster("c", 1));
     for cluster in [&a, &b, &c] {
         cluster.fill(0, 5);
     }
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 2);
     let sub = script.subscribe(fixture.subscriber().switch_limit(NEVER));
-    until("one message is stuck", || script.begun(0).len() == 3).await;
+    until("one message is stuck", || script.started(0).len() == 3).await;
     for cluster in ["b", "c"] {
-        fixture.move_to(cluster);
-        until("it has heard", || sub.inspect().route.as_str() == cluster).await;
+        fixture.switch_to(cluster);
+        until("the member has the new route", || sub.inspect().route.as_str() == cluster).await;
     }
     script.release(0, 2);
     until("the last cluster is handled", || c.committed(0) == Some(5)).await;
@@ -162,35 +162,35 @@ async fn every_cluster_on_the_way_is_handled() {
 }
 
 #[tokio::test]
-async fn changed_settings_of_the_cluster_bring_a_new_client_at_the_same_positions() {
+async fn changed_cluster_settings_rebuild_the_client_at_the_same_offsets() {
     let (fixture, cluster) = Fixture::new(2);
     (0..2).for_each(|p| cluster.fill(p, 100));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().commit_interval(NEVER));
     until("all is handled", || counts(&sub).handled == 200).await;
     fixture.change(|route| Arc::make_mut(&mut route.cluster).bootstrap = "elsewhere:9092".to_owned());
-    until("a new client is there", || cluster.state().members.len() == 2).await;
+    until("the client is replaced", || cluster.state().members.len() == 2).await;
     assert_eq!(cluster.state().members[1].bootstrap, "elsewhere:9092");
     (0..2).for_each(|p| cluster.fill(p, 10));
-    until("it goes on", || counts(&sub).handled == 220).await;
+    until("handling continues", || counts(&sub).handled == 220).await;
     for p in 0..2 {
-        assert_eq!(script.begun(p), (0..110).collect::<Vec<_>>(), "each once");
+        assert_eq!(script.started(p), (0..110).collect::<Vec<_>>(), "each once");
     }
     assert_eq!((counts(&sub).rebuilds, counts(&sub).switches), (1, 0));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_suspended_group_does_not_give_its_old_cluster_up() {
+async fn suspended_group_does_not_abandon_its_old_cluster() {
     let (fixture, old) = Fixture::new(1);
     let new = fixture.engine.cluster("b", 1);
     fixture.change(|route| route.suspended = true);
     old.fill(0, 5);
     new.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().switch_limit(Duration::from_secs(2)));
     sub.ready().await.unwrap();
-    fixture.move_to("b");
+    fixture.switch_to("b");
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(new.state().members.is_empty());
     fixture.change(|route| route.suspended = false);
@@ -200,20 +200,20 @@ async fn a_suspended_group_does_not_give_its_old_cluster_up() {
 }
 
 #[tokio::test]
-async fn a_client_that_fails_during_a_move_is_replaced_on_the_old_cluster_first() {
+async fn client_that_fails_during_a_switch_is_rebuilt_on_the_old_cluster() {
     let (fixture, old) = Fixture::new(1);
     let new = fixture.engine.cluster("b", 1);
     old.fill(0, 5);
     new.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 2);
     let sub = script.subscribe(fixture.subscriber().switch_limit(NEVER));
-    until("one message is stuck", || script.begun(0).len() == 3).await;
-    fixture.move_to("b");
+    until("one message is stuck", || script.started(0).len() == 3).await;
+    fixture.switch_to("b");
     until("it is switching", || sub.inspect().state == State::Switching).await;
     let fatal = zms_sdk::producer::FailureKind::Fatal;
-    old.tell(0, Event::Fail(crate::fake::failure(fatal)));
-    until("another client is there", || old.state().members.len() == 2).await;
+    old.push_event(0, Event::Fail(crate::fake::failure(fatal)));
+    until("the client is replaced", || old.state().members.len() == 2).await;
     script.release(0, 2);
     until("both are handled", || old.committed(0) == Some(5) && new.committed(0) == Some(5)).await;
     assert_eq!(counts(&sub).forced_switches, 0);
@@ -224,13 +224,13 @@ async fn a_client_that_fails_during_a_move_is_replaced_on_the_old_cluster_first(
 async fn a_switch_reverted_between_two_polls_is_drained_while_producers_keep_sending() {
     let (fixture, a) = Fixture::new(1);
     let b = fixture.engine.cluster("b", 1);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().switch_limit(NEVER));
     sub.ready().await.unwrap();
-    fixture.move_to("b");
+    fixture.switch_to("b");
     b.fill(0, 5);
     tokio::task::yield_now().await;
-    fixture.move_to("a");
+    fixture.switch_to("a");
     let mut sent = 0;
     until("the member has drained b and returned", || {
         a.fill(0, 1);
@@ -250,12 +250,12 @@ async fn a_switch_reverted_between_two_polls_is_drained_while_producers_keep_sen
 async fn a_reverted_switch_ends_although_producers_stay_on_the_other_cluster() {
     let (fixture, _a) = Fixture::new(1);
     let b = fixture.engine.cluster("b", 1);
-    let sub = Script::new().subscribe(fixture.subscriber().switch_limit(NEVER));
+    let sub = ScriptedHandler::new().subscribe(fixture.subscriber().switch_limit(NEVER));
     sub.ready().await.unwrap();
-    fixture.move_to("b");
+    fixture.switch_to("b");
     b.fill(0, 5);
     tokio::task::yield_now().await;
-    fixture.move_to("a");
+    fixture.switch_to("a");
     until("the member has returned", || {
         b.fill(0, 1);
         counts(&sub).switches == 2
@@ -269,11 +269,12 @@ async fn a_reverted_switch_ends_although_producers_stay_on_the_other_cluster() {
 async fn a_reverted_switch_to_an_unreachable_cluster_is_reported_and_the_member_stays() {
     let (fixture, a) = Fixture::new(1);
     fixture.engine.cluster("b", 1).state().down = true;
-    let sub = Script::new().subscribe(fixture.subscriber().unreachable_limit(Duration::from_millis(500)));
+    let sub =
+        ScriptedHandler::new().subscribe(fixture.subscriber().unreachable_limit(Duration::from_millis(500)));
     sub.ready().await.unwrap();
-    fixture.move_to("b");
+    fixture.switch_to("b");
     tokio::task::yield_now().await;
-    fixture.move_to("a");
+    fixture.switch_to("a");
     until("b is given up", || counts(&sub).forced_switches == 1).await;
     a.fill(0, 5);
     until("a is handled", || a.committed(0) == Some(5)).await;
@@ -287,9 +288,9 @@ async fn a_shutdown_during_a_drain_counts_the_backlog() {
     fixture.engine.cluster("b", 1);
     fixture.change(|route| route.suspended = true);
     a.fill(0, 5);
-    let sub = Script::new().subscribe(fixture.subscriber());
+    let sub = ScriptedHandler::new().subscribe(fixture.subscriber());
     sub.ready().await.unwrap();
-    fixture.move_to("b");
+    fixture.switch_to("b");
     until("it is switching", || sub.inspect().state == State::Switching).await;
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(counts(&sub).passed_over_abandoned, 5);

@@ -1,14 +1,14 @@
-//! Moves that a record plans, as routes tell them.
+//! A consumer's part in a migration, driven through its route.
 
 use zms_core::migration::CutoverOffsets;
 use zms_sdk::{consumer::SeekTo, status::State};
 
 use crate::{
     fake::Event,
-    fixture::{Fixture, Script, TIMEOUT, until},
+    fixture::{Fixture, ScriptedHandler, TIMEOUT, until},
 };
 
-fn marks(drain_to: &[i64], base_start: &[i64]) -> CutoverOffsets {
+fn cutover(drain_to: &[i64], base_start: &[i64]) -> CutoverOffsets {
     CutoverOffsets {
         id: "m1".to_owned(),
         drain_to: drain_to.to_vec(),
@@ -18,18 +18,18 @@ fn marks(drain_to: &[i64], base_start: &[i64]) -> CutoverOffsets {
 }
 
 #[tokio::test]
-async fn the_owner_of_a_partition_commits_its_mark_where_no_message_leads_there() {
+async fn owner_commits_the_cutover_offset_across_a_gap() {
     let (fixture, source) = Fixture::new(3);
     fixture.engine.cluster("b", 3);
     source.append(0, 5, 2, 0);
     source.append(1, 5, 2, 0);
     source.truncate(2, 7);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(1, 8);
     let sub = script.subscribe(fixture.subscriber());
-    until("the last message is stuck", || script.begun(1).len() == 5).await;
+    until("the last message is stuck", || script.started(1).len() == 5).await;
     until("the last message of another is done", || source.committed(0) == Some(9)).await;
-    fixture.planned("drain", &marks(&[10, 10, 7], &[0, 0, 0]));
+    fixture.set_migration("drain", &cutover(&[10, 10, 7], &[0, 0, 0]));
     until("a gap is passed", || source.committed(0) == Some(10)).await;
     assert_eq!((source.committed(1), source.committed(2)), (Some(7), Some(7)));
     script.release(1, 8);
@@ -38,71 +38,71 @@ async fn the_owner_of_a_partition_commits_its_mark_where_no_message_leads_there(
 }
 
 #[tokio::test]
-async fn the_target_is_joined_ahead_and_stays_still_whatever_is_given_there() {
+async fn target_is_joined_early_and_stays_paused() {
     let (fixture, source) = Fixture::new(2);
-    let target = fixture.engine.cluster("b", 2).scripted();
+    let target = fixture.engine.cluster("b", 2).manual_assignment();
     (0..2).for_each(|p| source.fill(p, 5));
     (0..2).for_each(|p| target.fill(p, 20));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
-    fixture.planned("prepare", &marks(&[], &[10, 15]));
+    fixture.set_migration("prepare", &cutover(&[], &[10, 15]));
     until("the target is joined", || !target.state().members.is_empty()).await;
-    target.tell(0, Event::Assign(vec![0]));
+    target.push_event(0, Event::Assign(vec![0]));
     until("the start is committed", || target.committed(0) == Some(10)).await;
-    assert_eq!(target.state().texts[&0], "zms1 start:m1");
-    target.tell(0, Event::Assign(vec![1]));
+    assert_eq!(target.state().commit_metadata[&0], "zms1 start:m1");
+    target.push_event(0, Event::Assign(vec![1]));
     until("the next one too", || target.committed(1) == Some(15)).await;
     source.fill(0, 5);
     until("the source flows", || source.committed(0) == Some(10)).await;
     assert!(script.history().iter().all(|(cluster, _)| cluster == "a"));
     assert_eq!(target.state().members[0].paused.len(), 2);
-    // The group goes over.
-    fixture.move_to("b");
-    fixture.planned("drain", &marks(&[10, 5], &[10, 15]));
+    // The group cuts over.
+    fixture.switch_to("b");
+    fixture.set_migration("drain", &cutover(&[10, 5], &[10, 15]));
     until("the target flows", || target.committed(0) == Some(20) && target.committed(1) == Some(20)).await;
-    assert_eq!(script.begun(0), [(0..10).collect::<Vec<_>>(), (10..20).collect()].concat());
-    assert_eq!(target.state().members.len(), 1, "the client that waited goes on");
+    assert_eq!(script.started(0), [(0..10).collect::<Vec<_>>(), (10..20).collect()].concat());
+    assert_eq!(target.state().members.len(), 1, "the waiting client is reused");
     source.fill(1, 1);
-    until("what still comes to the source is handled", || source.committed(1) == Some(6)).await;
-    fixture.planned("idle", &marks(&[], &[]));
+    until("late writes to the source are handled", || source.committed(1) == Some(6)).await;
+    fixture.set_migration("idle", &cutover(&[], &[]));
     until("the source is left", || source.state().members[0].left).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_client_on_the_second_cluster_that_panics_is_replaced() {
+async fn secondary_client_is_replaced_after_a_panic() {
     let (fixture, source) = Fixture::new(1);
     let target = fixture.engine.cluster("b", 1);
     source.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
-    fixture.planned("prepare", &marks(&[], &[0]));
+    fixture.set_migration("prepare", &cutover(&[], &[0]));
     until("the target is joined", || target.committed(0) == Some(0)).await;
-    target.tell(0, Event::Panic);
+    target.push_event(0, Event::Panic);
     until("it is joined again", || target.state().members.len() == 2).await;
     target.fill(0, 3);
-    fixture.move_to("b");
-    fixture.planned("drain", &marks(&[5], &[0]));
+    fixture.switch_to("b");
+    fixture.set_migration("drain", &cutover(&[5], &[0]));
     until("the target flows", || target.committed(0) == Some(3)).await;
-    // What was home is the second one now.
-    source.tell(0, Event::Panic);
+    // The source is now the secondary cluster.
+    source.push_event(0, Event::Panic);
     until("the source is joined again", || source.state().members.len() == 2).await;
     source.fill(0, 1);
-    until("what still comes to the source is handled", || source.committed(0) == Some(6)).await;
+    until("late writes to the source are handled", || source.committed(0) == Some(6)).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_standalone_reader_handles_the_cluster_to_its_end_that_a_planned_move_leaves() {
+async fn standalone_consumer_drains_the_source_first() {
     let (fixture, old) = Fixture::new(1);
     let new = fixture.engine.cluster("b", 1);
     old.fill(0, 100);
     new.fill(0, 10);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 20);
     let sub = script.subscribe(fixture.subscriber().standalone().switch_limit(TIMEOUT));
-    until("a message is stuck", || script.begun(0).len() == 21).await;
-    fixture.planned_for_readers("drain", &marks(&[100], &[0]));
+    until("a message is stuck", || script.started(0).len() == 21).await;
+    fixture.set_standalone_migration("drain", &cutover(&[100], &[0]));
     until("it is on its way", || sub.inspect().state == State::Switching).await;
     script.release(0, 20);
     until("the new cluster is handled", || script.calls() == 110).await;
@@ -112,13 +112,13 @@ async fn a_standalone_reader_handles_the_cluster_to_its_end_that_a_planned_move_
 }
 
 #[tokio::test]
-async fn a_standalone_reader_that_starts_during_a_move_reads_what_it_has_not_read_before() {
+async fn standalone_consumer_started_during_a_migration_reads_both_clusters() {
     let (fixture, old) = Fixture::new(1);
     let new = fixture.engine.cluster("b", 1);
     old.fill(0, 10);
     new.fill(0, 8);
-    fixture.planned_for_readers("closing", &marks(&[10], &[3]));
-    let script = Script::new();
+    fixture.set_standalone_migration("closing", &cutover(&[10], &[3]));
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().standalone().start_at("a", [(0, 5)]));
     until("all is handled", || script.calls() == 10).await;
     let expected =
@@ -128,31 +128,31 @@ async fn a_standalone_reader_that_starts_during_a_move_reads_what_it_has_not_rea
 }
 
 #[tokio::test]
-async fn a_move_that_is_over_undoes_no_seek_when_partitions_are_given_anew() {
+async fn finished_migration_does_not_undo_a_seek_on_reassignment() {
     let (fixture, source) = Fixture::new(1);
-    let target = fixture.engine.cluster("b", 1).scripted();
+    let target = fixture.engine.cluster("b", 1).manual_assignment();
     source.fill(0, 5);
     target.fill(0, 20);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
-    fixture.planned("prepare", &marks(&[], &[15]));
+    fixture.set_migration("prepare", &cutover(&[], &[15]));
     until("the target is joined", || !target.state().members.is_empty()).await;
-    target.tell(0, Event::Assign(vec![0]));
+    target.push_event(0, Event::Assign(vec![0]));
     until("the start is committed", || target.committed(0) == Some(15)).await;
     until("the source is handled", || source.committed(0) == Some(5)).await;
-    fixture.move_to("b");
-    fixture.planned("drain", &marks(&[5], &[15]));
+    fixture.switch_to("b");
+    fixture.set_migration("drain", &cutover(&[5], &[15]));
     until("the target flows", || target.committed(0) == Some(20)).await;
-    fixture.planned("idle", &marks(&[], &[]));
+    fixture.set_migration("idle", &cutover(&[], &[]));
     until("the source is left", || source.state().members[0].left).await;
 
     script.hold(0, 3);
     assert_eq!(sub.seek(0, SeekTo::Offset(3)).await, Ok(3));
     until("the seek is committed", || target.committed(0) == Some(3)).await;
-    target.tell(0, Event::Assign(vec![0]));
+    target.push_event(0, Event::Assign(vec![0]));
     script.release(0, 3);
     until("all is handled again", || target.committed(0) == Some(20)).await;
-    let again = script.begun(0);
+    let again = script.started(0);
     assert_eq!(again[again.len() - 17..], (3..20).collect::<Vec<_>>(), "{again:?}");
     sub.shutdown(TIMEOUT).await.unwrap();
 }

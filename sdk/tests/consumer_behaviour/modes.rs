@@ -1,4 +1,4 @@
-//! Other ways to read than as a member of a group, and what is read at all.
+//! Start offsets, static members, broadcast, standalone consumers and tag filters.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,12 +11,12 @@ use zms_sdk::{
 
 use crate::{
     fake::{Event, FakeCluster, failure},
-    fixture::{Fixture, Script, TIMEOUT, counts, partition, until},
+    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, partition, until},
 };
 
 const NEVER: Duration = Duration::from_secs(3600);
 
-/// Everything up to `end` is handled here, whoever else handles it.
+/// Waits until this subscription has handled every partition up to `end`.
 async fn until_handled(sub: &Subscription, partitions: usize, end: i64) {
     until("all is handled", || {
         let held = sub.inspect().partitions;
@@ -30,63 +30,63 @@ fn property(cluster: &FakeCluster, member: usize, name: &str) -> Option<String> 
 }
 
 #[tokio::test]
-async fn a_new_group_begins_at_the_time_that_it_is_told() {
+async fn new_group_starts_at_the_configured_timestamp() {
     for (from, first) in [(4500, 5), (0, 0), (99_000, 10)] {
         let (fixture, cluster) = Fixture::new(1);
         fixture.change(|route| route.consume_from = ConsumeFrom::Timestamp(from));
         cluster.fill(0, 10);
-        let script = Script::new();
+        let script = ScriptedHandler::new();
         let sub = script.subscribe(fixture.subscriber());
         until("its start is committed", || cluster.committed(0).is_some_and(|start| start >= first)).await;
         cluster.fill(0, 1);
         until("all is handled", || cluster.committed(0) == Some(11)).await;
-        assert_eq!(script.begun(0), (first..11).collect::<Vec<_>>());
+        assert_eq!(script.started(0), (first..11).collect::<Vec<_>>());
         sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
 #[tokio::test]
-async fn a_time_that_the_broker_does_not_tell_at_once_is_asked_for_again() {
+async fn failed_timestamp_lookup_is_retried() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
     cluster.state().time_errors.push_back(failure(FailureKind::Unreachable));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().consume_from(ConsumeFrom::Timestamp(7000)));
     until("all is handled", || cluster.committed(0) == Some(10)).await;
-    assert_eq!(script.begun(0), [7, 8, 9]);
+    assert_eq!(script.started(0), [7, 8, 9]);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn the_service_knows_better_than_the_registry_where_to_begin() {
+async fn consume_from_in_code_overrides_the_registry() {
     let (fixture, cluster) = Fixture::new(1);
     fixture.change(|route| route.consume_from = ConsumeFrom::Latest);
     cluster.fill(0, 3);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().consume_from(ConsumeFrom::Earliest));
     until("all is handled", || cluster.committed(0) == Some(3)).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_static_member_names_itself_and_ends_when_another_takes_its_place() {
+async fn static_member_sets_its_instance_id_and_ends_when_fenced() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 3);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let subscriber = fixture.subscriber().instance_id("pod-1").assignment(AssignmentStrategy::Range);
     let sub = script.subscribe(subscriber);
     until("all is handled", || cluster.committed(0) == Some(3)).await;
     assert_eq!(property(&cluster, 0, "group.instance.id").as_deref(), Some("pod-1"));
     assert_eq!(property(&cluster, 0, "partition.assignment.strategy").as_deref(), Some("range"));
 
-    cluster.tell(0, Event::Fail(failure(FailureKind::Fenced)));
+    cluster.push_event(0, Event::Fail(failure(FailureKind::Fenced)));
     let ended = tokio::time::timeout(TIMEOUT, sub.ended()).await.unwrap();
     assert!(matches!(&ended, Err(Fault::Fenced { instance, .. }) if instance == "pod-1"), "{ended:?}");
     assert!(matches!(sub.ready().await, Err(NotReady::Failed(Fault::Fenced { .. }))));
     let seen = sub.inspect();
     assert_eq!(seen.state, State::Closed);
     assert!(seen.failure.unwrap().contains("pod-1"));
-    assert_eq!(cluster.state().members.len(), 1, "it does not fight for its place");
+    assert_eq!(cluster.state().members.len(), 1, "a fenced member does not rejoin");
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
@@ -95,7 +95,7 @@ async fn all_instances_of_a_broadcast_group_handle_every_message() {
     let (fixture, cluster) = Fixture::new(2);
     fixture.change(|route| route.broadcast = true);
     (0..2).for_each(|p| cluster.fill(p, 5));
-    let scripts = [Script::new(), Script::new()];
+    let scripts = [ScriptedHandler::new(), ScriptedHandler::new()];
     let subs = scripts.each_ref().map(|script| script.subscribe(fixture.subscriber()));
     for sub in &subs {
         sub.ready().await.unwrap();
@@ -104,21 +104,21 @@ async fn all_instances_of_a_broadcast_group_handle_every_message() {
     (0..2).for_each(|p| cluster.fill(p, 5));
     for (sub, script) in subs.iter().zip(&scripts) {
         until_handled(sub, 2, 10).await;
-        (0..2).for_each(|p| assert_eq!(script.begun(p), (0..10).collect::<Vec<_>>()));
+        (0..2).for_each(|p| assert_eq!(script.started(p), (0..10).collect::<Vec<_>>()));
         assert_eq!(counts(sub).commit_failures, 0);
     }
     for sub in subs {
         sub.shutdown(TIMEOUT).await.unwrap();
     }
-    assert_eq!(cluster.state().commits, [], "nothing is kept");
+    assert_eq!(cluster.state().commits, [], "nothing is committed");
     assert!(cluster.state().members.iter().all(|member| member.alone));
 }
 
 #[tokio::test]
-async fn a_named_instance_of_a_broadcast_group_goes_on_where_it_was() {
+async fn named_broadcast_instance_resumes_at_its_offsets() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let subscriber = || fixture.subscriber().broadcast().instance_id("pod-1");
     let first = script.subscribe(subscriber());
     until("all is handled", || cluster.committed(0) == Some(5)).await;
@@ -128,31 +128,31 @@ async fn a_named_instance_of_a_broadcast_group_goes_on_where_it_was() {
     cluster.fill(0, 5);
     let second = script.subscribe(subscriber());
     until("the rest is handled", || cluster.committed(0) == Some(10)).await;
-    assert_eq!(script.begun(0), (0..10).collect::<Vec<_>>());
+    assert_eq!(script.started(0), (0..10).collect::<Vec<_>>());
     second.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_broadcast_group_follows_its_route_and_loses_nothing_to_a_new_client() {
+async fn broadcast_group_keeps_its_offsets_across_a_rebuild_and_a_switch() {
     let (fixture, old) = Fixture::new(2);
     let new = fixture.engine.cluster("b", 2);
     fixture.change(|route| (route.broadcast, route.consume_from) = (true, ConsumeFrom::Latest));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().switch_limit(NEVER));
     until_handled(&sub, 2, 0).await;
     old.fill(0, 5);
     until("all is handled and kept", || partition(&sub, 0).committed == Some(5)).await;
-    old.tell(0, Event::Fail(failure(FailureKind::Fatal)));
-    until("another client is there", || old.state().members.len() == 2).await;
+    old.push_event(0, Event::Fail(failure(FailureKind::Fatal)));
+    until("the client is replaced", || old.state().members.len() == 2).await;
     (0..2).for_each(|p| old.fill(p, 5));
     until("it goes on where the last one was", || counts(&sub).handled == 15).await;
-    assert_eq!(script.begun(0), (0..10).collect::<Vec<_>>());
+    assert_eq!(script.started(0), (0..10).collect::<Vec<_>>());
 
     script.hold(1, 7);
     old.fill(1, 5);
     (0..2).for_each(|p| new.fill(p, 3));
-    until("one message is stuck", || script.begun(1).contains(&7)).await;
-    fixture.move_to("b");
+    until("one message is stuck", || script.started(1).contains(&7)).await;
+    fixture.switch_to("b");
     until("it is switching", || sub.inspect().state == State::Switching).await;
     assert!(new.state().members.is_empty());
     script.release(1, 7);
@@ -164,11 +164,11 @@ async fn a_broadcast_group_follows_its_route_and_loses_nothing_to_a_new_client()
 }
 
 #[tokio::test]
-async fn a_group_becomes_a_broadcast_group_while_it_runs_and_goes_on_where_it_was() {
+async fn running_group_becomes_broadcast_and_keeps_its_offsets() {
     for from in [ConsumeFrom::Earliest, ConsumeFrom::Latest] {
         let (fixture, cluster) = Fixture::new(2);
         fixture.change(|route| route.consume_from = from);
-        let script = Script::new();
+        let script = ScriptedHandler::new();
         let sub = script.subscribe(fixture.subscriber());
         until("it has begun", || (0..2).all(|p| cluster.committed(p) == Some(0))).await;
         cluster.fill(0, 3);
@@ -178,7 +178,7 @@ async fn a_group_becomes_a_broadcast_group_while_it_runs_and_goes_on_where_it_wa
         (0..2).for_each(|p| cluster.fill(p, 2));
         fixture.change(|route| (route.broadcast, route.suspended) = (true, false));
         until("the rest is handled", || counts(&sub).handled == 7).await;
-        assert_eq!((script.begun(0), script.begun(1)), ((0..5).collect(), (0..2).collect()));
+        assert_eq!((script.started(0), script.started(1)), ((0..5).collect(), (0..2).collect()));
         let members = |cluster: &FakeCluster| {
             cluster.state().members.iter().map(|member| (member.alone, member.left)).collect::<Vec<_>>()
         };
@@ -188,26 +188,26 @@ async fn a_group_becomes_a_broadcast_group_while_it_runs_and_goes_on_where_it_wa
 }
 
 #[tokio::test]
-async fn a_standalone_reader_begins_where_it_is_told_and_commits_nothing() {
+async fn standalone_consumer_starts_at_the_given_offsets_and_commits_nothing() {
     let (fixture, cluster) = Fixture::new(3);
     (0..3).for_each(|p| cluster.fill(p, 5));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let subscriber = fixture.subscriber().standalone().partitions([0, 2]);
     let subscriber = subscriber.consume_from(ConsumeFrom::Latest).start_at("a", [(0, 3)]);
     let sub = script.subscribe(subscriber);
     until_handled(&sub, 2, 5).await;
     cluster.fill(2, 1);
     until("what is sent is handled", || counts(&sub).handled == 3).await;
-    assert_eq!([script.begun(0), script.begun(1), script.begun(2)], [vec![3, 4], vec![], vec![5]]);
+    assert_eq!([script.started(0), script.started(1), script.started(2)], [vec![3, 4], vec![], vec![5]]);
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(cluster.state().commits, []);
 }
 
 #[tokio::test]
-async fn a_standalone_reader_may_keep_its_positions_under_a_name() {
+async fn standalone_consumer_can_commit_under_a_name() {
     let (fixture, cluster) = Fixture::new(2);
     (0..2).for_each(|p| cluster.fill(p, 5));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().standalone().positions_as("replay"));
     until("all is handled", || (0..2).all(|p| cluster.committed(p) == Some(5))).await;
     assert_eq!(cluster.state().members[0].group, "replay");
@@ -215,22 +215,22 @@ async fn a_standalone_reader_may_keep_its_positions_under_a_name() {
 }
 
 #[tokio::test]
-async fn positions_of_another_cluster_are_not_taken_for_this_ones() {
+async fn start_offsets_of_another_cluster_are_ignored() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let subscriber = fixture.subscriber().standalone().consume_from(ConsumeFrom::Latest);
     let sub = script.subscribe(subscriber.start_at("elsewhere", [(0, 4)]));
     until_handled(&sub, 1, 5).await;
-    assert_eq!(script.begun(0), (0..5).collect::<Vec<_>>());
+    assert_eq!(script.started(0), (0..5).collect::<Vec<_>>());
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_partition_that_does_not_exist_is_named_and_the_others_are_read() {
+async fn missing_partition_is_reported_and_the_others_are_read() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().standalone().partitions([0, 4]));
     until_handled(&sub, 1, 5).await;
     until("the other one is named", || {
@@ -241,33 +241,33 @@ async fn a_partition_that_does_not_exist_is_named_and_the_others_are_read() {
 }
 
 #[tokio::test]
-async fn only_wanted_tags_reach_the_handler_and_the_rest_counts_as_done() {
+async fn messages_with_other_tags_are_filtered_and_count_as_done() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.tagged(0, &[Some("paid"), Some("lost"), None, Some("sent"), Some("lost"), Some("lost")]);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 0);
     let sub = script.subscribe(fixture.subscriber().tags(["paid", "sent"]));
-    until("the first one runs", || script.begun(0).len() == 1).await;
+    until("the first one runs", || script.started(0).len() == 1).await;
     until("the others are passed over", || counts(&sub).filtered == 4).await;
-    assert_eq!(cluster.committed(0), Some(0), "not in front of one that runs");
+    assert_eq!(cluster.committed(0), Some(0), "the commit does not pass a running message");
     script.release(0, 0);
     until("all of it is done", || cluster.committed(0) == Some(6)).await;
-    assert_eq!(script.begun(0), [0, 3]);
+    assert_eq!(script.started(0), [0, 3]);
     let counts = counts(&sub);
     assert_eq!((counts.handled, counts.filtered, counts.dropped), (2, 4, 0));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_log_of_unwanted_messages_alone_is_drained_by_a_move() {
+async fn switch_drains_a_log_of_only_filtered_messages() {
     let (fixture, old) = Fixture::new(1);
     let new = fixture.engine.cluster("b", 1);
     old.tagged(0, &[Some("lost"); 700]);
     new.tagged(0, &[Some("paid")]);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().tags(["paid"]).switch_limit(NEVER));
     sub.ready().await.unwrap();
-    fixture.move_to("b");
+    fixture.switch_to("b");
     until("the new cluster is handled", || new.committed(0) == Some(1)).await;
     assert_eq!((old.committed(0), counts(&sub).filtered), (Some(700), 700));
     assert_eq!(Arc::strong_count(&script), 2, "no call is left");

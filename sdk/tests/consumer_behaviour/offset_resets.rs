@@ -5,19 +5,19 @@ use zms_sdk::{consumer::SeekTo, spi::TopicId};
 
 use crate::{
     fake::Event,
-    fixture::{Fixture, Script, TIMEOUT, counts, partition, until},
+    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, partition, until},
 };
 
 #[tokio::test]
 async fn the_second_member_of_a_new_group_does_not_replay_the_topic() {
     let (fixture, cluster) = Fixture::new(2);
-    let (cluster, script) = (cluster.scripted(), Script::new());
+    let (cluster, script) = (cluster.manual_assignment(), ScriptedHandler::new());
     let mut subs = Vec::new();
     for (member, number) in [(0, 0), (1, 1)] {
         cluster.fill(number, 5);
         subs.push(script.subscribe(fixture.subscriber().consume_from(ConsumeFrom::Latest)));
         until("the member has joined", || cluster.state().members.len() > member).await;
-        cluster.tell(member, Event::Assign(vec![number]));
+        cluster.push_event(member, Event::Assign(vec![number]));
         until("its start is committed", || cluster.committed(number) == Some(5)).await;
     }
     for sub in subs {
@@ -31,10 +31,10 @@ async fn a_group_with_offsets_from_another_client_starts_a_new_partition_at_its_
     let (fixture, cluster) = Fixture::new(2);
     (0..2).for_each(|p| cluster.fill(p, 5));
     cluster.state().committed.insert(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().consume_from(ConsumeFrom::Latest));
     until("the new partition is committed", || cluster.committed(1) == Some(5)).await;
-    assert_eq!(script.begun(1), [0, 1, 2, 3, 4]);
+    assert_eq!(script.started(1), [0, 1, 2, 3, 4]);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
@@ -43,7 +43,7 @@ async fn an_unchanged_offset_is_committed_on_close() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 5);
     cluster.state().committed.insert(0, 5);
-    let sub = Script::new().subscribe(fixture.subscriber().standalone().positions_as("reader"));
+    let sub = ScriptedHandler::new().subscribe(fixture.subscriber().standalone().positions_as("reader"));
     sub.ready().await.unwrap();
     cluster.state().committed.clear();
     sub.shutdown(TIMEOUT).await.unwrap();
@@ -53,30 +53,30 @@ async fn an_unchanged_offset_is_committed_on_close() {
 #[tokio::test]
 async fn a_topic_recreated_between_two_assignments_is_read_from_its_beginning() {
     let (fixture, cluster) = Fixture::new(1);
-    let (cluster, script) = (cluster.scripted(), Script::new());
+    let (cluster, script) = (cluster.manual_assignment(), ScriptedHandler::new());
     cluster.state().topic_id = TopicId::new(1);
     let sub = script.subscribe(fixture.subscriber().consume_from(ConsumeFrom::Latest));
     until("the member has joined", || !cluster.state().members.is_empty()).await;
-    cluster.tell(0, Event::Assign(vec![0]));
-    cluster.tell(0, Event::Lose(vec![0]));
+    cluster.push_event(0, Event::Assign(vec![0]));
+    cluster.push_event(0, Event::Lose(vec![0]));
     until("the partition is lost", || counts(&sub).losses == 1 && cluster.state().members[0].held.is_empty())
         .await;
     cluster.state().topic_id = TopicId::new(2);
     cluster.state().committed.clear();
     cluster.fill(0, 3);
-    cluster.tell(0, Event::Assign(vec![0]));
+    cluster.push_event(0, Event::Assign(vec![0]));
     let replacement = || cluster.state().members.iter().rposition(|member| !member.alone).unwrap();
     until("the client is replaced", || replacement() > 0).await;
-    cluster.tell(replacement(), Event::Assign(vec![0]));
+    cluster.push_event(replacement(), Event::Assign(vec![0]));
     until("the new log is committed", || cluster.committed(0) == Some(3)).await;
-    assert_eq!((script.begun(0), counts(&sub).offset_resets), (vec![0, 1, 2], 1));
+    assert_eq!((script.started(0), counts(&sub).offset_resets), (vec![0, 1, 2], 1));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn retention_and_seeks_are_counted_but_compaction_is_not() {
     let (fixture, cluster) = Fixture::new(1);
-    let sub = Script::new().subscribe(fixture.subscriber());
+    let sub = ScriptedHandler::new().subscribe(fixture.subscriber());
     sub.ready().await.unwrap();
     sub.pause();
     until("it is paused", || partition(&sub, 0).paused.is_some()).await;
@@ -95,7 +95,7 @@ async fn retention_and_seeks_are_counted_but_compaction_is_not() {
 async fn queued_records_below_a_truncation_point_are_handled() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 2);
     let sub = script.subscribe(fixture.subscriber());
     until("a handler is blocked", || script.calls() == 3).await;
@@ -104,7 +104,7 @@ async fn queued_records_below_a_truncation_point_are_handled() {
     until("the offset is reset", || counts(&sub).rewinds == 1).await;
     script.release(0, 2);
     until("the log is handled", || cluster.committed(0) == Some(7)).await;
-    assert_eq!((script.begun(0), counts(&sub).passed_over_truncated), (vec![0, 1, 2, 2, 3, 4, 5, 6], 4));
+    assert_eq!((script.started(0), counts(&sub).passed_over_truncated), (vec![0, 1, 2, 2, 3, 4, 5, 6], 4));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
@@ -113,11 +113,11 @@ async fn offsets_kept_in_memory_do_not_carry_over_to_another_topic() {
     // The fake cluster serves the same log under every topic name.
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 3);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().broadcast());
     until("the first topic is handled", || script.calls() == 3).await;
     fixture.change(|route| route.topic = TopicName::new("refunds").unwrap());
     until("the second topic is handled", || script.calls() == 6).await;
-    assert_eq!(script.begun(0), [0, 1, 2, 0, 1, 2]);
+    assert_eq!(script.started(0), [0, 1, 2, 0, 1, 2]);
     sub.shutdown(TIMEOUT).await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! What waits for what, and what does not.
+//! Ordering by partition and by key, and unordered handling.
 
 use std::{
     collections::BTreeMap,
@@ -10,7 +10,7 @@ use zms_sdk::{Delivery, Outcome, RetryPolicy, Subscription, consumer::Ordering};
 
 use crate::{
     fake::Event,
-    fixture::{Fixture, Script, TIMEOUT, counts, now, partition, until},
+    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, now, partition, until},
 };
 
 const NEVER: Duration = Duration::from_secs(3600);
@@ -22,7 +22,12 @@ fn keys(keys: i64, count: i64) -> impl Iterator<Item = String> {
     (0..count).map(move |n| format!("k{}", n % keys))
 }
 
-fn subscribe(script: &Arc<Script>, fixture: &Fixture, workers: usize, blocking: bool) -> Subscription {
+fn subscribe(
+    script: &Arc<ScriptedHandler>,
+    fixture: &Fixture,
+    workers: usize,
+    blocking: bool,
+) -> Subscription {
     let subscriber = fixture.subscriber().workers(workers).ordering(Ordering::Key);
     if !blocking {
         return script.subscribe(subscriber);
@@ -32,40 +37,40 @@ fn subscribe(script: &Arc<Script>, fixture: &Fixture, workers: usize, blocking: 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stuck_keys_hold_up_no_other_while_a_worker_is_free() {
+async fn stuck_keys_do_not_block_others_while_a_worker_is_free() {
     for blocking in [false, true] {
         let (fixture, cluster) = Fixture::new(1);
         cluster.fill_keys(0, keys(40, 2000));
-        let script = Script::new();
+        let script = ScriptedHandler::new();
         (0..3).for_each(|offset| script.hold(0, offset));
         let sub = subscribe(&script, &fixture, 4, blocking);
         // Three of forty keys are stuck, each with fifty messages.
         until("all others are done", || counts(&sub).handled == 37 * 50).await;
-        assert_eq!((script.begun_of("k0"), script.begun_of("k2")), (vec![0], vec![2]));
+        assert_eq!((script.started_for_key("k0"), script.started_for_key("k2")), (vec![0], vec![2]));
         assert_eq!(partition(&sub, 0).position, Some(0));
         (0..3).for_each(|offset| script.release(0, offset));
         until("all is done", || cluster.committed(0) == Some(2000)).await;
         for key in 0..40 {
             let offsets: Vec<i64> = (0..50).map(|n| n * 40 + key).collect();
-            assert_eq!(script.begun_of(&format!("k{key}")), offsets);
+            assert_eq!(script.started_for_key(&format!("k{key}")), offsets);
         }
         assert_eq!(script.key_overlaps(), 0);
         sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
-/// Fails each message's first calls, a few, and notes all calls.
+/// Fails the first few attempts of each message, and records all calls.
 #[derive(Default)]
-struct Fickle(Mutex<Vec<(i64, u32)>>);
+struct FlakyHandler(Mutex<Vec<(i64, u32)>>);
 
-impl Fickle {
+impl FlakyHandler {
     fn call(&self, delivery: &Delivery) -> Outcome {
         self.0.lock().unwrap().push((delivery.offset(), delivery.attempt()));
         let failures = u32::try_from(delivery.offset() * 7 % 4).unwrap();
         if delivery.attempt() > failures { Outcome::Done } else { Outcome::Retry }
     }
 
-    /// Panics unless the calls of each key are each of its messages' attempts, one after the other.
+    /// Asserts that each key's calls are exactly its messages' attempts, in order.
     fn check(&self, count: i64, key_of: impl Fn(i64) -> i64) {
         let mut next: BTreeMap<i64, Vec<(i64, u32)>> = BTreeMap::new();
         for &(offset, attempt) in self.0.lock().unwrap().iter() {
@@ -87,17 +92,17 @@ async fn order_holds_across_retries() {
     for (ordering, keys_kept) in [(Ordering::Key, 7), (Ordering::Partition, 1)] {
         let (fixture, cluster) = Fixture::new(1);
         cluster.fill_keys(0, keys(7, 300));
-        let fickle = Arc::new(Fickle::default());
-        let called = Arc::clone(&fickle);
+        let flaky = Arc::new(FlakyHandler::default());
+        let called = Arc::clone(&flaky);
         let subscriber = fixture.subscriber().workers(4).ordering(ordering).retry(QUICK);
         let sub = now(subscriber.handle_blocking(move |delivery: Delivery| called.call(&delivery))).unwrap();
         until("all is done", || cluster.committed(0) == Some(300)).await;
-        fickle.check(300, |offset| offset % keys_kept);
+        flaky.check(300, |offset| offset % keys_kept);
         sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
-/// Fails messages for good whose offset is below `below`.
+/// Subscribes with a handler that always fails the offsets below `below` in partition 0.
 async fn with_failures(fixture: &Fixture, ordering: Ordering, below: i64) -> Subscription {
     let handler = move |delivery: Delivery| async move {
         let fails = delivery.partition() == 0 && delivery.offset() < below;
@@ -107,7 +112,7 @@ async fn with_failures(fixture: &Fixture, ordering: Ordering, below: i64) -> Sub
 }
 
 #[tokio::test]
-async fn a_partition_that_waits_for_a_retry_does_not_hold_up_its_workers_others() {
+async fn partition_in_backoff_does_not_block_its_workers_other_partitions() {
     let (fixture, cluster) = Fixture::new(3);
     (0..3).for_each(|p| cluster.fill(p, 300));
     let sub = with_failures(&fixture, Ordering::Partition, 1).await;
@@ -125,7 +130,7 @@ async fn messages_that_wait_for_a_retry_hold_no_worker() {
         let (fixture, cluster) = Fixture::new(1);
         cluster.fill_keys(0, keys(500, 2000));
         let sub = with_failures(&fixture, ordering, 400).await;
-        // Those of the same keys wait behind them in order.
+        // With key ordering, later messages of the same keys wait too.
         let waiting = if ordering == Ordering::Key { 1600 } else { 400 };
         until("all others are done", || counts(&sub).handled == 2000 - waiting).await;
         assert_eq!((counts(&sub).failures, partition(&sub, 0).position), (400, Some(0)));
@@ -134,18 +139,18 @@ async fn messages_that_wait_for_a_retry_hold_no_worker() {
 }
 
 #[tokio::test]
-async fn retries_that_wait_for_a_taken_partition_are_dropped_at_once() {
+async fn pending_retries_are_dropped_on_revocation() {
     for ordering in [Ordering::Partition, Ordering::Key, Ordering::Unordered] {
         let (fixture, cluster) = Fixture::new(2);
-        let cluster = cluster.scripted();
+        let cluster = cluster.manual_assignment();
         cluster.fill_keys(0, keys(100, 200));
         let sub = with_failures(&fixture, ordering, 200).await;
-        until("a member is there", || !cluster.state().members.is_empty()).await;
+        until("the member has joined", || !cluster.state().members.is_empty()).await;
         for round in 1..=3 {
-            cluster.tell(0, Event::Assign(vec![0]));
+            cluster.push_event(0, Event::Assign(vec![0]));
             let each = if ordering == Ordering::Partition { 1 } else { 100 };
             until("it waits", || counts(&sub).failures >= round * each).await;
-            cluster.tell(0, Event::Revoke(vec![0]));
+            cluster.push_event(0, Event::Revoke(vec![0]));
             until("nothing of it is kept", || {
                 counts(&sub).revocations == round && sub.inspect().buffered_messages == 0
             })
@@ -156,37 +161,37 @@ async fn retries_that_wait_for_a_taken_partition_are_dropped_at_once() {
 }
 
 #[tokio::test]
-async fn a_key_given_back_waits_for_its_earlier_run_and_no_other_does() {
+async fn reassigned_key_waits_only_for_its_own_earlier_call() {
     let (fixture, cluster) = Fixture::new(1);
-    let cluster = cluster.scripted();
+    let cluster = cluster.manual_assignment();
     cluster.fill_keys(0, keys(10, 100));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 3);
     let subscriber = fixture.subscriber().workers(2).ordering(Ordering::Key);
-    // Nothing is committed, so that everything comes again.
+    // Nothing is committed, so every message is redelivered.
     let sub = script.subscribe(subscriber.commit_interval(NEVER));
-    until("a member is there", || !cluster.state().members.is_empty()).await;
-    cluster.tell(0, Event::Assign(vec![0]));
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    cluster.push_event(0, Event::Assign(vec![0]));
     until("one key is stuck, all others are done", || counts(&sub).handled == 90).await;
-    cluster.tell(0, Event::Lose(vec![0]));
-    cluster.tell(0, Event::Assign(vec![0]));
+    cluster.push_event(0, Event::Lose(vec![0]));
+    cluster.push_event(0, Event::Assign(vec![0]));
     until("all others are done again", || counts(&sub).handled == 180).await;
-    assert_eq!(script.begun_of("k3"), [3], "the second delivery waits for the first run");
+    assert_eq!(script.started_for_key("k3"), [3], "the second delivery waits for the first run");
     script.release(0, 3);
     until("all is done", || counts(&sub).handled == 190).await;
     let again: Vec<i64> = (0..10).map(|n| n * 10 + 3).collect();
-    assert_eq!(script.begun_of("k3"), [vec![3], again].concat());
+    assert_eq!(script.started_for_key("k3"), [vec![3], again].concat());
     assert_eq!((script.key_overlaps(), counts(&sub).late_completions), (0, 1));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn without_an_order_all_is_handled_around_a_stuck_message() {
+async fn unordered_messages_pass_a_stuck_one() {
     for ordering in [Ordering::Unordered, Ordering::Key] {
         let (fixture, cluster) = Fixture::new(1);
         // Without keys.
         cluster.fill(0, 1000);
-        let script = Script::new();
+        let script = ScriptedHandler::new();
         script.hold(0, 0);
         let sub = script.subscribe(fixture.subscriber().workers(2).ordering(ordering));
         until("all others are done", || counts(&sub).handled == 999).await;
@@ -199,10 +204,10 @@ async fn without_an_order_all_is_handled_around_a_stuck_message() {
 }
 
 #[tokio::test]
-async fn the_view_tells_who_handles_the_oldest_message() {
+async fn inspection_shows_the_worker_of_the_oldest_message() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill_keys(0, keys(2, 4));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 0);
     let sub = script.subscribe(fixture.subscriber().workers(1).ordering(Ordering::Key));
     until("it runs", || script.calls() == 1).await;

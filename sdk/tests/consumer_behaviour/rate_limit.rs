@@ -1,4 +1,4 @@
-//! Limits on how fast messages are handled and on how many at a time.
+//! Rate limits and adaptive concurrency.
 
 use std::{
     sync::{
@@ -16,7 +16,7 @@ use zms_sdk::{
 use crate::fixture::{Fixture, TIMEOUT, counts, now, until};
 
 #[tokio::test]
-async fn no_more_are_handled_than_the_rate_allows() {
+async fn handling_does_not_exceed_the_rate_limit() {
     for ordering in [Ordering::Partition, Ordering::Key, Ordering::Unordered] {
         let (fixture, cluster) = Fixture::new(2);
         (0..2).for_each(|p| cluster.fill_keys(p, (0..20).map(|n| n.to_string())));
@@ -48,7 +48,7 @@ async fn each_message_of_a_batch_counts() {
 }
 
 #[tokio::test]
-async fn workers_that_wait_for_the_rate_do_not_hold_up_the_end() {
+async fn rate_limited_workers_do_not_delay_shutdown() {
     for blocking in [false, true] {
         let (fixture, cluster) = Fixture::new(1);
         cluster.fill(0, 1000);
@@ -65,7 +65,7 @@ async fn workers_that_wait_for_the_rate_do_not_hold_up_the_end() {
 }
 
 #[tokio::test]
-async fn the_number_of_workers_grows_while_that_costs_no_latency() {
+async fn adaptive_concurrency_grows_while_latency_is_flat() {
     let (fixture, cluster) = Fixture::new(1);
     let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (inside, highest) = (Arc::clone(&running), Arc::clone(&most));
@@ -94,10 +94,10 @@ async fn the_number_of_workers_grows_while_that_costs_no_latency() {
 }
 
 #[tokio::test]
-async fn the_number_of_workers_that_was_found_out_goes_along_to_another_cluster() {
+async fn adaptive_concurrency_carries_over_to_the_next_cluster() {
     let (fixture, cluster) = Fixture::new(1);
     let next = fixture.engine.cluster("b", 1);
-    // Messages begun on the next cluster until four ran there at a time.
+    // `started` counts the messages started on the next cluster until four run concurrently there.
     let (running, most, begun) = (AtomicUsize::new(0), AtomicUsize::new(0), AtomicUsize::new(0));
     let seen = Arc::new((running, most, begun));
     let of_handler = Arc::clone(&seen);
@@ -127,14 +127,14 @@ async fn the_number_of_workers_that_was_found_out_goes_along_to_another_cluster(
         seen.1.load(SeqCst) >= 8
     })
     .await;
-    // One at a time, so that the latest samples do not tell how many may run.
+    // Handle single messages, so that the latest samples say nothing about the possible concurrency.
     until("all is done", || cluster.committed(0) == Some(filled.try_into().unwrap())).await;
     for one in counts(&sub).handled + 1..=filled + 100 {
         cluster.fill(0, 1);
         until("one more is done", || counts(&sub).handled == one).await;
     }
     next.fill(0, 20_000);
-    fixture.move_to("b");
+    fixture.switch_to("b");
     until("four run at a time there", || seen.2.load(SeqCst) >= 1_000_000).await;
     let alone = seen.2.load(SeqCst) - 1_000_000;
     assert!(alone < 50, "{alone} messages were handled by fewer");
@@ -142,7 +142,7 @@ async fn the_number_of_workers_that_was_found_out_goes_along_to_another_cluster(
 }
 
 #[tokio::test]
-async fn limits_that_cannot_be_are_refused() {
+async fn invalid_limits_are_rejected() {
     let (fixture, _) = Fixture::new(1);
     for subscriber in [fixture.subscriber().rate_limit(0, 1), fixture.subscriber().adaptive(0..=4)] {
         let refused = now(subscriber.handle_blocking(|_: Delivery| ()));

@@ -1,4 +1,4 @@
-//! Partitions that come and go while handlers run.
+//! Assignments and revocations while handlers run.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -7,71 +7,74 @@ use zms_sdk::producer::FailureKind;
 
 use crate::{
     fake::{Event, failure},
-    fixture::{Fixture, Script, TIMEOUT, counts, partition, until},
+    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, partition, until},
 };
 
 #[tokio::test]
-async fn a_partition_given_back_is_not_confused_with_its_earlier_assignment() {
+async fn reassigned_partition_is_not_confused_with_its_earlier_assignment() {
     let (fixture, cluster) = Fixture::new(1);
-    let cluster = cluster.scripted();
+    let cluster = cluster.manual_assignment();
     cluster.fill(0, 3);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 0);
     let sub = script.subscribe(fixture.subscriber().drain_limit(Duration::from_millis(50)));
-    until("a member is there", || !cluster.state().members.is_empty()).await;
-    cluster.tell(0, Event::Assign(vec![0]));
-    until("the first message is being handled", || script.begun(0) == [0]).await;
-    cluster.tell(0, Event::Revoke(vec![0]));
-    cluster.tell(0, Event::Assign(vec![0]));
-    until("it is given back", || counts(&sub).assignments == 2 && !sub.inspect().partitions.is_empty()).await;
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    cluster.push_event(0, Event::Assign(vec![0]));
+    until("the first message is being handled", || script.started(0) == [0]).await;
+    cluster.push_event(0, Event::Revoke(vec![0]));
+    cluster.push_event(0, Event::Assign(vec![0]));
+    until("the partition is reassigned", || {
+        counts(&sub).assignments == 2 && !sub.inspect().partitions.is_empty()
+    })
+    .await;
     until("its messages are there again", || partition(&sub, 0).queued_messages == 3).await;
-    assert_eq!(script.begun(0), [0], "the second delivery waits for the first run");
+    assert_eq!(script.started(0), [0], "the second delivery waits for the first run");
 
     script.release(0, 0);
     until("all is done", || cluster.committed(0) == Some(3)).await;
-    assert_eq!(script.begun(0), [0, 0, 1, 2]);
+    assert_eq!(script.started(0), [0, 0, 1, 2]);
     assert_eq!((script.overlaps(), counts(&sub).late_completions), (0, 1));
     assert_eq!(counts(&sub).handled, 3);
     cluster.fill(0, 1);
-    until("it goes on", || cluster.committed(0) == Some(4)).await;
+    until("handling continues", || cluster.committed(0) == Some(4)).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn an_earlier_run_does_not_count_for_a_later_delivery() {
+async fn completion_after_a_loss_is_not_committed() {
     let (fixture, cluster) = Fixture::new(1);
-    let cluster = cluster.scripted();
+    let cluster = cluster.manual_assignment();
     cluster.fill(0, 1);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 0);
     let sub = script.subscribe(fixture.subscriber().drain_limit(Duration::from_millis(50)));
-    until("a member is there", || !cluster.state().members.is_empty()).await;
-    cluster.tell(0, Event::Assign(vec![0]));
-    until("it is being handled", || script.begun(0) == [0]).await;
-    cluster.tell(0, Event::Lose(vec![0]));
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    cluster.push_event(0, Event::Assign(vec![0]));
+    until("it is being handled", || script.started(0) == [0]).await;
+    cluster.push_event(0, Event::Lose(vec![0]));
     until("it is lost", || counts(&sub).losses == 1).await;
     script.release(0, 0);
-    until("the late end is noticed", || counts(&sub).late_completions == 1).await;
+    until("the late completion is counted", || counts(&sub).late_completions == 1).await;
     assert_eq!(cluster.committed(0), Some(0), "only the start was ever committed");
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(cluster.committed(0), Some(0));
 }
 
 #[tokio::test]
-async fn a_late_end_does_not_touch_the_new_owners_position() {
+async fn late_completion_does_not_change_the_new_owners_offset() {
     let (fixture, cluster) = Fixture::new(2);
     (0..2).for_each(|p| cluster.fill(p, 10));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(1, 3);
     let limit = Duration::from_millis(50);
     let first = script.subscribe(fixture.subscriber().drain_limit(limit));
-    until("one message is stuck", || script.begun(1).len() == 4).await;
-    let other = Script::new();
+    until("one message is stuck", || script.started(1).len() == 4).await;
+    let other = ScriptedHandler::new();
     let second = other.subscribe(fixture.subscriber());
     until("the new owner has handled it all", || cluster.committed(1) == Some(10)).await;
-    assert_eq!(other.begun(1), (3..10).collect::<Vec<_>>());
+    assert_eq!(other.started(1), (3..10).collect::<Vec<_>>());
     script.release(1, 3);
-    until("the late end is noticed", || counts(&first).late_completions == 1).await;
+    until("the late completion is counted", || counts(&first).late_completions == 1).await;
     first.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(cluster.committed(1), Some(10));
     assert_eq!(counts(&first).drain_timeouts, 1);
@@ -79,78 +82,78 @@ async fn a_late_end_does_not_touch_the_new_owners_position() {
 }
 
 #[tokio::test]
-async fn what_ends_within_the_drain_limit_is_committed_and_not_handled_again() {
+async fn call_that_completes_within_the_drain_timeout_is_committed() {
     let (fixture, cluster) = Fixture::new(2);
     (0..2).for_each(|p| cluster.fill(p, 10));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(1, 3);
     let first = script.subscribe(fixture.subscriber().commit_interval(Duration::from_secs(3600)));
-    until("one message is being handled", || script.begun(1).len() == 4).await;
-    let other = Script::new();
+    until("one message is being handled", || script.started(1).len() == 4).await;
+    let other = ScriptedHandler::new();
     let second = other.subscribe(fixture.subscriber());
     let shown = || first.inspect().partitions.iter().any(|view| view.partition == 1);
-    until("its partition is being taken", || !shown()).await;
+    until("its partition is being revoked", || !shown()).await;
     script.release(1, 3);
     until("the new owner is done", || cluster.committed(1) == Some(10)).await;
-    assert_eq!(script.begun(1), [0, 1, 2, 3], "what was queued behind it is left to the new owner");
-    assert_eq!(other.begun(1), (4..10).collect::<Vec<_>>());
+    assert_eq!(script.started(1), [0, 1, 2, 3], "what was queued behind it is left to the new owner");
+    assert_eq!(other.started(1), (4..10).collect::<Vec<_>>());
     assert_eq!(counts(&first).late_completions, 0);
     first.shutdown(TIMEOUT).await.unwrap();
     second.shutdown(TIMEOUT).await.unwrap();
-    assert_eq!((cluster.committed(0), script.begun(0).len() + other.begun(0).len()), (Some(10), 10));
+    assert_eq!((cluster.committed(0), script.started(0).len() + other.started(0).len()), (Some(10), 10));
 }
 
 #[tokio::test]
 async fn other_partitions_go_on_while_one_is_drained() {
     let (fixture, cluster) = Fixture::new(2);
-    let cluster = cluster.scripted();
+    let cluster = cluster.manual_assignment();
     (0..2).for_each(|p| cluster.fill(p, 5));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(1, 0);
     let sub = script.subscribe(fixture.subscriber().drain_limit(Duration::from_millis(100)));
-    until("a member is there", || !cluster.state().members.is_empty()).await;
-    cluster.tell(0, Event::Assign(vec![0, 1]));
-    until("one message is stuck", || script.begun(1) == [0]).await;
-    cluster.tell(0, Event::Revoke(vec![1]));
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    cluster.push_event(0, Event::Assign(vec![0, 1]));
+    until("one message is stuck", || script.started(1) == [0]).await;
+    cluster.push_event(0, Event::Revoke(vec![1]));
     cluster.fill(0, 50);
     until("the other partition is handled", || cluster.committed(0) == Some(55)).await;
-    assert_eq!(script.begun(1), [0], "queued messages of the partition taken are skipped");
+    assert_eq!(script.started(1), [0], "queued messages of the revoked partition are skipped");
     script.release(1, 0);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_commit_refused_during_a_revocation_does_not_stop_the_member() {
+async fn commit_rejected_during_a_revocation_does_not_stop_the_member() {
     let (fixture, cluster) = Fixture::new(1);
-    let cluster = cluster.scripted();
+    let cluster = cluster.manual_assignment();
     cluster.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().commit_interval(Duration::from_secs(3600)));
-    until("a member is there", || !cluster.state().members.is_empty()).await;
-    cluster.tell(0, Event::Assign(vec![0]));
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    cluster.push_event(0, Event::Assign(vec![0]));
     until("all is done", || counts(&sub).handled == 5).await;
     cluster.state().commit_errors.push_back(failure(FailureKind::Superseded));
-    cluster.tell(0, Event::Revoke(vec![0]));
-    cluster.tell(0, Event::Assign(vec![0]));
+    cluster.push_event(0, Event::Revoke(vec![0]));
+    cluster.push_event(0, Event::Assign(vec![0]));
     until("it is handled again", || counts(&sub).handled == 10).await;
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(cluster.committed(0), Some(5));
 }
 
 #[tokio::test]
-async fn members_come_and_go_and_everything_is_handled_in_order() {
+async fn repeated_rebalances_keep_order_without_duplicates() {
     let (fixture, cluster) = Fixture::new(6);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let steady = script.subscribe(fixture.subscriber());
     for round in 1..=8 {
         (0..6).for_each(|p| cluster.fill(p, 200));
-        let guest = script.subscribe(fixture.subscriber());
-        guest.ready().await.unwrap();
+        let transient = script.subscribe(fixture.subscriber());
+        transient.ready().await.unwrap();
         until("this round is handled", || (0..6).all(|p| cluster.committed(p) == Some(round * 200))).await;
-        guest.shutdown(TIMEOUT).await.unwrap();
+        transient.shutdown(TIMEOUT).await.unwrap();
     }
     for p in 0..6 {
-        assert_eq!(script.begun(p), (0..1600).collect::<Vec<_>>(), "partition {p}: each once and in order");
+        assert_eq!(script.started(p), (0..1600).collect::<Vec<_>>(), "partition {p}: each once and in order");
     }
     assert_eq!(script.overlaps(), 0);
     steady.shutdown(TIMEOUT).await.unwrap();
@@ -159,85 +162,85 @@ async fn members_come_and_go_and_everything_is_handled_in_order() {
 #[tokio::test]
 async fn a_partition_that_is_added_later_is_handled_from_its_first_message() {
     let (fixture, cluster) = Fixture::new(2);
-    let cluster = cluster.scripted();
+    let cluster = cluster.manual_assignment();
     fixture.change(|route| route.consume_from = ConsumeFrom::Latest);
     cluster.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
-    until("a member is there", || !cluster.state().members.is_empty()).await;
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
     // More members than partitions, at first.
-    cluster.tell(0, Event::Assign(vec![]));
+    cluster.push_event(0, Event::Assign(vec![]));
     sub.ready().await.unwrap();
-    cluster.tell(0, Event::Assign(vec![0]));
+    cluster.push_event(0, Event::Assign(vec![0]));
     until("it begins at the end", || cluster.committed(0) == Some(5)).await;
-    // Senders use the new partition before the members are told of it.
+    // Producers use the new partition before it is assigned.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
     cluster.state().epoch_ms = i64::try_from(now).unwrap();
     cluster.fill(1, 5);
-    cluster.tell(0, Event::Assign(vec![1]));
+    cluster.push_event(0, Event::Assign(vec![1]));
     until("all of it is handled", || cluster.committed(1) == Some(5)).await;
-    assert_eq!(script.begun(1), [0, 1, 2, 3, 4]);
-    assert_eq!(script.begun(0), Vec::<i64>::new());
+    assert_eq!(script.started(1), [0, 1, 2, 3, 4]);
+    assert_eq!(script.started(0), Vec::<i64>::new());
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_short_poll_interval_from_the_registry_shortens_the_wait_for_handlers() {
     let (fixture, cluster) = Fixture::new(1);
-    let cluster = cluster.scripted();
+    let cluster = cluster.manual_assignment();
     let settings = [("maxPollInterval", "6000"), ("sessionTimeout", "6000")];
     fixture.change(|route| {
         route.consumer = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     });
     cluster.fill(0, 1);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(0, 0);
     let sub = script.subscribe(fixture.subscriber().drain_limit(TIMEOUT * 2));
-    until("a member is there", || !cluster.state().members.is_empty()).await;
-    cluster.tell(0, Event::Assign(vec![0]));
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    cluster.push_event(0, Event::Assign(vec![0]));
     until("a handler runs", || script.calls() == 1).await;
-    cluster.tell(0, Event::Revoke(vec![0]));
-    until("it is waited for no longer", || counts(&sub).drain_timeouts == 1).await;
+    cluster.push_event(0, Event::Revoke(vec![0]));
+    until("the drain times out", || counts(&sub).drain_timeouts == 1).await;
     script.release(0, 0);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_start_at_the_end_that_was_not_committed_skips_nothing_the_next_time() {
+async fn uncommitted_start_at_latest_skips_nothing_on_reassignment() {
     let (fixture, cluster) = Fixture::new(2);
-    let cluster = cluster.scripted();
+    let cluster = cluster.manual_assignment();
     fixture.change(|route| route.consume_from = ConsumeFrom::Latest);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber().commit_interval(TIMEOUT));
-    until("a member is there", || !cluster.state().members.is_empty()).await;
-    cluster.tell(0, Event::Assign(vec![0]));
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    cluster.push_event(0, Event::Assign(vec![0]));
     sub.ready().await.unwrap();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
     cluster.state().epoch_ms = i64::try_from(now).unwrap();
-    // The group forms anew while the start is committed.
+    // A rebalance starts while the start offset is being committed.
     cluster.state().commit_errors.push_back(failure(FailureKind::Superseded));
-    cluster.tell(0, Event::Assign(vec![1]));
+    cluster.push_event(0, Event::Assign(vec![1]));
     until("the commit was refused", || cluster.state().commit_errors.is_empty()).await;
-    cluster.tell(0, Event::Lose(vec![1]));
+    cluster.push_event(0, Event::Lose(vec![1]));
     until("it is lost", || counts(&sub).losses == 1).await;
     cluster.fill(1, 5);
-    cluster.tell(0, Event::Assign(vec![1]));
-    until("all of it is handled", || script.begun(1).len() == 5).await;
+    cluster.push_event(0, Event::Assign(vec![1]));
+    until("all of it is handled", || script.started(1).len() == 5).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_new_group_begins_at_the_end_whatever_the_clocks_of_senders_say() {
+async fn new_group_at_latest_ignores_record_timestamps() {
     let (fixture, cluster) = Fixture::new(1);
-    let cluster = cluster.scripted();
+    let cluster = cluster.manual_assignment();
     fixture.change(|route| route.consume_from = ConsumeFrom::Latest);
-    // From the future.
+    // Timestamps in the future.
     cluster.state().epoch_ms = i64::MAX / 2;
     cluster.fill(0, 5);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
-    until("a member is there", || !cluster.state().members.is_empty()).await;
-    cluster.tell(0, Event::Assign(vec![0]));
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    cluster.push_event(0, Event::Assign(vec![0]));
     until("its start is committed", || cluster.committed(0).is_some()).await;
     assert_eq!((cluster.committed(0), script.calls()), (Some(5), 0));
     sub.shutdown(TIMEOUT).await.unwrap();

@@ -1,4 +1,4 @@
-//! Changes of the number of workers while messages flow.
+//! Resizing the worker pool under load.
 
 use std::sync::{
     Arc,
@@ -10,10 +10,15 @@ use zms_sdk::{
     consumer::{Ordering, ResizeError},
 };
 
-use crate::fixture::{Fixture, Script, TIMEOUT, counts, now, until};
+use crate::fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, now, until};
 
 /// Subscribes with either kind of handler.
-fn subscribe(script: &Arc<Script>, fixture: &Fixture, ordering: Ordering, blocking: bool) -> Subscription {
+fn subscribe(
+    script: &Arc<ScriptedHandler>,
+    fixture: &Fixture,
+    ordering: Ordering,
+    blocking: bool,
+) -> Subscription {
     let subscriber = fixture.subscriber().ordering(ordering);
     if !blocking {
         return script.subscribe(subscriber);
@@ -32,7 +37,7 @@ async fn order_holds_while_the_number_of_workers_changes() {
         for p in 0..3 {
             cluster.fill_keys(p, (0..COUNT).map(|n| format!("p{p}k{}", n % 20)));
         }
-        let script = Script::new();
+        let script = ScriptedHandler::new();
         let sub = subscribe(&script, &fixture, ordering, blocking);
         let mut sizes = [1, 5, 2, 8, 3].into_iter().cycle();
         until("all is done", || {
@@ -43,27 +48,27 @@ async fn order_holds_while_the_number_of_workers_changes() {
         assert_eq!(script.key_overlaps(), 0);
         if ordering == Ordering::Partition {
             assert_eq!(script.overlaps(), 0);
-            (0..3).for_each(|p| assert_eq!(script.begun(p), (0..COUNT).collect::<Vec<_>>()));
+            (0..3).for_each(|p| assert_eq!(script.started(p), (0..COUNT).collect::<Vec<_>>()));
         }
         for (p, key) in (0..3).flat_map(|p| (0..20).map(move |key| (p, key))) {
             let offsets: Vec<i64> = (0..COUNT).filter(|offset| offset % 20 == key).collect();
-            assert_eq!(script.begun_of(&format!("p{p}k{key}")), offsets);
+            assert_eq!(script.started_for_key(&format!("p{p}k{key}")), offsets);
         }
         sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
 
 #[tokio::test]
-async fn more_workers_go_on_where_all_were_stuck() {
+async fn added_workers_unblock_a_stuck_pool() {
     for blocking in [false, true] {
         for ordering in [Ordering::Partition, Ordering::Key, Ordering::Unordered] {
             let (fixture, cluster) = Fixture::new(2);
             (0..2).for_each(|p| cluster.fill_keys(p, (0..300).map(|n| format!("{n}"))));
-            let script = Script::new();
+            let script = ScriptedHandler::new();
             script.hold(0, 0);
             let sub = subscribe(&script, &fixture, ordering, blocking);
             sub.resize(1).unwrap();
-            until("one is stuck", || script.begun(0).contains(&0)).await;
+            until("one is stuck", || script.started(0).contains(&0)).await;
             sub.resize(2).unwrap();
             until("the other partition is done", || cluster.committed(1) == Some(300)).await;
             script.release(0, 0);
@@ -75,27 +80,27 @@ async fn more_workers_go_on_where_all_were_stuck() {
 }
 
 #[tokio::test]
-async fn a_partition_moves_when_its_running_message_has_ended() {
+async fn partition_changes_worker_after_its_running_message() {
     let (fixture, cluster) = Fixture::new(4);
     (0..4).for_each(|p| cluster.fill(p, 300));
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     script.hold(3, 10);
     let sub = script.subscribe(fixture.subscriber().workers(4));
     until("the others are done", || (0..3).all(|p| cluster.committed(p) == Some(300))).await;
-    until("one is being handled", || script.begun(3).len() == 11).await;
+    until("one is being handled", || script.started(3).len() == 11).await;
     sub.resize(1).unwrap();
     (0..3).for_each(|p| cluster.fill(p, 300));
     until("the others go on", || (0..3).all(|p| cluster.committed(p) == Some(600))).await;
-    assert_eq!(script.begun(3).len(), 11);
+    assert_eq!(script.started(3).len(), 11);
     script.release(3, 10);
     until("it goes on where it belongs now", || cluster.committed(3) == Some(300)).await;
     assert_eq!(script.overlaps(), 0);
-    assert_eq!(script.begun(3), (0..300).collect::<Vec<_>>());
+    assert_eq!(script.started(3), (0..300).collect::<Vec<_>>());
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn surplus_workers_end_after_their_present_message() {
+async fn surplus_workers_exit_after_their_current_message() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 8);
     let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
@@ -126,10 +131,10 @@ async fn surplus_workers_end_after_their_present_message() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_refused_and_changes_nothing() {
+async fn invalid_resize_is_rejected_and_changes_nothing() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 3);
-    let script = Script::new();
+    let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
     assert!(matches!(sub.resize(0), Err(ResizeError::None { .. })));
     until("it works on", || cluster.committed(0) == Some(3)).await;

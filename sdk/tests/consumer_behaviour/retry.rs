@@ -24,7 +24,7 @@ async fn a_rejected_message_is_not_overtaken() {
     let (fixture, cluster) = Fixture::new(2);
     (0..2).for_each(|p| cluster.fill(p, 3));
     let broken = Arc::new(AtomicBool::new(true));
-    let mends = Arc::clone(&broken);
+    let switch = Arc::clone(&broken);
     let handler = move |delivery: Delivery| {
         let fails = (delivery.partition(), delivery.offset()) == (0, 1) && broken.load(SeqCst);
         async move { if fails { Err("out of stock") } else { Ok(()) } }
@@ -32,13 +32,13 @@ async fn a_rejected_message_is_not_overtaken() {
     let sub = now(fixture.subscriber().retry(QUICK).handle(handler)).unwrap();
     until("attempts are used up", || counts(&sub).blocked == 1).await;
     until("the other partition is done", || cluster.committed(1) == Some(3)).await;
-    until("what is before it is committed", || cluster.committed(0) == Some(1)).await;
-    until("it is tried on", || partition(&sub, 0).trouble.is_some_and(|t| t.attempts > 5)).await;
+    until("the earlier offsets are committed", || cluster.committed(0) == Some(1)).await;
+    until("retries continue", || partition(&sub, 0).trouble.is_some_and(|t| t.attempts > 5)).await;
     let trouble = partition(&sub, 0).trouble.unwrap();
     assert_eq!((trouble.offset, trouble.reason.as_str()), (1, "out of stock"));
     assert_eq!(cluster.committed(0), Some(1));
 
-    mends.store(false, SeqCst);
+    switch.store(false, SeqCst);
     until("all is done", || cluster.committed(0) == Some(3)).await;
     assert_eq!(partition(&sub, 0).trouble, None);
     assert_eq!((counts(&sub).blocked, counts(&sub).skipped, counts(&sub).handled), (1, 0, 6));
@@ -92,7 +92,7 @@ async fn panics_in_blocking_handlers_are_failures() {
 }
 
 #[tokio::test]
-async fn a_delay_asked_for_is_used_in_place_of_the_policys() {
+async fn retry_after_overrides_the_backoff() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 1);
     let handler = |delivery: Delivery| async move {
@@ -107,10 +107,10 @@ async fn a_delay_asked_for_is_used_in_place_of_the_policys() {
 }
 
 #[tokio::test]
-async fn a_wait_for_a_retry_holds_up_neither_revocation_nor_shutdown() {
+async fn backoff_delays_neither_revocation_nor_shutdown() {
     for blocking in [false, true] {
         let (fixture, cluster) = Fixture::new(1);
-        let cluster = cluster.scripted();
+        let cluster = cluster.manual_assignment();
         cluster.fill(0, 2);
         let subscriber = fixture.subscriber().retry(SLOW).drain_limit(Duration::from_secs(100));
         let fails = |_: Delivery| Err::<(), _>("no");
@@ -120,11 +120,11 @@ async fn a_wait_for_a_retry_holds_up_neither_revocation_nor_shutdown() {
             now(subscriber.handle(move |d| async move { fails(d) }))
         };
         let sub = begun.unwrap();
-        until("a member is there", || !cluster.state().members.is_empty()).await;
-        cluster.tell(0, Event::Assign(vec![0]));
+        until("the member has joined", || !cluster.state().members.is_empty()).await;
+        cluster.push_event(0, Event::Assign(vec![0]));
         until("it waits for a retry", || counts(&sub).failures == 1).await;
-        cluster.tell(0, Event::Revoke(vec![0]));
-        cluster.tell(0, Event::Assign(vec![0]));
+        cluster.push_event(0, Event::Revoke(vec![0]));
+        cluster.push_event(0, Event::Assign(vec![0]));
         until("it waits for a retry again", || counts(&sub).failures == 2).await;
         sub.shutdown(TIMEOUT).await.unwrap();
         assert_eq!(cluster.committed(0), Some(0));

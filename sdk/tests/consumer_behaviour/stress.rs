@@ -1,4 +1,4 @@
-//! Many messages through all kinds of workers: nothing gets lost or stands still.
+//! Many messages through every kind of worker, checked for loss and stalls.
 
 use std::sync::{
     Arc,
@@ -11,10 +11,10 @@ use crate::fixture::{Fixture, TIMEOUT, counts, now, until};
 
 const PARTITIONS: i32 = 4;
 const WORKERS: [usize; 4] = [1, 2, 5, 16];
-/// In each partition, and with each number of workers. 100,000 in all for each kind.
+/// Messages per partition and worker count, which makes 100,000 for each kind of handler.
 const MESSAGES: i64 = 6250;
 
-async fn storm(ordering: Ordering, blocking: bool) {
+async fn stress(ordering: Ordering, blocking: bool) {
     for workers in WORKERS {
         let (fixture, cluster) = Fixture::new(PARTITIONS);
         let calls = Arc::new(AtomicU64::new(0));
@@ -32,7 +32,7 @@ async fn storm(ordering: Ordering, blocking: bool) {
             }))
             .unwrap()
         };
-        // In parts, so that workers run dry and fall asleep in between.
+        // Produce in bursts, so that workers run out of work and park in between.
         for part in 1..=10 {
             let count = MESSAGES / 10;
             for p in 0..PARTITIONS {
@@ -50,19 +50,19 @@ async fn storm(ordering: Ordering, blocking: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_storm_by_partition() {
-    storm(Ordering::Partition, false).await;
-    storm(Ordering::Partition, true).await;
+async fn partition_ordering_under_load() {
+    stress(Ordering::Partition, false).await;
+    stress(Ordering::Partition, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_storm_by_key() {
-    storm(Ordering::Key, false).await;
-    storm(Ordering::Key, true).await;
+async fn key_ordering_under_load() {
+    stress(Ordering::Key, false).await;
+    stress(Ordering::Key, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_storm_without_an_order() {
-    storm(Ordering::Unordered, false).await;
-    storm(Ordering::Unordered, true).await;
+async fn unordered_under_load() {
+    stress(Ordering::Unordered, false).await;
+    stress(Ordering::Unordered, true).await;
 }

@@ -15,7 +15,7 @@ use zms_sdk::{
 use crate::{
     common::Log,
     fake::{Event, FakeCluster},
-    fixture::{Fixture, Script, TIMEOUT, until},
+    fixture::{Fixture, ScriptedHandler, TIMEOUT, until},
 };
 
 /// Connects a handle with one registered group. All tests share the log, so each needs its own group name.
@@ -35,14 +35,14 @@ async fn connect(group: &str, partitions: i32) -> (Zms, Arc<FakeCluster>) {
 async fn idle_workers_and_a_stuck_handler_are_each_logged_once() {
     let log = Log::at(Level::WARN);
     let (zms, cluster) = connect("strided", 16).await;
-    let (cluster, script) = (cluster.scripted(), Script::new());
+    let (cluster, script) = (cluster.manual_assignment(), ScriptedHandler::new());
     script.hold(4, 0);
     cluster.fill(4, 1);
     let calls = Arc::clone(&script);
     let subscriber = zms.subscribe("strided").workers(4).stuck_after(Duration::from_millis(300));
     let sub = subscriber.handle_blocking(move |message| calls.call_blocking(&message)).await.unwrap();
     until("the consumer is open", || !cluster.state().members.is_empty()).await;
-    cluster.tell(0, Event::Assign(vec![0, 4, 8, 12]));
+    cluster.push_event(0, Event::Assign(vec![0, 4, 8, 12]));
 
     let stuck = "group=strided partition=4 offset=0";
     until("the stuck handler is logged", || log.lines(stuck) > 0).await;
@@ -58,7 +58,7 @@ async fn idle_workers_and_a_stuck_handler_are_each_logged_once() {
 async fn a_subscription_that_is_not_stored_warns_and_fails_readiness() -> Result<(), SubscribeError> {
     let log = Log::at(Level::WARN);
     let (zms, cluster) = connect("unstored", 1).await;
-    let _never_assigns = cluster.scripted();
+    let _never_assigns = cluster.manual_assignment();
     zms.subscribe("unstored").handle(async |_| ()).await?;
     assert_eq!(log.lines("`shutdown` group=unstored"), 1);
     until("it has ended", || !zms.health().dropped.is_empty()).await;
@@ -88,7 +88,7 @@ async fn a_panic_of_the_poll_thread_fails_the_handles_probes() {
     let (zms, cluster) = connect("panicking", 1).await;
     let sub = zms.subscribe("panicking").handle(async |_| ()).await.unwrap();
     sub.ready().await.unwrap();
-    cluster.tell(0, Event::Panic);
+    cluster.push_event(0, Event::Panic);
     sub.ended().await.unwrap_err();
     assert!(!zms.health().is_alive() && !zms.health().is_ready());
 }

@@ -8,7 +8,7 @@ use zms_sdk::{
     status::{Cause, Health},
 };
 
-use crate::fixture::{Fixture, Script, TIMEOUT, counts, now, partition, until};
+use crate::fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, now, partition, until};
 
 #[derive(Debug, Clone, Copy)]
 enum HandlerKind {
@@ -28,7 +28,7 @@ type Decide = fn(&Delivery) -> Outcome;
 fn subscribe(
     kind: HandlerKind,
     subscriber: Subscriber,
-    script: &Arc<Script>,
+    script: &Arc<ScriptedHandler>,
     decide: Decide,
 ) -> Subscription {
     let script = Arc::clone(script);
@@ -64,11 +64,11 @@ fn subscribe(
 async fn a_hung_handler_blocks_the_other_partitions_of_its_worker_only_without_stealing() {
     for (kind, stealing) in KINDS.into_iter().flat_map(|kind| [(kind, false), (kind, true)]) {
         let (fixture, cluster) = Fixture::new(3);
-        let script = Script::new();
+        let script = ScriptedHandler::new();
         script.hold(0, 0);
         cluster.fill(0, 100);
         let sub = subscribe(kind, fixture.subscriber().work_stealing(stealing), &script, |_| Outcome::Done);
-        until("the handler hangs", || script.begun(0) == [0]).await;
+        until("the handler hangs", || script.started(0) == [0]).await;
         cluster.fill(2, 100);
         if stealing {
             until("partition 2 is handled", || cluster.committed(2) == Some(100)).await;
@@ -76,9 +76,9 @@ async fn a_hung_handler_blocks_the_other_partitions_of_its_worker_only_without_s
             until("partition 2 is queued", || partition(&sub, 2).queued_messages == 100).await;
             cluster.fill(1, 100);
             until("partition 1 is handled", || cluster.committed(1) == Some(100)).await;
-            assert!(script.begun(2).is_empty(), "{kind:?}");
+            assert!(script.started(2).is_empty(), "{kind:?}");
         }
-        assert_eq!(script.begun(0), [0], "{kind:?}");
+        assert_eq!(script.started(0), [0], "{kind:?}");
         script.release(0, 0);
         until("all is handled", || [0, 2].iter().all(|p| cluster.committed(*p) == Some(100))).await;
         sub.shutdown(TIMEOUT).await.unwrap();
@@ -91,7 +91,7 @@ async fn stealing_keeps_order_across_retries_and_resizes() {
     for kind in KINDS {
         let (fixture, cluster) = Fixture::new(6);
         (0..6).for_each(|p| cluster.fill(p, COUNT));
-        let script = Script::new();
+        let script = ScriptedHandler::new();
         let sub = subscribe(kind, fixture.subscriber().work_stealing(true), &script, |first| {
             let fails = first.offset() % 10 == 0 && first.attempt() == 1;
             if fails { Outcome::RetryAfter(Duration::from_millis(1)) } else { Outcome::Done }
@@ -102,7 +102,7 @@ async fn stealing_keeps_order_across_retries_and_resizes() {
             (0..6).all(|p| cluster.committed(p) == Some(COUNT))
         })
         .await;
-        (0..6).for_each(|p| assert_eq!(script.begun(p), (0..COUNT).collect::<Vec<_>>(), "{kind:?}"));
+        (0..6).for_each(|p| assert_eq!(script.started(p), (0..COUNT).collect::<Vec<_>>(), "{kind:?}"));
         assert_eq!(script.overlaps(), 0, "{kind:?}");
         assert!(counts(&sub).retries >= 6, "{kind:?}");
         sub.shutdown(TIMEOUT).await.unwrap();
@@ -114,7 +114,7 @@ async fn a_stuck_handler_degrades_health_until_it_returns() {
     const THRESHOLD: Duration = Duration::from_millis(200);
     for kind in KINDS {
         let (fixture, cluster) = Fixture::new(4);
-        let script = Script::new();
+        let script = ScriptedHandler::new();
         // Partition 0 waits for a retry and partition 3 for its worker. Neither is in a handler call.
         let sub = subscribe(kind, fixture.subscriber().stuck_after(THRESHOLD), &script, |first| {
             if first.partition() == 0 { Outcome::RetryAfter(TIMEOUT * 10) } else { Outcome::Done }
@@ -123,7 +123,7 @@ async fn a_stuck_handler_degrades_health_until_it_returns() {
         until("a retry is pending", || counts(&sub).failures == 1 && sub.health() == Health::Healthy).await;
         script.hold(1, 0);
         cluster.fill(1, 1);
-        until("the handler hangs", || script.begun(1) == [0]).await;
+        until("the handler hangs", || script.started(1) == [0]).await;
         cluster.fill(3, 1);
         until("health is degraded", || sub.health() != Health::Healthy).await;
 

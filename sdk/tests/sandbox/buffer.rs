@@ -1,4 +1,4 @@
-//! The send buffer on librdkafka: whatever becomes of messages, each send ends once and all room comes back.
+//! The send buffer with librdkafka: every send completes once and frees its memory, whatever its outcome.
 
 use std::{
     sync::{
@@ -32,37 +32,38 @@ fn send(zms: &Zms, topic: &str, size: usize) -> JoinHandle<Outcome> {
     tokio::spawn(async move { zms.send(&topic, Message::new(vec![7; size])).await })
 }
 
-async fn assert_all_room_is_back(zms: &Zms) {
-    until("all room is back", || zms.status().sends.free_bytes == BUFFER).await;
+async fn assert_buffer_is_free(zms: &Zms) {
+    until("the buffer is free", || zms.status().sends.free_bytes == BUFFER).await;
     let pool = zms.status().sends.pool;
     assert_eq!((pool.free, pool.waiting), (BUFFER, 0));
     assert!(pool.clusters.iter().all(|cluster| cluster.used == 0), "{pool:?}");
 }
 
-/// What callbacks were told, and how often.
+/// Counts the results that callbacks received.
 #[derive(Default)]
-struct Told {
+struct CallbackCounts {
     delivered: AtomicUsize,
     failed: AtomicUsize,
 }
 
-async fn send_to_a_callback_that_panics(zms: &Zms, told: &Arc<Told>) {
-    let told = told.clone();
+async fn send_to_a_callback_that_panics(zms: &Zms, counts: &Arc<CallbackCounts>) {
+    let counts = counts.clone();
     let callback = move |result: Outcome| {
-        let count = if result.is_ok() { &told.delivered } else { &told.failed };
+        let count = if result.is_ok() { &counts.delivered } else { &counts.failed };
         count.fetch_add(1, SeqCst);
         panic!("a service's bug");
     };
-    within("room", zms.send_with("orders", Message::new(vec![7; 50]), callback)).await;
+    within("buffer memory", zms.send_with("orders", Message::new(vec![7; 50]), callback)).await;
 }
 
-/// Delivered and reported to a task, to nobody, and to a callback that panics; refused as too large.
-async fn a_thousand_of_each_that_ends_well_or_at_once(zms: &Zms, told: &Arc<Told>) {
+/// Sends that are delivered to an awaiting task, a cancelled task and a panicking callback, and sends that are too
+/// large.
+async fn send_delivered_and_rejected(zms: &Zms, counts: &Arc<CallbackCounts>) {
     let mut sends = Vec::new();
     for _ in 0..1_000 {
         sends.push(send(zms, "orders", 100));
         let gone = send(zms, "orders", 100);
-        send_to_a_callback_that_panics(zms, told).await;
+        send_to_a_callback_that_panics(zms, counts).await;
         gone.abort();
         let refused = zms.send("orders", Message::new(vec![7; 110_000])).await.unwrap_err();
         assert!(matches!(refused, SendError::TooLarge { limit: 100_000, .. }), "{refused}");
@@ -70,51 +71,51 @@ async fn a_thousand_of_each_that_ends_well_or_at_once(zms: &Zms, told: &Arc<Told
     for send in sends {
         within("a receipt", send).await.unwrap().unwrap();
     }
-    until("every callback", || told.delivered.load(SeqCst) == 1_000).await;
-    assert_all_room_is_back(zms).await;
+    until("every callback", || counts.delivered.load(SeqCst) == 1_000).await;
+    assert_buffer_is_free(zms).await;
 }
 
-/// Timed out on a cluster that is down, reported to a task, to nobody, and to a callback that panics.
-async fn a_thousand_of_each_that_times_out(zms: &Zms, told: &Arc<Told>) {
+/// Sends that time out, with an awaiting task, a cancelled task and a panicking callback.
+async fn send_timing_out(zms: &Zms, counts: &Arc<CallbackCounts>) {
     let mut sends = Vec::new();
     for _ in 0..1_000 {
         sends.push(send(zms, "orders", 50));
         let gone = send(zms, "orders", 50);
-        send_to_a_callback_that_panics(zms, told).await;
+        send_to_a_callback_that_panics(zms, counts).await;
         gone.abort();
     }
     for send in sends {
         let error = within("a timeout", send).await.unwrap().unwrap_err();
         assert!(matches!(error, SendError::NotSent { .. } | SendError::Unknown { .. }), "{error}");
     }
-    until("every callback", || told.failed.load(SeqCst) == 1_000).await;
-    assert_all_room_is_back(zms).await;
+    until("every callback", || counts.failed.load(SeqCst) == 1_000).await;
+    assert_buffer_is_free(zms).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_delivered_or_refused_gives_one_result_and_returns_its_room() {
+async fn delivered_and_rejected_sends_complete_once_and_free_their_memory() {
     let sandbox = sandbox(4, &[("orders", "a")]).await;
     let zms = sandbox.builder().producer(options()).connect().await.unwrap();
     zms.producer("orders").await.unwrap();
-    let told = Arc::new(Told::default());
-    a_thousand_of_each_that_ends_well_or_at_once(&zms, &told).await;
-    assert_eq!(told.failed.load(SeqCst), 0);
+    let counts = Arc::new(CallbackCounts::default());
+    send_delivered_and_rejected(&zms, &counts).await;
+    assert_eq!(counts.failed.load(SeqCst), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_times_out_gives_one_result_and_returns_its_room() {
+async fn timed_out_sends_complete_once_and_free_their_memory() {
     let sandbox = sandbox(4, &[("orders", "a")]).await;
     let short = options().property("message.timeout.ms", "2000").property("request.timeout.ms", "1000");
     let zms = sandbox.builder().producer(short).connect().await.unwrap();
     zms.producer("orders").await.unwrap();
     sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
-    let told = Arc::new(Told::default());
-    a_thousand_of_each_that_times_out(&zms, &told).await;
-    assert_eq!(told.delivered.load(SeqCst), 0);
+    let counts = Arc::new(CallbackCounts::default());
+    send_timing_out(&zms, &counts).await;
+    assert_eq!(counts.delivered.load(SeqCst), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_close_gives_up_gives_one_result_and_returns_its_room() {
+async fn sends_abandoned_by_close_complete_once_and_free_their_memory() {
     let sandbox = sandbox(4, &[("orders", "a")]).await;
     let zms = sandbox.builder().producer(options()).connect().await.unwrap();
     let producer = zms.producer("orders").await.unwrap();
@@ -134,11 +135,11 @@ async fn what_a_close_gives_up_gives_one_result_and_returns_its_room() {
         let error = within("a result", send).await.unwrap().unwrap_err();
         assert!(matches!(error, SendError::NotSent { .. } | SendError::Unknown { .. }), "{error}");
     }
-    assert_all_room_is_back(&zms).await;
+    assert_buffer_is_free(&zms).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_close_ends_senders_who_wait_for_room_and_does_not_wait_for_their_time() {
+async fn close_fails_sends_that_wait_for_memory() {
     let sandbox = sandbox(4, &[("orders", "a")]).await;
     let zms = sandbox.builder().producer(options()).connect().await.unwrap();
     zms.producer("orders").await.unwrap();
@@ -147,7 +148,7 @@ async fn a_close_ends_senders_who_wait_for_room_and_does_not_wait_for_their_time
     let at_its_cap = BUFFER / 2 / 90_704;
     until("the topic is at its cap", || zms.status().sends.waiting == 20 - at_its_cap).await;
     let (first, second) = tokio::join!(zms.close(Duration::from_secs(1)), zms.close(Duration::from_secs(1)));
-    assert!(first.is_err() && second.is_err(), "something was given up");
+    assert!(first.is_err() && second.is_err(), "messages were abandoned");
     let mut closed = 0;
     for send in sends {
         match within("a result", send).await.unwrap().unwrap_err() {
@@ -159,7 +160,7 @@ async fn a_close_ends_senders_who_wait_for_room_and_does_not_wait_for_their_time
     assert_eq!(closed, 20 - at_its_cap);
     let late = zms.send("orders", Message::new("x")).await.unwrap_err();
     assert!(matches!(late, SendError::Closed { .. }), "{late}");
-    assert_all_room_is_back(&zms).await;
+    assert_buffer_is_free(&zms).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -171,7 +172,7 @@ async fn a_dead_cluster_starves_no_other() {
     }
     sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
     let stuck: Vec<_> = (0..60).map(|n| send(&zms, ["dead-1", "dead-2", "dead-3"][n % 3], 90_000)).collect();
-    until("its senders wait", || zms.status().sends.waiting > 40).await;
+    until("its sends wait", || zms.status().sends.waiting > 40).await;
     for _ in 0..300 {
         let receipt = within("a receipt", zms.send("lively", Message::new(vec![7; 1_000]))).await.unwrap();
         assert_eq!(receipt.cluster.as_str(), "b");
@@ -181,7 +182,7 @@ async fn a_dead_cluster_starves_no_other() {
     for send in stuck {
         within("a result after the recovery", send).await.unwrap().unwrap();
     }
-    assert_all_room_is_back(&zms).await;
+    assert_buffer_is_free(&zms).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -226,8 +227,8 @@ async fn sixty_four_tasks_share_a_mebibyte_and_every_result_is_accounted_for() {
     resizing.abort();
     let _ended = resizing.await;
     zms.resize_buffer(BUFFER).unwrap();
-    assert!(zms.status().sends.pool.exhaustions > 0, "nobody ever waited");
-    assert_all_room_is_back(&zms).await;
+    assert!(zms.status().sends.pool.exhaustions > 0, "the buffer was never full");
+    assert_buffer_is_free(&zms).await;
     assert_eq!(zms.status().sends.delivered, 64 * u64::try_from(EACH).unwrap());
     within("the close", zms.close(Duration::from_secs(30))).await.unwrap();
 }

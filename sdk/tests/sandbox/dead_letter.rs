@@ -1,4 +1,4 @@
-//! Messages that are given up, through the handle and on in-process clusters.
+//! Dead letters, published through the handle.
 
 use std::{
     collections::BTreeMap,
@@ -11,35 +11,22 @@ use zms_sdk::{
     status::Counts, testing::Sandbox,
 };
 
-const TIMEOUT: Duration = Duration::from_secs(300);
+use crate::{
+    common::{TIMEOUT, until},
+    support::orders_and_billing,
+};
+
 const QUICK: RetryPolicy = RetryPolicy::new()
     .attempts(2)
     .backoff(Duration::from_millis(2), Duration::from_millis(50))
     .then(Exhausted::DeadLetter);
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let wait = async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, wait).await.expect(what);
-}
-
-/// Topic `orders` with one partition and group `billing`, on cluster `a`.
-async fn billing() -> Sandbox {
-    let sandbox = Sandbox::start(["a", "b"]).await.unwrap();
-    sandbox.topic("orders", 1, "a").await.unwrap();
-    sandbox.group("billing", "orders").await.unwrap();
-    sandbox
-}
-
 async fn connect(sandbox: &Sandbox) -> Zms {
     sandbox.builder().resolve_timeout(TIMEOUT).connect().await.unwrap()
 }
 
-/// Handles what is not poisoned.
-async fn digest(delivery: Delivery) -> Result<(), &'static str> {
+/// Fails messages that have a `poison` header.
+async fn fail_if_poisoned(delivery: Delivery) -> Result<(), &'static str> {
     match delivery.header("poison") {
         Some(_) => Err("cannot be digested"),
         None => Ok(()),
@@ -47,7 +34,7 @@ async fn digest(delivery: Delivery) -> Result<(), &'static str> {
 }
 
 async fn subscribe(zms: &Zms, policy: RetryPolicy) -> Subscription {
-    zms.subscribe("billing").retry(policy).handle(digest).await.unwrap()
+    zms.subscribe("billing").retry(policy).handle(fail_if_poisoned).await.unwrap()
 }
 
 fn poison(payload: &'static str) -> Message {
@@ -58,12 +45,12 @@ fn counts(subscription: &Subscription) -> Counts {
     subscription.inspect().counts
 }
 
-/// Why the group's partition is held up.
+/// Returns why the group's partition is blocked.
 fn trouble(subscription: &Subscription) -> Option<String> {
     Some(subscription.inspect().partitions.first()?.trouble.clone()?.reason)
 }
 
-/// What arrived: key, payload and headers.
+/// A message's key, payload and headers.
 type Arrived = (Option<String>, Option<String>, Vec<(String, String)>);
 
 fn arrived(delivery: &Delivery) -> Arrived {
@@ -72,7 +59,7 @@ fn arrived(delivery: &Delivery) -> Arrived {
     (delivery.key().map(text), delivery.payload().map(text), headers.collect())
 }
 
-/// Reads a topic by a group of its own.
+/// Consumes a topic with a new group.
 async fn read(sandbox: &Sandbox, zms: &Zms, topic: &str) -> (Subscription, Arc<Mutex<Vec<Arrived>>>) {
     let group = format!("reader-of-{topic}");
     sandbox.group(&group, topic).await.unwrap();
@@ -86,8 +73,8 @@ async fn read(sandbox: &Sandbox, zms: &Zms, topic: &str) -> (Subscription, Arc<M
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_poisoned_message_lands_in_the_groups_dead_letter_topic_and_the_partition_goes_on() {
-    let sandbox = billing().await;
+async fn poisoned_message_is_dead_lettered_and_the_partition_continues() {
+    let sandbox = orders_and_billing(1).await;
     sandbox.topic("dlq.billing", 2, "b").await.unwrap();
     let zms = connect(&sandbox).await;
     let billing = subscribe(&zms, QUICK).await;
@@ -111,7 +98,7 @@ async fn a_poisoned_message_lands_in_the_groups_dead_letter_topic_and_the_partit
     assert_eq!(payload.as_deref(), Some("bad"));
     let original = [("poison", "arsenic"), ("trace", "1"), ("note", "null"), ("trace", "2")];
     assert_eq!(headers[..4], original.map(|(name, value)| (name.to_owned(), value.to_owned())));
-    let told: BTreeMap<_, _> = headers[4..].iter().cloned().collect();
+    let added: BTreeMap<_, _> = headers[4..].iter().cloned().collect();
     let expected = [
         ("attempts", "2".to_owned()),
         ("cluster", "a".to_owned()),
@@ -124,7 +111,7 @@ async fn a_poisoned_message_lands_in_the_groups_dead_letter_topic_and_the_partit
         ("topic", "orders".to_owned()),
     ];
     let expected = expected.map(|(name, value)| (format!("__zms.dlq.{name}"), value));
-    assert_eq!(told, expected.into_iter().collect());
+    assert_eq!(added, expected.into_iter().collect());
     let (_, payload, _) = letters.iter().find(|letter| letter.0.as_deref() == Some("o-8")).unwrap();
     assert_eq!(*payload, None, "a tombstone stays one");
     assert_eq!(counts(&billing).dead_letter_failures, 0);
@@ -132,14 +119,14 @@ async fn a_poisoned_message_lands_in_the_groups_dead_letter_topic_and_the_partit
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_is_not_registered_shows_in_the_inspection_and_the_letter_goes_out_once_it_is() {
-    let sandbox = billing().await;
+async fn unregistered_dead_letter_topic_blocks_visibly_until_it_is_registered() {
+    let sandbox = orders_and_billing(1).await;
     let zms = connect(&sandbox).await;
-    // Gives a topic up soon, so that the test need not wait for long. On a slow machine that is too soon for the group
-    // as well; then it tries again.
-    let hasty = sandbox.builder().resolve_timeout(Duration::from_millis(500)).connect().await.unwrap();
+    // A short resolve timeout keeps the test fast. On a slow machine it can expire for the group too, so retry.
+    let short_timeout =
+        sandbox.builder().resolve_timeout(Duration::from_millis(500)).connect().await.unwrap();
     let billing = loop {
-        match hasty.subscribe("billing").retry(QUICK).handle(digest).await {
+        match short_timeout.subscribe("billing").retry(QUICK).handle(fail_if_poisoned).await {
             Err(SubscribeError::Unresolved(_)) => {}
             begun => break begun.unwrap(),
         }
@@ -154,23 +141,23 @@ async fn a_topic_that_is_not_registered_shows_in_the_inspection_and_the_letter_g
     assert_eq!(counts(&billing).handled, 0);
 
     sandbox.topic("dlq.billing", 1, "b").await.unwrap();
-    until("it goes out", || counts(&billing).dead_lettered == 1).await;
-    until("its message is over", || counts(&billing).handled == 1).await;
+    until("the dead letter is published", || counts(&billing).dead_lettered == 1).await;
+    until("its message is completed", || counts(&billing).handled == 1).await;
     until("nothing is wrong any more", || trouble(&billing).is_none()).await;
-    hasty.close(TIMEOUT).await.unwrap();
+    short_timeout.close(TIMEOUT).await.unwrap();
     zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn letters_go_out_until_the_close_has_ended_the_subscriptions() {
-    let sandbox = billing().await;
+async fn dead_letters_are_published_until_close_has_stopped_the_subscriptions() {
+    let sandbox = orders_and_billing(1).await;
     sandbox.topic("lost", 1, "b").await.unwrap();
     let zms = connect(&sandbox).await;
     let billing = subscribe(&zms, QUICK.attempts(1).dead_letter_topic("lost")).await;
     for _ in 0..200 {
         zms.send("orders", poison("bad")).await.unwrap();
     }
-    until("some are given up", || counts(&billing).dead_lettered > 3).await;
+    until("some are dead-lettered", || counts(&billing).dead_lettered > 3).await;
     zms.close(TIMEOUT).await.unwrap();
     let counts = counts(&billing);
     assert_eq!((counts.dead_letter_failures, counts.late_completions), (0, 0));
@@ -179,8 +166,8 @@ async fn letters_go_out_until_the_close_has_ended_the_subscriptions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_subscription_that_outlives_its_handle_can_still_give_messages_up() {
-    let sandbox = billing().await;
+async fn subscription_that_outlives_its_handle_can_still_dead_letter() {
+    let sandbox = orders_and_billing(1).await;
     sandbox.topic("dlq.billing", 1, "b").await.unwrap();
     let zms = connect(&sandbox).await;
     let billing = subscribe(&zms, QUICK).await;
@@ -188,14 +175,14 @@ async fn a_subscription_that_outlives_its_handle_can_still_give_messages_up() {
     drop(zms);
     let other = connect(&sandbox).await;
     other.send("orders", poison("bad")).await.unwrap();
-    until("it goes out", || counts(&billing).dead_lettered == 1).await;
+    until("the dead letter is published", || counts(&billing).dead_lettered == 1).await;
     billing.shutdown(TIMEOUT).await.unwrap();
     other.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_letter_that_its_topic_never_takes_holds_its_partition_visibly() {
-    let sandbox = billing().await;
+async fn undeliverable_dead_letter_blocks_its_partition_visibly() {
+    let sandbox = orders_and_billing(1).await;
     sandbox.topic("dlq.billing", 1, "b").await.unwrap();
     let limit = ("message.max.bytes".to_owned(), "2000".to_owned());
     let narrow = ClusterName::new("b").unwrap();
@@ -215,15 +202,15 @@ async fn a_letter_that_its_topic_never_takes_holds_its_partition_visibly() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_name_that_is_not_valid_in_a_topic_name_needs_an_explicit_dead_letter_topic() {
-    let sandbox = billing().await;
+    let sandbox = orders_and_billing(1).await;
     sandbox.group("order service", "orders").await.unwrap();
     sandbox.topic("rejected", 1, "a").await.unwrap();
     let zms = connect(&sandbox).await;
-    let error = zms.subscribe("order service").retry(QUICK).handle(digest).await.unwrap_err();
+    let error = zms.subscribe("order service").retry(QUICK).handle(fail_if_poisoned).await.unwrap_err();
     assert!(error.to_string().contains("RetryPolicy::dead_letter_topic"), "{error}");
 
     let policy = QUICK.dead_letter_topic("rejected");
-    let _subscription = zms.subscribe("order service").retry(policy).handle(digest).await.unwrap();
+    let _subscription = zms.subscribe("order service").retry(policy).handle(fail_if_poisoned).await.unwrap();
     zms.send("orders", poison("paid")).await.unwrap();
     let (_reader, letters) = read(&sandbox, &zms, "rejected").await;
     until("the dead letter arrives", || !letters.lock().unwrap().is_empty()).await;

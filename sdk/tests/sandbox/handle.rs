@@ -1,4 +1,4 @@
-//! The handle as services use it, on in-process clusters.
+//! The `Zms` handle: names, subscriptions, health and closing.
 
 use std::{
     sync::{
@@ -14,21 +14,10 @@ use zms_sdk::{
     testing::Sandbox,
 };
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let wait = async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, wait).await.expect(what);
-}
+use crate::support::{TIMEOUT, orders_and_billing, until};
 
 async fn orders_on_a() -> (Sandbox, Zms) {
-    let sandbox = Sandbox::start(["a", "b"]).await.expect("starts");
-    sandbox.topic("orders", 2, "a").await.expect("is new");
-    sandbox.group("billing", "orders").await.expect("is new");
+    let sandbox = orders_and_billing(2).await;
     let zms = sandbox.connect().await.expect("connects");
     (sandbox, zms)
 }
@@ -41,12 +30,12 @@ async fn one_way_messages_reach_a_topic_that_was_never_used_before() {
     }
     until("all are delivered", || zms.status().sends.delivered == 50).await;
     zms.send_oneway("no-such-topic", Message::new("nowhere"));
-    until("the one that leads nowhere is counted", || zms.status().sends.dropped_oneway == 1).await;
+    until("the message to the unknown topic is counted", || zms.status().sends.dropped_oneway == 1).await;
     zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn callbacks_hear_of_every_ending() {
+async fn callbacks_receive_every_result() {
     let (_sandbox, zms) = orders_on_a().await;
     let (ok, failed) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     for topic in ["orders", "no-such-topic", "not a name"] {
@@ -77,7 +66,7 @@ async fn a_first_send_under_contention_opens_one_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_that_lead_nowhere_leave_nothing_behind() {
+async fn unknown_names_leave_no_state_behind() {
     let (sandbox, _) = orders_on_a().await;
     let zms = sandbox.builder().resolve_timeout(Duration::from_secs(5)).connect().await.unwrap();
     let error = zms.send("no-such-topic", Message::new("kept").key("k")).await.unwrap_err();
@@ -97,14 +86,14 @@ async fn a_group_can_be_subscribed_to_again_once_its_subscription_has_ended() {
     let again = zms.subscribe("billing").handle(|_| async {}).await;
     assert!(matches!(again, Err(SubscribeError::AlreadySubscribed { .. })));
     first.shutdown(TIMEOUT).await.unwrap();
-    until("its place is free", || zms.status().groups == 0).await;
+    until("the group is released", || zms.status().groups == 0).await;
     let second = zms.subscribe("billing").handle(|_| async {}).await.unwrap();
     second.ready().await.unwrap();
     zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn handlers_may_send_until_the_close_has_ended_them() {
+async fn handlers_can_send_until_close_has_stopped_them() {
     let (sandbox, zms) = orders_on_a().await;
     sandbox.topic("invoices", 2, "b").await.unwrap();
     let sender = zms.clone();
@@ -127,7 +116,7 @@ async fn handlers_may_send_until_the_close_has_ended_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_close_everything_says_so() {
+async fn every_call_fails_after_close() {
     let (_sandbox, zms) = orders_on_a().await;
     let producer = zms.producer("orders").await.unwrap();
     zms.close(TIMEOUT).await.unwrap();
@@ -139,7 +128,7 @@ async fn after_a_close_everything_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_property_that_no_client_takes_is_refused_at_once_and_leaves_the_group_free() {
+async fn invalid_consumer_property_is_rejected_and_leaves_the_group_free() {
     let (_sandbox, zms) = orders_on_a().await;
     for (property, value) in [("no.such", "1"), ("session.timeout.ms", "soon")] {
         let refused = zms.subscribe("billing").property(property, value).handle_blocking(|_| ()).await;
@@ -156,7 +145,7 @@ async fn a_property_that_no_client_takes_is_refused_at_once_and_leaves_the_group
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handle_tells_how_its_parts_are() {
+async fn health_covers_subscriptions_and_the_registry() {
     let (sandbox, zms) = orders_on_a().await;
     let idle = serde_json::to_value(zms.health()).unwrap();
     let nothing = serde_json::json!({"registryAwaySinceMs": null, "subscriptions": [], "unusable": []});
@@ -167,7 +156,7 @@ async fn a_handle_tells_how_its_parts_are() {
     assert_eq!(zms.health().subscriptions[0].group.as_str(), "billing");
 
     sandbox.registry_down();
-    until("the registry is missed", || zms.health().registry_away.is_some()).await;
+    until("the registry outage is reported", || zms.health().registry_away.is_some()).await;
     let away = |cause: &Cause| matches!(cause, Cause::RegistryAway { .. });
     let Health::Degraded { causes } = sub.health() else { panic!("{:?}", sub.health()) };
     assert!(causes.iter().all(away), "{causes:?}");

@@ -1,4 +1,4 @@
-//! More topics than are followed from the start: those beyond a hundred are looked up, and followed from their first message on.
+//! Lazy topics: beyond the first hundred, a topic is only looked up, and is watched from its first message on.
 
 use std::time::Duration;
 
@@ -11,21 +11,21 @@ use zms_sdk::{
 
 use crate::common::{until, within};
 
-const FOLLOWED: usize = 100;
+const WATCHED: usize = 100;
 
 fn name(number: usize) -> String {
     format!("topic-{number}")
 }
 
-/// So many topics more than are followed, all on `a`, with their producers; those of the further ones.
-async fn further(sandbox: &Sandbox, zms: &Zms, more: usize) -> Vec<Producer> {
+/// Creates producers for `WATCHED + more` topics on `a`, and returns those of the lazy topics.
+async fn lazy(sandbox: &Sandbox, zms: &Zms, more: usize) -> Vec<Producer> {
     let mut producers = Vec::new();
-    for number in 0..FOLLOWED + more {
+    for number in 0..WATCHED + more {
         sandbox.topic(&name(number), 1, "a").await.unwrap();
         producers.push(within("a producer", zms.producer(&name(number))).await.unwrap());
     }
-    assert!(producers[..FOLLOWED].iter().all(|producer| producer.cluster().is_some()));
-    producers.split_off(FOLLOWED)
+    assert!(producers[..WATCHED].iter().all(|producer| producer.cluster().is_some()));
+    producers.split_off(WATCHED)
 }
 
 async fn registered(sandbox: &Sandbox, producer: &Producer) -> usize {
@@ -33,13 +33,13 @@ async fn registered(sandbox: &Sandbox, producer: &Producer) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_further_topic_is_followed_from_its_first_message_on() {
+async fn lazy_topic_is_watched_from_its_first_message() {
     let sandbox = Sandbox::start(["a", "b"]).await.unwrap();
     let zms = sandbox.connect().await.unwrap();
-    let further = further(&sandbox, &zms, 6).await;
-    let [sent, tried, one_way, by_hand, planned, unused] = &further[..] else { unreachable!() };
-    assert_eq!(zms.status().topics, FOLLOWED);
-    for producer in &further {
+    let lazy = lazy(&sandbox, &zms, 6).await;
+    let [sent, tried, one_way, switched, migrated, unused] = &lazy[..] else { unreachable!() };
+    assert_eq!(zms.status().topics, WATCHED);
+    for producer in &lazy {
         within("nothing to wait for", producer.flush()).await;
         assert_eq!((producer.cluster(), producer.in_flight()), (None, 0));
         assert_eq!(registered(&sandbox, producer).await, 0);
@@ -50,7 +50,7 @@ async fn a_further_topic_is_followed_from_its_first_message_on() {
     assert_eq!(sent.cluster().unwrap().as_str(), "a");
     assert_eq!(registered(&sandbox, sent).await, 1);
 
-    // Nothing that never waits is refused for that, and all keeps its order.
+    // Non-blocking sends are accepted too, and keep their order.
     let sendings: Vec<_> = (0..10).map(|_| tried.try_send(Message::new("one").key("k")).unwrap()).collect();
     for (offset, sending) in (0..).zip(sendings) {
         assert_eq!(within("its report", sending).await.unwrap().offset, Some(offset));
@@ -60,14 +60,14 @@ async fn a_further_topic_is_followed_from_its_first_message_on() {
     let receipt = within("the next one", zms.send(one_way.topic().as_str(), Message::new("two"))).await;
     assert_eq!(receipt.unwrap().offset, Some(1));
 
-    // Where it is by then, however it got there.
-    sandbox.switch_topic(by_hand.topic().as_str(), "b").await.unwrap();
-    within("the move", sandbox.migrate(planned.topic().as_str(), "b")).await.unwrap();
-    for producer in [by_hand, planned] {
+    // The first message goes to the current cluster, after a manual switch or a migration.
+    sandbox.switch_topic(switched.topic().as_str(), "b").await.unwrap();
+    within("the migration", sandbox.migrate(migrated.topic().as_str(), "b")).await.unwrap();
+    for producer in [switched, migrated] {
         let receipt = within("a first message", producer.send(Message::new("one"))).await.unwrap();
         assert_eq!(receipt.cluster.as_str(), "b");
     }
-    assert_eq!((unused.cluster(), zms.status().topics), (None, FOLLOWED + 5));
+    assert_eq!((unused.cluster(), zms.status().topics), (None, WATCHED + 5));
 
     zms.close(Duration::from_secs(30)).await.unwrap();
     let late = within("a refusal", unused.send(Message::new("late"))).await;
@@ -75,31 +75,31 @@ async fn a_further_topic_is_followed_from_its_first_message_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_message_is_sent_also_while_the_registry_is_away() {
+async fn first_message_is_sent_during_a_registry_outage() {
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     let directory = tempfile::tempdir().unwrap();
     let builder = sandbox.builder().snapshot_directory(directory.path());
     let zms = builder.offline_grace(Duration::from_millis(100)).connect().await.unwrap();
-    let further = further(&sandbox, &zms, 1).await;
+    let lazy = lazy(&sandbox, &zms, 1).await;
     sandbox.registry_down();
-    let receipt = within("a first message", further[0].send(Message::new("one"))).await.unwrap();
+    let receipt = within("a first message", lazy[0].send(Message::new("one"))).await.unwrap();
     assert_eq!(receipt.cluster.as_str(), "a");
     sandbox.registry_up();
-    until("it is followed", || zms.status().routes_from_snapshot == 0).await;
-    assert_eq!(registered(&sandbox, &further[0]).await, 1);
+    until("the topic is watched", || zms.status().routes_from_snapshot == 0).await;
+    assert_eq!(registered(&sandbox, &lazy[0]).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_to_a_further_topic_that_has_gone_say_so_and_wait_for_its_return() {
+async fn sends_to_a_removed_lazy_topic_fail_until_it_returns() {
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     let options = ProducerOptions::new().profile(Profile::Latency).property("request.timeout.ms", "1000");
     let options = options.property("message.timeout.ms", "5000");
     let builder = sandbox.builder().producer(options).resolve_timeout(Duration::from_secs(1));
     let zms = builder.connect().await.unwrap();
-    let further = further(&sandbox, &zms, 1).await;
-    let topic: &TopicName = further[0].topic();
+    let lazy = lazy(&sandbox, &zms, 1).await;
+    let topic: &TopicName = lazy[0].topic();
     sandbox.admin().remove_topic(topic, Safety::Checked).await.unwrap();
-    let lost = within("an answer", further[0].send(Message::new("one"))).await.unwrap_err();
+    let lost = within("an answer", lazy[0].send(Message::new("one"))).await.unwrap_err();
     assert!(
         matches!(lost, SendError::Held { .. }) && lost.to_string().contains("not in the registry"),
         "{lost}"
@@ -108,8 +108,8 @@ async fn messages_to_a_further_topic_that_has_gone_say_so_and_wait_for_its_retur
     let cluster = ClusterName::new("a").unwrap();
     sandbox.admin().add_topic(topic, Format::Json, &cluster, |_| ()).await.unwrap();
     let receipt = loop {
-        // It is looked for less and less often.
-        if let Ok(receipt) = within("an answer", further[0].send(Message::new("two"))).await {
+        // The lookup is retried with backoff.
+        if let Ok(receipt) = within("an answer", lazy[0].send(Message::new("two"))).await {
             break receipt;
         }
     };
@@ -117,17 +117,17 @@ async fn messages_to_a_further_topic_that_has_gone_say_so_and_wait_for_its_retur
 }
 
 #[test]
-fn a_first_message_after_the_runtime_has_gone_ends() {
+fn first_message_fails_after_the_runtime_has_gone() {
     let runtime =
         || tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let (outer, inner) = (runtime(), runtime());
     let sandbox = outer.block_on(Sandbox::start(["a"])).unwrap();
-    let (_zms, further) = inner.block_on(async {
+    let (_zms, lazy) = inner.block_on(async {
         let zms = sandbox.connect().await.unwrap();
-        let further = further(&sandbox, &zms, 1).await;
-        (zms, further)
+        let lazy = lazy(&sandbox, &zms, 1).await;
+        (zms, lazy)
     });
     inner.shutdown_background();
-    let late = outer.block_on(within("an answer", further[0].send(Message::new("late"))));
+    let late = outer.block_on(within("an answer", lazy[0].send(Message::new("late"))));
     assert!(matches!(late, Err(SendError::Closed { .. })), "{late:?}");
 }

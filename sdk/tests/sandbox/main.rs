@@ -1,8 +1,7 @@
-//! The handle as services use it, on Kafka clusters inside the process. What looks at the process as a whole, such as its
-//! log, has a program of its own beside this one.
+//! The public API on in-process Kafka clusters. Tests of process-wide state, such as the log, have their own binaries.
 
 #![cfg(feature = "testing")]
-#![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod buffer;
 #[path = "../common/mod.rs"]
@@ -23,3 +22,4 @@ mod send_api;
 mod settings;
 mod shutdown;
 mod stress;
+mod support;

@@ -1,4 +1,4 @@
-//! Callbacks and handlers that panic with something that panics again when it is dropped.
+//! Callbacks and handlers whose panic payload panics again when it is dropped.
 
 use std::{
     panic::panic_any,
@@ -11,24 +11,23 @@ use std::{
 
 use zms_sdk::{Delivery, Message, testing::Sandbox};
 
-/// Generous: reached only when a test fails.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::TIMEOUT;
 
-/// Panics when it is dropped, if that is not already for a panic.
-struct Bomb;
+/// Panics when it is dropped, unless the thread is already panicking.
+struct PanicsOnDrop;
 
-impl Drop for Bomb {
+impl Drop for PanicsOnDrop {
     fn drop(&mut self) {
-        assert!(std::thread::panicking(), "a bomb went off");
+        assert!(std::thread::panicking(), "the payload's destructor panicked");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_callback_whose_panic_panics_again_harms_no_later_send() {
+async fn callback_with_a_panicking_payload_does_not_affect_later_sends() {
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     sandbox.topic("orders", 1, "a").await.unwrap();
     let zms = sandbox.connect().await.unwrap();
-    zms.send_with("orders", Message::new("first"), |_| panic_any(Bomb)).await;
+    zms.send_with("orders", Message::new("first"), |_| panic_any(PanicsOnDrop)).await;
     for _ in 0..3 {
         let sent = tokio::time::timeout(TIMEOUT, zms.send("orders", Message::new("next"))).await;
         sent.expect("sends hang").unwrap();
@@ -38,7 +37,7 @@ async fn a_callback_whose_panic_panics_again_harms_no_later_send() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handler_whose_panic_panics_again_is_tried_again() {
+async fn handler_with_a_panicking_payload_is_retried() {
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     sandbox.topic("orders", 1, "a").await.unwrap();
     let zms = sandbox.connect().await.unwrap();
@@ -48,7 +47,7 @@ async fn a_handler_whose_panic_panics_again_is_tried_again() {
         let counted = Arc::clone(&runs);
         let handle = move || {
             if counted.fetch_add(1, SeqCst) == 0 {
-                panic_any(Bomb);
+                panic_any(PanicsOnDrop);
             }
         };
         let subscriber = zms.subscribe(group).workers(1);

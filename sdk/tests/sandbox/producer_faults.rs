@@ -1,12 +1,12 @@
-//! Clusters that refuse, stall or flood, on in-process ones: who learns of it, and who does not notice.
+//! Producers on clusters that reject, stall or are flooded, and the isolation between topics.
 
 use std::{
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
+        atomic::{AtomicBool, Ordering::SeqCst},
     },
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use zms_core::metadata::ClusterSpec;
@@ -21,11 +21,11 @@ use zms_sdk::{
     testing::{Api, BrokerError},
 };
 
-use crate::common::{TIMEOUT, sandbox, until, within};
+use crate::common::{StallDetector, TIMEOUT, sandbox, until, within};
 
 const BUFFER: usize = 1 << 20;
 
-/// Without idempotence, which the in-process cluster does not have; in order all the same.
+/// Options without idempotence, which the mock cluster lacks. One request in flight keeps the order.
 fn plain() -> ProducerOptions {
     ProducerOptions::new()
         .profile(Profile::Custom)
@@ -40,14 +40,14 @@ fn plain() -> ProducerOptions {
         .property("reconnect.backoff.max.ms", "200")
 }
 
-async fn all_room_is_back(zms: &Zms) {
-    until("all room is back", || zms.status().sends.free_bytes == BUFFER).await;
+async fn until_buffer_is_free(zms: &Zms) {
+    until("the buffer is free", || zms.status().sends.free_bytes == BUFFER).await;
     let stats = zms.status().sends;
     assert_eq!((stats.waiting, stats.held), (0, 0), "{stats:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_message_of_a_batch_that_fails_has_its_own_result_and_the_next_one_arrives() {
+async fn each_message_of_a_failed_batch_has_a_result_and_the_next_send_succeeds() {
     let sandbox = sandbox(1, &[("orders", "a")]).await;
     let zms = sandbox.builder().producer(plain().property("linger.ms", "1000")).connect().await.unwrap();
     let producer = zms.producer("orders").await.unwrap();
@@ -68,10 +68,10 @@ async fn each_message_of_a_batch_that_fails_has_its_own_result_and_the_next_one_
             assert_eq!(*found, kind, "{error}");
             assert!(!error.is_retryable(), "{error}");
         }
-        // A refusal by an ACL is remembered for some time.
+        // The client remembers an authorization failure for a while.
         until_delivered(&zms, "orders").await;
     }
-    all_room_is_back(&zms).await;
+    until_buffer_is_free(&zms).await;
     within("the close", zms.close(TIMEOUT)).await.unwrap();
 }
 
@@ -85,9 +85,9 @@ async fn until_delivered(zms: &Zms, topic: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_is_full_keeps_messages_waiting_in_their_order_and_harms_no_other_cluster() {
+async fn storage_errors_keep_messages_in_order_and_do_not_affect_other_clusters() {
     let sandbox = sandbox(1, &[("orders", "a"), ("lively", "b")]).await;
-    // Tried again for as long as the messages have time.
+    // Sends are retried until the delivery timeout.
     let options = plain().property("message.timeout.ms", "300000").property("batch.num.messages", "1");
     let zms = sandbox.builder().producer(options).connect().await.unwrap();
     let producer = zms.producer("orders").await.unwrap();
@@ -100,10 +100,12 @@ async fn a_disk_that_is_full_keeps_messages_waiting_in_their_order_and_harms_no_
         let note = move |result: Result<zms_sdk::Receipt, SendError>| {
             order.lock().unwrap().push((n, result.unwrap().offset.unwrap()));
         };
-        within("room", producer.send_with(Message::new(n.to_string()), note)).await;
+        within("buffer memory", producer.send_with(Message::new(n.to_string()), note)).await;
     }
     for _ in 0..100 {
-        within("a receipt", zms.try_send("lively", Message::new("x")).expect("there is room")).await.unwrap();
+        within("a receipt", zms.try_send("lively", Message::new("x")).expect("the buffer has space"))
+            .await
+            .unwrap();
     }
     assert!(order.lock().unwrap().is_empty(), "the disk is full");
     assert_eq!(producer.in_flight(), 50);
@@ -111,12 +113,12 @@ async fn a_disk_that_is_full_keeps_messages_waiting_in_their_order_and_harms_no_
     until("all are stored", || order.lock().unwrap().len() == 50).await;
     let order = order.lock().unwrap().clone();
     assert_eq!(order, (0..50).map(|n| (n, i64::try_from(n).unwrap())).collect::<Vec<_>>());
-    all_room_is_back(&zms).await;
+    until_buffer_is_free(&zms).await;
     within("the close", zms.close(TIMEOUT)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_stays_full_ends_each_send_once_with_the_reason() {
+async fn persistent_storage_errors_fail_each_send_once() {
     let sandbox = sandbox(1, &[("orders", "a")]).await;
     let options = plain().property("message.timeout.ms", "3000").property("request.timeout.ms", "1000");
     let zms = sandbox.builder().producer(options).connect().await.unwrap();
@@ -129,13 +131,13 @@ async fn a_disk_that_stays_full_ends_each_send_once_with_the_reason() {
         assert!(matches!(error, SendError::NotSent { .. } | SendError::Unknown { .. }), "{error}");
         assert!(error.to_string().contains("orders on cluster a"), "{error}");
     }
-    all_room_is_back(&zms).await;
+    until_buffer_is_free(&zms).await;
     let stats = zms.status().sends;
     assert_eq!((stats.delivered, stats.not_sent + stats.unknown), (0, 200));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flooding_topic_takes_room_from_no_other_topic_of_its_cluster() {
+async fn flooding_topic_does_not_take_memory_from_other_topics() {
     let sandbox = sandbox(1, &[("flood", "a"), ("brook", "a")]).await;
     let zms = sandbox.builder().producer(plain().property("max.in.flight", "5")).connect().await.unwrap();
     for topic in ["flood", "brook"] {
@@ -153,9 +155,9 @@ async fn a_flooding_topic_takes_room_from_no_other_topic_of_its_cluster() {
             })
         })
         .collect();
-    until("the flood fills its share", || zms.status().sends.waits.topic_share.now > 0).await;
+    until("the flood fills its quota", || zms.status().sends.waits.topic_share.now > 0).await;
     for _ in 0..50 {
-        let sending = zms.try_send("brook", Message::new(vec![7; 1_000])).expect("there is room");
+        let sending = zms.try_send("brook", Message::new(vec![7; 1_000])).expect("the buffer has space");
         within("a receipt", sending).await.unwrap();
     }
     let stats = zms.status().sends;
@@ -165,11 +167,11 @@ async fn a_flooding_topic_takes_room_from_no_other_topic_of_its_cluster() {
     for task in flood {
         within("the flood ends", task).await.unwrap();
     }
-    all_room_is_back(&zms).await;
+    until_buffer_is_free(&zms).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_refused_a_hundred_thousand_times_is_the_same_and_has_cost_no_room() {
+async fn repeatedly_rejected_message_is_unchanged_and_leaks_no_memory() {
     let sandbox = sandbox(1, &[("orders", "a")]).await;
     let options = plain().property("message.timeout.ms", "300000");
     let zms = sandbox.builder().producer(options).connect().await.unwrap();
@@ -186,7 +188,7 @@ async fn a_message_refused_a_hundred_thousand_times_is_the_same_and_has_cost_no_
     assert!(matches!(**cause, FullCause::Topic { .. }), "{full}");
     let free = zms.status().sends.free_bytes;
     let given = Message::tombstone("k").header("h", "1").null_header("n").timestamp_ms(7).partition(0);
-    // The rest of its share: a tombstone needs little.
+    // Fill the rest of the topic's quota with small tombstones.
     while let Ok(sending) = producer.try_send(given.clone()) {
         filling.push(sending);
     }
@@ -203,65 +205,17 @@ async fn a_message_refused_a_hundred_thousand_times_is_the_same_and_has_cost_no_
         within("a receipt", sending).await.unwrap();
     }
     within("a receipt", producer.send(message)).await.unwrap();
-    all_room_is_back(&zms).await;
-}
-
-#[derive(Clone, Default)]
-struct Gap(Arc<AtomicU64>);
-
-impl Gap {
-    fn note(&self, before: Instant) {
-        self.0.fetch_max(u64::try_from(before.elapsed().as_millis()).unwrap_or(u64::MAX), SeqCst);
-    }
-}
-
-/// Whether nothing ran on the runtime of one thread for much longer than the machine lets any thread wait.
-struct Ticker {
-    runtime: Gap,
-    machine: Gap,
-    stop: Arc<AtomicBool>,
-}
-
-impl Ticker {
-    fn start() -> Self {
-        let ticker = Self { runtime: Gap::default(), machine: Gap::default(), stop: Arc::default() };
-        let (gap, stop) = (ticker.runtime.clone(), ticker.stop.clone());
-        tokio::spawn(async move {
-            while !stop.load(SeqCst) {
-                let before = Instant::now();
-                tokio::time::sleep(Duration::from_millis(10)).await;
-                gap.note(before);
-            }
-        });
-        let (gap, stop) = (ticker.machine.clone(), ticker.stop.clone());
-        thread::spawn(move || {
-            while !stop.load(SeqCst) {
-                let before = Instant::now();
-                thread::sleep(Duration::from_millis(10));
-                gap.note(before);
-            }
-        });
-        ticker
-    }
-
-    fn assert_nothing_blocked(self) {
-        self.stop.store(true, SeqCst);
-        let (longest, usual) = (self.runtime.0.load(SeqCst), self.machine.0.load(SeqCst));
-        assert!(
-            longest < 1_000 + 10 * usual,
-            "nothing ran for {longest} ms; other threads wait up to {usual} ms"
-        );
-    }
+    until_buffer_is_free(&zms).await;
 }
 
 #[test]
-fn nothing_that_a_sender_calls_blocks_a_runtime_of_one_thread_when_the_cluster_is_slow_or_gone() {
+fn producer_calls_never_block_a_current_thread_runtime() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let sandbox = sandbox(1, &[("slow", "a"), ("gone", "b")]).await;
-        // Each answer takes longer than what is asserted in the end.
+        // Each response takes longer than the stall that the test allows.
         sandbox.cluster("a").unwrap().round_trip_time(Duration::from_secs(3)).unwrap();
-        let ticker = Ticker::start();
+        let stalls = StallDetector::start();
         for topic in ["slow", "gone"] {
             let zms = sandbox.builder().producer(plain()).connect().await.unwrap();
             if topic == "gone" {
@@ -276,31 +230,31 @@ fn nothing_that_a_sender_calls_blocks_a_runtime_of_one_thread_when_the_cluster_i
             let _flushed = tokio::time::timeout(Duration::from_secs(1), producer.flush()).await;
             zms.resize_buffer(BUFFER / 2).unwrap();
             let (_status, _health) = (zms.status(), zms.health());
-            // A close at its limit, and a handle that is dropped with all that it has.
+            // Drop one handle with messages in flight, and let the close of the other time out.
             let other = sandbox.builder().producer(plain()).connect().await.unwrap();
             other.send_oneway(topic, Message::new("x"));
             until("it is handed over", || !other.status().sends.open_clients.is_empty()).await;
             drop(other);
-            let _given_up = within("the close", zms.close(Duration::from_secs(1))).await;
+            let _result = within("the close", zms.close(Duration::from_secs(1))).await;
             drop((producer, zms));
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
-        ticker.assert_nothing_blocked();
+        stalls.assert_never_blocked().await;
     });
 }
 
-/// Opens its producers when the test says so.
+/// An engine that opens producers only when the test allows it.
 #[derive(Debug)]
-struct Slow {
+struct GatedEngine {
     engine: KafkaEngine,
-    is_asked: AtomicBool,
-    opens: AtomicBool,
+    is_opening: AtomicBool,
+    may_open: AtomicBool,
 }
 
-impl Engine for Slow {
+impl Engine for GatedEngine {
     fn open_producer(&self, spec: &ProducerSpec) -> Result<Arc<dyn ProducerClient>, OpenError> {
-        self.is_asked.store(true, SeqCst);
-        while !self.opens.load(SeqCst) {
+        self.is_opening.store(true, SeqCst);
+        while !self.may_open.load(SeqCst) {
             thread::sleep(Duration::from_millis(1));
         }
         self.engine.open_producer(spec)
@@ -320,15 +274,19 @@ impl Engine for Slow {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_send_that_is_given_up_while_the_client_opens_leaves_no_topic_that_nobody_follows() {
+async fn first_send_cancelled_while_the_client_opens_leaves_the_topic_watched() {
     let sandbox = sandbox(1, &[("orders", "a")]).await;
-    let engine = Arc::new(Slow { engine: KafkaEngine::new(), is_asked: false.into(), opens: false.into() });
+    let engine = Arc::new(GatedEngine {
+        engine: KafkaEngine::new(),
+        is_opening: false.into(),
+        may_open: false.into(),
+    });
     let zms = sandbox.builder().engine(Arc::clone(&engine) as _).connect().await.unwrap();
     tokio::select! {
         sent = zms.send("orders", Message::new("one")) => panic!("{sent:?}"),
-        () = until("the client is being opened", || engine.is_asked.load(SeqCst)) => {}
+        () = until("the client is being opened", || engine.is_opening.load(SeqCst)) => {}
     }
-    engine.opens.store(true, SeqCst);
+    engine.may_open.store(true, SeqCst);
     until("the client is there", || zms.status().sends.clients == 1).await;
     sandbox.switch_topic("orders", "b").await.unwrap();
     within("it follows the topic", async {

@@ -1,4 +1,4 @@
-//! Whatever stands in the registry, and however it comes and goes, a running service goes on.
+//! A running service survives invalid registry data, session loss and outages.
 
 use std::time::{Duration, Instant};
 
@@ -12,8 +12,7 @@ use zms_sdk::{
     testing::{Fault, MemoryRegistry, Sandbox},
 };
 
-/// Generous: reached only when a test fails.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::{TIMEOUT, orders_and_billing, until};
 
 type Sending = JoinHandle<Result<Receipt, SendError>>;
 
@@ -27,10 +26,8 @@ async fn write(registry: &MemoryRegistry, path: &str, data: impl Into<Bytes>) {
     }
 }
 
-async fn world() -> (Sandbox, MemoryRegistry, Zms, Subscription) {
-    let sandbox = Sandbox::start(["a", "b"]).await.unwrap();
-    sandbox.topic("orders", 2, "a").await.unwrap();
-    sandbox.group("billing", "orders").await.unwrap();
+async fn start_service() -> (Sandbox, MemoryRegistry, Zms, Subscription) {
+    let sandbox = orders_and_billing(2).await;
     let session = sandbox.registry().connect();
     let zms = Zms::builder()
         .registry(session.shared())
@@ -71,25 +68,17 @@ async fn receipt(sending: Sending) -> Receipt {
     tokio::time::timeout(TIMEOUT, sending).await.expect("a held send hangs").unwrap().unwrap()
 }
 
-async fn until(what: &str, reached: impl Fn() -> bool) {
-    let limit = Instant::now() + TIMEOUT;
-    while !reached() {
-        assert!(Instant::now() < limit, "never: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
-/// Waits until what stands in the registry now is in force for sends, also when that changes nothing to be seen.
+/// Waits until the producer has applied the registry's current state, even if that has no visible effect.
 ///
-/// The topic's node is broken and mended: the reading that clears the complaint began after this call, and it has read
-/// the migration record before the topic's node.
-async fn in_force(registry: &MemoryRegistry, zms: &Zms) {
+/// It corrupts and then restores the topic's entry. The read that clears the error started after this call, and it read
+/// the migration record before the topic's entry.
+async fn until_applied(registry: &MemoryRegistry, zms: &Zms) {
     let path = "/zms/topic/orders";
     let good = registry.read(path).await.unwrap().unwrap().data;
     write(registry, path, "{").await;
-    until("a complaint", || !zms.status().troubles.is_empty()).await;
+    until("the error is reported", || !zms.status().troubles.is_empty()).await;
     write(registry, path, good).await;
-    until("no complaint", || zms.status().troubles.is_empty()).await;
+    until("the error is cleared", || zms.status().troubles.is_empty()).await;
 }
 
 fn garbage() -> Vec<Bytes> {
@@ -139,8 +128,8 @@ fn garbage() -> Vec<Bytes> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn garbage_in_any_node_stops_nothing_and_good_data_is_followed_again() {
-    let (sandbox, _session, zms, subscription) = world().await;
+async fn garbage_in_an_entry_stops_nothing_and_valid_data_is_applied_again() {
+    let (sandbox, _session, zms, subscription) = start_service().await;
     let registry = sandbox.registry();
     sent(&zms).await;
     let paths = ["/zms/topic/orders", "/zms/cluster/a", "/zms/consumergroup/billing"];
@@ -151,7 +140,7 @@ async fn garbage_in_any_node_stops_nothing_and_good_data_is_followed_again() {
             tokio::time::sleep(Duration::from_millis(15)).await;
             let cluster = tokio::time::timeout(TIMEOUT, zms.send("orders", Message::new("x"))).await;
             assert!(cluster.is_ok(), "garbage {number} in {path} holds sends; {:?}", zms.status());
-            // A handle that starts now fails or works, within its time.
+            // A new handle either fails or works, but does not hang.
             let newcomer =
                 sandbox.builder().resolve_timeout(Duration::from_millis(30)).connect().await.unwrap();
             let fresh = tokio::time::timeout(
@@ -164,19 +153,19 @@ async fn garbage_in_any_node_stops_nothing_and_good_data_is_followed_again() {
         }
         write(registry, path, good).await;
     }
-    until("no complaint", || zms.status().troubles.is_empty()).await;
+    until("the error is cleared", || zms.status().troubles.is_empty()).await;
     sandbox.switch_topic("orders", "b").await.unwrap();
     sent_to(&zms, "b").await;
-    until("the group moves too", || subscription.inspect().cluster.as_str() == "b").await;
+    until("the group switches too", || subscription.inspect().cluster.as_str() == "b").await;
     zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_in_the_migration_record_stops_nothing() {
-    let (sandbox, _session, zms, _subscription) = world().await;
+    let (sandbox, _session, zms, _subscription) = start_service().await;
     sent(&zms).await;
     for bad in garbage() {
-        // What is no record at all says nothing of a move; one of an unknown schema or phase does.
+        // Garbage is ignored, but a record with an unknown schema or phase would hold sends.
         if bad.windows(4).any(|text| text == b"warp" || text == b"\":99") {
             continue;
         }
@@ -196,13 +185,13 @@ fn record(phase: &str) -> String {
     )
 }
 
-/// Where sends go by the record, and that a held one goes where the next open phase says.
+/// In each phase, sends either go to the expected cluster or are held until the next phase that allows them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_planned_move_is_followed_phase_by_phase() {
-    let (sandbox, _session, zms, _subscription) = world().await;
+async fn producer_follows_a_migration_phase_by_phase() {
+    let (sandbox, _session, zms, _subscription) = start_service().await;
     sent(&zms).await;
     let mut held = Vec::new();
-    for (phase, goes) in [
+    for (phase, target) in [
         ("init", Some("a")),
         ("prepare", Some("a")),
         ("fence", None),
@@ -216,8 +205,8 @@ async fn a_planned_move_is_followed_phase_by_phase() {
         ("idle", Some("a")),
     ] {
         write(sandbox.registry(), "/zms/migration/orders", record(phase)).await;
-        in_force(sandbox.registry(), &zms).await;
-        let Some(cluster) = goes else {
+        until_applied(sandbox.registry(), &zms).await;
+        let Some(cluster) = target else {
             held.push(sending(&zms));
             until(phase, || {
                 zms.status().sends.held == held.len() || held.iter().any(JoinHandle::is_finished)
@@ -235,8 +224,8 @@ async fn a_planned_move_is_followed_phase_by_phase() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_send_held_from_the_very_start_goes_out_when_the_record_is_idle() {
-    let (sandbox, _s, _zms, _sub) = world().await;
+async fn first_send_held_by_a_fence_is_released_by_the_next_phase() {
+    let (sandbox, _s, _zms, _sub) = start_service().await;
     write(sandbox.registry(), "/zms/migration/orders", record("fence")).await;
     let zms = sandbox.connect().await.unwrap();
     let sending = sending(&zms);
@@ -256,8 +245,8 @@ async fn registrations(sandbox: &Sandbox) -> (usize, usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_registration_stands_whatever_becomes_of_the_session() {
-    let (sandbox, session, zms, _subscription) = world().await;
+async fn exactly_one_registration_survives_session_faults() {
+    let (sandbox, session, zms, _subscription) = start_service().await;
     let mut at = ["b", "a"].into_iter().cycle();
     sent(&zms).await;
     for round in 0..12 {
@@ -293,11 +282,11 @@ async fn one_registration_stands_whatever_becomes_of_the_session() {
         sent_to(&zms, to).await;
         let until = Instant::now() + TIMEOUT;
         loop {
-            let standing = registrations(&sandbox).await;
-            if standing == (1, 1) {
+            let counts = registrations(&sandbox).await;
+            if counts == (1, 1) {
                 break;
             }
-            assert!(Instant::now() < until, "round {round}: {standing:?} {:?}", zms.status());
+            assert!(Instant::now() < until, "round {round}: {counts:?} {:?}", zms.status());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -306,8 +295,8 @@ async fn one_registration_stands_whatever_becomes_of_the_session() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_long_outage_costs_no_send_and_the_change_behind_it_is_followed() {
-    let (sandbox, session, zms, _subscription) = world().await;
+async fn sends_continue_through_an_outage_and_the_change_is_applied_afterwards() {
+    let (sandbox, session, zms, _subscription) = start_service().await;
     sent(&zms).await;
     session.disconnect();
     sandbox.switch_topic("orders", "b").await.unwrap();
@@ -327,7 +316,7 @@ async fn a_long_outage_costs_no_send_and_the_change_behind_it_is_followed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_with_a_new_address_is_followed() {
-    let (sandbox, _session, zms, _subscription) = world().await;
+    let (sandbox, _session, zms, _subscription) = start_service().await;
     sent(&zms).await;
     let a = ClusterName::new("a").unwrap();
     let address = sandbox.cluster("b").unwrap().bootstrap().to_owned();
@@ -345,7 +334,7 @@ async fn a_cluster_with_a_new_address_is_followed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn health_reports_an_invalid_entry_until_it_is_fixed() {
-    let (_sandbox, registry, zms, subscription) = world().await;
+    let (_sandbox, registry, zms, subscription) = start_service().await;
     sent_to(&zms, "a").await;
     let is_stale = || {
         let Health::Degraded { causes } = subscription.health() else { return false };

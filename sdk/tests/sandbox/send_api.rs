@@ -1,11 +1,8 @@
-//! The ways to send by topic name, on in-process clusters.
+//! The send methods of `Zms`.
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicU64, Ordering::SeqCst},
-    },
+    sync::{Arc, Mutex},
     thread,
     time::{Duration, Instant},
 };
@@ -17,21 +14,11 @@ use zms_sdk::{
     testing::Sandbox,
 };
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let wait = async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, wait).await.expect(what);
-}
+use crate::common::StallDetector;
+use crate::support::{TIMEOUT, orders_and_billing, until};
 
 async fn orders_on_a() -> (Sandbox, Zms) {
-    let sandbox = Sandbox::start(["a", "b"]).await.expect("starts");
-    sandbox.topic("orders", 2, "a").await.expect("is new");
-    sandbox.group("billing", "orders").await.expect("is new");
+    let sandbox = orders_and_billing(2).await;
     let zms = sandbox.connect().await.expect("connects");
     (sandbox, zms)
 }
@@ -41,7 +28,7 @@ fn rich(text: &str) -> Message {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_never_used_before_is_fetched_while_its_messages_come_back() {
+async fn try_send_returns_the_message_until_the_route_is_resolved() {
     let (_sandbox, zms) = orders_on_a().await;
     let mut refused = 0;
     let sending = loop {
@@ -68,7 +55,7 @@ async fn a_topic_never_used_before_is_fetched_while_its_messages_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_way_to_send_arrives_by_name() {
+async fn every_send_method_delivers() {
     let (_sandbox, zms) = orders_on_a().await;
     let seen = Arc::<Mutex<Vec<String>>>::default();
     let reader = Arc::clone(&seen);
@@ -77,7 +64,7 @@ async fn every_way_to_send_arrives_by_name() {
         .subscribe("billing")
         .handle_blocking(move |delivery: Delivery| {
             let text = String::from_utf8_lossy(delivery.payload().unwrap_or_default()).into_owned();
-            // Handlers without async send as threads do.
+            // A blocking handler uses the blocking send.
             if text == "echo" {
                 sender.send_blocking("orders", Message::new("echoed")).unwrap();
             }
@@ -107,7 +94,7 @@ async fn every_way_to_send_arrives_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_that_leads_nowhere_gives_every_message_back() {
+async fn unknown_topic_returns_every_message() {
     let (sandbox, _) = orders_on_a().await;
     let zms = sandbox.builder().resolve_timeout(Duration::from_millis(200)).connect().await.unwrap();
     let results = zms.send_batch("no-such-topic", vec![rich("one"), rich("two")]).await;
@@ -127,7 +114,7 @@ async fn a_name_that_leads_nowhere_gives_every_message_back() {
 }
 
 #[test]
-fn a_blocking_send_after_its_runtime_has_ended_says_so() {
+fn blocking_send_fails_after_its_runtime_has_ended() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let (_sandbox, zms) = runtime.block_on(orders_on_a());
     drop(runtime);
@@ -209,7 +196,7 @@ fn transactions_are_refused_with_the_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_way_messages_whose_topic_has_no_route_yet_take_room_and_no_more_memory_than_there_is() {
+async fn one_way_messages_without_a_route_are_bounded_by_the_buffer() {
     const SIZE: usize = 100_000;
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     let options = ProducerOptions::new().buffer(4_000_000);
@@ -220,18 +207,18 @@ async fn one_way_messages_whose_topic_has_no_route_yet_take_room_and_no_more_mem
         zms.send_oneway("nobody-knows", Message::new(vec![7; SIZE]));
     }
     let sends = zms.status().sends;
-    // Those that belong to no cluster have no more of the buffer than one topic may have.
+    // Messages without a route share one topic's quota.
     let most = sends.pool.topic_cap / SIZE;
     assert!(sends.free_bytes >= sends.pool.total - sends.pool.topic_cap, "{sends:?}");
     assert!(sends.dropped_oneway >= 200 - u64::try_from(most).unwrap(), "{sends:?}");
-    until("all are over", || zms.status().sends.dropped_oneway == 200).await;
-    until("their room is back", || zms.status().sends.free_bytes == 4_000_000).await;
+    until("all are dropped", || zms.status().sends.dropped_oneway == 200).await;
+    until("their memory is freed", || zms.status().sends.free_bytes == 4_000_000).await;
     sandbox.registry_up();
     zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_who_wait_for_a_topic_that_nobody_knows_do_not_wait_for_one_another() {
+async fn sends_to_an_unknown_topic_time_out_concurrently() {
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     let zms = sandbox.builder().resolve_timeout(Duration::from_secs(3)).connect().await.unwrap();
     let started = Instant::now();
@@ -245,9 +232,9 @@ async fn many_who_wait_for_a_topic_that_nobody_knows_do_not_wait_for_one_another
         let error = send.await.unwrap().unwrap_err();
         assert_eq!(error.into_message(), Some(rich("x")));
     }
-    // One after the other they would take two minutes.
+    // In sequence they would take two minutes.
     assert!(started.elapsed() < Duration::from_secs(60), "{:?}", started.elapsed());
-    // Those who give up leave nothing behind, either.
+    // Cancelled sends leave no state either.
     for number in 0..100 {
         let topic = format!("nobody-knows-{number}");
         let send = zms.send(&topic, rich("x"));
@@ -259,7 +246,7 @@ async fn many_who_wait_for_a_topic_that_nobody_knows_do_not_wait_for_one_another
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_comes_while_it_is_waited_for_is_found_by_all_also_behind_a_failure() {
+async fn later_send_finds_a_topic_registered_after_an_earlier_one_timed_out() {
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     let zms = sandbox.builder().resolve_timeout(Duration::from_secs(5)).connect().await.unwrap();
     let send = || {
@@ -273,24 +260,24 @@ async fn a_topic_that_comes_while_it_is_waited_for_is_found_by_all_also_behind_a
     until("the second waits too", || zms.status().sends.waits.route.now == 2).await;
     assert!(first.await.unwrap().is_err());
     sandbox.topic("later", 1, "a").await.unwrap();
-    second.await.unwrap().expect("its own time was not over");
+    second.await.unwrap().expect("its own timeout had not expired");
     zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_blocking_send_in_a_callback_is_refused_and_stops_no_later_result() {
+async fn blocking_send_in_a_callback_fails_without_stalling_reports() {
     let (_sandbox, zms) = orders_on_a().await;
-    let (told, refused) = tokio::sync::oneshot::channel();
+    let (report, refused) = tokio::sync::oneshot::channel();
     let within = zms.clone();
-    let callback = move |_| drop(told.send(within.send_blocking("orders", rich("within"))));
+    let callback = move |_| drop(report.send(within.send_blocking("orders", rich("within"))));
     zms.send_with("orders", rich("first"), callback).await;
     let error = tokio::time::timeout(TIMEOUT, refused).await.unwrap().unwrap().unwrap_err();
     assert!(matches!(error, SendError::AsyncThread { .. }), "{error}");
     assert_eq!(error.into_message(), Some(rich("within")));
-    // What does not wait may be called there.
-    let (told, sent) = tokio::sync::oneshot::channel();
+    // Non-blocking sends are allowed in a callback.
+    let (report, sent) = tokio::sync::oneshot::channel();
     let within = zms.clone();
-    let callback = move |_| drop(told.send(within.try_send("orders", rich("again"))));
+    let callback = move |_| drop(report.send(within.try_send("orders", rich("again"))));
     zms.send_with("orders", rich("second"), callback).await;
     let sending = tokio::time::timeout(TIMEOUT, sent).await.unwrap().unwrap().unwrap();
     tokio::time::timeout(TIMEOUT, sending).await.unwrap().unwrap();
@@ -298,7 +285,7 @@ async fn a_blocking_send_in_a_callback_is_refused_and_stops_no_later_result() {
 }
 
 #[tokio::test]
-async fn a_property_that_no_client_takes_is_refused_when_the_handle_is_made() {
+async fn invalid_producer_property_is_rejected_at_connect() {
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     let connect = |options| sandbox.builder().producer(options).connect();
     for (name, value) in [("lingr.ms", "5"), ("compression.type", "gzipp"), ("socket.timeout.ms", "soon")] {
@@ -310,27 +297,13 @@ async fn a_property_that_no_client_takes_is_refused_when_the_handle_is_made() {
     }
     let error = connect(ProducerOptions::new().property("sasl.passwort", "geheim")).await.unwrap_err();
     assert!(!error.to_string().contains("geheim"), "{error}");
-    // What a reference leads to is looked up when a client is opened.
+    // A reference is resolved only when a client is opened.
     let zms = connect(ProducerOptions::new().property("sasl.password", "${env:NOT_SET_YET}")).await.unwrap();
     zms.close(TIMEOUT).await.unwrap();
 }
 
-#[derive(Clone, Default)]
-struct Gap(Arc<AtomicU64>);
-
-impl Gap {
-    fn note(&self, before: Instant) {
-        let passed = u64::try_from(before.elapsed().as_millis()).unwrap_or(u64::MAX);
-        self.0.fetch_max(passed, SeqCst);
-    }
-
-    fn longest(&self) -> u64 {
-        self.0.load(SeqCst)
-    }
-}
-
 #[test]
-fn first_sends_to_a_cluster_that_does_not_answer_stop_nothing_else_on_their_thread() {
+fn first_sends_to_a_dead_cluster_do_not_block_the_runtime() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let sandbox = Sandbox::start(["a"]).await.unwrap();
@@ -339,32 +312,11 @@ fn first_sends_to_a_cluster_that_does_not_answer_stop_nothing_else_on_their_thre
             sandbox.topic(topic, 2, "a").await.unwrap();
         }
         sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
-        // Room for a few messages, so that sends wait for room too.
+        // The buffer holds only a few messages, so sends also wait for memory.
         let options =
             ProducerOptions::new().buffer(4_000_000).topic_cap(26).max_block(Duration::from_secs(1));
         let zms = sandbox.builder().producer(options).connect().await.unwrap();
-        let (gap, machine) = (Gap::default(), Gap::default());
-        let ticker = tokio::spawn({
-            let gap = gap.clone();
-            async move {
-                loop {
-                    let before = Instant::now();
-                    tokio::time::sleep(Duration::from_millis(10)).await;
-                    gap.note(before);
-                }
-            }
-        });
-        // Tells how long the machine lets a thread wait that nothing blocks.
-        thread::spawn({
-            let machine = machine.clone();
-            move || {
-                loop {
-                    let before = Instant::now();
-                    thread::sleep(Duration::from_millis(10));
-                    machine.note(before);
-                }
-            }
-        });
+        let stalls = StallDetector::start();
         let message = || Message::new(vec![0; 500_000]).key("k");
         for (n, topic) in topics.iter().enumerate() {
             let (zms, topic) = (zms.clone(), topic.clone());
@@ -388,15 +340,10 @@ fn first_sends_to_a_cluster_that_does_not_answer_stop_nothing_else_on_their_thre
             });
         }
         tokio::time::sleep(Duration::from_secs(5)).await;
-        ticker.abort();
-        let (longest, usual) = (gap.longest(), machine.longest());
-        assert!(
-            longest < 1_000 + 10 * usual,
-            "nothing ran for {longest} ms; other threads wait up to {usual} ms"
-        );
+        stalls.assert_never_blocked().await;
         let stats = zms.status().sends;
         assert!(stats.pool.exhaustions > 0 && stats.delivered == 0, "{stats:?}");
-        // What was never delivered is given up; that is no matter here.
-        let _given_up = zms.close(Duration::from_secs(1)).await;
+        // The close abandons the undelivered messages, which is expected.
+        let _result = zms.close(Duration::from_secs(1)).await;
     });
 }

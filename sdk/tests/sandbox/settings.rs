@@ -13,7 +13,7 @@ use zms_sdk::{
     testing::Sandbox,
 };
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::{TIMEOUT, orders_and_billing};
 
 /// Changes an entry without the checks of the admin API, as another tool would.
 macro_rules! edit {
@@ -38,13 +38,6 @@ fn pairs(text: &str) -> impl Iterator<Item = (String, String)> {
     text.split(' ')
         .filter_map(|it| it.split_once('='))
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
-}
-
-async fn sandbox() -> Sandbox {
-    let sandbox = Sandbox::start(["a", "b"]).await.unwrap();
-    sandbox.topic("orders", 1, "a").await.unwrap();
-    sandbox.group("billing", "orders").await.unwrap();
-    sandbox
 }
 
 struct Service {
@@ -96,7 +89,7 @@ impl Service {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_service_keeps_its_clients_through_bad_edits() {
-    let sandbox = sandbox().await;
+    let sandbox = orders_and_billing(1).await;
     let service = Service::start(&sandbox).await;
     let group = sandbox.admin().group(&GroupName::new("billing").unwrap()).await.unwrap();
     for (setting, reported) in [
@@ -145,7 +138,7 @@ async fn a_running_service_keeps_its_clients_through_bad_edits() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_settings_are_adopted_once_they_work() {
-    let (sandbox, directory) = (sandbox().await, tempfile::tempdir().unwrap());
+    let (sandbox, directory) = (orders_and_billing(1).await, tempfile::tempdir().unwrap());
     let service = Service::start(&sandbox).await;
     let file = directory.path().join("password");
     let secret = ("sasl.password".to_owned(), format!("${{file:{}}}", file.display()));
@@ -159,7 +152,7 @@ async fn new_settings_are_adopted_once_they_work() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_service_runs_without_refused_settings_and_follows_a_migration() {
-    let sandbox = sandbox().await;
+    let sandbox = orders_and_billing(1).await;
     edit_cluster(&sandbox, |meta| {
         meta.properties.extend(pairs("socket.timeout.ms=1 reconnect.backoff.ms=20000"));
     })
@@ -178,7 +171,7 @@ async fn a_new_service_runs_without_refused_settings_and_follows_a_migration() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bad_security_setting_never_leads_to_a_plain_connection() {
     for setting in ["security.protocol=TLS", "security.protocl=SSL"] {
-        let sandbox = sandbox().await;
+        let sandbox = orders_and_billing(1).await;
         edit_cluster(&sandbox, |meta| meta.properties.extend(pairs(setting))).await;
         let zms = sandbox.connect().await.unwrap();
         let error = zms.send("orders", Message::new("confidential")).await.unwrap_err();
@@ -188,7 +181,7 @@ async fn a_bad_security_setting_never_leads_to_a_plain_connection() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn conflicts_between_a_group_and_its_cluster_are_refused_from_both_sides() {
-    let sandbox = sandbox().await;
+    let sandbox = orders_and_billing(1).await;
     let (admin, cluster, group) =
         (sandbox.admin(), ClusterName::new("a").unwrap(), GroupName::new("billing").unwrap());
     let set_group = |text: &'static str| {

@@ -1,28 +1,20 @@
-//! How a handle ends: closed twice, dropped, left alone by its runtime; and begun again.
+//! Closing a handle: twice, from a handler, with a dropped future, or after its runtime has gone.
 
 use std::{sync::mpsc, thread, time::Duration};
 
-use zms_sdk::{Delivery, Message, Outcome, SendError, Zms, producer::ProducerOptions, testing::Sandbox};
+use zms_sdk::{Delivery, Message, Outcome, SendError, Zms, producer::ProducerOptions};
 
-/// Generous: reached only when a test fails.
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-async fn sandbox() -> Sandbox {
-    let sandbox = Sandbox::start(["a", "b"]).await.unwrap();
-    sandbox.topic("orders", 4, "a").await.unwrap();
-    sandbox.group("billing", "orders").await.unwrap();
-    sandbox
-}
+use crate::support::{TIMEOUT, orders_and_billing};
 
 async fn subscribe(zms: &Zms) -> Result<zms_sdk::Subscription, zms_sdk::SubscribeError> {
     zms.subscribe("billing").workers(2).handle(|_: Delivery| async { Outcome::Done }).await
 }
 
-/// Runs `job` on a thread of its own; panics when it takes longer than the limit.
-fn within<T: Send + 'static>(limit: Duration, job: impl FnOnce() -> T + Send + 'static) -> T {
+/// Runs `job` on a new thread, and panics if it exceeds `timeout`.
+fn within<T: Send + 'static>(timeout: Duration, job: impl FnOnce() -> T + Send + 'static) -> T {
     let (done, answer) = mpsc::sync_channel(1);
     thread::spawn(move || done.send(job()));
-    answer.recv_timeout(limit).expect("took too long")
+    answer.recv_timeout(timeout).expect("took too long")
 }
 
 fn runtime() -> tokio::runtime::Runtime {
@@ -30,24 +22,24 @@ fn runtime() -> tokio::runtime::Runtime {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_close_that_joins_a_patient_one_keeps_its_own_deadline() {
-    let sandbox = sandbox().await;
-    // Much longer than the limit: the patient close waits for the message.
+async fn second_close_keeps_its_own_deadline() {
+    let sandbox = orders_and_billing(4).await;
+    // The first close waits for this message, for much longer than the test's timeout.
     let options = ProducerOptions::new().property("message.timeout.ms", "600000");
     let zms = sandbox.builder().producer(options).connect().await.unwrap();
     zms.send("orders", Message::new("first")).await.unwrap();
     sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
     let producer = zms.producer("orders").await.unwrap();
     producer.send_oneway(Message::new("stuck"));
-    let patient = tokio::spawn({
+    let long_close = tokio::spawn({
         let zms = zms.clone();
         async move { zms.close(Duration::from_secs(600)).await }
     });
     tokio::time::sleep(Duration::from_millis(300)).await;
-    let impatient = tokio::time::timeout(TIMEOUT, zms.close(Duration::from_secs(1))).await;
-    let _given_up = impatient.expect("the impatient close waited for the patient one");
+    let short_close = tokio::time::timeout(TIMEOUT, zms.close(Duration::from_secs(1))).await;
+    let _result = short_close.expect("the short close waited for the long one");
     sandbox.cluster("a").unwrap().all_brokers_up().unwrap();
-    let _either_way = tokio::time::timeout(TIMEOUT, patient).await.unwrap().unwrap();
+    let _result = tokio::time::timeout(TIMEOUT, long_close).await.unwrap().unwrap();
 }
 
 async fn is_closed(zms: &Zms) {
@@ -60,20 +52,21 @@ async fn is_closed(zms: &Zms) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_close_whose_future_is_dropped_goes_on() {
-    let sandbox = sandbox().await;
+async fn close_continues_when_its_future_is_dropped() {
+    let sandbox = orders_and_billing(4).await;
     let zms = sandbox.connect().await.unwrap();
     let busy = zms.subscribe("billing").handle(|_: Delivery| std::future::pending::<()>()).await.unwrap();
     busy.ready().await.unwrap();
     zms.send("orders", Message::new("first")).await.unwrap();
-    let impatient = tokio::time::timeout(Duration::from_millis(50), zms.close(Duration::from_secs(10))).await;
-    assert!(impatient.is_err());
+    let short_close =
+        tokio::time::timeout(Duration::from_millis(50), zms.close(Duration::from_secs(10))).await;
+    assert!(short_close.is_err());
     is_closed(&zms).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_close_from_within_a_handler_closes_everything() {
-    let sandbox = sandbox().await;
+    let sandbox = orders_and_billing(4).await;
     let zms = sandbox.connect().await.unwrap();
     let itself = zms.clone();
     let closing = move |_: Delivery| {
@@ -89,7 +82,7 @@ async fn a_close_from_within_a_handler_closes_everything() {
 #[test]
 fn a_close_after_the_runtime_has_gone_ends_within_its_deadline() {
     let outer = runtime();
-    let sandbox = outer.block_on(sandbox());
+    let sandbox = outer.block_on(orders_and_billing(4));
     let inner = runtime();
     let zms = inner.block_on(async {
         let zms = sandbox.connect().await.unwrap();
@@ -104,13 +97,13 @@ fn a_close_after_the_runtime_has_gone_ends_within_its_deadline() {
 }
 
 #[test]
-fn a_send_after_the_runtime_has_gone_ends() {
+fn send_returns_after_the_runtime_has_gone() {
     let outer = runtime();
-    let sandbox = outer.block_on(sandbox());
+    let sandbox = outer.block_on(orders_and_billing(4));
     outer.block_on(sandbox.topic("other", 1, "a")).unwrap();
     let inner = runtime();
     let zms = inner.block_on(async {
-        // Longer than the registry's silence is borne before the snapshot is asked, which needs the runtime.
+        // Longer than the offline grace period, after which the snapshot lookup needs the runtime.
         let zms = sandbox.builder().resolve_timeout(Duration::from_secs(5)).connect().await.unwrap();
         zms.send("orders", Message::new("first")).await.unwrap();
         zms
@@ -132,7 +125,7 @@ fn a_send_after_the_runtime_has_gone_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_can_be_subscribed_to_again_as_soon_as_it_was_left() {
-    let sandbox = sandbox().await;
+    let sandbox = orders_and_billing(4).await;
     let zms = sandbox.connect().await.unwrap();
     for round in 0..15 {
         let subscription = subscribe(&zms).await.unwrap_or_else(|error| panic!("round {round}: {error}"));
@@ -147,7 +140,7 @@ async fn a_group_can_be_subscribed_to_again_as_soon_as_it_was_left() {
 #[tokio::test(flavor = "multi_thread")]
 async fn passwords_show_in_no_debug_text() {
     const PASSWORD: &str = "hunter2-plain";
-    let sandbox = sandbox().await;
+    let sandbox = orders_and_billing(4).await;
     let builder = sandbox.builder().producer(ProducerOptions::new().property("sasl.password", PASSWORD));
     let mut texts = vec![format!("{builder:?}")];
     let zms = builder.connect().await.unwrap();
@@ -161,18 +154,26 @@ async fn passwords_show_in_no_debug_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn for_ever_is_a_limit_like_others() {
-    const EVER: Duration = Duration::MAX;
-    let sandbox = sandbox().await;
+async fn duration_max_is_a_valid_timeout() {
+    const FOREVER: Duration = Duration::MAX;
+    let sandbox = orders_and_billing(4).await;
     let options = ProducerOptions::new().buffer(64 << 10).property("message.max.bytes", "10000");
-    let options = options.max_block(EVER).idle_timeout(EVER).switch_stall(EVER).switch_limit(EVER);
-    let builder = sandbox.builder().producer(options).resolve_timeout(EVER).offline_grace(EVER);
-    let zms = builder.reread_every(EVER).metrics_every(EVER).statistics_every(EVER).connect().await.unwrap();
-    let billing = zms.subscribe("billing").commit_interval(EVER).switch_limit(EVER).unreachable_limit(EVER);
+    let options =
+        options.max_block(FOREVER).idle_timeout(FOREVER).switch_stall(FOREVER).switch_limit(FOREVER);
+    let builder = sandbox.builder().producer(options).resolve_timeout(FOREVER).offline_grace(FOREVER);
+    let zms = builder
+        .reread_every(FOREVER)
+        .metrics_every(FOREVER)
+        .statistics_every(FOREVER)
+        .connect()
+        .await
+        .unwrap();
+    let billing =
+        zms.subscribe("billing").commit_interval(FOREVER).switch_limit(FOREVER).unreachable_limit(FOREVER);
     let billing = billing.handle(|_: Delivery| async { Outcome::Done }).await.unwrap();
     billing.ready().await.unwrap();
 
-    // More than there is room for: most of them wait.
+    // More than the buffer holds, so most of them wait.
     let send = || zms.send("orders", Message::new(vec![7; 2_000]));
     let sends = || futures_util::future::join_all(std::iter::repeat_with(send).take(200));
     assert!(sends().await.iter().all(Result::is_ok));
@@ -180,5 +181,5 @@ async fn for_ever_is_a_limit_like_others() {
     let moved = async { while send().await.unwrap().cluster.as_str() != "b" {} };
     tokio::time::timeout(TIMEOUT, moved).await.expect("the topic did not change its cluster");
     assert!(sends().await.iter().all(Result::is_ok));
-    tokio::time::timeout(TIMEOUT, zms.close(EVER)).await.expect("the close did not end").unwrap();
+    tokio::time::timeout(TIMEOUT, zms.close(FOREVER)).await.expect("the close did not end").unwrap();
 }

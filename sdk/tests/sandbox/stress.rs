@@ -1,5 +1,5 @@
-//! Many senders of all kinds on a tiny buffer, while everything around them changes: each send ends once, all room
-//! comes back.
+//! Every send method on a tiny buffer, while clusters, routes and migration phases change. Every send completes once
+//! and frees its memory.
 
 use std::{
     sync::{
@@ -15,21 +15,21 @@ use zms_sdk::{
     testing::Sandbox,
 };
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::TIMEOUT;
 
-/// Small, quick and good enough to spread choices.
-struct Dice(u64);
-impl Dice {
-    fn roll(&mut self, sides: u64) -> u64 {
+/// A xorshift generator, so that a seed always gives the same run.
+struct Xorshift(u64);
+impl Xorshift {
+    fn below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
-        self.0 % sides
+        self.0 % bound
     }
 }
 
 #[derive(Default)]
-struct Tally {
+struct Counts {
     begun: AtomicU64,
     ended: AtomicU64,
     callbacks_due: AtomicU64,
@@ -38,7 +38,7 @@ struct Tally {
     closing: AtomicUsize,
 }
 
-impl Tally {
+impl Counts {
     fn end(&self, result: &Result<zms_sdk::Receipt, SendError>) {
         if matches!(result, Err(SendError::Closed { .. })) && self.closing.load(SeqCst) == 0 {
             self.closed_early.fetch_add(1, SeqCst);
@@ -46,14 +46,14 @@ impl Tally {
     }
 }
 
-async fn sender(zms: Zms, number: u64, until: Instant, tally: Arc<Tally>) {
-    let mut dice = Dice(number * 7919 + 1);
+async fn sender(zms: Zms, number: u64, until: Instant, counts: Arc<Counts>) {
+    let mut random = Xorshift(number * 7919 + 1);
     let topics = ["t0", "t1", "t2"];
     let mut sequence = 0_u64;
     while Instant::now() < until {
-        let topic = topics[usize::try_from(dice.roll(3)).unwrap()];
+        let topic = topics[usize::try_from(random.below(3)).unwrap()];
         sequence += 1;
-        let size = match dice.roll(20) {
+        let size = match random.below(20) {
             0 => 20_000,
             1 => 40_000,
             _ => 200,
@@ -61,18 +61,18 @@ async fn sender(zms: Zms, number: u64, until: Instant, tally: Arc<Tally>) {
         let mut body = format!("{number}:{sequence}:").into_bytes();
         body.resize(size, b'.');
         let message = Message::new(body).key(format!("k{number}"));
-        tally.begun.fetch_add(1, SeqCst);
-        match dice.roll(6) {
+        counts.begun.fetch_add(1, SeqCst);
+        match random.below(6) {
             0 => {
-                // dropped at random
-                let wait = Duration::from_micros(dice.roll(3000));
+                // Cancelled at a random point.
+                let wait = Duration::from_micros(random.below(3000));
                 if let Ok(result) = tokio::time::timeout(wait, zms.send(topic, message)).await {
-                    tally.end(&result);
+                    counts.end(&result);
                 }
             }
             1 => {
-                tally.callbacks_due.fetch_add(1, SeqCst);
-                let (t, bad) = (tally.clone(), dice.roll(4) == 0);
+                counts.callbacks_due.fetch_add(1, SeqCst);
+                let (t, bad) = (counts.clone(), random.below(4) == 0);
                 zms.send_with(topic, message, move |result| {
                     t.callbacks.fetch_add(1, SeqCst);
                     t.end(&result);
@@ -83,38 +83,38 @@ async fn sender(zms: Zms, number: u64, until: Instant, tally: Arc<Tally>) {
             2 => zms.send_oneway(topic, message),
             3 => {
                 if let Ok(producer) = zms.producer(topic).await {
-                    tally.end(&producer.send(message).await);
+                    counts.end(&producer.send(message).await);
                 }
             }
             _ => {
                 let result = zms.send(topic, message).await;
-                tally.end(&result);
+                counts.end(&result);
             }
         }
-        tally.ended.fetch_add(1, SeqCst);
-        if dice.roll(8) == 0 {
-            tokio::time::sleep(Duration::from_millis(dice.roll(5))).await;
+        counts.ended.fetch_add(1, SeqCst);
+        if random.below(8) == 0 {
+            tokio::time::sleep(Duration::from_millis(random.below(5))).await;
         }
     }
 }
 
-/// Moves topics, deletes and creates them, takes clusters down, changes their properties, begins and ends moves.
-async fn unrest(sandbox: Arc<Sandbox>, until: Instant, seed: u64) {
-    let mut dice = Dice(seed);
+/// Switches, deletes and recreates topics, stops clusters, changes their properties, and writes migration phases.
+async fn inject_faults(sandbox: Arc<Sandbox>, until: Instant, seed: u64) {
+    let mut random = Xorshift(seed);
     let names = ["a", "b"];
     while Instant::now() < until {
-        tokio::time::sleep(Duration::from_millis(50 + dice.roll(250))).await;
-        let topic = TopicName::new(format!("t{}", dice.roll(3))).unwrap();
-        let cluster = names[usize::try_from(dice.roll(2)).unwrap()];
-        match dice.roll(8) {
+        tokio::time::sleep(Duration::from_millis(50 + random.below(250))).await;
+        let topic = TopicName::new(format!("t{}", random.below(3))).unwrap();
+        let cluster = names[usize::try_from(random.below(2)).unwrap()];
+        match random.below(8) {
             0 => {
                 let mock = sandbox.cluster(cluster).unwrap();
                 mock.all_brokers_down().unwrap();
-                tokio::time::sleep(Duration::from_millis(dice.roll(800))).await;
+                tokio::time::sleep(Duration::from_millis(random.below(800))).await;
                 mock.all_brokers_up().unwrap();
             }
             1 => {
-                // delete the topic and create it anew
+                // Delete and recreate the topic.
                 let path = format!("/zms/topic/{topic}");
                 let registry = sandbox.registry();
                 for child in registry.children(&path).await.unwrap().unwrap_or_default() {
@@ -122,14 +122,14 @@ async fn unrest(sandbox: Arc<Sandbox>, until: Instant, seed: u64) {
                 }
                 if let Ok(Some(node)) = registry.read(&path).await {
                     let _ = registry.delete(&path, node.version).await;
-                    tokio::time::sleep(Duration::from_millis(dice.roll(100))).await;
+                    tokio::time::sleep(Duration::from_millis(random.below(100))).await;
                     let _ = registry.create(&path, node.data.clone()).await;
                 }
             }
             2 => {
-                // another client: new properties
+                // New properties need a new client.
                 let name = ClusterName::new(cluster).unwrap();
-                let value = (100 + dice.roll(100)).to_string();
+                let value = (100 + random.below(100)).to_string();
                 let _ = sandbox
                     .admin()
                     .set_cluster(&name, |meta| {
@@ -152,7 +152,7 @@ async fn unrest(sandbox: Arc<Sandbox>, until: Instant, seed: u64) {
                             registry.set(&path, data, node.version).await.unwrap();
                         }
                     }
-                    tokio::time::sleep(Duration::from_millis(dice.roll(150))).await;
+                    tokio::time::sleep(Duration::from_millis(random.below(150))).await;
                 }
             }
             _ => {
@@ -167,7 +167,7 @@ async fn unrest(sandbox: Arc<Sandbox>, until: Instant, seed: u64) {
     }
 }
 
-async fn storm(buffer: usize, run: Duration, seed: u64, close_in_the_middle: bool) {
+async fn stress(buffer: usize, run: Duration, seed: u64, close_in_the_middle: bool) {
     let sandbox = Arc::new(Sandbox::start(["a", "b"]).await.unwrap());
     for topic in ["t0", "t1", "t2"] {
         sandbox.topic(topic, 4, "a").await.unwrap();
@@ -183,14 +183,14 @@ async fn storm(buffer: usize, run: Duration, seed: u64, close_in_the_middle: boo
         .switch_limit(Duration::from_secs(1))
         .max_block(Duration::from_secs(3));
     let zms = sandbox.builder().producer(options).connect().await.unwrap();
-    let tally = Arc::new(Tally::default());
+    let counts = Arc::new(Counts::default());
     let until = Instant::now() + run;
     let senders: Vec<_> =
-        (0..64).map(|n| tokio::spawn(sender(zms.clone(), n, until, tally.clone()))).collect();
-    let chaos = tokio::spawn(unrest(sandbox.clone(), until, seed));
+        (0..64).map(|n| tokio::spawn(sender(zms.clone(), n, until, counts.clone()))).collect();
+    let chaos = tokio::spawn(inject_faults(sandbox.clone(), until, seed));
     if close_in_the_middle {
         tokio::time::sleep(run / 2).await;
-        tally.closing.store(1, SeqCst);
+        counts.closing.store(1, SeqCst);
         let started = Instant::now();
         let closes = (0..4).map(|n| {
             let zms = zms.clone();
@@ -204,7 +204,7 @@ async fn storm(buffer: usize, run: Duration, seed: u64, close_in_the_middle: boo
         tokio::time::timeout(TIMEOUT, sender).await.expect("a sender hangs").unwrap();
     }
     tokio::time::timeout(TIMEOUT, chaos).await.expect("the chaos hangs").unwrap();
-    tally.closing.store(1, SeqCst);
+    counts.closing.store(1, SeqCst);
     if !close_in_the_middle {
         for topic in ["t0", "t1", "t2"] {
             let producer = zms.producer(topic).await.unwrap();
@@ -223,17 +223,17 @@ async fn storm(buffer: usize, run: Duration, seed: u64, close_in_the_middle: boo
     tokio::time::timeout(TIMEOUT, zms.close(TIMEOUT / 2)).await.expect("close hangs").unwrap();
     assert_eq!(status.sends.free_bytes, buffer);
     assert_eq!((status.sends.waiting, status.sends.held), (0, 0));
-    assert_eq!(tally.begun.load(SeqCst), tally.ended.load(SeqCst));
-    assert_eq!(tally.callbacks.load(SeqCst), tally.callbacks_due.load(SeqCst));
-    assert_eq!(tally.closed_early.load(SeqCst), 0, "a caller saw closed");
+    assert_eq!(counts.begun.load(SeqCst), counts.ended.load(SeqCst));
+    assert_eq!(counts.callbacks.load(SeqCst), counts.callbacks_due.load(SeqCst));
+    assert_eq!(counts.closed_early.load(SeqCst), 0, "a caller saw closed");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_send_ends_once_and_all_room_comes_back() {
-    storm(1 << 16, Duration::from_secs(3), 12_345, false).await;
+async fn every_send_completes_once_and_frees_its_memory() {
+    stress(1 << 16, Duration::from_secs(3), 12_345, false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_send_ends_once_when_the_handle_is_closed_under_it() {
-    storm(1 << 18, Duration::from_secs(3), 777, true).await;
+async fn every_send_completes_once_during_a_concurrent_close() {
+    stress(1 << 18, Duration::from_secs(3), 777, true).await;
 }

@@ -1,4 +1,4 @@
-//! A group that moves to another cluster.
+//! Manual switches of a group to another cluster.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -6,13 +6,14 @@ use tokio::sync::watch;
 use zms_core::metadata::ConsumeFrom;
 
 use super::support::{
-    Kafka, LONG_SESSION, Log, STEADY_SESSION, TIMEOUT, route, subscriber, until, until_committed,
+    Kafka, LONG_SESSION, RecordingHandler, STEADY_SESSION, route, subscriber, until_committed,
 };
+use crate::support::{TIMEOUT, until};
 
 const NEVER: Duration = Duration::from_secs(3600);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_members_finish_the_old_cluster_and_begin_the_new_one_at_its_first_message() {
+async fn members_drain_the_old_cluster_and_start_the_new_one_at_its_beginning() {
     let (a, b) = (Kafka::start("a", 4), Kafka::start("b", 4));
     let latest = |kafka: &Kafka| {
         let mut route = route(&kafka.spec);
@@ -20,29 +21,29 @@ async fn two_members_finish_the_old_cluster_and_begin_the_new_one_at_its_first_m
         route
     };
     let sender = watch::Sender::new(latest(&a));
-    let log = Log::new();
+    let handler = RecordingHandler::new();
     let [first, second] = [(); 2].map(|()| {
         let (name, value) = STEADY_SESSION;
-        log.subscribe(subscriber(&sender).property(name, value).switch_limit(NEVER))
+        handler.subscribe(subscriber(&sender).property(name, value).switch_limit(NEVER))
     });
     let held = |n: usize| [&first, &second].iter().all(|sub| sub.inspect().partitions.len() == n);
     until("both have partitions", || held(2)).await;
-    log.hold(3, 60);
+    handler.hold(3, 60);
     (0..4).for_each(|p| a.fill(p, 100));
     (0..4).for_each(|p| b.fill(p, 40));
     until("one message is stuck", || a.committed().get(&3) == Some(&60)).await;
     sender.send_replace(latest(&b));
     until("the rest of the old cluster is done", || (0..3).all(|p| a.committed()[&p] == 100)).await;
     assert_eq!(b.committed().len(), 0, "nobody is on the new cluster");
-    log.release_all();
+    handler.release_all();
     until_committed(&b, 4, 40).await;
     until_committed(&a, 4, 100).await;
     for p in 0..4 {
-        assert_eq!(log.offsets()[&("a".to_owned(), p)], (0..100).collect::<Vec<_>>());
-        // The second member to join may find the first one at work there, whose commits the mock cluster does not take while
-        // the group forms anew; a broker does.
-        let handled: BTreeSet<i64> = log.offsets()[&("b".to_owned(), p)].iter().copied().collect();
-        assert_eq!(handled, (0..40).collect());
+        assert_eq!(handler.offsets()[&("a".to_owned(), p)], (0..100).collect::<Vec<_>>());
+        // Duplicates are possible here: unlike a broker, the mock cluster rejects the first member's commits while the
+        // second joins.
+        let offsets: BTreeSet<i64> = handler.offsets()[&("b".to_owned(), p)].iter().copied().collect();
+        assert_eq!(offsets, (0..40).collect());
     }
     for sub in [first, second] {
         let counts = sub.inspect().counts;
@@ -52,14 +53,14 @@ async fn two_members_finish_the_old_cluster_and_begin_the_new_one_at_its_first_m
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_old_cluster_is_left_at_its_limit() {
+async fn dead_old_cluster_is_abandoned_after_the_timeout() {
     let (a, b) = (Kafka::start("a", 1), Kafka::start("b", 1));
     a.fill(0, 5);
     b.fill(0, 5);
     let sender = watch::Sender::new(route(&a.spec));
-    let log = Log::new();
+    let handler = RecordingHandler::new();
     let sub =
-        log.subscribe(subscriber(&sender).switch_limit(NEVER).unreachable_limit(Duration::from_secs(1)));
+        handler.subscribe(subscriber(&sender).switch_limit(NEVER).unreachable_limit(Duration::from_secs(1)));
     until_committed(&a, 1, 5).await;
     a.mock.all_brokers_down().unwrap();
     sender.send_replace(route(&b.spec));
@@ -69,12 +70,12 @@ async fn a_dead_old_cluster_is_left_at_its_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_that_moves_there_and_back_handles_each_message_once() {
+async fn repeated_switches_handle_each_message_once() {
     let (a, b) = (Kafka::start("a", 2), Kafka::start("b", 2));
     let sender = watch::Sender::new(route(&a.spec));
-    let log = Log::new();
+    let handler = RecordingHandler::new();
     let (name, value) = LONG_SESSION;
-    let sub = log.subscribe(subscriber(&sender).property(name, value).switch_limit(NEVER));
+    let sub = handler.subscribe(subscriber(&sender).property(name, value).switch_limit(NEVER));
     for round in 1..=2 {
         for kafka in [&a, &b] {
             sender.send_replace(route(&kafka.spec));
@@ -83,7 +84,7 @@ async fn a_group_that_moves_there_and_back_handles_each_message_once() {
         }
     }
     let whole: Vec<i64> = (0..40).collect();
-    assert!(log.offsets().values().all(|offsets| *offsets == whole), "{:?}", log.offsets());
+    assert!(handler.offsets().values().all(|offsets| *offsets == whole), "{:?}", handler.offsets());
     assert_eq!(sub.inspect().counts.switches, 3);
     sub.shutdown(TIMEOUT).await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! Subscriptions on Kafka clusters inside the process.
+//! Subscriptions on in-process Kafka clusters.
 
 mod faults;
 mod groups;

@@ -1,4 +1,4 @@
-//! Clusters, messages on them, and a handler that records what it sees.
+//! A mock cluster with one topic, and a handler that records its calls.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,19 +25,18 @@ use zms_sdk::{
     testing::{FAST_GROUP_PROPERTIES, MockCluster},
 };
 
-/// Generous: reached only when a test fails.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::{TIMEOUT, until};
 
 pub(crate) const TOPIC: &str = "orders";
 
-/// A session that no member outlives that merely gets no processor, for tests that count each delivery. A group that
-/// forms anew while it has members waits for all of it.
+/// A session timeout that a starved member does not exceed, for tests that count every delivery. A rebalance on the
+/// mock cluster waits for the whole timeout.
 pub(crate) const LONG_SESSION: (&str, &str) = ("session.timeout.ms", "30000");
 
-/// The same where members come and go, which then takes some seconds.
+/// A shorter one, for tests with rebalances.
 pub(crate) const STEADY_SESSION: (&str, &str) = ("session.timeout.ms", "6000");
 
-/// A cluster with one topic, a producer to fill it, and eyes on what is committed.
+/// A mock cluster with one topic, a producer and an admin client.
 pub(crate) struct Kafka {
     pub(crate) mock: MockCluster,
     pub(crate) spec: Arc<ClusterSpec>,
@@ -70,7 +69,7 @@ impl Kafka {
         Self { mock, spec, producer, admin }
     }
 
-    /// Sends and waits until the cluster has it all.
+    /// Sends the messages and waits for their acknowledgements.
     pub(crate) fn send(&self, messages: impl IntoIterator<Item = Message>) {
         let delivered = Arc::new(AtomicUsize::new(0));
         let mut sent = 0;
@@ -94,10 +93,10 @@ impl Kafka {
         self.send((0..count).map(|n| Message::new(n.to_string()).partition(partition)));
     }
 
-    /// Committed positions of the group, by partition.
+    /// Returns the group's committed offsets by partition.
     pub(crate) fn committed(&self) -> BTreeMap<i32, i64> {
         let answer = self.admin.committed(&group(), &topic(), TIMEOUT).unwrap();
-        answer.into_iter().map(|position| (position.partition, position.offset)).collect()
+        answer.into_iter().map(|commit| (commit.partition, commit.offset)).collect()
     }
 
     pub(crate) fn subscriber(&self) -> Subscriber {
@@ -153,15 +152,15 @@ pub(crate) fn with_properties(
     properties.iter().fold(subscriber, |subscriber, (name, value)| subscriber.property(*name, *value))
 }
 
-/// Records calls, and stops at the messages that the test holds.
+/// A handler that records its calls, and blocks on the messages that the test holds.
 #[derive(Debug, Default)]
-pub(crate) struct Log {
+pub(crate) struct RecordingHandler {
     calls: Mutex<Vec<Delivery>>,
     held: Mutex<BTreeSet<(i32, i64)>>,
     released: Notify,
 }
 
-impl Log {
+impl RecordingHandler {
     pub(crate) fn new() -> Arc<Self> {
         Arc::default()
     }
@@ -190,10 +189,10 @@ impl Log {
     }
 
     pub(crate) fn subscribe(self: &Arc<Self>, subscriber: Subscriber) -> Subscription {
-        let log = Arc::clone(self);
+        let this = Arc::clone(self);
         let handler = move |delivery: Delivery| {
-            let log = Arc::clone(&log);
-            async move { log.call(delivery).await }
+            let this = Arc::clone(&this);
+            async move { this.call(delivery).await }
         };
         now(subscriber.handle(handler)).unwrap()
     }
@@ -222,21 +221,13 @@ impl Log {
     }
 }
 
-pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "not within {TIMEOUT:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
 /// Waits until the whole group has committed `offset` on each of `partitions` partitions.
 pub(crate) async fn until_committed(kafka: &Kafka, partitions: i32, offset: i64) {
     let wanted: BTreeMap<i32, i64> = (0..partitions).map(|p| (p, offset)).collect();
     until(&format!("everything is committed up to {offset}"), || kafka.committed() == wanted).await;
 }
 
-/// Begins a subscription whose group needs no resolving, which takes no wait.
+/// Starts a subscription. Its route is already known, so the future is ready at once.
 pub(crate) fn now<T>(begin: impl Future<Output = T>) -> T {
     begin.now_or_never().expect("nothing to wait for")
 }

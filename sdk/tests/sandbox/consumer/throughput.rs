@@ -1,10 +1,11 @@
-//! Not a benchmark: only that nothing is grossly slow, and that everything arrives under load.
+//! A smoke test with a large backlog, not a benchmark.
 
 use std::time::Instant;
 
 use zms_sdk::Message;
 
-use super::support::{Kafka, LONG_SESSION, TIMEOUT, now, until};
+use super::support::{Kafka, LONG_SESSION, now};
+use crate::support::{TIMEOUT, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_backlog_is_handled_whole() {

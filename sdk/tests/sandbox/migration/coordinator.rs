@@ -1,9 +1,6 @@
-//! Planned moves in a sandbox, as services' own tests use them.
+//! Migrations run by the sandbox's coordinator, as in a service's own tests.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::{Duration, Instant},
-};
+use std::sync::{Arc, Mutex};
 
 use zms_sdk::{
     ClusterName, Delivery, GroupName, Message, Subscriber, Subscription, TopicName, Zms,
@@ -12,18 +9,10 @@ use zms_sdk::{
     testing::Sandbox,
 };
 
-/// Generous: reached only when a test fails.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::{TIMEOUT, orders_and_billing, until};
 
-/// What was handled: the cluster and the payload, in order.
+/// The cluster and payload of each handled message, in order.
 type Handled = Arc<Mutex<Vec<(String, String)>>>;
-
-async fn setup() -> Sandbox {
-    let sandbox = Sandbox::start(["a", "b"]).await.unwrap();
-    sandbox.topic("orders", 2, "a").await.unwrap();
-    sandbox.group("billing", "orders").await.unwrap();
-    sandbox
-}
 
 async fn subscribe(zms: &Zms, handled: &Handled) -> Subscription {
     handle(zms.subscribe("billing"), handled).await
@@ -50,17 +39,9 @@ async fn until_handled(handled: &Handled, count: usize) {
     until(&format!("{count} are handled"), || handled.lock().unwrap().len() >= count).await;
 }
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "never: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn each_mode_goes_there_and_back_with_all_messages_once_and_in_order() {
-    let sandbox = setup().await;
+async fn every_mode_delivers_each_message_once_and_in_order() {
+    let sandbox = orders_and_billing(2).await;
     let zms = sandbox.connect().await.unwrap();
     let handled = Handled::default();
     let _subscription = subscribe(&zms, &handled).await;
@@ -70,8 +51,8 @@ async fn each_mode_goes_there_and_back_with_all_messages_once_and_in_order() {
             let payload = sent.len().to_string();
             sent.push((send(&zms, &payload).await, payload));
         }
-        let wanted = MigrationOptions::to(ClusterName::new(to).unwrap()).mode(mode);
-        let run = sandbox.migrator().start(&TopicName::new("orders").unwrap(), wanted);
+        let options = MigrationOptions::to(ClusterName::new(to).unwrap()).mode(mode);
+        let run = sandbox.migrator().start(&TopicName::new("orders").unwrap(), options);
         let report = tokio::time::timeout(TIMEOUT, run.end()).await.expect("it ends").unwrap();
         assert_eq!(report.ending, MigrationOutcome::Moved(ClusterName::new(to).unwrap()));
         let payload = sent.len().to_string();
@@ -85,8 +66,8 @@ async fn each_mode_goes_there_and_back_with_all_messages_once_and_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_that_nobody_is_in_goes_along_and_begins_where_it_was() {
-    let sandbox = setup().await;
+async fn empty_group_migrates_and_resumes_at_its_offsets() {
+    let sandbox = orders_and_billing(2).await;
     let service = sandbox.connect().await.unwrap();
     let handled = Handled::default();
     let subscription = subscribe(&service, &handled).await;
@@ -110,8 +91,8 @@ async fn migrate(sandbox: &Sandbox, to: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_that_only_its_services_know_as_broadcast_goes_there_and_back() {
-    let sandbox = setup().await;
+async fn group_that_is_broadcast_only_in_code_migrates() {
+    let sandbox = orders_and_billing(2).await;
     let services = [sandbox.connect().await.unwrap(), sandbox.connect().await.unwrap()];
     let handled = [Handled::default(), Handled::default()];
     let subscriber = |zms: &Zms| zms.subscribe("billing").broadcast();
@@ -133,8 +114,8 @@ async fn a_group_that_only_its_services_know_as_broadcast_goes_there_and_back() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_moves_whose_group_became_a_broadcast_group_and_back_while_services_ran() {
-    let sandbox = setup().await;
+async fn group_migrates_after_changing_to_broadcast_and_back() {
+    let sandbox = orders_and_billing(2).await;
     let zms = sandbox.connect().await.unwrap();
     let handled = Handled::default();
     let subscription = subscribe(&zms, &handled).await;
@@ -144,7 +125,7 @@ async fn a_topic_moves_whose_group_became_a_broadcast_group_and_back_while_servi
     for (number, broadcast, to) in [(1, true, "b"), (2, false, "a")] {
         let set = |meta: &mut GroupMeta| meta.broadcast = broadcast;
         sandbox.admin().set_group(&group, Safety::Checked, set).await.unwrap();
-        until("it connects anew", || subscription.inspect().counts.rebuilds >= number).await;
+        until("the client is rebuilt", || subscription.inspect().counts.rebuilds >= number).await;
         migrate(&sandbox, to).await;
     }
     send(&zms, "at the end").await;

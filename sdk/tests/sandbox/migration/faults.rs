@@ -1,86 +1,80 @@
-//! Moves in which something comes between.
+//! Migrations that are aborted or delayed.
 
 use std::time::Duration;
 
 use zms_sdk::{
-    GroupName, Zms,
+    GroupName,
     admin::Safety,
     status::{Health, MigrationWait, State},
-    testing::MemoryRegistry,
 };
 
 use super::{
-    fixture::{Fixture, Move, TIMEOUT, until},
-    traffic::{Flow, Handled},
+    fixture::{Fixture, Migration, until},
+    traffic::{Handled, Traffic},
 };
+use crate::support::TIMEOUT;
 
-const BY: Move = Move { number: 1, from: "a", to: "b", aborted: None };
-
-/// A handle whose session the test has in its hand.
-async fn connect(fixture: &Fixture) -> (MemoryRegistry, Zms) {
-    let session = fixture.sandbox.registry().connect();
-    let zms = Zms::builder().registry(session.shared()).resolve_timeout(TIMEOUT).connect().await.unwrap();
-    (session, zms)
-}
+const MIGRATION: Migration = Migration::new(1, "a", "b");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_move_that_was_aborted_leaves_nothing_behind_for_the_next_one() {
+async fn aborted_migration_does_not_affect_the_next_one() {
     let fixture = Fixture::start(["billing"]).await;
     let zms = fixture.sandbox.connect().await.unwrap();
     let handled = Handled::default();
     let subscription = handled.subscribe(&zms, "billing").await;
-    let flow = Flow::start(&zms);
-    fixture.prepare(BY).await;
-    flow.goes_on().await;
-    fixture.abort(BY).await;
+    let traffic = Traffic::start(&zms);
+    fixture.prepare(MIGRATION).await;
+    traffic.until_progress().await;
+    fixture.abort(MIGRATION).await;
     until("the target is left", || async { subscription.inspect().moving.is_none() }).await;
-    flow.goes_on().await;
-    fixture.carry(Move { number: 2, aborted: Some(1), ..BY }).await;
-    flow.goes_on().await;
-    handled.are_all(&flow.end().await).await;
+    traffic.until_progress().await;
+    fixture.migrate(Migration { number: 2, aborted: Some(1), ..MIGRATION }).await;
+    traffic.until_progress().await;
+    handled.assert_all_once(&traffic.end().await).await;
     zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sessions_that_end_in_the_middle_cost_neither_messages_nor_order() {
+async fn session_expiry_causes_no_loss_or_reordering() {
     let fixture = Fixture::start(["billing"]).await;
-    let (sender, (session, zms)) = (fixture.sandbox.connect().await.unwrap(), connect(&fixture).await);
+    let (sender, (session, zms)) =
+        (fixture.sandbox.connect().await.unwrap(), fixture.connect_with_session(TIMEOUT).await);
     let handled = Handled::default();
     let _subscription = handled.subscribe(&zms, "billing").await;
-    let flow = Flow::start(&sender);
-    fixture.prepare(BY).await;
+    let traffic = Traffic::start(&sender);
+    fixture.prepare(MIGRATION).await;
     session.expire_session();
-    // What was said in the session before counts for nothing; it is said again.
-    fixture.prepared(BY).await;
+    // Acknowledgements from the expired session are gone, so the member must write them again.
+    fixture.until_prepared(MIGRATION).await;
     handled.hold(true);
-    fixture.flip(BY).await;
+    fixture.fence_and_cut_over(MIGRATION).await;
     session.expire_session();
     session.disconnect();
     handled.hold(false);
-    flow.goes_on().await;
+    traffic.until_progress().await;
     session.reconnect();
-    fixture.groups_move(BY).await;
+    fixture.until_groups_switch(MIGRATION).await;
     session.expire_session();
-    fixture.close(BY).await;
-    flow.goes_on().await;
-    handled.are_all(&flow.end().await).await;
+    fixture.close(MIGRATION).await;
+    traffic.until_progress().await;
+    handled.assert_all_once(&traffic.end().await).await;
     sender.close(TIMEOUT).await.unwrap();
     zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_that_holds_a_move_up_is_named_and_the_group_goes_when_it_is_done() {
+async fn stuck_message_is_shown_and_the_group_switches_once_it_is_done() {
     let fixture = Fixture::start(["billing"]).await;
     let zms = fixture.sandbox.connect().await.unwrap();
     let handled = Handled::default();
     let subscription = handled.subscribe(&zms, "billing").await;
-    let flow = Flow::start(&zms);
-    flow.goes_on().await;
-    fixture.prepare(BY).await;
+    let traffic = Traffic::start(&zms);
+    traffic.until_progress().await;
+    fixture.prepare(MIGRATION).await;
     handled.hold(true);
-    flow.goes_on().await;
-    fixture.flip(BY).await;
-    until("what is waited for is shown", || async {
+    traffic.until_progress().await;
+    fixture.fence_and_cut_over(MIGRATION).await;
+    until("the inspection shows what the member waits for", || async {
         let waits_for = subscription.inspect().moving.map(|moving| moving.waits_for);
         matches!(waits_for, Some(MigrationWait::Messages { partitions }) if partitions[0].position < partitions[0].mark)
     })
@@ -92,14 +86,14 @@ async fn a_message_that_holds_a_move_up_is_named_and_the_group_goes_when_it_is_d
     assert_eq!(moving.beside.unwrap().partitions.len(), 4, "the target is joined");
     assert_eq!(fixture.cluster_of("billing").await, "a");
     handled.hold(false);
-    fixture.groups_move(BY).await;
-    fixture.close(BY).await;
-    handled.are_all(&flow.end().await).await;
+    fixture.until_groups_switch(MIGRATION).await;
+    fixture.close(MIGRATION).await;
+    handled.assert_all_once(&traffic.end().await).await;
     zms.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_suspended_group_is_waited_for_and_others_go_before_it() {
+async fn suspended_group_delays_the_migration_but_not_other_groups() {
     let fixture = Fixture::start(["billing", "audit"]).await;
     let zms = fixture.sandbox.connect().await.unwrap();
     let (billing, audit) = (Handled::default(), Handled::default());
@@ -108,20 +102,20 @@ async fn a_suspended_group_is_waited_for_and_others_go_before_it() {
         let (admin, group) = (fixture.sandbox.admin(), GroupName::new("audit").unwrap());
         async move { admin.set_group(&group, Safety::Checked, |meta| meta.suspend = suspend).await.unwrap() }
     };
-    let flow = Flow::start(&zms);
-    flow.goes_on().await;
+    let traffic = Traffic::start(&zms);
+    traffic.until_progress().await;
     suspend(true).await;
-    fixture.prepare(BY).await;
-    flow.goes_on().await;
-    fixture.flip(BY).await;
-    until("the other group goes", || async { fixture.cluster_of("billing").await == "b" }).await;
+    fixture.prepare(MIGRATION).await;
+    traffic.until_progress().await;
+    fixture.fence_and_cut_over(MIGRATION).await;
+    until("the other group switches", || async { fixture.cluster_of("billing").await == "b" }).await;
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(fixture.cluster_of("audit").await, "a");
     suspend(false).await;
-    fixture.groups_move(BY).await;
-    fixture.close(BY).await;
-    let sent = flow.end().await;
-    billing.are_all(&sent).await;
-    audit.are_all(&sent).await;
+    fixture.until_groups_switch(MIGRATION).await;
+    fixture.close(MIGRATION).await;
+    let sent = traffic.end().await;
+    billing.assert_all_once(&sent).await;
+    audit.assert_all_once(&sent).await;
     zms.close(TIMEOUT).await.unwrap();
 }

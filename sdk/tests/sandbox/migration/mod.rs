@@ -1,5 +1,5 @@
-//! Groups whose topic moves under them, on in-process clusters. The records of the moves are written by hand, as whoever
-//! coordinates one writes them.
+//! Migrations on in-process clusters. `coordinator` runs the real coordinator; in the other modules the fixture writes
+//! the migration's records step by step.
 
 mod consumers;
 mod coordinator;

@@ -1,23 +1,24 @@
-//! Members that come and go while their topic moves.
+//! Members that join and leave during a migration.
 
 use std::collections::VecDeque;
 
 use zms_sdk::{GroupName, Subscription, Zms, admin::Safety, testing::FAST_CONSUMER_PROTOCOL_PROPERTIES};
 
 use super::{
-    fixture::{Fixture, Move, TIMEOUT, until},
-    traffic::{Flow, Handled},
+    fixture::{Fixture, Migration, until},
+    traffic::{Handled, Traffic},
 };
+use crate::support::TIMEOUT;
 
-/// The members of a group, the oldest first, each in a process of its own.
-struct Crew<'a> {
+/// A group's members, oldest first, each with its own handle.
+struct Group<'a> {
     fixture: &'a Fixture,
     handled: &'a Handled,
     members: VecDeque<(Zms, Subscription)>,
 }
 
-impl Crew<'_> {
-    async fn one_joins(&mut self) {
+impl Group<'_> {
+    async fn add_member(&mut self) {
         let zms = self.fixture.sandbox.connect().await.unwrap();
         let subscriber = FAST_CONSUMER_PROTOCOL_PROPERTIES
             .iter()
@@ -26,9 +27,9 @@ impl Crew<'_> {
         self.members.push_back((zms, subscription));
     }
 
-    /// Waits until everybody has a part of the topic on so many clusters. The client library says no farewell to a group
-    /// that has not answered it yet, and is then taken for a member until its session ends.
-    async fn is_settled(&self, clusters: usize) {
+    /// Waits until every member has partitions on `clusters` clusters. librdkafka sends no `LeaveGroup` before its
+    /// first response from the group, and would then count as a member until its session expires.
+    async fn until_assigned(&self, clusters: usize) {
         until(&format!("all members are on {clusters} clusters"), || async {
             self.members.iter().all(|(_, member)| {
                 let seen = member.inspect();
@@ -40,57 +41,57 @@ impl Crew<'_> {
         .await;
     }
 
-    async fn the_oldest_leaves(&mut self) {
+    async fn remove_oldest(&mut self) {
         let (zms, subscription) = self.members.pop_front().unwrap();
         subscription.shutdown(TIMEOUT).await.unwrap();
         zms.close(TIMEOUT).await.unwrap();
     }
 
-    async fn change(&mut self, clusters: usize) {
-        self.one_joins().await;
-        self.is_settled(clusters).await;
-        self.the_oldest_leaves().await;
+    async fn replace_oldest(&mut self, clusters: usize) {
+        self.add_member().await;
+        self.until_assigned(clusters).await;
+        self.remove_oldest().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_that_come_and_go_in_every_phase_lose_repeat_and_reorder_nothing() {
+async fn rebalances_in_every_phase_cause_no_loss_duplicates_or_reordering() {
     let fixture = Fixture::start(["billing"]).await;
-    // Under the consumer protocol a group changes at once, and forgets nobody for 30 seconds.
-    let group = GroupName::new("billing").unwrap();
-    fixture.sandbox.admin().set_group(&group, Safety::Checked, |meta| meta.consumer.clear()).await.unwrap();
+    // Under the consumer protocol, rebalances are immediate and sessions last 30 seconds.
+    let name = GroupName::new("billing").unwrap();
+    fixture.sandbox.admin().set_group(&name, Safety::Checked, |meta| meta.consumer.clear()).await.unwrap();
     let (sender, handled) = (fixture.sandbox.connect().await.unwrap(), Handled::default());
-    let mut crew = Crew { fixture: &fixture, handled: &handled, members: VecDeque::new() };
-    crew.one_joins().await;
-    crew.one_joins().await;
-    let flow = Flow::start(&sender);
-    for by in [Move::new(1, "a", "b"), Move::new(2, "b", "a")] {
-        crew.change(1).await;
-        flow.goes_on().await;
-        fixture.begin(by).await;
-        crew.change(1).await;
-        fixture.phase(by, "prepare", 0).await;
-        crew.change(2).await;
-        fixture.prepared(by).await;
-        flow.goes_on().await;
-        fixture.phase(by, "fence", 1).await;
-        crew.change(2).await;
-        // The group cannot go before one has joined.
+    let mut group = Group { fixture: &fixture, handled: &handled, members: VecDeque::new() };
+    group.add_member().await;
+    group.add_member().await;
+    let traffic = Traffic::start(&sender);
+    for migration in [Migration::new(1, "a", "b"), Migration::new(2, "b", "a")] {
+        group.replace_oldest(1).await;
+        traffic.until_progress().await;
+        fixture.init(migration).await;
+        group.replace_oldest(1).await;
+        fixture.phase(migration, "prepare", 0).await;
+        group.replace_oldest(2).await;
+        fixture.until_prepared(migration).await;
+        traffic.until_progress().await;
+        fixture.phase(migration, "fence", 1).await;
+        group.replace_oldest(2).await;
+        // Hold the handlers, so that the group cannot switch before a member has joined.
         handled.hold(true);
-        fixture.go_over(by).await;
-        crew.one_joins().await;
+        fixture.cut_over(migration).await;
+        group.add_member().await;
         handled.hold(false);
-        crew.is_settled(2).await;
-        crew.the_oldest_leaves().await;
-        fixture.groups_move(by).await;
-        crew.change(2).await;
-        fixture.phase(by, "closing", 1).await;
-        crew.change(2).await;
-        fixture.end(by).await;
+        group.until_assigned(2).await;
+        group.remove_oldest().await;
+        fixture.until_groups_switch(migration).await;
+        group.replace_oldest(2).await;
+        fixture.phase(migration, "closing", 1).await;
+        group.replace_oldest(2).await;
+        fixture.end(migration).await;
     }
-    flow.goes_on().await;
-    handled.are_all(&flow.end().await).await;
-    for (zms, _) in crew.members {
+    traffic.until_progress().await;
+    handled.assert_all_once(&traffic.end().await).await;
+    for (zms, _) in group.members {
         zms.close(TIMEOUT).await.unwrap();
     }
     sender.close(TIMEOUT).await.unwrap();

@@ -1,4 +1,4 @@
-//! Numbered messages of many keys, and whoever handles them.
+//! Numbered messages over many keys, and a handler that records them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,14 +16,14 @@ use super::fixture::until;
 
 const KEYS: usize = 16;
 
-/// Sends until told to stop, each key's messages one after the other.
-pub(crate) struct Flow {
+/// Sends until it is stopped, one message at a time per key.
+pub(crate) struct Traffic {
     stop: Arc<AtomicBool>,
     sent: Arc<AtomicU64>,
     tasks: Vec<JoinHandle<u64>>,
 }
 
-impl Flow {
+impl Traffic {
     pub(crate) fn start(zms: &Zms) -> Self {
         let (stop, sent) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
         let tasks = (0..KEYS).map(|key| {
@@ -44,13 +44,13 @@ impl Flow {
         Self { stop, sent, tasks }
     }
 
-    /// Some more sends of everybody have ended.
-    pub(crate) async fn goes_on(&self) {
+    /// Waits until more sends have completed.
+    pub(crate) async fn until_progress(&self) {
         let before = self.sent.load(SeqCst);
         until("sends go on", || async { self.sent.load(SeqCst) > before + 20 * KEYS as u64 }).await;
     }
 
-    /// How many messages of each key there are.
+    /// Stops sending, and returns the number of messages of each key.
     pub(crate) async fn end(self) -> Vec<u64> {
         self.stop.store(true, SeqCst);
         let mut counts = Vec::new();
@@ -72,10 +72,10 @@ pub(crate) struct Call {
     pub(crate) at: Instant,
 }
 
-/// What the members of a group have handled, in the order of the calls.
+/// The handler calls of a group's members, in order.
 #[derive(Clone, Default)]
 pub(crate) struct Handled {
-    /// By others, earlier.
+    /// Calls of an earlier consumer.
     before: Vec<Call>,
     calls: Arc<Mutex<Vec<Call>>>,
     held: Arc<watch::Sender<bool>>,
@@ -91,20 +91,20 @@ impl Handled {
         let handler = move |delivery: Delivery| {
             let calls = calls.clone();
             async move {
-                // An error would be the end of the test.
+                // This fails only when the test is over.
                 let _ = calls.held.subscribe().wait_for(|held| !held).await;
-                calls.note(&delivery);
+                calls.record(&delivery);
             }
         };
         subscriber.workers(2).commit_interval(Duration::from_millis(50)).handle(handler).await.unwrap()
     }
 
-    /// Has handlers wait from now on, or go on.
+    /// Blocks or releases the handlers.
     pub(crate) fn hold(&self, held: bool) {
         self.held.send_replace(held);
     }
 
-    pub(crate) fn note(&self, delivery: &Delivery) {
+    pub(crate) fn record(&self, delivery: &Delivery) {
         let text = |bytes: Option<&[u8]>| String::from_utf8(bytes.unwrap_or_default().to_vec()).unwrap();
         self.calls.lock().unwrap().push(Call {
             cluster: delivery.cluster().to_string(),
@@ -120,13 +120,13 @@ impl Handled {
         [&self.before[..], &self.calls.lock().unwrap()[..]].concat()
     }
 
-    /// What both have handled: first this one, then the other, which may still be at it.
+    /// Returns this consumer's calls followed by those of `later`, which may still be running.
     pub(crate) fn and(&self, later: &Self) -> Self {
         Self { before: self.calls(), ..later.clone() }
     }
 
-    /// Waits until everything is handled, and judges it: each message once, and in the order of its key.
-    pub(crate) async fn are_all(&self, sent: &[u64]) {
+    /// Waits until everything is handled, and asserts that each message was handled once and in key order.
+    pub(crate) async fn assert_all_once(&self, sent: &[u64]) {
         let all: u64 = sent.iter().sum();
         let all = usize::try_from(all).unwrap();
         until("everything is handled", || async {
@@ -150,7 +150,7 @@ impl Handled {
         }
     }
 
-    /// The longest time without a call.
+    /// Returns the longest interval between two calls.
     pub(crate) fn longest_gap(&self) -> Duration {
         let calls = self.calls();
         calls.windows(2).map(|two| two[1].at - two[0].at).max().unwrap_or_default()

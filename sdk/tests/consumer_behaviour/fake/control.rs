@@ -1,0 +1,102 @@
+//! The requests of a fake consumer to its cluster.
+
+use std::{sync::Arc, time::Duration};
+
+use zms_sdk::{
+    producer::FailureKind,
+    spi::{CommittedOffset, ConsumerControl, EngineError, LogRange, Start, TopicMetadata},
+};
+
+use super::{cluster::FakeCluster, failure, state::State};
+
+#[derive(Debug)]
+pub(super) struct FakeControl {
+    pub(super) cluster: Arc<FakeCluster>,
+    pub(super) member: usize,
+}
+
+impl FakeControl {
+    pub(super) fn respond<T>(
+        &self,
+        operation: impl FnOnce(&mut State) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        let mut state = self.cluster.state();
+        if state.down {
+            let slow = state.slow;
+            drop(state);
+            std::thread::sleep(slow);
+            return Err(failure(FailureKind::Unreachable));
+        }
+        operation(&mut state)
+    }
+}
+
+impl ConsumerControl for FakeControl {
+    fn topic_metadata(&self, _: Duration) -> Result<Option<TopicMetadata>, EngineError> {
+        self.respond(|state| Ok(Some(TopicMetadata { id: state.topic_id, partitions: state.partitions() })))
+    }
+
+    fn pause(&self, partitions: &[i32]) {
+        self.cluster.state().members[self.member].paused.extend(partitions);
+    }
+
+    fn resume(&self, partitions: &[i32]) {
+        self.cluster.state().members[self.member].paused.retain(|p| !partitions.contains(p));
+    }
+
+    fn seek(&self, partition: i32, start: Start, _: Duration) -> Result<(), EngineError> {
+        self.respond(|state| {
+            let Start::At(offset) = start else { unreachable!("starts are resolved") };
+            let held = &mut state.members[self.member].held;
+            *held.get_mut(&partition).ok_or_else(|| failure(FailureKind::Other))? = offset;
+            Ok(())
+        })
+    }
+
+    fn commit(&self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
+        self.respond(|state| state.commit(positions))
+    }
+
+    fn committed(&self, partitions: &[i32], _: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
+        self.respond(|state| {
+            let known = partitions.iter().filter_map(|p| Some((*p, *state.committed.get(p)?)));
+            let text = |partition| state.commit_metadata.get(&partition).cloned().unwrap_or_default();
+            Ok(known
+                .map(|(partition, offset)| CommittedOffset { partition, offset, metadata: text(partition) })
+                .collect())
+        })
+    }
+
+    fn log_ranges(&self, partitions: &[i32], _: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
+        self.respond(|state| {
+            let range = |&partition: &i32| {
+                let log = state.log(partition);
+                if state.leaderless.contains(&partition) {
+                    return Err(failure(FailureKind::Unreachable));
+                }
+                Ok((partition, LogRange { low: log.low, high: log.high }))
+            };
+            partitions.iter().map(range).collect()
+        })
+    }
+
+    fn offsets_for_times(
+        &self,
+        partitions: &[i32],
+        timestamp_ms: i64,
+        _: Duration,
+    ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
+        self.respond(|state| {
+            if let Some(error) = state.time_errors.pop_front() {
+                return Err(error);
+            }
+            let first = |&partition: &i32| {
+                let log = state.log(partition);
+                let found =
+                    log.records.iter().find(|record| state.epoch_ms + record.time_ms() >= timestamp_ms);
+                (partition, found.map(|record| record.offset))
+            };
+            Ok(partitions.iter().map(first).collect())
+        })
+    }
+}
