@@ -1,12 +1,9 @@
 //! What a handle subscribes to: each group once, all ended with it.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use zms_core::metadata::name::GroupName;
 
 use super::SubscriptionHealth;
@@ -66,7 +63,7 @@ pub(super) fn clients(producers: &Arc<Producers>, subscriptions: &Arc<Subscripti
 impl Subscriptions {
     /// Takes a group's place.
     pub(super) fn take(self: &Arc<Self>, group: &GroupName) -> Result<Seat, SubscribeError> {
-        let mut seats = self.seats();
+        let mut seats = self.seats.lock();
         if seats.closed {
             return Err(SubscribeError::Unresolved(crate::routing::ResolveError::Closed));
         }
@@ -80,7 +77,7 @@ impl Subscriptions {
 
     /// Takes a place for one that reads without a group.
     pub(super) fn take_alone(self: &Arc<Self>) -> Result<Seat, SubscribeError> {
-        let mut seats = self.seats();
+        let mut seats = self.seats.lock();
         if seats.closed {
             return Err(SubscribeError::Unresolved(crate::routing::ResolveError::Closed));
         }
@@ -93,7 +90,7 @@ impl Subscriptions {
     /// Ends all subscriptions within `limit`, at the same time; how many did not end cleanly. None begins after it.
     pub(super) async fn end_all(&self, limit: Duration) -> usize {
         let endings: Vec<Ending> = {
-            let mut seats = self.seats();
+            let mut seats = self.seats.lock();
             seats.closed = true;
             seats.taken.values().flatten().cloned().collect()
         };
@@ -105,7 +102,7 @@ impl Subscriptions {
     pub(super) fn health(&self) -> Vec<SubscriptionHealth> {
         // Outside of the lock: each takes locks of its own.
         let (endings, failed) = {
-            let seats = self.seats();
+            let seats = self.seats.lock();
             (seats.taken.values().flatten().cloned().collect::<Vec<_>>(), seats.failed.clone())
         };
         let running = endings.iter().map(|one| (one.group().clone(), one.health()));
@@ -115,7 +112,7 @@ impl Subscriptions {
 
     /// Groups whose subscription ended because it was dropped.
     pub(super) fn dropped(&self) -> Vec<GroupName> {
-        self.seats().dropped.clone()
+        self.seats.lock().dropped.clone()
     }
 
     /// Those that are members of a group; not those who read without one.
@@ -124,24 +121,19 @@ impl Subscriptions {
             Subscribed::Group(_) => ending.clone(),
             Subscribed::Reader(_) => None,
         };
-        self.seats().taken.iter().filter_map(member).collect()
+        self.seats.lock().taken.iter().filter_map(member).collect()
     }
 
     /// How many subscriptions there are.
     pub(super) fn len(&self) -> usize {
-        self.seats().taken.len()
-    }
-
-    // Short: a map is changed under it, nothing is called.
-    fn seats(&self) -> MutexGuard<'_, Seats> {
-        self.seats.lock().unwrap_or_else(PoisonError::into_inner)
+        self.seats.lock().taken.len()
     }
 }
 
 impl Seat {
     /// The group's subscription runs. One that begins while the handle closes is ended at once.
     pub(super) fn began(&self, ending: Ending) {
-        let mut seats = self.all.seats();
+        let mut seats = self.all.seats.lock();
         if seats.closed {
             ending.order(LATE_LIMIT);
         } else {
@@ -154,7 +146,7 @@ impl Seat {
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        let mut seats = self.all.seats();
+        let mut seats = self.all.seats.lock();
         let Some(ended) = seats.taken.remove(&self.who).flatten() else { return };
         let group = ended.group();
         // A panicking poll thread releases its seat before it records the fault.

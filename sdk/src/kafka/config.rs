@@ -10,7 +10,7 @@ use rdkafka::{
 };
 use zms_core::metadata::{ClusterSpec, property::combination::FETCH_OVERHEAD};
 
-use super::{connection::ConnectionMonitor, features};
+use super::{connection::ConnectionMonitor, features, ffi::base_config};
 use crate::{
     config::secret,
     engine::{ConsumerSpec, OpenError, ProducerSpec},
@@ -18,13 +18,13 @@ use crate::{
 
 /// How long a fetcher rests that finds its queue full. librdkafka's default of 1 s makes it stand still with every
 /// full queue, however fast the queue is emptied.
-const QUEUE_FULL_PAUSE: (&str, &str) = ("fetch.queue.backoff.ms", "10");
+const QUEUE_BACKOFF: (&str, &str) = ("fetch.queue.backoff.ms", "10");
 
 /// What a partition's queue holds when its fetcher rests; one more fetch may be under way then. Each partition has a
 /// queue of its own, and the library's limits, 64 MiB and 100,000 messages, are meant for one queue of all. A message
 /// fetched ahead costs some 500 bytes beside its own, so that the number counts for small ones. The size is also the
 /// limit of a broker's answer to one fetch, unless that is set apart.
-const QUEUE_FULL: [(&str, &str); 2] =
+const QUEUE_LIMITS: [(&str, &str); 2] =
     [("queued.max.messages.kbytes", "4096"), ("queued.min.messages", "10000")];
 /// How long a broker may keep a fetch that finds nothing. There is one fetch at a time for each broker, so that one sent
 /// while the busy partitions' queues were full, for idle partitions alone, keeps the busy ones waiting for that long. With
@@ -35,25 +35,25 @@ const FETCH_WAIT: (&str, &str) = ("fetch.wait.max.ms", "100");
 const PARTITIONER: (&str, &str) = ("partitioner", "murmur2_random");
 /// How long a new client waits for a topic that its cluster does not know. The library's own limit, 30 s, is not below
 /// the delivery timeout, so that a message to a missing topic would end as one that just took too long.
-const UNKNOWN_TOPIC_LIMIT: (&str, &str) = ("topic.metadata.propagation.max.ms", "5000");
+const UNKNOWN_TOPIC_TIMEOUT: (&str, &str) = ("topic.metadata.propagation.max.ms", "5000");
 /// The longest wait between two attempts to connect. With the library's own, 10 s, sends in flight to a dead broker ended
 /// up to that much after their delivery timeout, and a broker that came back was not noticed for as long.
 const RECONNECT: (&str, &str) = ("reconnect.backoff.max.ms", "2000");
 const ASSIGNMENT: (&str, &str) = ("partition.assignment.strategy", "cooperative-sticky");
 
 /// A client's properties, ready to open it. No `Debug`: values may be secrets.
-pub(super) struct Settings {
+pub(super) struct ClientSettings {
     cluster: String,
     config: ClientConfig,
     /// Properties whose value came from a reference.
     secret: Vec<String>,
 }
 
-impl Settings {
+impl ClientSettings {
     /// For a producer.
     pub(super) fn producer(spec: &ProducerSpec) -> Result<Self, OpenError> {
         let mut settings = Self::new(&spec.cluster);
-        for (property, value) in [PARTITIONER, UNKNOWN_TOPIC_LIMIT] {
+        for (property, value) in [PARTITIONER, UNKNOWN_TOPIC_TIMEOUT] {
             settings.put(property, value);
         }
         settings.layer(&spec.cluster, &spec.properties)?;
@@ -64,7 +64,7 @@ impl Settings {
     /// For a member of a group.
     pub(super) fn consumer(spec: &ConsumerSpec) -> Result<Self, OpenError> {
         let mut settings = Self::new(&spec.cluster);
-        for (property, value) in QUEUE_FULL.into_iter().chain([QUEUE_FULL_PAUSE, FETCH_WAIT]) {
+        for (property, value) in QUEUE_LIMITS.into_iter().chain([QUEUE_BACKOFF, FETCH_WAIT]) {
             settings.put(property, value);
         }
         settings.layer(&spec.cluster, &spec.properties)?;
@@ -95,7 +95,7 @@ impl Settings {
 
     /// For questions: sees the whole log, also what open transactions hold back, and reports only by return values,
     /// because nobody polls such a client for its log lines.
-    pub(super) fn questions(cluster: &ClusterSpec) -> Result<Self, OpenError> {
+    pub(super) fn admin(cluster: &ClusterSpec) -> Result<Self, OpenError> {
         let mut settings = Self::new(cluster);
         settings.put("client.id", "zms-admin");
         settings.layer(cluster, &[])?;
@@ -124,7 +124,7 @@ impl Settings {
     }
 
     /// The same for reading what readers see, with a notice at the end.
-    pub(super) fn for_remainders(mut self) -> Self {
+    pub(super) fn read_committed(mut self) -> Self {
         self.put("isolation.level", "read_committed");
         self.put("enable.partition.eof", "true");
         self.put("auto.offset.reset", "earliest");
@@ -163,8 +163,8 @@ impl Settings {
 
     fn reason(&self, error: &KafkaError) -> String {
         let reason = match error {
-            KafkaError::ClientConfig(_, words, property, _) if self.may_show(property) => {
-                format!("property {property}: {words}")
+            KafkaError::ClientConfig(_, text, property, _) if self.may_show(property) => {
+                format!("property {property}: {text}")
             }
             KafkaError::ClientConfig(_, _, property, _) => {
                 format!("property {property} has an invalid value")
@@ -186,7 +186,7 @@ impl Settings {
     }
 
     fn new(cluster: &ClusterSpec) -> Self {
-        let mut config = super::base_config();
+        let mut config = base_config();
         config.set_log_level(RDKafkaLogLevel::Info);
         Self { cluster: cluster.name.to_string(), config, secret: Vec::new() }
     }
@@ -199,7 +199,7 @@ impl Settings {
     fn layer(&mut self, cluster: &ClusterSpec, own: &[(String, String)]) -> Result<(), OpenError> {
         let own = own.iter().map(|(property, value)| (property, value));
         for (property, value) in cluster.properties.iter().chain(own) {
-            self.resolved(property, value)?;
+            self.put_resolved(property, value)?;
         }
         self.default_reconnect();
         if self.config.get("debug").is_some() {
@@ -210,7 +210,7 @@ impl Settings {
         Ok(())
     }
 
-    fn resolved(&mut self, property: &str, value: &str) -> Result<(), OpenError> {
+    fn put_resolved(&mut self, property: &str, value: &str) -> Result<(), OpenError> {
         let plain = secret::resolve(value).map_err(|unreadable| OpenError::Secret {
             cluster: self.cluster.clone(),
             property: property.to_owned(),
@@ -247,23 +247,23 @@ impl Settings {
 
     /// The broker assigns under the consumer protocol; librdkafka then refuses a strategy.
     fn default_assignment(&mut self) {
-        let by_broker =
+        let broker_assigns =
             self.config.get("group.protocol").is_some_and(|it| it.eq_ignore_ascii_case("consumer"));
-        if !by_broker && self.config.get(ASSIGNMENT.0).is_none() {
+        if !broker_assigns && self.config.get(ASSIGNMENT.0).is_none() {
             self.put(ASSIGNMENT.0, ASSIGNMENT.1);
         }
     }
 
     /// What librdkafka said up to where it quotes the value of a reference, be it only the beginning of it.
-    fn without_secrets(&self, mut words: String) -> String {
+    fn without_secrets(&self, mut text: String) -> String {
         for value in self.secret.iter().filter_map(|property| self.config.get(property)) {
             let beginning: String = value.trim_start().chars().take(16).collect();
-            if let Some(at) = words.find(&beginning).filter(|_| !beginning.is_empty()) {
-                words.truncate(at);
-                words.push_str("(the value of a reference)");
+            if let Some(at) = text.find(&beginning).filter(|_| !beginning.is_empty()) {
+                text.truncate(at);
+                text.push_str("(the value of a reference)");
             }
         }
-        words
+        text
     }
 
     /// librdkafka quotes the value in its words.

@@ -3,16 +3,16 @@
 //! librdkafka reports both as events and keeps reconnecting, while requests and records only time out.
 
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
     thread,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use rdkafka::client::{Client, ClientContext};
 
 use super::{
-    error::{deadline, failure},
-    ffi::{self, ClientError, ErrorCode},
+    error::failure,
+    ffi::{self, ClientError, ErrorCode, deadline},
 };
 use crate::engine::{EngineError, FailureKind};
 
@@ -47,7 +47,7 @@ impl ConnectionMonitor {
 
     /// Records an error event. Returns the error to report if authentication or the TLS handshake failed.
     pub(super) fn record(&self, error: &ClientError) -> Option<EngineError> {
-        let (mut errors, now) = (self.errors(), Instant::now());
+        let (mut errors, now) = (self.errors.lock(), Instant::now());
         let Some(reason) = self.describe_rejection(error) else {
             if matches!(
                 error.code,
@@ -67,11 +67,11 @@ impl ConnectionMonitor {
 
     /// The reason to fail requests early: a broker rejects the client, and none has ever accepted it.
     pub(super) fn rejection<C: ClientContext>(&self, client: &Client<C>) -> Option<EngineError> {
-        self.errors().first_rejected.filter(|first| first.elapsed() >= GRACE)?;
+        self.errors.lock().first_rejected.filter(|first| first.elapsed() >= GRACE)?;
         if ffi::cluster_id(client, Duration::ZERO).is_some() {
             return None;
         }
-        recent(self.errors().rejection.as_ref()).map(|reason| failure(FailureKind::Denied, reason))
+        recent(self.errors.lock().rejection.as_ref()).map(|reason| failure(FailureKind::Denied, reason))
     }
 
     /// Waits until a client that uses TLS or SASL has connected once, and returns what is left of `timeout`. `poll` passes
@@ -90,7 +90,7 @@ impl ConnectionMonitor {
             }
             // A broker need not report a cluster id, so the request itself gets the second half of the time.
             if deadline.saturating_duration_since(Instant::now()) <= timeout / 2
-                && self.errors().rejection.is_none()
+                && self.errors.lock().rejection.is_none()
                 || Instant::now() >= deadline
             {
                 break;
@@ -105,7 +105,7 @@ impl ConnectionMonitor {
         if error.kind != FailureKind::Unreachable {
             return error;
         }
-        let errors = self.errors();
+        let errors = self.errors.lock();
         match recent(errors.rejection.as_ref()).or_else(|| recent(errors.other.as_ref())) {
             Some(cause) => failure(error.kind, format!("{error}; last connection error: {cause}")),
             None => error,
@@ -129,10 +129,6 @@ impl ConnectionMonitor {
         let hint =
             if self.password_is_padded { "; sasl.password begins or ends with whitespace" } else { "" };
         (*code == ErrorCode::AUTHENTICATION).then(|| format!("authentication failed: {text}{hint}"))
-    }
-
-    fn errors(&self) -> MutexGuard<'_, ConnectionErrors> {
-        self.errors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,7 +1,5 @@
 //! librdkafka's errors in the port's words.
 
-use std::time::{Duration, Instant};
-
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 use super::ffi::{ClientError, ErrorCode};
@@ -71,18 +69,18 @@ pub(super) fn kind_of(code: ErrorCode) -> FailureKind {
 }
 
 /// A failure with librdkafka's words and code.
-pub(super) fn coded(code: ErrorCode) -> EngineError {
+pub(super) fn from_code(code: ErrorCode) -> EngineError {
     EngineError { kind: kind_of(code), reason: code.to_string() }
 }
 
 /// A failure for good, of which the client has told the cause.
-pub(super) fn fatal(code: ErrorCode, words: &str) -> EngineError {
+pub(super) fn fatal(code: ErrorCode, text: &str) -> EngineError {
     let kind = if kind_of(code) == FailureKind::Fenced { FailureKind::Fenced } else { FailureKind::Fatal };
-    EngineError { kind, reason: format!("{code}: {words}") }
+    EngineError { kind, reason: format!("{code}: {text}") }
 }
 
 /// An error event or a failed request, with librdkafka's description.
-pub(super) fn reported(error: &ClientError) -> EngineError {
+pub(super) fn from_client_error(error: &ClientError) -> EngineError {
     let kind = if error.is_fatal { FailureKind::Fatal } else { kind_of(error.code) };
     let reason = if error.text.is_empty() {
         error.code.to_string()
@@ -93,7 +91,7 @@ pub(super) fn reported(error: &ClientError) -> EngineError {
 }
 
 /// A local error of rdkafka, such as an invalid offset in a partition list.
-pub(super) fn translated(error: &KafkaError) -> EngineError {
+pub(super) fn from_kafka_error(error: &KafkaError) -> EngineError {
     failure(FailureKind::Other, error.to_string())
 }
 
@@ -102,22 +100,9 @@ pub(super) fn failure(kind: FailureKind, reason: impl Into<String>) -> EngineErr
     EngineError { kind, reason: reason.into() }
 }
 
-/// No limit is longer: librdkafka counts milliseconds in 32 bits and reads a negative number as "for ever".
-const LONGEST: Duration = Duration::from_secs(24 * 3600);
-
-/// When a limit that begins now ends.
-pub(super) fn deadline(limit: Duration) -> Instant {
-    Instant::now() + limit.min(LONGEST)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_limit_beyond_32_bits_of_milliseconds_stays_a_limit() {
-        assert!(deadline(Duration::MAX) <= Instant::now() + LONGEST);
-    }
 
     #[test]
     fn what_no_retry_mends_is_lasting_and_what_passes_is_not() {
@@ -156,6 +141,6 @@ mod tests {
     #[test]
     fn a_fatal_consumer_error_is_fatal_whatever_its_code() {
         let error = ClientError { is_fatal: true, ..ErrorCode::UNKNOWN_GROUP.into() };
-        assert_eq!(reported(&error).kind, FailureKind::Fatal);
+        assert_eq!(from_client_error(&error).kind, FailureKind::Fatal);
     }
 }

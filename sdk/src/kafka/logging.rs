@@ -3,10 +3,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use rdkafka::config::RDKafkaLogLevel;
 
 use super::ffi::ClientError;
@@ -69,11 +69,11 @@ impl ClientLog {
     /// An error that librdkafka reports outside any call. It goes on by itself, so this is a warning.
     pub(super) fn error(&self, error: &ClientError) {
         let kind = error.code.known().map_or_else(|| error.code.to_string(), |code| format!("{code:?}"));
-        self.note(&kind, &error.text);
+        self.warn(&kind, &error.text);
     }
 
     /// Something that this adapter has to say, under the same limit.
-    pub(super) fn note(&self, kind: &str, text: &str) {
+    pub(super) fn warn(&self, kind: &str, text: &str) {
         let (cluster, client) = (self.cluster.as_str(), self.client.as_str());
         if let Some(left_out) = self.admit(kind) {
             tracing::warn!(target: "zms_sdk::kafka", cluster, client, kind, left_out, "{text}");
@@ -81,7 +81,7 @@ impl ClientLog {
     }
 
     fn admit(&self, kind: &str) -> Option<u64> {
-        self.limiter.lock().unwrap_or_else(PoisonError::into_inner).admit(kind, Instant::now())
+        self.limiter.lock().admit(kind, Instant::now())
     }
 }
 

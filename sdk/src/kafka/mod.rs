@@ -11,27 +11,17 @@ mod admin;
 mod config;
 mod connection;
 mod consumer;
-mod control;
-mod end_offsets;
 mod error;
 mod features;
-mod fetch_error;
 pub(crate) mod ffi;
-mod group;
-mod identity;
-mod intake;
-mod leaving;
-mod log_range;
 mod logging;
-mod migration;
-mod probe;
+mod metadata;
+mod offsets;
 mod producer;
-mod record;
 #[cfg(test)]
 #[cfg(feature = "testing")]
 mod tests;
 mod tokens;
-mod topic_id;
 
 use std::{error::Error, sync::Arc, time::Duration};
 
@@ -40,19 +30,19 @@ use zms_core::metadata::{
     name::{ClusterName, TopicName},
 };
 
-pub use self::tokens::Token;
-use self::tokens::Tokens;
-
+use self::tokens::TokenCache;
 use crate::engine::{
     AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, Engines,
     GroupDescription, OpenError, ProducerClient, ProducerSpec,
     migration::{HistoryCopier, MigrationClient, MigrationEngine},
 };
 
+pub use self::tokens::Token;
+
 /// Kafka through librdkafka. Clients opened by it are independent of one another.
 #[derive(Debug, Clone, Default)]
 pub struct KafkaEngine {
-    tokens: Tokens,
+    tokens: TokenCache,
 }
 
 impl KafkaEngine {
@@ -83,7 +73,7 @@ impl KafkaEngine {
         mut self,
         source: impl Fn(&ClusterName) -> Result<Token, Box<dyn Error + Send + Sync>> + Send + Sync + 'static,
     ) -> Self {
-        self.tokens = Tokens::from(source);
+        self.tokens = TokenCache::from(source);
         self
     }
 }
@@ -100,7 +90,7 @@ impl Default for Engines {
 
 impl Engine for KafkaEngine {
     fn open_producer(&self, spec: &ProducerSpec) -> Result<Arc<dyn ProducerClient>, OpenError> {
-        identity::check(&spec.cluster, &self.tokens)?;
+        admin::identity::check(&spec.cluster, &self.tokens)?;
         Ok(Arc::new(producer::KafkaProducer::open(spec, &self.tokens)?))
     }
 
@@ -109,16 +99,16 @@ impl Engine for KafkaEngine {
         spec: &ConsumerSpec,
         listener: Arc<dyn AssignmentListener>,
     ) -> Result<Box<dyn ConsumerClient>, OpenError> {
-        identity::check(&spec.cluster, &self.tokens)?;
+        admin::identity::check(&spec.cluster, &self.tokens)?;
         Ok(Box::new(consumer::KafkaConsumer::open(spec, listener, &self.tokens)?))
     }
 
     fn check_producer_properties(&self, properties: &[(String, String)]) -> Result<(), String> {
-        config::Settings::check(properties)
+        config::ClientSettings::check(properties)
     }
 
     fn check_consumer_properties(&self, properties: &[(String, String)]) -> Result<(), String> {
-        config::Settings::check(properties)
+        config::ClientSettings::check(properties)
     }
 
     fn missing_feature(&self, property: &str, value: &str) -> Option<&'static str> {
@@ -126,7 +116,7 @@ impl Engine for KafkaEngine {
     }
 
     fn probe_consumer(&self, spec: &ConsumerSpec, timeout: Duration) -> Result<(), EngineError> {
-        probe::consumer(spec, &self.tokens, timeout)
+        consumer::probe::probe_consumer(spec, &self.tokens, timeout)
     }
 
     fn describe_group(
@@ -134,7 +124,7 @@ impl Engine for KafkaEngine {
         spec: &ConsumerSpec,
         timeout: Duration,
     ) -> Result<Option<GroupDescription>, EngineError> {
-        group::describe(spec, &self.tokens, timeout).map(Some)
+        consumer::describe_group::describe_group(spec, &self.tokens, timeout).map(Some)
     }
 
     fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {
@@ -149,23 +139,12 @@ impl MigrationEngine for KafkaEngine {
         source: &ClusterSpec,
         target: &ClusterSpec,
     ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
-        Ok(Some(Box::new(migration::KafkaCopier::new(topic, source, target, &self.tokens)?)))
+        Ok(Some(Box::new(admin::migration::KafkaCopier::new(topic, source, target, &self.tokens)?)))
     }
 
     fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MigrationClient>, OpenError> {
-        Ok(Arc::new(migration::KafkaMoves::open(cluster, &self.tokens)?))
+        Ok(Arc::new(admin::migration::KafkaMigrationClient {
+            admin: admin::KafkaAdmin::open(cluster, &self.tokens)?,
+        }))
     }
-}
-
-/// Returns the configuration that every librdkafka client starts from.
-fn base_config() -> rdkafka::ClientConfig {
-    // Otherwise OpenSSL frees its state at exit, while librdkafka threads may still use it, even without TLS.
-    #[cfg(feature = "ssl")]
-    openssl_sys::init();
-    let mut config = rdkafka::ClientConfig::new();
-    // By default the first client calls `srand` for the whole process. On Unix librdkafka itself uses `rand_r`.
-    if cfg!(unix) {
-        config.set("enable.random.seed", "false");
-    }
-    config
 }

@@ -5,10 +5,11 @@ use std::{
     error::Error,
     fmt,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use parking_lot::Mutex;
 use rdkafka::client::{Client, ClientContext, OAuthToken};
 use zms_core::metadata::{ClusterSpec, name::ClusterName};
 
@@ -38,41 +39,37 @@ impl fmt::Debug for Token {
     }
 }
 
-type Failed = Box<dyn Error + Send + Sync>;
-type Source = dyn Fn(&ClusterName) -> Result<Token, Failed> + Send + Sync;
+type SourceError = Box<dyn Error + Send + Sync>;
+type Source = dyn Fn(&ClusterName) -> Result<Token, SourceError> + Send + Sync;
 
 /// The application's source of tokens, with the last one for each cluster.
 #[derive(Clone, Default)]
-pub(super) struct Tokens {
+pub(super) struct TokenCache {
     source: Option<Arc<Source>>,
     /// Short: a token is copied or put in.
-    kept: Arc<Mutex<HashMap<ClusterName, Kept>>>,
+    cached: Arc<Mutex<HashMap<ClusterName, CachedToken>>>,
 }
 
-struct Kept {
+struct CachedToken {
     token: Token,
     /// Clients ask for another one after four fifths of its life, and must then not get the same.
-    until: SystemTime,
+    refresh_at: SystemTime,
 }
 
-impl Tokens {
+impl TokenCache {
     pub(super) fn from(
-        source: impl Fn(&ClusterName) -> Result<Token, Failed> + Send + Sync + 'static,
+        source: impl Fn(&ClusterName) -> Result<Token, SourceError> + Send + Sync + 'static,
     ) -> Self {
-        Self { source: Some(Arc::new(source)), kept: Arc::default() }
+        Self { source: Some(Arc::new(source)), cached: Arc::default() }
     }
 
     /// For the clients of one cluster.
-    pub(super) fn of(&self, cluster: &ClusterName) -> Wallet {
-        Wallet { tokens: self.clone(), cluster: cluster.clone() }
-    }
-
-    fn kept(&self) -> MutexGuard<'_, HashMap<ClusterName, Kept>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn of(&self, cluster: &ClusterName) -> ClusterTokenSource {
+        ClusterTokenSource { tokens: self.clone(), cluster: cluster.clone() }
     }
 }
 
-impl fmt::Debug for Tokens {
+impl fmt::Debug for TokenCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tokens").field("has_source", &self.source.is_some()).finish_non_exhaustive()
     }
@@ -80,23 +77,24 @@ impl fmt::Debug for Tokens {
 
 /// Tokens for one cluster.
 #[derive(Debug, Clone)]
-pub(super) struct Wallet {
-    tokens: Tokens,
+pub(super) struct ClusterTokenSource {
+    tokens: TokenCache,
     cluster: ClusterName,
 }
 
-impl Wallet {
+impl ClusterTokenSource {
     /// A token with some life left, from the application if the last one has not.
     pub(super) fn token(&self) -> Result<OAuthToken, Box<dyn Error>> {
         let now = SystemTime::now();
-        let kept = self
+        let cached = self
             .tokens
-            .kept()
+            .cached
+            .lock()
             .get(&self.cluster)
             // By both: the clock may have been set back since.
-            .filter(|kept| kept.until > now && kept.token.expires > now)
-            .map(|kept| kept.token.clone());
-        let token = match kept {
+            .filter(|cached| cached.refresh_at > now && cached.token.expires > now)
+            .map(|cached| cached.token.clone());
+        let token = match cached {
             Some(token) => token,
             None => self.fetch(now).map_err(|error| error as Box<dyn Error>)?,
         };
@@ -109,26 +107,29 @@ impl Wallet {
     }
 
     /// The application may take its time, so nothing is locked meanwhile.
-    fn fetch(&self, now: SystemTime) -> Result<Token, Failed> {
+    fn fetch(&self, now: SystemTime) -> Result<Token, SourceError> {
         let cluster = &self.cluster;
         let Some(source) = &self.tokens.source else {
             return Err(format!("cluster {cluster} wants a token: see KafkaEngine::tokens").into());
         };
         let fetched = catch_unwind(AssertUnwindSafe(|| source(cluster)));
         let token = fetched.map_err(|_| format!("the source of tokens panicked for cluster {cluster}"))??;
-        let life = token.expires.duration_since(now).unwrap_or(Duration::ZERO);
-        self.tokens.kept().insert(cluster.clone(), Kept { token: token.clone(), until: now + life * 3 / 4 });
+        let lifetime = token.expires.duration_since(now).unwrap_or(Duration::ZERO);
+        self.tokens.cached.lock().insert(
+            cluster.clone(),
+            CachedToken { token: token.clone(), refresh_at: now + lifetime * 3 / 4 },
+        );
         Ok(token)
     }
 
     /// Gives a client a token that nobody polls for its wishes.
     pub(super) fn provide<C: ClientContext>(&self, client: &Client<C>) {
-        ffi::give_token(client, self.token());
+        ffi::set_token(client, self.token());
     }
 }
 
 /// Whether clients of a cluster ask the application for tokens, and not an address by themselves.
-pub(super) fn are_wanted(cluster: &ClusterSpec) -> bool {
+pub(super) fn needs_token(cluster: &ClusterSpec) -> bool {
     let is = |names: &[&str], value: &str| {
         let mut found = names.iter().filter_map(|name| cluster.properties.get(*name));
         found.any(|found| found.eq_ignore_ascii_case(value))
@@ -142,33 +143,33 @@ mod tests {
 
     use super::*;
 
-    fn wallet(life: Duration) -> Wallet {
+    fn token_source(lifetime: Duration) -> ClusterTokenSource {
         let count = AtomicU32::new(0);
-        let tokens = Tokens::from(move |cluster| {
+        let tokens = TokenCache::from(move |cluster| {
             let number = count.fetch_add(1, Ordering::SeqCst);
-            Ok(Token::new(format!("{cluster}-{number}"), "svc", SystemTime::now() + life))
+            Ok(Token::new(format!("{cluster}-{number}"), "svc", SystemTime::now() + lifetime))
         });
         tokens.of(&ClusterName::new("a").unwrap())
     }
 
     #[test]
     fn clients_share_a_token_until_it_grows_old() {
-        let young = wallet(Duration::from_secs(3600));
+        let young = token_source(Duration::from_secs(3600));
         assert_eq!(young.token().unwrap().token, "a-0");
         assert_eq!(young.clone().token().unwrap().token, "a-0");
-        let old = wallet(Duration::ZERO);
+        let old = token_source(Duration::ZERO);
         assert_eq!(old.token().unwrap().token, "a-0");
         assert_eq!(old.token().unwrap().token, "a-1");
     }
 
     #[test]
     fn no_source_and_one_that_fails_say_so() {
-        let of = |tokens: Tokens| {
+        let of = |tokens: TokenCache| {
             tokens.of(&ClusterName::new("a").unwrap()).token().map(drop).unwrap_err().to_string()
         };
-        assert!(of(Tokens::default()).contains("KafkaEngine::tokens"));
-        assert_eq!(of(Tokens::from(|_| Err("no login".into()))), "no login");
-        assert!(of(Tokens::from(|_| panic!("expected in this test"))).contains("panicked"));
+        assert!(of(TokenCache::default()).contains("KafkaEngine::tokens"));
+        assert_eq!(of(TokenCache::from(|_| Err("no login".into()))), "no login");
+        assert!(of(TokenCache::from(|_| panic!("expected in this test"))).contains("panicked"));
         let token = Token::new("hunter2", "svc", SystemTime::now());
         assert!(!format!("{token:?}").contains("hunter2"));
     }

@@ -1,11 +1,8 @@
 //! The clusters of a sandbox as whoever moves a topic sees them.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use zms_core::{
     consumer::commit_metadata::{CommitMetadata, StartTag},
     metadata::{
@@ -68,12 +65,8 @@ struct SandboxCluster {
 }
 
 impl SandboxCluster {
-    fn closed(&self) -> MutexGuard<'_, BTreeSet<(ClusterName, TopicName)>> {
-        self.closed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn writes(&self, topic: &TopicName) -> WriteState {
-        if self.closed().contains(&(self.name.clone(), topic.clone())) {
+        if self.closed.lock().contains(&(self.name.clone(), topic.clone())) {
             WriteState::Closed
         } else {
             WriteState::Open { previous: None }
@@ -135,10 +128,10 @@ impl MigrationClient for SandboxCluster {
     ) -> Result<(), EngineError> {
         match action {
             BrokerAction::Close { .. } => {
-                self.closed().insert((self.name.clone(), topic.clone()));
+                self.closed.lock().insert((self.name.clone(), topic.clone()));
             }
             BrokerAction::Open { .. } => {
-                self.closed().remove(&(self.name.clone(), topic.clone()));
+                self.closed.lock().remove(&(self.name.clone(), topic.clone()));
             }
             BrokerAction::CommitAsMember { group, offsets, tag, .. } => {
                 self.commit((topic, group), offsets, tag.as_ref(), limit)?;

@@ -1,12 +1,8 @@
 //! A whole estate inside the process: clusters, a registry, and handles that see them as services do.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use zms_core::metadata::property::{Scope, check};
 
 use super::{
@@ -186,7 +182,7 @@ impl Sandbox {
     /// Settings for such a handle.
     pub fn builder(&self) -> ZmsBuilder {
         let client = self.store.connect();
-        self.handles().push(Box::new(client.observed()));
+        self.handles.lock().push(Box::new(client.observed()));
         Zms::builder().registry(client.shared()).resolve_timeout(Duration::from_secs(10))
     }
 
@@ -202,12 +198,8 @@ impl Sandbox {
     }
 
     fn each_client(&self, order: impl Fn(&MemoryRegistry)) {
-        let mut handles = self.handles();
+        let mut handles = self.handles.lock();
         handles.retain(|client| client().inspect(&order).is_some());
-    }
-
-    fn handles(&self) -> MutexGuard<'_, Vec<Handle>> {
-        self.handles.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A cluster, to break and to mend.

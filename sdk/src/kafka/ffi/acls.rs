@@ -13,7 +13,7 @@ use zms_core::migration::{Acl, AclGrant, AclOperation};
 use super::{
     ErrorCode,
     groups::text,
-    request::{ANSWER_GRACE, Options, Queue},
+    request::{Options, Queue, RESPONSE_GRACE},
     sys,
 };
 
@@ -24,18 +24,18 @@ use super::{
 pub(in crate::kafka) fn topic_acls<C: ClientContext>(
     client: &Client<C>,
     topic: &str,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<Vec<Acl>, ErrorCode> {
-    Ok(matching_acls(client, &Filter::new(TOPIC, topic)?, None, limit)?.concat())
+    Ok(matching_acls(client, &Filter::new(TOPIC, topic)?, None, timeout)?.concat())
 }
 
 /// The same for a group.
 pub(in crate::kafka) fn group_acls<C: ClientContext>(
     client: &Client<C>,
     group: &str,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<Vec<Acl>, ErrorCode> {
-    Ok(matching_acls(client, &Filter::new(GROUP, group)?, None, limit)?.concat())
+    Ok(matching_acls(client, &Filter::new(GROUP, group)?, None, timeout)?.concat())
 }
 
 /// Whether any ACL matches a topic, whatever its operation. A refusal returns `false`, as in [`topic_acls`].
@@ -43,9 +43,9 @@ pub(in crate::kafka) fn has_acls<C: ClientContext>(
     client: &Client<C>,
     topic: &str,
     broker: i32,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<bool, ErrorCode> {
-    Ok(!matching_acls(client, &Filter::new(TOPIC, topic)?, Some(broker), limit)?.is_empty())
+    Ok(!matching_acls(client, &Filter::new(TOPIC, topic)?, Some(broker), timeout)?.is_empty())
 }
 
 /// Returns one element for each of Kafka's ACLs.
@@ -53,16 +53,16 @@ fn matching_acls<C: ClientContext>(
     client: &Client<C>,
     filter: &Filter,
     broker: Option<i32>,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<Vec<Vec<Acl>>, ErrorCode> {
     let queue = Queue::new(client);
-    let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBEACLS, limit);
+    let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBEACLS, timeout);
     if let Some(broker) = broker {
         options.set_broker(broker)?;
     }
     // SAFETY: all are alive; the call copies the filter and the options, and answers with an event on `queue`.
     unsafe { sys::rd_kafka_DescribeAcls(client.native_ptr(), filter.0, options.0, queue.0) };
-    let event = queue.answer(limit.saturating_add(ANSWER_GRACE))?;
+    let event = queue.response(timeout.saturating_add(RESPONSE_GRACE))?;
     let mut count = 0;
     // SAFETY: the event is alive; the result is null when it is of another kind, and lives with it, as its ACLs do. Their
     // array is null when there are none.
@@ -108,9 +108,9 @@ unsafe fn read(acl: *const sys::rd_kafka_AclBinding_t) -> Vec<Acl> {
 /// Whether the brokers tell this client about the cluster, its ACLs among it. Without an authorizer they do.
 pub(in crate::kafka) fn may_describe_cluster<C: ClientContext>(
     client: &Client<C>,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<bool, ErrorCode> {
-    Ok(ClusterRight::Describe.is_granted(client, limit)? == Some(true))
+    Ok(ClusterRight::Describe.is_granted(client, timeout)? == Some(true))
 }
 
 /// An operation on the cluster resource.
@@ -125,14 +125,14 @@ impl ClusterRight {
     pub(in crate::kafka) fn is_granted<C: ClientContext>(
         self,
         client: &Client<C>,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Option<bool>, ErrorCode> {
         let queue = Queue::new(client);
-        let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, limit);
-        options.with_rights();
+        let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, timeout);
+        options.include_authorized_operations();
         // SAFETY: all are alive; the call copies the options, and answers with an event on `queue`.
         unsafe { sys::rd_kafka_DescribeCluster(client.native_ptr(), options.0, queue.0) };
-        let event = queue.answer(limit.saturating_add(ANSWER_GRACE))?;
+        let event = queue.response(timeout.saturating_add(RESPONSE_GRACE))?;
         let mut count = 0;
         // SAFETY: as in `topic_acls`; the array is null when the brokers are too old to tell.
         let operations = unsafe {

@@ -10,7 +10,7 @@ use rdkafka::{
     types::RDKafkaType,
 };
 
-use super::{ClientError, ErrorCode, groups::text, milliseconds, request::Queue, sys};
+use super::{ClientError, ErrorCode, groups::text, request::Queue, sys, timeout::milliseconds};
 
 /// A client for admin requests.
 pub(in crate::kafka) struct AdminClient {
@@ -74,4 +74,23 @@ pub(in crate::kafka) fn fatal_error<C: ClientContext>(client: &Client<C>) -> Opt
         let code = sys::rd_kafka_fatal_error(client.native_ptr(), buffer.as_mut_ptr(), buffer.len());
         (code != ErrorCode::NO_ERROR).then(|| (code, text(buffer.as_ptr())))
     }
+}
+
+/// Returns the configuration that every librdkafka client starts from.
+pub(in crate::kafka) fn base_config() -> ClientConfig {
+    // Otherwise OpenSSL frees its state at exit, while librdkafka threads may still use it, even without TLS.
+    #[cfg(feature = "ssl")]
+    openssl_sys::init();
+    let mut config = ClientConfig::new();
+    // By default the first client calls `srand` for the whole process. On Unix librdkafka itself uses `rand_r`.
+    if cfg!(unix) {
+        config.set("enable.random.seed", "false");
+    }
+    config
+}
+
+/// Drops clients on a new thread, because destroying one joins its threads.
+pub(in crate::kafka) fn drop_in_background(clients: impl Send + 'static) {
+    // Without a thread they are destroyed here, which takes longer and does no harm.
+    let _ = std::thread::Builder::new().name("zms-admin-drop".to_owned()).spawn(move || drop(clients));
 }

@@ -1,11 +1,8 @@
 //! A librdkafka consumer.
 
-use std::{
-    iter, ptr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{iter, ptr, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
     client::{Client, ClientContext, DefaultClientContext},
@@ -21,10 +18,10 @@ use super::{
     entries,
     event::Event,
     groups::{error, text},
-    milliseconds,
     request::{Queue, succeeded},
     sys,
-    topics::topic_handle,
+    timeout::milliseconds,
+    topic_handles::topic_handle,
 };
 
 /// A consumer with a `group.id`. Dropping it closes it, which blocks until it has left its group.
@@ -80,7 +77,7 @@ impl<C: RebalanceHandler> Consumer<C> {
     }
 
     pub(in crate::kafka) fn commits(&self) -> MutexGuard<'_, CommitQueue> {
-        self.commits.lock().unwrap_or_else(PoisonError::into_inner)
+        self.commits.lock()
     }
 
     /// Serves at most one event, and passes a message to `read`. `None` unless the event was a message or an error.

@@ -7,7 +7,7 @@ use rdkafka::client::{Client, ClientContext};
 use super::{
     ClientError, ErrorCode,
     groups::{first, text},
-    request::{ANSWER_GRACE, Options, Queue, succeeded},
+    request::{Options, Queue, RESPONSE_GRACE, succeeded},
     sys,
 };
 use crate::engine::NewTopic;
@@ -26,7 +26,7 @@ pub(in crate::kafka) fn create_topic<C: ClientContext>(
     options.set_validate_only(validate_only)?;
     // SAFETY: all four are alive; the call copies the topic and the options and answers with an event on `queue`.
     unsafe { sys::rd_kafka_CreateTopics(client.native_ptr(), &raw mut topic.0, 1, options.0, queue.0) };
-    let event = queue.answer(timeout.saturating_add(ANSWER_GRACE))?;
+    let event = queue.response(timeout.saturating_add(RESPONSE_GRACE))?;
     // SAFETY: the result, its topic and the error text live as long as the event.
     unsafe {
         let result = sys::rd_kafka_event_CreateTopics_result(event.0);

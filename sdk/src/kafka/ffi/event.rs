@@ -7,7 +7,7 @@ use rdkafka::{
     config::RDKafkaLogLevel,
 };
 
-use super::{ErrorCode, give_token, groups::text, request::succeeded, sys};
+use super::{ErrorCode, groups::text, request::succeeded, set_token, sys};
 
 /// An error code with librdkafka's or the broker's description, which may be empty.
 #[derive(Debug, Clone)]
@@ -59,7 +59,7 @@ impl Event {
         match self.kind() {
             sys::RD_KAFKA_EVENT_LOG => self.log(client.context().as_ref()),
             sys::RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH if C::ENABLE_REFRESH_OAUTH_TOKEN => {
-                give_token(client, client.context().generate_oauth_token(None));
+                set_token(client, client.context().generate_oauth_token(None));
             }
             sys::RD_KAFKA_EVENT_ERROR if self.code() != ErrorCode::NO_ERROR => {
                 // SAFETY: this is a live error event, and its text lives as long.

@@ -21,10 +21,10 @@ pub(in crate::kafka) fn describe_group<C: ClientContext>(
     client: &Client<C>,
     group: &str,
     topic: Option<&str>,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<Vec<GroupMember>, ErrorCode> {
     // SAFETY: the description is alive during the closure.
-    with_description(client, group, limit, |group| unsafe { members(group, topic) })
+    with_description(client, group, timeout, |group| unsafe { members(group, topic) })
 }
 
 /// The assignor and the members of a group. A missing group has neither.
@@ -52,7 +52,7 @@ pub(in crate::kafka) fn describe_protocol<C: ClientContext>(
 pub(super) fn with_description<C: ClientContext, T: Default>(
     client: &Client<C>,
     group: &str,
-    limit: Duration,
+    timeout: Duration,
     read: impl FnOnce(*const sys::rd_kafka_ConsumerGroupDescription_t) -> T,
 ) -> Result<T, ErrorCode> {
     let group = CString::new(group).map_err(|_| ErrorCode::INVALID_GROUP_ID)?;
@@ -64,7 +64,7 @@ pub(super) fn with_description<C: ClientContext, T: Default>(
     unsafe {
         sys::rd_kafka_DescribeConsumerGroups(client.native_ptr(), groups.as_mut_ptr(), 1, options.0, queue.0);
     }
-    let event = queue.coordinator_response(limit)?;
+    let event = queue.coordinator_response(timeout)?;
     // SAFETY: the result and all that it leads to live with the event; each is null when there is none.
     unsafe {
         let result = sys::rd_kafka_event_DescribeConsumerGroups_result(event.0);

@@ -7,10 +7,10 @@ use zms_core::consumer::commit_metadata::CommitMetadata;
 
 use super::{
     ErrorCode,
+    group_offsets::with_offsets,
     groups::{error, text, with_description},
     list::{elements, entry},
-    positions::with_offsets,
-    request::{ANSWER_GRACE, Options, Queue, succeeded},
+    request::{Options, Queue, RESPONSE_GRACE, succeeded},
     sys,
 };
 use crate::engine::inspect::{BrokerGroup, BrokerMember, Committer, GroupOffset};
@@ -25,7 +25,7 @@ pub(in crate::kafka) fn group_names<C: ClientContext>(
         Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_LISTCONSUMERGROUPS, timeout);
     // SAFETY: all arguments are alive, and the call copies the options.
     unsafe { sys::rd_kafka_ListConsumerGroups(client.native_ptr(), options.0, queue.0) };
-    let event = queue.answer(timeout.saturating_add(ANSWER_GRACE))?;
+    let event = queue.response(timeout.saturating_add(RESPONSE_GRACE))?;
     // SAFETY: the result and its arrays live as long as the event.
     unsafe {
         let result = sys::rd_kafka_event_ListConsumerGroups_result(event.0);

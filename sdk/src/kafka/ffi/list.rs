@@ -10,9 +10,9 @@ use rdkafka::{
 use super::{
     ErrorCode,
     groups::text,
+    main_thread::with_main_thread_paused,
     record::bytes_at,
-    request::{ANSWER_GRACE, Options, Queue},
-    still::while_still,
+    request::{Options, Queue, RESPONSE_GRACE},
     sys,
 };
 
@@ -132,44 +132,44 @@ fn watermarks<C: ClientContext>(client: &Client<C>, topic: &str, partition: i32)
 /// A question for one end of each of some logs, under way.
 pub(in crate::kafka) struct LogEnds {
     queue: Queue,
-    limit: Duration,
+    timeout: Duration,
 }
 
 /// Asks for one end of each of these logs.
-pub(in crate::kafka) fn ask_log_ends<C: ClientContext>(
+pub(in crate::kafka) fn request_log_ends<C: ClientContext>(
     client: &Client<C>,
     mut list: TopicPartitionList,
     end: End,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<LogEnds, ErrorCode> {
     // The library's numbers for "the beginning" and "the end" of a consumer are those of this request, too.
     let which = if end == End::Low { Offset::Beginning } else { Offset::End };
     list.set_all_offsets(which).map_err(|_| ErrorCode::INVALID_ARGUMENT)?;
     let queue = Queue::new(client);
-    let options = Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_LISTOFFSETS, limit);
+    let options = Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_LISTOFFSETS, timeout);
     if end == End::Stable {
         options.read_committed();
     }
     // When the client does not know all leaders, the call first looks for them, on this thread; and when news of leaders
     // come meanwhile, the main thread goes on with the same search and frees what this one still writes to. librdkafka up
     // to 2.15 is like that.
-    while_still(client, limit, || {
+    with_main_thread_paused(client, timeout, || {
         // SAFETY: all four are alive; the call copies list and options and answers with an event on `queue`. The main
         // thread, which alone takes up such searches, stands still.
         unsafe { sys::rd_kafka_ListOffsets(client.native_ptr(), list.ptr(), options.0, queue.0) };
     })?;
-    Ok(LogEnds { queue, limit })
+    Ok(LogEnds { queue, timeout })
 }
 
 impl LogEnds {
     /// Waits for the answer, which is for each partition apart, in any order.
-    pub(in crate::kafka) fn answer(self) -> Result<Vec<ListEntry>, ErrorCode> {
+    pub(in crate::kafka) fn response(self) -> Result<Vec<ListEntry>, ErrorCode> {
         Ok(self.by_topic()?.into_iter().map(|(_, entry)| entry).collect())
     }
 
     /// Like [`Self::answer`], with the topic of each partition.
     pub(in crate::kafka) fn by_topic(self) -> Result<Vec<(String, ListEntry)>, ErrorCode> {
-        let event = self.queue.answer(self.limit.saturating_add(ANSWER_GRACE))?;
+        let event = self.queue.response(self.timeout.saturating_add(RESPONSE_GRACE))?;
         // SAFETY: the event is alive.
         Ok(unsafe { listed(event.0) })
     }

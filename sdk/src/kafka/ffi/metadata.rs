@@ -9,7 +9,8 @@ use std::{
 use rdkafka::client::{Client, ClientContext};
 
 use super::{
-    ErrorCode, groups::text, list::pointers, milliseconds, request::succeeded, sys, topics::topic_handle,
+    ErrorCode, groups::text, list::pointers, request::succeeded, sys, timeout::milliseconds,
+    topic_handles::topic_handle,
 };
 
 /// A partition in a metadata response.

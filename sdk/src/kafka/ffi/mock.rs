@@ -28,7 +28,7 @@ fn text(text: &str) -> Result<CString, ErrorCode> {
 
 impl MockHandle {
     pub(crate) fn new(brokers: i32) -> Result<Self, ErrorCode> {
-        let owner: BaseProducer = crate::kafka::base_config().create().map_err(|_| ErrorCode::FAIL)?;
+        let owner: BaseProducer = super::client::base_config().create().map_err(|_| ErrorCode::FAIL)?;
         // SAFETY: the owner's handle is alive, and stays so longer than the cluster.
         let cluster = unsafe { sys::rd_kafka_mock_cluster_new(owner.client().native_ptr(), brokers) };
         if cluster.is_null() {

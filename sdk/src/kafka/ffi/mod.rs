@@ -8,30 +8,29 @@ mod acls;
 mod client;
 mod code;
 mod commit;
+mod configs;
 mod consumer;
 mod create;
 mod event;
 mod fence_acls;
+mod group_offsets;
 mod groups;
 mod inventory;
 mod list;
+mod main_thread;
 mod metadata;
 #[cfg(feature = "testing")]
 mod mock;
-mod positions;
 mod produce;
 mod queue;
 mod record;
 mod request;
-mod settings;
-mod still;
 mod sys;
+mod timeout;
 mod token;
+mod topic_handles;
 mod topic_id;
-mod topics;
 mod transaction;
-
-use std::time::Duration;
 
 pub(crate) use self::code::ErrorCode;
 #[cfg(feature = "testing")]
@@ -40,28 +39,25 @@ pub(crate) use self::mock::MockHandle;
 pub(super) use self::record::send_foreign;
 pub(super) use self::{
     acls::{ClusterRight, group_acls, has_acls, may_describe_cluster, topic_acls},
-    client::{AdminClient, cluster_id, fatal_error},
+    client::{AdminClient, base_config, cluster_id, drop_in_background, fatal_error},
+    configs::{ConfigEntry, Resource, describe_configs, set_topic_settings, validate_topic_settings},
     consumer::{Consumer, Fetched, Rebalance, RebalanceHandler},
     create::create_topic,
     event::ClientError,
     fence_acls::FenceAcl,
+    group_offsets::{alter_group_offsets, fetch_group_offsets},
     groups::{describe_group, describe_protocol, is_member},
     inventory::{group_names, inspect_group},
-    list::{End, ListEntry, LogEnds, ask_log_ends, entries, known_log_end, known_log_start, position},
+    list::{End, ListEntry, LogEnds, entries, known_log_end, known_log_start, position, request_log_ends},
     metadata::{
         PartitionMetadata, TopicOverview, broker_ids, partition_counts, topic_names, topic_overview,
         topic_partitions,
     },
-    positions::{group_positions, set_group_positions},
-    produce::{Freight, FreightProducer, Outline, Rejected, Report},
+    produce::{DeliveryOpaque, DeliveryReport, NativeProducer, RecordView, Rejected},
     queue::{Messages, Wake, WatchedQueue},
     record::{MessageRef, Persistence, flush_slice},
-    settings::{ConfigEntry, Resource, describe_configs, set_topic_settings, validate_topic_settings},
-    token::give_token,
+    timeout::deadline,
+    token::set_token,
     topic_id::{TopicIdRequest, may_write},
     transaction::TransactionalProducer,
 };
-
-fn milliseconds(limit: Duration) -> i32 {
-    i32::try_from(limit.as_millis()).unwrap_or(i32::MAX)
-}

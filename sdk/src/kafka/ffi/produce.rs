@@ -28,19 +28,19 @@ use super::{
     record::{MessageRef, Persistence},
     request::Queue,
     sys::{self, rd_kafka_vtype_t as Tag},
-    topics::Topics,
+    topic_handles::TopicHandles,
 };
 use crate::message::Header;
 
 /// What travels with a record: its data, and whatever the sender wants back.
-pub(in crate::kafka) trait Freight: Send + Sync + 'static {
+pub(in crate::kafka) trait DeliveryOpaque: Send + Sync + 'static {
     /// Shows the record in it. Payload and key stay where they are, unchanged, as long as the freight is neither emptied nor
     /// filled anew, which nobody does between the moment when the library is told of it and the report, or the refusal.
-    fn with_record<R>(&self, look: impl FnOnce(&Outline<'_>) -> R) -> R;
+    fn with_record<R>(&self, read: impl FnOnce(&RecordView<'_>) -> R) -> R;
 }
 
 /// A record as the library is told of it.
-pub(in crate::kafka) struct Outline<'a> {
+pub(in crate::kafka) struct RecordView<'a> {
     pub(in crate::kafka) payload: Option<&'a [u8]>,
     pub(in crate::kafka) key: Option<&'a [u8]>,
     pub(in crate::kafka) headers: &'a [Header],
@@ -54,7 +54,7 @@ pub(in crate::kafka) struct Outline<'a> {
 
 /// What became of a record.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::kafka) struct Report {
+pub(in crate::kafka) struct DeliveryReport {
     /// `None`: it was acknowledged.
     pub(in crate::kafka) error: Option<ErrorCode>,
     pub(in crate::kafka) persistence: Persistence,
@@ -69,29 +69,29 @@ pub(in crate::kafka) struct Report {
 pub(in crate::kafka) type Rejected<T> = (ErrorCode, Arc<T>);
 
 /// A producer whose records are all of one type of freight: what makes it safe to take them back from the library.
-pub(in crate::kafka) struct FreightProducer<C, T>
+pub(in crate::kafka) struct NativeProducer<C, T>
 where
     C: ClientContext,
 {
     /// Before the client, which their handles belong to.
-    topics: Topics,
+    topics: TopicHandles,
     /// Before the client too.
     queue: Queue,
     client: Client<C>,
-    freight: PhantomData<fn(Arc<T>) -> Arc<T>>,
+    record: PhantomData<fn(Arc<T>) -> Arc<T>>,
 }
 
-impl<C: ClientContext, T> FromClientConfigAndContext<C> for FreightProducer<C, T> {
+impl<C: ClientContext, T> FromClientConfigAndContext<C> for NativeProducer<C, T> {
     fn from_config_and_context(config: &ClientConfig, context: C) -> KafkaResult<Self> {
         let client = create(config, RDKafkaType::RD_KAFKA_PRODUCER, sys::RD_KAFKA_EVENT_DR, context)?;
-        Ok(Self { topics: Topics::default(), queue: Queue::main(&client), client, freight: PhantomData })
+        Ok(Self { topics: TopicHandles::default(), queue: Queue::main(&client), client, record: PhantomData })
     }
 }
 
-impl<C, T> FreightProducer<C, T>
+impl<C, T> NativeProducer<C, T>
 where
     C: ClientContext,
-    T: Freight,
+    T: DeliveryOpaque,
 {
     pub(in crate::kafka) fn client(&self) -> &Client<C> {
         &self.client
@@ -106,14 +106,14 @@ where
     }
 
     /// Hands a record over. Never blocks. Records of one partition are sent in the order of these calls.
-    pub(in crate::kafka) fn produce(&self, topic: &TopicName, freight: Arc<T>) -> Result<(), Rejected<T>> {
-        let mut waiting = Some(freight);
-        let handed = self.topics.with(self.client(), topic, |handle| {
-            waiting.take().map_or(Ok(()), |freight| self.hand_over(handle, freight))
+    pub(in crate::kafka) fn produce(&self, topic: &TopicName, record: Arc<T>) -> Result<(), Rejected<T>> {
+        let mut waiting = Some(record);
+        let submitted = self.topics.with(self.client(), topic, |handle| {
+            waiting.take().map_or(Ok(()), |record| self.submit(handle, record))
         });
-        match (handed, waiting) {
+        match (submitted, waiting) {
             (Ok(result), _) => result,
-            (Err(code), Some(freight)) => Err((code, freight)),
+            (Err(code), Some(record)) => Err((code, record)),
             (Err(_), None) => Ok(()),
         }
     }
@@ -123,57 +123,58 @@ where
     pub(in crate::kafka) fn produce_all(
         &self,
         topic: &TopicName,
-        freights: &mut Vec<Arc<T>>,
+        records: &mut Vec<Arc<T>>,
         refused: &mut Vec<Rejected<T>>,
     ) {
-        let mut rest = freights.drain(..);
-        let handed = self.topics.with(self.client(), topic, |handle| {
-            let mut run = Run::default();
-            for freight in rest.by_ref() {
-                let Some((message, is_small)) = freight.with_record(plain_message) else {
-                    run.hand_over(handle, refused);
-                    refused.extend(self.hand_over(handle, freight).err());
+        let mut rest = records.drain(..);
+        let submitted = self.topics.with(self.client(), topic, |handle| {
+            let mut batch = ProduceBatch::default();
+            for record in rest.by_ref() {
+                let Some((message, is_small)) = record.with_record(plain_message) else {
+                    batch.submit(handle, refused);
+                    refused.extend(self.submit(handle, record).err());
                     continue;
                 };
-                if !run.takes(&message, is_small) {
-                    run.hand_over(handle, refused);
-                    (run.partition, run.is_small) = (message.partition, is_small);
+                if !batch.accepts(&message, is_small) {
+                    batch.submit(handle, refused);
+                    (batch.partition, batch.is_small) = (message.partition, is_small);
                 }
-                run.push(message, freight);
+                batch.push(message, record);
             }
-            run.hand_over(handle, refused);
+            batch.submit(handle, refused);
         });
-        if let Err(code) = handed {
-            refused.extend(rest.map(|freight| (code, freight)));
+        if let Err(code) = submitted {
+            refused.extend(rest.map(|record| (code, record)));
         }
     }
 
     /// `topic` is a handle of this client.
-    fn hand_over(&self, topic: *mut sys::rd_kafka_topic_t, freight: Arc<T>) -> Result<(), Rejected<T>> {
-        let record = freight.with_record(Pointers::of);
-        let freight = Arc::into_raw(freight);
+    fn submit(&self, topic: *mut sys::rd_kafka_topic_t, record: Arc<T>) -> Result<(), Rejected<T>> {
+        let pointers = record.with_record(RawRecord::of);
+        let record = Arc::into_raw(record);
         // SAFETY: the handle is alive. Payload and key belong to the freight, which is neither emptied nor filled nor
         // dropped until the library gives it back; key and headers are copied. After success it may be gone at any time,
         // and is not looked at any more.
-        let code = unsafe { sent(self.client().native_ptr(), topic, &record, freight.cast_mut().cast()) };
+        let code =
+            unsafe { produce_one(self.client().native_ptr(), topic, &pointers, record.cast_mut().cast()) };
         if code == ErrorCode::NO_ERROR {
             return Ok(());
         }
         // SAFETY: the library refused the record, so it neither keeps the freight nor reports on it.
-        Err((code, unsafe { Arc::from_raw(freight) }))
+        Err((code, unsafe { Arc::from_raw(record) }))
     }
 
     /// Waits for an event and serves it: reports go into `into`, in order, log lines to the context, and errors to
     /// `on_error`. Takes what else is there without waiting, up to about `most` reports.
     pub(in crate::kafka) fn serve(
         &self,
-        mut limit: Duration,
-        most: usize,
-        into: &mut Vec<(Report, Arc<T>)>,
+        mut timeout: Duration,
+        max: usize,
+        into: &mut Vec<(DeliveryReport, Arc<T>)>,
         on_error: impl Fn(&ClientError),
     ) {
-        while into.len() < most {
-            let Some(event) = self.queue.poll(std::mem::take(&mut limit)) else { return };
+        while into.len() < max {
+            let Some(event) = self.queue.poll(std::mem::take(&mut timeout)) else { return };
             if event.kind() == sys::RD_KAFKA_EVENT_DR {
                 Self::take_reports(&event, into);
             } else if let Err(error) = event.serve(&self.client) {
@@ -182,32 +183,32 @@ where
         }
     }
 
-    fn take_reports(event: &Event, into: &mut Vec<(Report, Arc<T>)>) {
+    fn take_reports(event: &Event, into: &mut Vec<(DeliveryReport, Arc<T>)>) {
         let first = into.len();
         into.reserve(event.messages());
         while let Some(message) = event.next_message() {
             // SAFETY: the message belongs to the event, which lives through this turn.
-            let report = Report::of(unsafe { MessageRef::new(message) }, into.len() > first);
+            let report = DeliveryReport::of(unsafe { MessageRef::new(message) }, into.len() > first);
             // SAFETY: `_private` is the documented place of a record's opaque value. All records of this client went
             // through `hand_over`, so this is a freight that it gave away; each is reported once, and the message does not
             // touch its payload any more.
-            let freight = unsafe { Arc::from_raw((*message)._private.cast::<T>()) };
-            into.push((report, freight));
+            let record = unsafe { Arc::from_raw((*message)._private.cast::<T>()) };
+            into.push((report, record));
         }
     }
 }
 
 /// Plain records that the library takes by one call.
-struct Run {
+struct ProduceBatch {
     /// Of all of them; -1 for any.
     partition: i32,
     /// All are.
     is_small: bool,
-    messages: [sys::rd_kafka_message_t; MOST_AT_ONCE],
+    messages: [sys::rd_kafka_message_t; MAX_BATCH],
     count: usize,
 }
 
-const MOST_AT_ONCE: usize = 64;
+const MAX_BATCH: usize = 64;
 
 const NO_MESSAGE: sys::rd_kafka_message_t = sys::rd_kafka_message_t {
     err: sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR,
@@ -221,27 +222,31 @@ const NO_MESSAGE: sys::rd_kafka_message_t = sys::rd_kafka_message_t {
     _private: ptr::null_mut(),
 };
 
-impl Default for Run {
+impl Default for ProduceBatch {
     fn default() -> Self {
-        Self { partition: -1, is_small: true, messages: [NO_MESSAGE; MOST_AT_ONCE], count: 0 }
+        Self { partition: -1, is_small: true, messages: [NO_MESSAGE; MAX_BATCH], count: 0 }
     }
 }
 
-impl Run {
+impl ProduceBatch {
     /// Whether a record can go with those that it has.
-    fn takes(&self, message: &sys::rd_kafka_message_t, is_small: bool) -> bool {
-        self.count < MOST_AT_ONCE && self.partition == message.partition && self.is_small == is_small
+    fn accepts(&self, message: &sys::rd_kafka_message_t, is_small: bool) -> bool {
+        self.count < MAX_BATCH && self.partition == message.partition && self.is_small == is_small
     }
 
     /// The freight is the library's from here on.
-    fn push<T>(&mut self, message: sys::rd_kafka_message_t, freight: Arc<T>) {
-        let opaque = Arc::into_raw(freight).cast_mut().cast();
+    fn push<T>(&mut self, message: sys::rd_kafka_message_t, record: Arc<T>) {
+        let opaque = Arc::into_raw(record).cast_mut().cast();
         self.messages[self.count] = sys::rd_kafka_message_t { _private: opaque, ..message };
         self.count += 1;
     }
 
     /// `topic` is a live handle of a client whose records are all of this type of freight, as those here are.
-    fn hand_over<T: Freight>(&mut self, topic: *mut sys::rd_kafka_topic_t, refused: &mut Vec<Rejected<T>>) {
+    fn submit<T: DeliveryOpaque>(
+        &mut self,
+        topic: *mut sys::rd_kafka_topic_t,
+        refused: &mut Vec<Rejected<T>>,
+    ) {
         let (messages, length) = (self.messages.as_mut_ptr(), std::mem::take(&mut self.count));
         if length == 0 {
             return;
@@ -251,7 +256,7 @@ impl Run {
         // neither emptied nor filled nor dropped until the library gives it back; keys are copied. The library frees no
         // payload. Each message's `err` is set.
         let taken = unsafe {
-            sys::rd_kafka_produce_batch(topic, self.partition, copying(self.is_small), messages, count)
+            sys::rd_kafka_produce_batch(topic, self.partition, message_flags(self.is_small), messages, count)
         };
         if taken == count {
             return;
@@ -273,12 +278,12 @@ impl Run {
 }
 
 /// Flags of a record: whether the library copies its payload.
-fn copying(is_small: bool) -> c_int {
+fn message_flags(is_small: bool) -> c_int {
     if is_small { sys::RD_KAFKA_MSG_F_COPY } else { 0 }
 }
 
 /// A plain record in the library's words, still without its freight, and whether it is small.
-fn plain_message(record: &Outline<'_>) -> Option<(sys::rd_kafka_message_t, bool)> {
+fn plain_message(record: &RecordView<'_>) -> Option<(sys::rd_kafka_message_t, bool)> {
     if !record.headers.is_empty() || record.timestamp_ms != 0 {
         return None;
     }
@@ -289,7 +294,7 @@ fn plain_message(record: &Outline<'_>) -> Option<(sys::rd_kafka_message_t, bool)
 }
 
 /// A record as pointers for the library. Made while the record is shown, and used until the library has taken it.
-struct Pointers {
+struct RawRecord {
     payload: (*mut c_void, usize),
     key: (*mut c_void, usize),
     /// A list of copies that is ours; null for none.
@@ -299,8 +304,8 @@ struct Pointers {
     is_small: bool,
 }
 
-impl Pointers {
-    fn of(record: &Outline<'_>) -> Self {
+impl RawRecord {
+    fn of(record: &RecordView<'_>) -> Self {
         Self {
             payload: parts(record.payload),
             key: parts(record.key),
@@ -312,7 +317,7 @@ impl Pointers {
     }
 }
 
-impl Report {
+impl DeliveryReport {
     /// Of a record that the library did not take.
     pub(in crate::kafka) fn rejected(code: ErrorCode) -> Self {
         Self {
@@ -340,16 +345,16 @@ impl Report {
 /// # Safety
 /// The handles must be alive, payload and key live and unchanged, and a payload that stays until the report, or until this
 /// fails.
-unsafe fn sent(
+unsafe fn produce_one(
     client: *mut sys::rd_kafka_t,
     topic: *mut sys::rd_kafka_topic_t,
-    record: &Pointers,
+    record: &RawRecord,
     opaque: *mut c_void,
 ) -> ErrorCode {
-    let Pointers { headers, partition, timestamp_ms, .. } = *record;
+    let RawRecord { headers, partition, timestamp_ms, .. } = *record;
     let ((payload, length), (key, key_length)) = (record.payload, record.key);
     if headers.is_null() && timestamp_ms == 0 {
-        let flags = copying(record.is_small);
+        let flags = message_flags(record.is_small);
         // SAFETY: by contract; the library does not free the payload.
         let failed = unsafe {
             sys::rd_kafka_produce(topic, partition, flags, payload, length, key, key_length, opaque)

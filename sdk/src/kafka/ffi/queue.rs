@@ -56,7 +56,7 @@ impl<W: Wake> WatchedQueue<W> {
     }
 
     /// A new queue, for answers to requests.
-    pub(super) fn of_answers<C: ClientContext>(client: &Client<C>, wake: Arc<W>) -> Self {
+    pub(super) fn for_responses<C: ClientContext>(client: &Client<C>, wake: Arc<W>) -> Self {
         // SAFETY: the client is alive while borrowed.
         Self::watched(unsafe { sys::rd_kafka_queue_new(client.native_ptr()) }, wake)
     }
@@ -80,19 +80,19 @@ impl<W: Wake> WatchedQueue<W> {
 
     /// Empties it.
     pub(in crate::kafka) fn discard(&self) {
-        while self.take(Messages::MOST).len() == Messages::MOST {}
+        while self.take(Messages::MAX).len() == Messages::MAX {}
     }
 
     /// Takes what is there, up to `max` and to the size of a batch. Fewer mean that the queue was found empty.
     pub(in crate::kafka) fn take(&self, max: usize) -> Messages {
-        let mut messages = Messages { taken: [ptr::null_mut(); Messages::MOST], count: 0 };
+        let mut messages = Messages { taken: [ptr::null_mut(); Messages::MAX], count: 0 };
         // SAFETY: the queue is alive until `self` is dropped, and there is room for what is asked for.
         let count = unsafe {
             sys::rd_kafka_consume_batch_queue(
                 self.queue,
                 0,
                 messages.taken.as_mut_ptr(),
-                max.min(Messages::MOST),
+                max.min(Messages::MAX),
             )
         };
         messages.count = usize::try_from(count).unwrap_or(0);
@@ -119,13 +119,13 @@ unsafe extern "C" fn woken<W: Wake>(_: *mut sys::rd_kafka_t, opaque: *mut c_void
 /// Messages taken from a queue. They must not outlive the poll that took them: a consumer cannot be destroyed while one
 /// lives, so that dropping this releases all of them.
 pub(in crate::kafka) struct Messages {
-    taken: [*mut sys::rd_kafka_message_t; Self::MOST],
+    taken: [*mut sys::rd_kafka_message_t; Self::MAX],
     count: usize,
 }
 
 impl Messages {
     /// The most that are taken at once.
-    pub(in crate::kafka) const MOST: usize = 256;
+    pub(in crate::kafka) const MAX: usize = 256;
 
     pub(in crate::kafka) fn len(&self) -> usize {
         self.count

@@ -9,7 +9,7 @@ use std::{
 
 use rdkafka::client::{Client, ClientContext};
 
-use super::{ErrorCode, milliseconds, sys};
+use super::{ErrorCode, sys, timeout::milliseconds};
 
 /// What is known of a record whose delivery report has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

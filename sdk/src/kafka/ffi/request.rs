@@ -7,13 +7,17 @@ use std::{
 
 use rdkafka::client::{Client, ClientContext};
 
-use super::{ErrorCode, event::Event, milliseconds, sys};
-use crate::kafka::error::deadline;
+use super::{
+    ErrorCode,
+    event::Event,
+    sys,
+    timeout::{deadline, milliseconds},
+};
 
 /// What the client gets to report by itself that a request's time is up.
-pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(1);
+pub(super) const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 /// The longest timeout that librdkafka accepts for an admin request.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 
 pub(super) fn succeeded(result: ErrorCode) -> Result<(), ErrorCode> {
     match result {
@@ -50,18 +54,18 @@ impl Queue {
     }
 
     /// Waits for the answer.
-    pub(super) fn answer(&self, limit: Duration) -> Result<Event, ErrorCode> {
-        self.event(limit).ok_or(ErrorCode::OPERATION_TIMED_OUT)?.checked()
+    pub(super) fn response(&self, timeout: Duration) -> Result<Event, ErrorCode> {
+        self.event(timeout).ok_or(ErrorCode::OPERATION_TIMED_OUT)?.checked()
     }
 
     /// Waits for the response to a request with [`Options::for_coordinator`].
     pub(super) fn coordinator_response(&self, timeout: Duration) -> Result<Event, ErrorCode> {
-        self.answer(timeout.min(LONGEST / 4))
+        self.response(timeout.min(MAX_TIMEOUT / 4))
     }
 
     /// Waits for an event; `None` when there is none within the limit.
-    pub(super) fn event(&self, limit: Duration) -> Option<Event> {
-        let deadline = deadline(limit);
+    pub(super) fn event(&self, timeout: Duration) -> Option<Event> {
+        let deadline = deadline(timeout);
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             if let Some(event) = self.poll(left) {
@@ -88,13 +92,14 @@ impl Options {
     pub(super) fn new<C: ClientContext>(
         client: &Client<C>,
         request: sys::rd_kafka_admin_op_t,
-        limit: Duration,
+        timeout: Duration,
     ) -> Self {
         // SAFETY: the handle is alive while `client` is borrowed.
         let options = unsafe { sys::rd_kafka_AdminOptions_new(client.native_ptr(), request) };
-        let limit = milliseconds(limit.min(LONGEST));
+        let timeout = milliseconds(timeout.min(MAX_TIMEOUT));
         // SAFETY: the options are alive, and no text is asked for. Fails only for a limit out of range.
-        let _ = unsafe { sys::rd_kafka_AdminOptions_set_request_timeout(options, limit, ptr::null_mut(), 0) };
+        let _ =
+            unsafe { sys::rd_kafka_AdminOptions_set_request_timeout(options, timeout, ptr::null_mut(), 0) };
         Self(options)
     }
 
@@ -106,7 +111,7 @@ impl Options {
         client: &Client<C>,
         request: sys::rd_kafka_admin_op_t,
     ) -> Self {
-        Self::new(client, request, LONGEST)
+        Self::new(client, request, MAX_TIMEOUT)
     }
 
     /// Sends the request to this broker.
@@ -117,7 +122,7 @@ impl Options {
 
     /// Sets how long the controller waits for the operation to complete.
     pub(super) fn set_operation_timeout(&self, timeout: Duration) -> Result<(), ErrorCode> {
-        let timeout = milliseconds(timeout.min(LONGEST));
+        let timeout = milliseconds(timeout.min(MAX_TIMEOUT));
         // SAFETY: the options are alive, and no error text is requested.
         succeeded(unsafe {
             sys::rd_kafka_AdminOptions_set_operation_timeout(self.0, timeout, ptr::null_mut(), 0)
@@ -144,7 +149,7 @@ impl Options {
     }
 
     /// Has the answer say what the client may do. For requests that describe something only.
-    pub(super) fn with_rights(&self) {
+    pub(super) fn include_authorized_operations(&self) {
         // SAFETY: as in `read_committed`.
         unsafe {
             let refused = sys::rd_kafka_AdminOptions_set_include_authorized_operations(self.0, 1);

@@ -8,7 +8,7 @@ use super::sys;
 
 /// Gives a client a token, or tells it that there is none, which it reports as a failed authentication. A client that
 /// authenticates by other means takes no notice.
-pub(in crate::kafka) fn give_token<C: ClientContext>(
+pub(in crate::kafka) fn set_token<C: ClientContext>(
     client: &Client<C>,
     token: Result<OAuthToken, Box<dyn Error>>,
 ) {

@@ -11,7 +11,7 @@ use super::{
     groups::{error, first},
     inventory::array,
     metadata::topic_overview,
-    request::{ANSWER_GRACE, Options, Queue},
+    request::{Options, Queue, RESPONSE_GRACE},
     sys,
 };
 
@@ -44,9 +44,9 @@ pub(in crate::kafka) fn may_write<C: ClientContext>(
     use sys::rd_kafka_AclOperation_t::RD_KAFKA_ACL_OPERATION_WRITE as WRITE;
     let broker = topic_overview(client, topic, timeout)?.brokers.first().copied();
     let options = options(client, broker, timeout)?;
-    options.with_rights();
+    options.include_authorized_operations();
     let queue = describe(client, topic, &options)?;
-    let event = queue.answer(timeout.saturating_add(ANSWER_GRACE))?;
+    let event = queue.response(timeout.saturating_add(RESPONSE_GRACE))?;
     let topic = description(&event)?;
     // SAFETY: the array lives as long as the event, and librdkafka fills it only with operations that it knows.
     let allowed =

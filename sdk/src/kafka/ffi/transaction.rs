@@ -18,10 +18,10 @@ use super::{
     ClientError, ErrorCode, MessageRef,
     client::create,
     groups::text,
-    milliseconds,
     request::{Queue, succeeded},
     sys::{self, rd_kafka_vtype_t as Tag},
-    topics::{Handle, topic_handle},
+    timeout::milliseconds,
+    topic_handles::{Handle, topic_handle},
 };
 
 /// A producer with a `transactional.id`, for one topic.

@@ -8,21 +8,23 @@ use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
 use rdkafka::{error::RDKafkaErrorCode as Code, util::millis_to_epoch};
 
-use super::load::Load;
-use crate::kafka::ffi::{ErrorCode, Freight as _, Outline, Report};
+use super::record_slot::RecordSlot;
+use crate::kafka::ffi::{DeliveryOpaque as _, DeliveryReport, ErrorCode, RecordView};
 
 /// Kafka 4's default of `message.timestamp.after.max.ms`. Old timestamps have no limit by default.
 const FUTURE_LIMIT_MS: i64 = 3_600_000;
 
 /// The indices of the reports whose error is not the record's fault, each with the reason.
-pub(super) fn retryable_records(reports: &[(Report, Arc<Load>)]) -> BTreeMap<usize, &'static str> {
+pub(super) fn retryable_records(
+    reports: &[(DeliveryReport, Arc<RecordSlot>)],
+) -> BTreeMap<usize, &'static str> {
     let (mut retryable, mut first) = (BTreeMap::new(), 0);
     for batch in reports.chunk_by(|_, (next, _)| next.continues_batch) {
         let error = batch[0].0.error;
         if let Some(code) = error.and_then(ErrorCode::known)
             && batch.iter().all(|(report, _)| report.error == error)
         {
-            let records: Vec<_> = batch.iter().map(|(_, load)| load.with_record(RecordSummary::of)).collect();
+            let records: Vec<_> = batch.iter().map(|(_, slot)| slot.with_record(RecordSummary::of)).collect();
             let reasons = retry_reasons(code, &records, millis_to_epoch(SystemTime::now()));
             retryable.extend((first..).zip(reasons).filter_map(|(index, reason)| Some((index, reason?))));
         }
@@ -41,7 +43,7 @@ struct RecordSummary {
 }
 
 impl RecordSummary {
-    fn of(record: &Outline<'_>) -> Self {
+    fn of(record: &RecordView<'_>) -> Self {
         let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
         let headers: usize = record.headers.iter().map(|it| it.name.len() + len(it.value.as_deref())).sum();
         Self {

@@ -11,7 +11,7 @@ fn at(partition: i32, offset: i64) -> CommittedOffset {
 }
 
 fn committed(cluster: &MockCluster, to: &str) -> Vec<CommittedOffset> {
-    admin(cluster).committed(&group(), &topic(to), PATIENCE).unwrap()
+    admin(cluster).committed(&group(), &topic(to), TIMEOUT).unwrap()
 }
 
 #[test]
@@ -22,7 +22,7 @@ fn a_position_is_read_back_as_it_was_committed_with_its_text() {
     let positions =
         vec![CommittedOffset { partition: 0, offset: 5, metadata: "z1;done:7,9 é".to_owned() }, at(2, 8)];
     member.client.commit(&positions).unwrap();
-    assert_eq!(member.client.committed(&[0, 1, 2], PATIENCE).unwrap(), positions);
+    assert_eq!(member.client.committed(&[0, 1, 2], TIMEOUT).unwrap(), positions);
     assert_eq!(committed(&cluster, "orders"), positions);
     member.client.close();
 }
@@ -122,7 +122,7 @@ fn positions_can_be_committed_while_partitions_are_taken_away() {
 
 /// The answer to the commit that was begun last.
 fn answered(member: &mut Member) -> Result<(), EngineError> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(answer) = member.client.poll_commit() {
             return answer;

@@ -5,7 +5,7 @@ use rdkafka::types::RDKafkaRespErr;
 use super::*;
 use crate::{
     engine::FailureKind,
-    kafka::{admin::KafkaAdmin, ffi, tokens::Tokens},
+    kafka::{admin::KafkaAdmin, ffi, tokens::TokenCache},
     testing::Api,
 };
 
@@ -13,14 +13,15 @@ use crate::{
 fn a_coordinator_that_is_found_after_the_timeout_does_not_abort_the_process() {
     let cluster = cluster_with("orders", 1);
     cluster.round_trip_time(Duration::from_millis(200)).unwrap();
-    let consumer = KafkaAdmin::open(&spec(&cluster), &Tokens::default()).unwrap().asker().unwrap();
+    let consumer =
+        KafkaAdmin::open(&spec(&cluster), &TokenCache::default()).unwrap().open_group_client().unwrap();
     let mut partitions = rdkafka::TopicPartitionList::new();
     partitions.add_partition("orders", 0);
-    let fetch = |timeout| ffi::group_positions(consumer.client(), "billing", &partitions, timeout);
+    let fetch = |timeout| ffi::fetch_group_offsets(consumer.client(), "billing", &partitions, timeout);
 
     let code = fetch(Duration::from_millis(50)).unwrap_err();
-    assert_eq!(crate::kafka::error::coded(code).kind, FailureKind::Unreachable);
-    assert_eq!(fetch(PATIENCE).unwrap().len(), 1);
+    assert_eq!(crate::kafka::error::from_code(code).kind, FailureKind::Unreachable);
+    assert_eq!(fetch(TIMEOUT).unwrap().len(), 1);
 }
 
 #[test]
@@ -28,8 +29,8 @@ fn a_request_succeeds_after_librdkafka_has_stopped_looking_for_the_coordinator()
     let cluster = cluster_with("orders", 1);
     let admin = admin(&cluster);
     // With the connections open, no state change makes librdkafka look again.
-    admin.committed(&GroupName::new("another").unwrap(), &topic("orders"), PATIENCE).unwrap();
+    admin.committed(&GroupName::new("another").unwrap(), &topic("orders"), TIMEOUT).unwrap();
     let unavailable = RDKafkaRespErr::RD_KAFKA_RESP_ERR_COORDINATOR_NOT_AVAILABLE.into();
     cluster.native().push_errors(Api::FindCoordinator.key(), &[unavailable; 3]);
-    assert_eq!(admin.committed(&group(), &topic("orders"), PATIENCE).unwrap(), []);
+    assert_eq!(admin.committed(&group(), &topic("orders"), TIMEOUT).unwrap(), []);
 }

@@ -25,7 +25,7 @@ fn closing_sends_what_lingers() {
     for number in 0..10 {
         producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(number)).unwrap();
     }
-    assert_eq!(producer.close(PATIENCE), 0);
+    assert_eq!(producer.close(TIMEOUT), 0);
     let ended = outcomes.taken();
     assert_eq!(ended.len(), 10, "completed before close returns");
     assert!(ended.values().all(|it| matches!(it, Outcome::Delivered { .. })), "{ended:?}");
@@ -36,7 +36,7 @@ fn closing_sends_what_lingers() {
 fn what_a_close_gives_up_while_queued_was_not_sent() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[]);
-    producer.warm(&topic("orders"), PATIENCE).unwrap();
+    producer.warm(&topic("orders"), TIMEOUT).unwrap();
     cluster.all_brokers_down().unwrap();
     let outcomes = Outcomes::new();
     for number in 0..10 {
@@ -53,7 +53,7 @@ fn what_a_close_gives_up_in_flight_may_have_arrived() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[("linger.ms", "0")]);
     send_all(&*producer, "orders", numbered(0, 0..1));
-    cluster.round_trip_time(PATIENCE).unwrap();
+    cluster.round_trip_time(TIMEOUT).unwrap();
     let outcomes = Outcomes::new();
     producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
     assert_eq!(producer.close(Duration::from_secs(5)), 1);
@@ -70,10 +70,10 @@ fn the_shortest_of_several_closes_counts() {
     producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
     let started = Instant::now();
     thread::scope(|scope| {
-        scope.spawn(|| assert_eq!(producer.close(PATIENCE * 60), 1));
+        scope.spawn(|| assert_eq!(producer.close(TIMEOUT * 60), 1));
         assert_eq!(producer.close(Duration::from_millis(300)), 1);
     });
-    assert!(started.elapsed() < PATIENCE);
+    assert!(started.elapsed() < TIMEOUT);
     assert!(not_sent(&outcomes.next(), FailureKind::Purged));
 }
 
@@ -86,7 +86,7 @@ fn a_record_that_never_left_is_not_sent_when_its_time_is_up() {
     producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
     let outcome = outcomes.next();
     assert!(not_sent(&outcome, FailureKind::Unreachable), "{outcome:?}");
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_record_whose_answer_was_lost_may_have_arrived() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[("message.timeout.ms", "10000"), ("linger.ms", "0")]);
     send_all(&*producer, "orders", numbered(0, 0..1));
-    cluster.round_trip_time(PATIENCE).unwrap();
+    cluster.round_trip_time(TIMEOUT).unwrap();
     let outcomes = Outcomes::new();
     producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
     let outcome = outcomes.next();
@@ -117,20 +117,20 @@ fn a_message_above_the_clients_limit_comes_back_at_once_and_alone() {
     refused.ticket.complete(Outcome::NotSent(refused.error));
     let ended = outcomes.all(4);
     assert!(ended.range(..3).all(|(_, it)| matches!(it, Outcome::Delivered { .. })), "{ended:?}");
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
 }
 
 #[test]
 fn each_record_of_a_batch_that_the_broker_finds_too_large_has_its_own_outcome() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[("linger.ms", "60000"), ("enable.idempotence", "false")]);
-    producer.warm(&topic("orders"), PATIENCE).unwrap();
+    producer.warm(&topic("orders"), TIMEOUT).unwrap();
     cluster.fail_requests(Api::Produce, &[BrokerError::MessageTooLarge]);
     let outcomes = Outcomes::new();
     for number in 0..5 {
         producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(number)).unwrap();
     }
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
     let ended = outcomes.taken();
     assert_eq!(ended.len(), 5);
     assert!(ended.values().all(|it| not_sent(it, FailureKind::TooLarge)), "{ended:?}");
@@ -167,7 +167,7 @@ fn a_refused_record_is_the_same_when_it_is_sent_again() {
         thread::yield_now();
     }
     assert!(matches!(outcomes.next(), Outcome::Delivered { partition: 1, .. }));
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
 
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.receive(2);
@@ -196,7 +196,7 @@ fn many_records_by_one_call_keep_their_order_and_end_each_by_itself() {
         }
     };
     // Known, so that the partition that does not exist is refused at once.
-    producer.warm(&topic("orders"), PATIENCE).unwrap();
+    producer.warm(&topic("orders"), TIMEOUT).unwrap();
     let records = (0..1000).map(|number| (message(number), outcomes.ticket(number))).collect();
     for refused in producer.produce_all(&topic("orders"), records) {
         refused.ticket.complete(Outcome::NotSent(refused.error));
@@ -212,7 +212,7 @@ fn many_records_by_one_call_keep_their_order_and_end_each_by_itself() {
         };
         assert!(as_expected, "record {number}: {outcome:?}");
     }
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
     let late: Vec<_> = (0..3).map(|number| (message(number), outcomes.ticket(number))).collect();
     let refused = producer.produce_all(&topic("orders"), late);
     assert!(refused.iter().all(|refused| refused.error.kind == FailureKind::Purged));
@@ -247,7 +247,7 @@ fn a_partition_that_does_not_exist_fails_the_record_alone() {
     let outcome = outcomes.next();
     assert!(not_sent(&outcome, FailureKind::UnknownTopic), "{outcome:?}");
     send_all(&*producer, "orders", numbered(0, 0..1));
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
 }
 
 #[test]
@@ -258,9 +258,9 @@ fn sending_to_an_unknown_topic_creates_none() {
     producer.produce(&topic("ordesr"), Message::new("x"), outcomes.ticket(0)).unwrap();
     let outcome = outcomes.next();
     assert!(not_sent(&outcome, FailureKind::UnknownTopic), "{outcome:?}");
-    assert_eq!(admin(&cluster).topic(&topic("ordesr"), PATIENCE).unwrap(), None);
-    assert_eq!(producer.warm(&topic("ordesr"), PATIENCE).unwrap_err().kind, FailureKind::UnknownTopic);
-    producer.close(PATIENCE);
+    assert_eq!(admin(&cluster).topic(&topic("ordesr"), TIMEOUT).unwrap(), None);
+    assert_eq!(producer.warm(&topic("ordesr"), TIMEOUT).unwrap_err().kind, FailureKind::UnknownTopic);
+    producer.close(TIMEOUT);
 }
 
 #[test]
@@ -303,7 +303,7 @@ fn after_a_close_began_nothing_is_taken_and_every_close_waits_for_all() {
                     while producer.outstanding() == 0 && !closed.load(std::sync::atomic::Ordering::SeqCst) {
                         thread::yield_now();
                     }
-                    producer.close(PATIENCE);
+                    producer.close(TIMEOUT);
                     closed.store(true, std::sync::atomic::Ordering::SeqCst);
                 })
             })
@@ -318,8 +318,8 @@ fn after_a_close_began_nothing_is_taken_and_every_close_waits_for_all() {
     for (count, outcomes) in taken.into_iter().zip(outcomes) {
         assert_eq!(outcomes.taken().len(), count, "each record and the refused one ended once");
     }
-    assert_eq!(producer.close(PATIENCE), 0);
-    assert_eq!(producer.warm(&topic("orders"), PATIENCE).unwrap_err().kind, FailureKind::Purged);
+    assert_eq!(producer.close(TIMEOUT), 0);
+    assert_eq!(producer.warm(&topic("orders"), TIMEOUT).unwrap_err().kind, FailureKind::Purged);
 }
 
 #[test]
@@ -346,7 +346,7 @@ fn a_completion_that_panics_or_closes_harms_no_other_record() {
     struct Closes(Arc<dyn ProducerClient>);
     impl Completion for Closes {
         fn complete(self: Box<Self>, _: Outcome) {
-            self.0.close(PATIENCE);
+            self.0.close(TIMEOUT);
         }
     }
     let cluster = cluster_with("orders", 1);
@@ -361,7 +361,7 @@ fn a_completion_that_panics_or_closes_harms_no_other_record() {
         refused.ticket.complete(Outcome::NotSent(refused.error));
     }
     outcomes.next();
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
     assert_eq!(producer.outstanding(), 0);
 }
 
@@ -373,7 +373,7 @@ fn success_without_an_offset_is_success() {
     producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
     let outcome = outcomes.next();
     assert!(matches!(outcome, Outcome::Delivered { offset: None, .. }), "{outcome:?}");
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
 }
 
 #[test]
@@ -398,7 +398,7 @@ fn records_on_their_way_are_taken_back_in_order_and_nobody_learns_what_the_broke
         assert_eq!((message.key_bytes(), message.headers().len()), (message.payload(), 1), "whole");
         ticket.complete(Outcome::NotSent(failure(FailureKind::Other, "taken back")));
     }
-    assert_eq!(producer.close(PATIENCE), 0, "the rest was sent, and what was taken back too");
+    assert_eq!(producer.close(TIMEOUT), 0, "the rest was sent, and what was taken back too");
     let ended = outcomes.taken();
     assert_eq!(ended.len(), 100, "each has one outcome");
     for (number, outcome) in ended {
@@ -430,7 +430,7 @@ fn records_are_taken_back_while_they_are_reported_and_each_ends_once() {
         }
         recalled
     });
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
     let ended = outcomes.taken();
     assert_eq!(ended.len(), 5_000);
     let taken_back = ended.values().filter(|outcome| not_sent(outcome, FailureKind::Other)).count();
@@ -452,7 +452,7 @@ fn records_that_wait_for_one_another_keep_their_order_with_all_others_and_a_clos
         };
         producer.produce(&topic("orders"), message, outcomes.ticket(number)).unwrap();
     }
-    assert_eq!(producer.close(PATIENCE), 0);
+    assert_eq!(producer.close(TIMEOUT), 0);
     let offset = |outcome: &Outcome| match outcome {
         Outcome::Delivered { offset, .. } => offset.unwrap(),
         other => panic!("{other:?}"),

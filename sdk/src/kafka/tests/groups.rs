@@ -78,15 +78,15 @@ fn reading_starts_where_the_listener_says() {
         }
         let on_assign: OnAssign = Box::new(|control, partitions| {
             assert_eq!(partitions.len(), 4);
-            let range = control.log_ranges(&[1], PATIENCE).unwrap()[0].1;
+            let range = control.log_ranges(&[1], TIMEOUT).unwrap()[0].1;
             assert_eq!((range.low, range.high), (0, 10));
-            assert_eq!(control.committed(partitions, PATIENCE).unwrap(), []);
+            assert_eq!(control.committed(partitions, TIMEOUT).unwrap(), []);
             vec![(1, Start::At(7)), (2, Start::Latest), (3, Start::Earliest)]
         });
         let mut member = Member::join_with(&cluster, "orders", Listener::starting(on_assign), &properties);
         member.receive(3 + 10);
         // What was not answered for waits until it is known where it starts.
-        member.client.seek(0, Start::At(4), PATIENCE).unwrap();
+        member.client.seek(0, Start::At(4), TIMEOUT).unwrap();
         member.client.resume(&[0]);
         member.poll_until("what was sought", |member| texts_of(member, 0).len() == 6);
         // The end of partition 2 is known to be where reading begins only once something arrives there.
@@ -168,7 +168,7 @@ fn a_seek_moves_the_position() {
     fill(&cluster, "orders", 0, 0..10);
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.receive(10);
-    member.client.seek(0, Start::At(8), PATIENCE).unwrap();
+    member.client.seek(0, Start::At(8), TIMEOUT).unwrap();
     member.receive(12);
     assert_eq!(member.texts()[10..], ["8", "9"]);
     member.client.close();
@@ -187,7 +187,7 @@ fn what_was_fetched_before_a_seek_of_a_paused_partition_does_not_come() {
         });
         let mut member = Member::join_with(&cluster, "orders", Listener::starting(on_assign), &properties);
         member.receive(10);
-        member.client.seek(0, Start::At(7), PATIENCE).unwrap();
+        member.client.seek(0, Start::At(7), TIMEOUT).unwrap();
         member.client.resume(&[0]);
         member.receive(13);
         assert_eq!(texts_of(&member, 0), ["7", "8", "9"], "{name}");
@@ -203,7 +203,7 @@ fn a_batch_holds_no_more_than_asked_for() {
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     let mut batch = Vec::new();
     let mut got = Vec::new();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while got.len() < 10 {
         assert!(Instant::now() < deadline);
         member.client.poll(Duration::from_millis(20), 3, &mut batch).unwrap();
@@ -232,12 +232,12 @@ fn a_partition_without_an_answer_does_not_hide_the_others() {
     let cluster = cluster_with("orders", 2);
     fill(&cluster, "orders", 1, 0..3);
     let on_assign: OnAssign = Box::new(|control, _| {
-        let logs = control.log_ranges(&[0, 9, 1], PATIENCE).unwrap();
+        let logs = control.log_ranges(&[0, 9, 1], TIMEOUT).unwrap();
         assert_eq!(
             logs.iter().map(|(partition, log)| (*partition, log.high)).collect::<Vec<_>>(),
             [(0, 0), (1, 3)]
         );
-        assert!(control.log_ranges(&[9], PATIENCE).is_err());
+        assert!(control.log_ranges(&[9], TIMEOUT).is_err());
         vec![(1, Start::Earliest)]
     });
     let mut member = Member::join_with(&cluster, "orders", Listener::starting(on_assign), COOPERATIVE);

@@ -1,14 +1,14 @@
 //! The adapter against the in-process mock cluster.
 
+mod admin_requests;
 mod commits;
 mod coordinator_lookup;
 mod delivery;
 mod groups;
 mod identity;
-mod moving;
+mod migration;
 mod outage;
 mod parking;
-mod questions;
 mod round_trip;
 mod settings;
 mod undecodable;
@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// Far more than anything here takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn cluster_with(topic: &str, partitions: i32) -> MockCluster {
     let cluster = MockCluster::start(1).unwrap();
@@ -109,15 +109,14 @@ impl Outcomes {
     }
 
     fn next(&self) -> Outcome {
-        self.receiver.recv_timeout(PATIENCE).expect("every record has an outcome").1
+        self.receiver.recv_timeout(TIMEOUT).expect("every record has an outcome").1
     }
 
     /// Exactly this many, by number.
     fn all(&self, count: usize) -> BTreeMap<usize, Outcome> {
         let mut outcomes = BTreeMap::new();
         while outcomes.len() < count {
-            let (number, outcome) =
-                self.receiver.recv_timeout(PATIENCE).expect("every record has an outcome");
+            let (number, outcome) = self.receiver.recv_timeout(TIMEOUT).expect("every record has an outcome");
             assert!(outcomes.insert(number, outcome).is_none(), "record {number} ended twice");
         }
         assert!(self.receiver.is_empty(), "more outcomes than records");
@@ -151,7 +150,7 @@ fn numbered(partition: i32, numbers: std::ops::Range<usize>) -> Vec<Message> {
 fn fill(cluster: &MockCluster, to: &str, partition: i32, numbers: std::ops::Range<usize>) {
     let producer = producer(cluster, &[]);
     send_all(&*producer, to, numbered(partition, numbers));
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
 }
 
 #[derive(Default)]
@@ -275,7 +274,7 @@ impl Member {
     }
 
     fn poll_until(&mut self, what: &str, reached: impl Fn(&Self) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !reached(self) {
             assert!(
                 Instant::now() < deadline,
@@ -311,7 +310,7 @@ fn poll_both(
     what: &str,
     reached: impl Fn(&Member, &Member) -> bool,
 ) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !reached(first, second) {
         assert!(
             Instant::now() < deadline,

@@ -37,7 +37,7 @@ fn a_producer_delivers_after_an_outage_what_it_took_in_it() {
     cluster.all_brokers_up().unwrap();
     let ended = outcomes.all(10);
     assert!(ended.values().all(|it| matches!(it, Outcome::Delivered { .. })), "{ended:?}");
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
 }
 
 #[test]
@@ -61,8 +61,8 @@ fn dropping_clients_with_all_brokers_down_holds_up_no_thread() {
     member.hold(1);
     let producer = producer(&cluster, &[]);
     let asker = admin(&cluster);
-    asker.topic(&topic("orders"), PATIENCE).unwrap();
-    cluster.round_trip_time(PATIENCE).unwrap();
+    asker.topic(&topic("orders"), TIMEOUT).unwrap();
+    cluster.round_trip_time(TIMEOUT).unwrap();
     let outcomes = Outcomes::new();
     producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
     cluster.all_brokers_down().unwrap();
@@ -120,7 +120,7 @@ fn a_moved_leader_is_followed() {
     member.receive(20);
     assert!(cluster.move_leader("orders", 0, 0).is_err());
     member.client.close();
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn a_mock_cluster_may_go_before_its_clients() {
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.hold(1);
     let producer = producer(&cluster, &[]);
-    producer.warm(&topic("orders"), PATIENCE).unwrap();
+    producer.warm(&topic("orders"), TIMEOUT).unwrap();
     thread::spawn(move || drop(cluster)).join().unwrap();
     assert_eq!(producer.close(Duration::from_millis(100)), 0);
     member.client.close();

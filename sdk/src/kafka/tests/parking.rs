@@ -1,7 +1,7 @@
 //! Partitions that must not flow for long keep nothing in memory, and miss nothing.
 
 use super::{
-    super::{consumer::KafkaConsumer, tokens::Tokens},
+    super::{consumer::KafkaConsumer, tokens::TokenCache},
     *,
 };
 
@@ -43,7 +43,8 @@ impl Stuck {
             control.pause(&[1]);
             partitions.iter().map(|partition| (*partition, Start::At(0))).collect()
         });
-        let consumer = KafkaConsumer::open(&spec, Listener::starting(on_assign), &Tokens::default()).unwrap();
+        let consumer =
+            KafkaConsumer::open(&spec, Listener::starting(on_assign), &TokenCache::default()).unwrap();
         let mut stuck = Self { cluster, consumer, offsets: BTreeMap::new() };
         stuck.poll_until("the first messages", |stuck| stuck.count(0) > 0);
         stuck.consumer.pause(&[0]);
@@ -56,7 +57,7 @@ impl Stuck {
     }
 
     fn poll_until(&mut self, what: &str, mut reached: impl FnMut(&Self) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !reached(self) {
             assert!(Instant::now() < deadline, "{what}: {} and {}", self.count(0), self.count(1));
             let mut polled = Vec::new();
@@ -101,7 +102,7 @@ fn a_seek_counts_also_when_everything_was_given_up() {
     let mut stuck = Stuck::start();
     stuck.park();
     let before = stuck.count(0);
-    stuck.consumer.seek(0, Start::At(MESSAGES - 3), PATIENCE).unwrap();
+    stuck.consumer.seek(0, Start::At(MESSAGES - 3), TIMEOUT).unwrap();
     stuck.consumer.resume(&[0]);
     stuck.poll_until("the last messages", |stuck| stuck.count(0) >= before + 3);
     let offsets = stuck.end();

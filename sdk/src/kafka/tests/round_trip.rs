@@ -24,7 +24,7 @@ fn every_part_of_a_message_arrives_unchanged() {
     ];
     let producer = producer(&cluster, &[]);
     send_all(&*producer, "orders", sent.clone());
-    assert_eq!(producer.close(PATIENCE), 0);
+    assert_eq!(producer.close(TIMEOUT), 0);
 
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.receive(sent.len());
@@ -52,11 +52,11 @@ fn what_lies_together_is_little_and_a_large_record_lies_alone() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[]);
     send_all(&*producer, "orders", sent.iter().cloned().map(|message| message.partition(0)).collect());
-    assert_eq!(producer.close(PATIENCE), 0);
+    assert_eq!(producer.close(TIMEOUT), 0);
 
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     let (mut polled, mut offsets) = (Vec::new(), Vec::new());
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while offsets.len() < sent.len() {
         assert!(Instant::now() < deadline, "got {offsets:?}");
         member.client.poll(Duration::from_millis(20), 1000, &mut polled).unwrap();
@@ -91,7 +91,7 @@ fn an_acknowledgement_tells_partition_offset_and_timestamp() {
     let Outcome::Delivered { partition, offset, timestamp_ms } = outcome else { panic!("{outcome:?}") };
     assert_eq!((partition, offset), (1, Some(0)));
     assert!(timestamp_ms.is_some());
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn keys_go_to_the_partitions_that_javas_client_chooses() {
         let Outcome::Delivered { partition, .. } = outcome else { panic!("{outcome:?}") };
         assert_eq!(partition, (hash & 0x7fff_ffff) % 7, "key {key}");
     }
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn what_the_client_would_change_silently_is_refused() {
         drop(refused.ticket.into_completion());
     }
     assert_eq!(producer.outstanding(), 0);
-    producer.close(PATIENCE);
+    producer.close(TIMEOUT);
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_header_name_that_is_not_text_does_no_harm() {
     let foreign: BaseProducer =
         rdkafka::ClientConfig::new().set("bootstrap.servers", cluster.bootstrap()).create().unwrap();
     assert!(ffi::send_foreign(foreign.client(), c"orders", b"\xff\xfe"));
-    foreign.flush(PATIENCE).unwrap();
+    foreign.flush(TIMEOUT).unwrap();
 
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.receive(1);

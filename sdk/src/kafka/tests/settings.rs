@@ -3,7 +3,7 @@
 use rdkafka::client::DefaultClientContext;
 use zms_core::metadata::property::{self, Scope, combination::check_cluster};
 
-use super::{super::config::Settings, *};
+use super::{super::config::ClientSettings, *};
 use crate::kafka::ffi::Consumer;
 use crate::{consumer::check_overrides_on, engine::OpenError};
 
@@ -21,7 +21,7 @@ fn create(mock: &MockCluster, settings: &str) -> Result<(), OpenError> {
     let producer = ProducerSpec { cluster, client_id, properties: own(Scope::Producer) };
     KafkaEngine::new().open_producer(&producer)?;
     let ProducerSpec { cluster, client_id, .. } = producer;
-    Settings::questions(&cluster)?.for_group("g").open::<_, Consumer<_>>(DefaultClientContext)?;
+    ClientSettings::admin(&cluster)?.for_group("g").open::<_, Consumer<_>>(DefaultClientContext)?;
     let consumer = ConsumerSpec {
         cluster,
         client_id,

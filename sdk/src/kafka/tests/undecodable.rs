@@ -55,7 +55,7 @@ fn a_partition_stops_at_the_batch_and_keeps_reporting_it_until_a_seek() {
             assert!(error.reason.contains(cause), "{error}");
         }
 
-        member.client.seek(0, Start::At(4), PATIENCE).unwrap();
+        member.client.seek(0, Start::At(4), TIMEOUT).unwrap();
         member.receive(5);
         assert_eq!(member.texts(), ["0", "1", "2", "4", "5"]);
     }

@@ -89,20 +89,20 @@ fn offset_and_metadata_requests_fail_with_the_number() {
 
         fail(Api::OffsetCommit);
         assert_reports(client.commit(&offsets), code);
-        assert_reports(admin.set_positions(&group(), &orders, &offsets, PATIENCE), code);
+        assert_reports(admin.set_positions(&group(), &orders, &offsets, TIMEOUT), code);
         fail(Api::OffsetFetch);
-        assert_reports(client.committed(&[0], PATIENCE), code);
-        assert_reports(admin.committed(&group(), &orders, PATIENCE), code);
+        assert_reports(client.committed(&[0], TIMEOUT), code);
+        assert_reports(admin.committed(&group(), &orders, TIMEOUT), code);
         fail(Api::ListOffsets);
-        assert_reports(client.log_ranges(&[0], PATIENCE), code);
-        assert_reports(client.offsets_for_times(&[0], 1, PATIENCE), code);
-        assert_reports(admin.log_ranges(&orders, PATIENCE), code);
-        assert_reports(admin.offsets_for_times(&orders, 1, PATIENCE), code);
+        assert_reports(client.log_ranges(&[0], TIMEOUT), code);
+        assert_reports(client.offsets_for_times(&[0], 1, TIMEOUT), code);
+        assert_reports(admin.log_ranges(&orders, TIMEOUT), code);
+        assert_reports(admin.offsets_for_times(&orders, 1, TIMEOUT), code);
         fail(Api::FindCoordinator);
-        assert_reports(admin.members(&GroupName::new("other").unwrap(), &orders, PATIENCE), code);
+        assert_reports(admin.members(&GroupName::new("other").unwrap(), &orders, TIMEOUT), code);
         cluster.native().topic_error("orders", code).unwrap();
-        assert_reports(client.partitions(PATIENCE), code);
-        assert_reports(admin.topic(&orders, PATIENCE), code);
-        assert_reports(producer(&cluster, &[]).warm(&orders, PATIENCE), code);
+        assert_reports(client.partitions(TIMEOUT), code);
+        assert_reports(admin.topic(&orders, TIMEOUT), code);
+        assert_reports(producer(&cluster, &[]).warm(&orders, TIMEOUT), code);
     }
 }

@@ -9,6 +9,7 @@ mod writer;
 
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     task::JoinHandle,
@@ -22,7 +23,7 @@ pub(crate) use writer::{Clients, Writer};
 #[derive(Debug)]
 pub(crate) struct Statistics {
     open: watch::Sender<bool>,
-    task: std::sync::Mutex<Option<JoinHandle<()>>>,
+    task: Mutex<Option<JoinHandle<()>>>,
 }
 
 /// Asked before each report for those to report about; `None`: the handle is gone.
@@ -44,7 +45,7 @@ impl Statistics {
     /// Ends it, within `limit`; what is under way is given up.
     pub(crate) async fn close(&self, limit: Duration) {
         self.open.send_replace(false);
-        let task = self.task.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take();
+        let task = self.task.lock().take();
         if let Some(task) = task {
             // Late or not: it ends by itself.
             let _either_way = timeout(limit, task).await;

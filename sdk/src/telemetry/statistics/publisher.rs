@@ -1,10 +1,6 @@
 //! The way of the reports: to their topics, or to the log.
 
-use std::{
-    hash::{BuildHasher, Hasher, RandomState},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -66,7 +62,7 @@ impl Post {
             router: Arc::clone(router),
             engine: Arc::clone(engine),
             client_id: client_id.to_owned(),
-            reporter: format!("{:016x}", RandomState::new().build_hasher().finish()).into(),
+            reporter: format!("{:016x}", fastrand::u64(..)).into(),
             producers: None,
             of_producers: Outlet::new(statistics::PRODUCERS),
             of_consumers: Outlet::new(statistics::CONSUMERS),

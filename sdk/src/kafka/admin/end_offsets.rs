@@ -1,0 +1,83 @@
+//! Reads the log end offsets of many topics in batches.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use rdkafka::{TopicPartitionList, client::Client};
+use zms_core::metadata::name::TopicName;
+
+use crate::{
+    engine::{EngineError, FailureKind},
+    kafka::{
+        error::{failure, from_code},
+        ffi::{self, End, ErrorCode},
+    },
+};
+
+/// Partitions per `ListOffsets` call. librdkafka merges the responses in quadratic time.
+const BATCH: usize = 1000;
+/// Up to this many topics are looked up by name, which is cheaper than the metadata of a whole cluster.
+const BY_NAME: usize = 8;
+
+/// Returns a result for each of `topics`, in order. `timeout` applies to each request.
+pub(super) fn end_offsets(
+    client: &Client,
+    topics: &[TopicName],
+    timeout: Duration,
+) -> Result<Vec<Result<Vec<i64>, EngineError>>, EngineError> {
+    let counts = partition_counts(client, topics, timeout)?;
+    let partitions: Vec<_> = counts
+        .iter()
+        .flat_map(|(topic, count)| {
+            (0..*count.as_ref().unwrap_or(&0)).map(move |partition| (*topic, partition))
+        })
+        .collect();
+    let mut found = BTreeMap::new();
+    for batch in partitions.chunks(BATCH) {
+        let mut list = TopicPartitionList::with_capacity(batch.len());
+        for (topic, partition) in batch {
+            list.add_partition(topic, *partition);
+        }
+        match ffi::request_log_ends(client, list, End::High, timeout).and_then(ffi::LogEnds::by_topic) {
+            Ok(entries) => found.extend(entries.into_iter().map(|(topic, it)| ((topic, it.partition), it))),
+            // No partition of this batch has a leader.
+            Err(ErrorCode::NO_ENT) => {}
+            Err(code) => return Err(from_code(code)),
+        }
+    }
+    let offsets = |topic: &TopicName| {
+        let offset = |partition| match found.get(&(topic.to_string(), partition)) {
+            Some(entry) if entry.error != ErrorCode::NO_ERROR => Err(from_code(entry.error)),
+            Some(entry) if entry.offset >= 0 => Ok(entry.offset),
+            _ => {
+                Err(failure(FailureKind::Unreachable, format!("no leader of {topic}/{partition} responded")))
+            }
+        };
+        (0..counts[topic.as_str()].clone()?).map(offset).collect()
+    };
+    Ok(topics.iter().map(offsets).collect())
+}
+
+fn partition_counts<'a>(
+    client: &Client,
+    topics: &'a [TopicName],
+    timeout: Duration,
+) -> Result<BTreeMap<&'a str, Result<i32, EngineError>>, EngineError> {
+    let all = (topics.len() > BY_NAME).then(|| ffi::partition_counts(client, timeout));
+    let all = all.transpose().map_err(from_code)?;
+    let mut counts = BTreeMap::new();
+    for topic in topics.iter().map(TopicName::as_str) {
+        let count = match all.as_ref().map(|all| all.get(topic)) {
+            Some(Some(count)) => count.map_err(from_code),
+            Some(None) => {
+                let reason = format!("topic {topic} does not exist, or this identity lacks Describe on it");
+                Err(failure(FailureKind::UnknownTopic, reason))
+            }
+            None => match ffi::topic_partitions(client, topic, timeout).map_err(from_code) {
+                Err(error) if error.kind == FailureKind::Unreachable => return Err(error),
+                result => result.map(|partitions| i32::try_from(partitions.len()).unwrap_or(i32::MAX)),
+            },
+        };
+        counts.insert(topic, count);
+    }
+    Ok(counts)
+}

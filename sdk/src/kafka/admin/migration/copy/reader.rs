@@ -1,0 +1,116 @@
+//! Reads committed records without joining a group.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use rdkafka::{Offset, TopicPartitionList, client::DefaultClientContext, error::RDKafkaErrorCode};
+use zms_core::migration::{CopyError, HistoryCopy};
+
+use super::{Endpoint, POLL, TIMEOUT};
+use crate::{
+    engine::FailureKind,
+    kafka::{
+        config::ClientSettings,
+        error::kind_of,
+        ffi::{ClientError, Consumer, ErrorCode, Fetched, ListEntry},
+    },
+};
+
+const PROPERTIES: [(&str, &str); 8] = [
+    ("client.id", "zms-copy"),
+    ("auto.offset.reset", "error"),
+    ("enable.auto.offset.store", "false"),
+    // The copy gets a new checksum, which would hide corruption.
+    ("check.crcs", "true"),
+    ("queued.max.messages.kbytes", "16384"),
+    ("queued.min.messages", "50000"),
+    ("fetch.queue.backoff.ms", "5"),
+    ("fetch.wait.max.ms", "20"),
+];
+
+pub(super) struct LogReader {
+    consumer: Consumer<DefaultClientContext>,
+    endpoint: Endpoint,
+}
+
+impl LogReader {
+    pub(super) fn open(endpoint: &Endpoint) -> Result<Self, CopyError> {
+        let consumer = ClientSettings::admin(&endpoint.admin.cluster).and_then(|settings| {
+            let mut settings = settings.read_committed();
+            for (property, value) in PROPERTIES {
+                settings.put(property, value);
+            }
+            settings.for_group(HistoryCopy::group(&endpoint.topic).as_str()).open(DefaultClientContext)
+        });
+        let consumer = consumer.map_err(|error| CopyError::Refused(error.to_string()))?;
+        let reader = Self { consumer, endpoint: endpoint.clone() };
+        reader.refresh_token();
+        Ok(reader)
+    }
+
+    pub(super) fn refresh_token(&self) {
+        self.endpoint.provide_token(self.consumer.client());
+    }
+
+    /// Returns the offsets of the copier's group.
+    pub(super) fn committed(&self, partitions: usize) -> Result<Vec<ListEntry>, CopyError> {
+        let failed = |code: ErrorCode| self.endpoint.client_error("reading the checkpoint", &code.into());
+        let mut list = TopicPartitionList::new();
+        for partition in (0..).take(partitions) {
+            list.add_partition(self.endpoint.topic.as_str(), partition);
+        }
+        let entries = self.consumer.committed(&mut list, TIMEOUT).map_err(failed)?;
+        match entries.iter().find(|entry| entry.error != ErrorCode::NO_ERROR) {
+            Some(entry) => Err(failed(entry.error)),
+            None => Ok(entries),
+        }
+    }
+
+    pub(super) fn assign(&self, offsets: &BTreeMap<i32, i64>) -> Result<(), CopyError> {
+        let mut list = TopicPartitionList::new();
+        for (partition, offset) in offsets {
+            list.add_partition_offset(self.endpoint.topic.as_str(), *partition, Offset::Offset(*offset))
+                .map_err(|error| CopyError::Interrupted(error.to_string()))?;
+        }
+        self.consumer.assign(&list).map_err(|code| self.endpoint.client_error("reading", &code.into()))
+    }
+
+    pub(super) fn poll<T>(
+        &self,
+        timeout: Duration,
+        read: impl FnOnce(Fetched<'_>) -> T,
+    ) -> Result<Option<T>, CopyError> {
+        match self.consumer.fetch(timeout, read) {
+            Err(error) if is_harmless(&error) => Ok(None),
+            result => result.map_err(|error| self.endpoint.client_error("reading", &error)),
+        }
+    }
+
+    /// Returns the partition and offset of any committed record at or above `offsets`.
+    pub(super) fn find_record(
+        &self,
+        mut offsets: BTreeMap<i32, i64>,
+    ) -> Result<Option<(i32, i64)>, CopyError> {
+        self.assign(&offsets)?;
+        let deadline = Instant::now() + TIMEOUT;
+        let mut found = None;
+        while found.is_none() && !offsets.is_empty() {
+            if Instant::now() >= deadline {
+                return Err(self.endpoint.client_error("reading", &ErrorCode::OPERATION_TIMED_OUT.into()));
+            }
+            self.poll(POLL, |fetched| match fetched {
+                Fetched::Record(record) => found = Some((record.partition(), record.offset())),
+                Fetched::End { partition, .. } => drop(offsets.remove(&partition)),
+            })?;
+        }
+        Ok(found)
+    }
+}
+
+/// librdkafka reconnects by itself, and fetching needs no access to the group.
+fn is_harmless(error: &ClientError) -> bool {
+    kind_of(error.code) == FailureKind::Unreachable
+        || error.code.known() == Some(RDKafkaErrorCode::GroupAuthorizationFailed)
+}

@@ -1,0 +1,230 @@
+//! The queries of the preflight checks.
+
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    thread,
+    time::{Duration, Instant},
+};
+
+use rdkafka::{Offset, TopicPartitionList, client::Client, error::RDKafkaErrorCode as Code};
+use zms_core::{metadata::name::TopicName, migration::Acl};
+
+use super::{log_scan::open_reader, queries::partition_ends, replication::logs_end_at};
+use crate::{
+    config::secret,
+    engine::{
+        ClusterAdmin, EngineError, FailureKind,
+        inspect::{BrokerGroup, Inspector, Listing, ReadAccess, Replicas},
+    },
+    kafka::{
+        admin::KafkaAdmin,
+        error::{failure, from_client_error, from_code, from_kafka_error},
+        ffi::{self, ErrorCode, deadline},
+        metadata::topic_info,
+    },
+};
+
+/// A name that only a wildcard ACL matches. A client that may describe it sees every topic, or every group.
+const UNUSED_NAME: &str = "0-zms-visibility-probe";
+/// The topics that brokers create for themselves.
+const INTERNAL_TOPICS: [&str; 5] = [
+    "__consumer_offsets",
+    "__transaction_state",
+    "__share_group_state",
+    "__remote_log_metadata",
+    "__cluster_metadata",
+];
+
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+/// Retries while a group's coordinator moves or loads, as it does after the first group request to a new cluster.
+fn coordinator_request<T>(
+    admin: &KafkaAdmin,
+    timeout: Duration,
+    send: impl Fn(&Client, Duration) -> Result<T, ErrorCode>,
+) -> Result<T, EngineError> {
+    let is_transient = |code: ErrorCode| {
+        matches!(
+            code.known(),
+            Some(Code::NotCoordinator | Code::CoordinatorNotAvailable | Code::CoordinatorLoadInProgress)
+        )
+    };
+    let deadline = deadline(timeout);
+    let left = || deadline.saturating_duration_since(Instant::now());
+    loop {
+        let response = admin.group_request(left(), |client, timeout| match send(client, timeout) {
+            Err(code) if is_transient(code) && left() > RETRY_BACKOFF => Ok(None),
+            response => response.map(Some).map_err(from_code),
+        })?;
+        match response {
+            Some(response) => return Ok(response),
+            None => thread::sleep(RETRY_BACKOFF),
+        }
+    }
+}
+
+impl Inspector for KafkaAdmin {
+    fn topics(&self, timeout: Duration) -> Result<Listing, EngineError> {
+        self.request(timeout, |client, left| {
+            let mut names = ffi::topic_names(client, left).map_err(from_code)?;
+            names.retain(|name| !INTERNAL_TOPICS.contains(&name.as_str()));
+            Ok(Listing { names, is_complete: is_authorized(topic_info(client, UNUSED_NAME, left))? })
+        })
+    }
+
+    fn groups(&self, timeout: Duration) -> Result<Listing, EngineError> {
+        let names =
+            self.request(timeout, |client, left| ffi::group_names(client, left).map_err(from_code))?;
+        // Brokers before Kafka 2.3 do not report rights on the cluster.
+        let is_complete = ffi::may_describe_cluster(self.client(), timeout).map_err(from_code)?
+            || is_authorized(self.group(UNUSED_NAME, timeout))?;
+        Ok(Listing { names, is_complete })
+    }
+
+    fn group(&self, group: &str, timeout: Duration) -> Result<BrokerGroup, EngineError> {
+        coordinator_request(self, timeout, |client, left| ffi::inspect_group(client, group, left))
+    }
+
+    fn replicas(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<Replicas>, EngineError> {
+        let partitions = self.request(timeout, |client, left| {
+            ffi::topic_partitions(client, topic.as_str(), left).map_err(from_code)
+        })?;
+        let replicas = partitions.iter().map(|it| Replicas {
+            partition: it.id,
+            has_leader: it.leader >= 0,
+            assigned: it.replicas,
+            in_sync: it.in_sync,
+        });
+        Ok(replicas.collect())
+    }
+
+    fn is_replicated(
+        &self,
+        topic: &TopicName,
+        high_watermarks: &[i64],
+        timeout: Duration,
+    ) -> Result<bool, EngineError> {
+        let has_followers = self.replicas(topic, timeout)?.iter().any(|replicas| replicas.assigned != 1);
+        if has_followers && !logs_end_at(self, topic, high_watermarks, timeout)? {
+            return Ok(false);
+        }
+        // An offset below the log start is out of range too.
+        Ok(partition_ends(self, topic, timeout)?.iter().map(|ends| &ends.high).eq(high_watermarks))
+    }
+
+    fn offsets_since(
+        &self,
+        topic: &TopicName,
+        unix_ms: i64,
+        timeout: Duration,
+    ) -> Result<BTreeMap<i32, i64>, EngineError> {
+        let offsets = self.offsets_for_times(topic, unix_ms, timeout)?;
+        Ok(offsets.into_iter().filter_map(|(partition, offset)| Some((partition, offset?))).collect())
+    }
+
+    fn has_gaps(
+        &self,
+        topic: &TopicName,
+        ranges: &BTreeMap<i32, Range<i64>>,
+        timeout: Duration,
+    ) -> Result<bool, EngineError> {
+        let deadline = deadline(timeout);
+        let reader =
+            open_reader(self, topic).map_err(|error| failure(FailureKind::Other, error.to_string()))?;
+        let mut starts = TopicPartitionList::new();
+        for (partition, range) in ranges {
+            let added = starts.add_partition_offset(topic.as_str(), *partition, Offset::Offset(range.start));
+            added.map_err(|error| from_kafka_error(&error))?;
+        }
+        reader.assign(&starts).map_err(from_code)?;
+        let mut unread = ranges.clone();
+        while unread.values().any(|range| !range.is_empty()) {
+            let left = deadline.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return Err(from_code(ErrorCode::OPERATION_TIMED_OUT));
+            }
+            match reader.poll(left, |record| (record.partition(), record.offset())) {
+                Some(Ok((partition, offset))) => {
+                    let expected = unread.get_mut(&partition).and_then(Iterator::next);
+                    if expected.is_some_and(|expected| expected < offset) {
+                        return Ok(true);
+                    }
+                }
+                // A marker at the end of the log only shows in the consumer's position.
+                Some(Err(error)) if error.code == ErrorCode::PARTITION_EOF => {
+                    let position = |partition| ffi::position(reader.client(), topic.as_str(), partition);
+                    if unread.iter().any(|(at, range)| !range.is_empty() && position(*at) > Some(range.start))
+                    {
+                        return Ok(true);
+                    }
+                }
+                // The reader never joins its group.
+                Some(Err(error)) if error.code.known() != Some(Code::GroupAuthorizationFailed) => {
+                    return Err(from_client_error(&error));
+                }
+                _ => {}
+            }
+        }
+        Ok(false)
+    }
+
+    fn may_write(&self, topic: &TopicName, timeout: Duration) -> Result<Option<bool>, EngineError> {
+        self.request(timeout, |client, left| ffi::may_write(client, topic.as_str(), left).map_err(from_code))
+    }
+
+    /// Commits an offset for a partition that cannot exist. Brokers check Read on the group, then Read on the topic, and
+    /// only then reject the partition, so nothing is stored.
+    fn may_consume(
+        &self,
+        topic: &TopicName,
+        group: &str,
+        timeout: Duration,
+    ) -> Result<ReadAccess, EngineError> {
+        let mut list = TopicPartitionList::new();
+        list.add_partition_offset(topic.as_str(), i32::MAX, Offset::Offset(0))
+            .map_err(|error| from_kafka_error(&error))?;
+        coordinator_request(self, timeout, |client, left| {
+            let code = match ffi::alter_group_offsets(client, group, &list, left) {
+                Ok(entries) => entries.first().map_or(ErrorCode::FAIL, |entry| entry.error),
+                Err(code) => code,
+            };
+            match code.known() {
+                Some(Code::UnknownTopicOrPartition) => Ok(ReadAccess::Allowed),
+                Some(Code::GroupAuthorizationFailed) => Ok(ReadAccess::GroupDenied),
+                Some(Code::TopicAuthorizationFailed) => Ok(ReadAccess::TopicDenied),
+                _ => Err(code),
+            }
+        })
+    }
+
+    fn may_describe_configs(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError> {
+        is_authorized(self.topic_settings(topic, timeout))
+    }
+
+    fn group_acls(&self, group: &str, timeout: Duration) -> Result<Vec<Acl>, EngineError> {
+        self.request(timeout, |client, left| ffi::group_acls(client, group, left).map_err(from_code))
+    }
+
+    fn shared_principal(&self) -> Option<String> {
+        let property = |name| self.cluster.properties.get(name).map(String::as_str);
+        let protocol = property("security.protocol").unwrap_or("plaintext").to_ascii_lowercase();
+        let user = match protocol.as_str() {
+            "plaintext" => "ANONYMOUS",
+            "sasl_plaintext" | "sasl_ssl" => {
+                property("sasl.username").filter(|user| !secret::is_reference(user))?
+            }
+            _ => return None,
+        };
+        Some(format!("User:{user}"))
+    }
+}
+
+/// Brokers check rights before existence, so a request about a missing topic was authorized.
+fn is_authorized<T>(response: Result<T, EngineError>) -> Result<bool, EngineError> {
+    match response {
+        Err(error) if error.kind == FailureKind::Denied => Ok(false),
+        Err(error) if error.kind != FailureKind::UnknownTopic => Err(error),
+        _ => Ok(true),
+    }
+}

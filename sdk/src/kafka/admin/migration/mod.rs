@@ -1,0 +1,207 @@
+//! A cluster as whoever moves a topic sees it.
+
+mod copy;
+mod fence_support;
+mod inspect;
+pub(super) mod log_scan;
+mod member;
+mod queries;
+mod replication;
+mod topic_config;
+mod version;
+mod write_fence;
+
+pub(in crate::kafka) use copy::KafkaCopier;
+
+use std::time::Duration;
+
+use zms_core::{
+    metadata::name::{GroupName, TopicName},
+    migration::{
+        BrokerAction, BrokerQuery, BrokerResponse, FenceQuery, FenceSupport, WriteFence, WriteState,
+    },
+};
+
+use self::{
+    fence_support::available_fences,
+    log_scan::has_records,
+    member::{StartOffsets, commit_as_member, standby::join_as_standby},
+    queries::{committed_offsets, ensure_topic, group_consumers, partition_ends, topic_facts},
+    topic_config::{read_topic_config, validate_topic},
+    version::oldest_broker_version,
+    write_fence::{close_topic, remove_fence, reopen_topic, set_fence, validate_fence_removal, write_state},
+};
+use super::KafkaAdmin;
+use crate::{
+    engine::{
+        ClusterAdmin, EngineError, FailureKind, NewTopic,
+        inspect::Inspector,
+        migration::{BrokerVersion, MigrationClient, TopicConfig},
+        standby::StandbyMember,
+    },
+    kafka::{
+        error::{failure, from_code},
+        ffi,
+    },
+};
+
+/// Asks and acts through one client of the cluster.
+#[derive(Debug)]
+pub(in crate::kafka) struct KafkaMigrationClient {
+    pub(in crate::kafka) admin: KafkaAdmin,
+}
+
+impl MigrationClient for KafkaMigrationClient {
+    fn inspector(&self) -> Option<&dyn Inspector> {
+        Some(&self.admin)
+    }
+
+    fn join_standby(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        timeout: Duration,
+    ) -> Result<Option<Box<dyn StandbyMember>>, EngineError> {
+        join_as_standby(&self.admin, topic, group, timeout).map(Some)
+    }
+
+    fn answer(
+        &self,
+        topic: &TopicName,
+        fact: &BrokerQuery,
+        timeout: Duration,
+    ) -> Result<BrokerResponse, EngineError> {
+        match fact {
+            BrokerQuery::Identity { .. } => self.admin.cluster_id(timeout).map(BrokerResponse::Identity),
+            BrokerQuery::Topic { .. } => topic_facts(&self.admin, topic, timeout).map(BrokerResponse::Topic),
+            BrokerQuery::Access { .. } => self.admin.access(topic, timeout).map(BrokerResponse::Access),
+            BrokerQuery::Ends { .. } => partition_ends(&self.admin, topic, timeout).map(BrokerResponse::Ends),
+            BrokerQuery::Writes { .. } => {
+                write_state(&self.admin, topic, &WriteFence::default(), timeout).map(BrokerResponse::Writes)
+            }
+            BrokerQuery::Committed { group, .. } => {
+                committed_offsets(&self.admin, topic, group, timeout).map(BrokerResponse::Committed)
+            }
+            BrokerQuery::Members { group, .. } => {
+                group_consumers(&self.admin, group, timeout).map(BrokerResponse::Members)
+            }
+            BrokerQuery::Remainder { partition, from, to, .. } => {
+                let partition = i32::try_from(*partition)
+                    .map_err(|_| failure(FailureKind::UnknownTopic, "the partition is out of range"))?;
+                has_records(&self.admin, topic, partition, *from..*to, timeout).map(BrokerResponse::Remainder)
+            }
+        }
+    }
+
+    fn admin(&self) -> Option<&dyn ClusterAdmin> {
+        Some(&self.admin)
+    }
+
+    fn topic_config(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicConfig>, EngineError> {
+        read_topic_config(&self.admin, topic, timeout).map(Some)
+    }
+
+    fn broker_count(&self, timeout: Duration) -> Result<Option<usize>, EngineError> {
+        let brokers =
+            self.admin.request(timeout, |client, left| ffi::broker_ids(client, left).map_err(from_code))?;
+        Ok(Some(brokers.len()))
+    }
+
+    fn create_topic(
+        &self,
+        topic: &NewTopic,
+        validate_only: bool,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        if validate_only {
+            validate_topic(&self.admin, topic, timeout)
+        } else {
+            ensure_topic(&self.admin, topic, timeout)
+        }
+        .map(Some)
+    }
+
+    fn broker_version(
+        &self,
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<Option<BrokerVersion>, EngineError> {
+        oldest_broker_version(&self.admin, topic, timeout).map(Some)
+    }
+
+    fn fence_support(
+        &self,
+        topic: &TopicName,
+        query: &FenceQuery,
+        timeout: Duration,
+    ) -> Result<Option<FenceSupport>, EngineError> {
+        available_fences(&self.admin, topic, query, timeout).map(Some)
+    }
+
+    fn fence_state(
+        &self,
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<WriteState>, EngineError> {
+        write_state(&self.admin, topic, fence, timeout).map(Some)
+    }
+
+    fn set_fence(
+        &self,
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        set_fence(&self.admin, topic, fence, timeout).map(Some)
+    }
+
+    fn remove_fence(
+        &self,
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        remove_fence(&self.admin, topic, fence, timeout).map(Some)
+    }
+
+    fn validate_fence_removal(
+        &self,
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        validate_fence_removal(&self.admin, topic, fence, timeout).map(Some)
+    }
+
+    fn carry_out(
+        &self,
+        topic: &TopicName,
+        action: &BrokerAction,
+        timeout: Duration,
+    ) -> Result<(), EngineError> {
+        match action {
+            BrokerAction::CreateTopic { partitions, settings, .. } => {
+                let partitions = i32::try_from(*partitions)
+                    .map_err(|_| failure(FailureKind::Other, "no topic has so many partitions"))?;
+                let settings = settings.clone();
+                ensure_topic(
+                    &self.admin,
+                    &NewTopic { topic: topic.clone(), partitions, replication: None, settings },
+                    timeout,
+                )
+            }
+            BrokerAction::Close { .. } => close_topic(&self.admin, topic, timeout),
+            BrokerAction::Open { previous, .. } => {
+                reopen_topic(&self.admin, topic, previous.as_deref(), timeout)
+            }
+            BrokerAction::CommitAsMember { group, offsets, tag, aborted, .. } => commit_as_member(
+                &self.admin,
+                topic,
+                group,
+                &StartOffsets { offsets, tag: tag.as_ref(), aborted },
+                timeout,
+            ),
+        }
+    }
+}

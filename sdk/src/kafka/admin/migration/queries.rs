@@ -1,0 +1,129 @@
+//! Reads the topic and group state that the migration coordinator asks for.
+
+use std::time::Duration;
+
+use rdkafka::TopicPartitionList;
+use zms_core::{
+    consumer::{assignor::MIGRATION_CLIENT_ID, commit_metadata::CommitMetadata},
+    metadata::name::{GroupName, TopicName},
+    migration::{Commit, ConfigFence, GroupMembers, PartitionEnds, TopicFacts},
+};
+
+use crate::{
+    engine::{ClusterAdmin, EngineError, NewTopic, TopicInfo},
+    kafka::{
+        admin::KafkaAdmin,
+        error::from_code,
+        ffi::{self, End, ErrorCode, deadline},
+        offsets::log_ends,
+    },
+};
+
+/// Settings that a message sent to the target may run into.
+const COMPARED_SETTINGS: [&str; 6] = [
+    ConfigFence::LIMIT,
+    "min.insync.replicas",
+    "retention.ms",
+    "retention.bytes",
+    "cleanup.policy",
+    "message.timestamp.type",
+];
+
+pub(super) fn topic_facts(
+    admin: &KafkaAdmin,
+    topic: &TopicName,
+    timeout: Duration,
+) -> Result<Option<TopicFacts>, EngineError> {
+    let Some(info) = admin.topic(topic, timeout)? else { return Ok(None) };
+    let mut settings = admin.topic_settings(topic, timeout)?;
+    settings.retain(|name, _| COMPARED_SETTINGS.contains(&name.as_str()));
+    let leaderless = info.leaderless.iter().filter_map(|partition| usize::try_from(*partition).ok());
+    Ok(Some(TopicFacts { partitions: partition_count(&info), leaderless: leaderless.collect(), settings }))
+}
+
+pub(super) fn partition_ends(
+    admin: &KafkaAdmin,
+    topic: &TopicName,
+    timeout: Duration,
+) -> Result<Vec<PartitionEnds>, EngineError> {
+    let partitions: Vec<i32> = (0..admin.existing_topic(topic, timeout)?.partitions).collect();
+    let ends = [End::Low, End::High, End::Stable];
+    let [start, high, stable] = log_ends(admin.client(), topic.as_str(), &partitions, ends, timeout)?;
+    let ends = start.into_iter().zip(high).zip(stable);
+    Ok(ends.map(|((start, high), stable)| PartitionEnds { start, high, stable }).collect())
+}
+
+pub(super) fn committed_offsets(
+    admin: &KafkaAdmin,
+    topic: &TopicName,
+    group: &GroupName,
+    timeout: Duration,
+) -> Result<Vec<Option<Commit>>, EngineError> {
+    let info = admin.existing_topic(topic, timeout)?;
+    let mut asked = TopicPartitionList::new();
+    asked.add_partition_range(topic.as_str(), 0, info.partitions - 1);
+    let found = admin.group_request(timeout, |client, left| {
+        ffi::fetch_group_offsets(client, group.as_str(), &asked, left).map_err(from_code)
+    });
+    let mut commits = vec![None; partition_count(&info)];
+    for entry in found? {
+        if entry.error != ErrorCode::NO_ERROR {
+            return Err(from_code(entry.error));
+        }
+        let place = usize::try_from(entry.partition).ok().and_then(|at| commits.get_mut(at));
+        if let Some(place) = place.filter(|_| entry.offset >= 0) {
+            let tag =
+                CommitMetadata::decode(entry.offset, &entry.metadata).and_then(|progress| progress.start);
+            *place = Some(Commit { offset: entry.offset, tag });
+        }
+    }
+    Ok(commits)
+}
+
+pub(super) fn group_members(
+    admin: &KafkaAdmin,
+    group: &GroupName,
+    timeout: Duration,
+) -> Result<GroupMembers, EngineError> {
+    let found = admin.group_request(timeout, |client, left| {
+        ffi::describe_group(client, group.as_str(), None, left).map_err(from_code)
+    })?;
+    let names = found.iter().map(|member| format!("{} at {}", member.client_id, member.host));
+    Ok(GroupMembers { count: found.len(), names: names.collect() })
+}
+
+/// Returns the members other than coordinators.
+pub(super) fn group_consumers(
+    admin: &KafkaAdmin,
+    group: &GroupName,
+    timeout: Duration,
+) -> Result<GroupMembers, EngineError> {
+    let mut names = group_members(admin, group, timeout)?.names;
+    names.retain(|name| !name.starts_with(&format!("{MIGRATION_CLIENT_ID} at ")));
+    Ok(GroupMembers { count: names.len(), names })
+}
+
+/// One that is there already is fine, also when it came just now.
+pub(super) fn ensure_topic(
+    admin: &KafkaAdmin,
+    wanted: &NewTopic,
+    timeout: Duration,
+) -> Result<(), EngineError> {
+    let deadline = deadline(timeout);
+    let left = || deadline.saturating_duration_since(std::time::Instant::now());
+    if admin.topic(&wanted.topic, left())?.is_some() {
+        return Ok(());
+    }
+    let created = admin.create_topic(wanted, left());
+    match created {
+        Err(error) if admin.topic(&wanted.topic, left()).is_ok_and(|found| found.is_some()) => {
+            tracing::debug!(topic = %wanted.topic, %error, "somebody else has created the topic");
+            Ok(())
+        }
+        created => created,
+    }
+}
+
+pub(super) fn partition_count(topic: &TopicInfo) -> usize {
+    usize::try_from(topic.partitions).unwrap_or_default()
+}

@@ -1,0 +1,396 @@
+//! Questions to a cluster, and its topics' administration.
+
+mod end_offsets;
+pub(super) mod identity;
+pub(super) mod migration;
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    ops::Range,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use rdkafka::{
+    TopicPartitionList,
+    client::{Client, DefaultClientContext},
+};
+use zms_core::{
+    metadata::{
+        ClusterSpec,
+        name::{GroupName, TopicName},
+    },
+    migration::TopicAccess,
+};
+
+use super::{
+    config::ClientSettings,
+    connection::ConnectionMonitor,
+    error::{failure, from_client_error, from_code},
+    ffi::{
+        self, AdminClient, ConfigEntry, Consumer, ErrorCode, Resource, alter_group_offsets, deadline,
+        describe_configs, drop_in_background, fetch_group_offsets, may_describe_cluster, topic_acls,
+    },
+    metadata::topic_info,
+    offsets::{commit_result, log_ranges, offset_list, offsets_for_times, parse_committed},
+    tokens::{ClusterTokenSource, TokenCache, needs_token},
+};
+use crate::engine::{
+    BrokerSettings, ClusterAdmin, CommittedOffset, EngineError, FailureKind, GroupDescription, GroupMember,
+    LogRange, NewTopic, OpenError, TopicInfo,
+};
+
+/// The timeout of the first attempt at a group request.
+const FIRST_GROUP_ATTEMPT: Duration = Duration::from_secs(3);
+
+/// A handle for questions.
+pub(super) struct KafkaAdmin {
+    cluster: ClusterSpec,
+    native: Native,
+    monitor: ConnectionMonitor,
+    /// Opened at the first question about a group.
+    group_client: Mutex<Option<GroupClient>>,
+    /// Where the cluster wants tokens: nobody polls these clients for their wishes, so each gets one with each question.
+    token_source: Option<ClusterTokenSource>,
+    tokens: TokenCache,
+}
+
+/// Asks about groups. The library looks for its own group when a coordinator has moved, and crashes in a client that has
+/// none, as an administrator's has not.
+type GroupClient = Arc<Consumer<DefaultClientContext>>;
+
+impl KafkaAdmin {
+    pub(super) fn open(cluster: &ClusterSpec, tokens: &TokenCache) -> Result<Self, OpenError> {
+        let settings = ClientSettings::admin(cluster)?;
+        let native: AdminClient = settings.open(DefaultClientContext)?;
+        let token_source = needs_token(cluster).then(|| tokens.of(&cluster.name));
+        Ok(Self {
+            cluster: cluster.clone(),
+            native: Native(Some(native)),
+            monitor: settings.monitor(),
+            group_client: Mutex::default(),
+            token_source,
+            tokens: tokens.clone(),
+        })
+    }
+
+    /// Runs a request to a group's coordinator.
+    ///
+    /// librdkafka 2.16 discards its broker handles during an outage but keeps them in its coordinator cache, so that later
+    /// requests time out although the cluster is back. The client is therefore replaced after an outage or a timeout.
+    ///
+    /// librdkafka also stops looking for a coordinator after three attempts, which is too few while a new cluster creates
+    /// its offsets topic. A request without a prompt response is therefore repeated once.
+    pub(super) fn group_request<T>(
+        &self,
+        timeout: Duration,
+        send: impl Fn(&Client, Duration) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        let is_unanswered = |result: &Result<T, EngineError>| {
+            result.as_ref().is_err_and(|error| error.kind == FailureKind::Unreachable)
+        };
+        let attempt = |timeout| {
+            let mut group_client = self.open_group_client()?;
+            if group_client.errors().any(|error| error.code == ErrorCode::ALL_BROKERS_DOWN) {
+                self.discard(group_client);
+                group_client = self.open_group_client()?;
+            }
+            let result = send(group_client.client(), timeout);
+            if is_unanswered(&result) {
+                self.discard(group_client);
+            }
+            result
+        };
+        self.request(timeout, |_, left| {
+            let deadline = deadline(left);
+            if left > 2 * FIRST_GROUP_ATTEMPT {
+                let result = attempt(FIRST_GROUP_ATTEMPT);
+                if !is_unanswered(&result) {
+                    return result;
+                }
+            }
+            attempt(deadline.saturating_duration_since(Instant::now()))
+        })
+    }
+
+    fn discard(&self, group_client: GroupClient) {
+        self.group_client.lock().take_if(|open| Arc::ptr_eq(open, &group_client));
+        drop_in_background(group_client);
+    }
+
+    /// The client that asks about groups.
+    pub(super) fn open_group_client(&self) -> Result<GroupClient, EngineError> {
+        let mut open = self.group_client.lock();
+        let group_client: GroupClient = if let Some(group_client) = &*open {
+            Arc::clone(group_client)
+        } else {
+            let opened = ClientSettings::admin(&self.cluster)
+                .and_then(|settings| settings.for_group("zms-admin").open(DefaultClientContext))
+                .map_err(|error| failure(FailureKind::Other, error.to_string()))?;
+            Arc::clone(open.insert(Arc::new(opened)))
+        };
+        drop(open);
+        if let Some(token_source) = &self.token_source {
+            token_source.provide(group_client.client());
+        }
+        Ok(group_client)
+    }
+
+    pub(super) fn client(&self) -> &Client {
+        let client = self.native.get().client();
+        if let Some(token_source) = &self.token_source {
+            token_source.provide(client);
+        }
+        client
+    }
+
+    /// Runs a request with the time that is left after connecting. Fails early when authentication fails, and adds the
+    /// last connection error to a timeout.
+    pub(super) fn request<T>(
+        &self,
+        timeout: Duration,
+        send: impl FnOnce(&Client, Duration) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        let poll = || self.native.get().errors().for_each(|error| drop(self.monitor.record(&error)));
+        let client = self.client();
+        let result = self.monitor.await_handshake(client, timeout, poll).and_then(|left| send(client, left));
+        poll();
+        result.map_err(|error| self.monitor.explain(error))
+    }
+
+    pub(super) fn existing_topic(
+        &self,
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<TopicInfo, EngineError> {
+        self.topic(topic, timeout)?.ok_or_else(|| {
+            let reason = format!("topic {topic} does not exist on cluster {}", self.cluster.name);
+            failure(FailureKind::UnknownTopic, reason)
+        })
+    }
+
+    /// Reads `default.replication.factor`; the highest value if the brokers disagree.
+    fn default_replication(&self, timeout: Duration) -> Result<i32, EngineError> {
+        const SETTING: &str = "default.replication.factor";
+        let required = |cause: &str| {
+            let reason = format!(
+                "brokers before Kafka 2.4 need an explicit replication factor, and their {SETTING} cannot be read: {cause}"
+            );
+            failure(FailureKind::Unsuited, reason)
+        };
+        let brokers = self.broker_settings(timeout).map_err(|error| match error.kind {
+            FailureKind::Unreachable => error,
+            _ => required(&error.reason),
+        })?;
+        let factors = brokers.iter().filter_map(|broker| broker.settings.get(SETTING)?.parse().ok());
+        factors.max().ok_or_else(|| required("no broker reports it"))
+    }
+}
+
+impl ClusterAdmin for KafkaAdmin {
+    fn cluster_id(&self, timeout: Duration) -> Result<String, EngineError> {
+        self.request(timeout, |client, left| {
+            ffi::cluster_id(client, left).ok_or_else(|| {
+                let reason = format!("cluster {} did not tell its id in time", self.cluster.name);
+                failure(FailureKind::Unreachable, reason)
+            })
+        })
+    }
+
+    fn topic(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicInfo>, EngineError> {
+        self.request(timeout, |client, left| topic_info(client, topic.as_str(), left))
+    }
+
+    fn create_topic(&self, topic: &NewTopic, timeout: Duration) -> Result<(), EngineError> {
+        let deadline = deadline(timeout);
+        let left = || deadline.saturating_duration_since(Instant::now());
+        let create = |topic: &NewTopic| {
+            self.request(left(), |client, left| {
+                ffi::create_topic(client, topic, false, left).map_err(|error| {
+                    let error = from_client_error(&error);
+                    failure(error.kind, format!("topic {}: {error}", topic.topic))
+                })
+            })
+        };
+        match create(topic) {
+            // Before Kafka 2.4 a request cannot leave the replication factor to the brokers.
+            Err(error) if error.kind == FailureKind::Unsuited && topic.replication.is_none() => {
+                create(&NewTopic { replication: Some(self.default_replication(left())?), ..topic.clone() })
+            }
+            result => result,
+        }
+    }
+
+    fn has_messages(
+        &self,
+        topic: &TopicName,
+        (partition, offsets): (i32, Range<i64>),
+        timeout: Duration,
+    ) -> Result<bool, EngineError> {
+        if partition < 0 {
+            return Err(failure(FailureKind::UnknownTopic, "the partition is negative"));
+        }
+        migration::log_scan::has_records(self, topic, partition, offsets, timeout)
+    }
+
+    fn topic_settings(
+        &self,
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<BTreeMap<String, String>, EngineError> {
+        self.request(timeout, |client, left| {
+            let pending =
+                describe_configs(client, Resource::Topic(topic.as_str()), None, left).map_err(from_code)?;
+            described(pending.response())
+        })
+    }
+
+    fn broker_settings(&self, timeout: Duration) -> Result<Vec<BrokerSettings>, EngineError> {
+        let deadline = deadline(timeout);
+        let brokers =
+            self.request(timeout, |client, left| ffi::broker_ids(client, left).map_err(from_code))?;
+        // All are asked before the first is waited for: each answers for itself.
+        let left = deadline.saturating_duration_since(Instant::now());
+        let ask = |id| (id, describe_configs(self.client(), Resource::Broker(id), None, left));
+        let responses: Vec<_> = brokers.into_iter().map(ask).collect();
+        let (mut reported, mut last_error) = (Vec::new(), None);
+        for (broker, pending) in responses {
+            match described(pending.map_err(from_code)?.response()) {
+                Ok(settings) => reported.push(BrokerSettings { broker, settings }),
+                Err(error) => last_error = Some(error),
+            }
+        }
+        match last_error {
+            Some(error) if reported.is_empty() => Err(error),
+            _ => Ok(reported),
+        }
+    }
+
+    fn access(&self, topic: &TopicName, timeout: Duration) -> Result<TopicAccess, EngineError> {
+        let deadline = deadline(timeout);
+        let left = || deadline.saturating_duration_since(Instant::now());
+        let acls = self
+            .request(timeout, |client, left| topic_acls(client, topic.as_str(), left).map_err(from_code))?;
+        if !acls.is_empty() {
+            return Ok(TopicAccess::Acls(acls));
+        }
+        // Why there are none has to be asked: nobody is checked, or we may not know, or there are none.
+        let settings = self.broker_settings(left())?;
+        let authorizer = settings.iter().find_map(|broker| broker.settings.get("authorizer.class.name"));
+        match authorizer.map(String::as_str) {
+            Some("") => Ok(TopicAccess::Unchecked),
+            Some(_) if may_describe_cluster(self.client(), left()).map_err(from_code)? => {
+                Ok(TopicAccess::Acls(acls))
+            }
+            _ => Err(from_code(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)),
+        }
+    }
+
+    fn log_ranges(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<LogRange>, EngineError> {
+        let deadline = deadline(timeout);
+        let partitions: Vec<i32> = (0..self.existing_topic(topic, timeout)?.partitions).collect();
+        let left = deadline.saturating_duration_since(Instant::now());
+        log_ranges(self.client(), topic.as_str(), &partitions, left)
+    }
+
+    fn end_offsets(&self, topics: &[TopicName], timeout: Duration) -> Vec<Result<Vec<i64>, EngineError>> {
+        self.request(timeout, |client, left| end_offsets::end_offsets(client, topics, left))
+            .unwrap_or_else(|error| vec![Err(error); topics.len()])
+    }
+
+    fn committed(
+        &self,
+        group: &GroupName,
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<Vec<CommittedOffset>, EngineError> {
+        let deadline = deadline(timeout);
+        let partitions = self.existing_topic(topic, timeout)?.partitions;
+        let mut list = TopicPartitionList::new();
+        list.add_partition_range(topic.as_str(), 0, partitions - 1);
+        let left = deadline.saturating_duration_since(Instant::now());
+        self.group_request(left, |client, left| {
+            parse_committed(fetch_group_offsets(client, group.as_str(), &list, left).map_err(from_code)?)
+        })
+    }
+
+    fn offsets_for_times(
+        &self,
+        topic: &TopicName,
+        timestamp_ms: i64,
+        timeout: Duration,
+    ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
+        let deadline = deadline(timeout);
+        let mut list = TopicPartitionList::new();
+        list.add_partition_range(topic.as_str(), 0, self.existing_topic(topic, timeout)?.partitions - 1);
+        let left = deadline.saturating_duration_since(Instant::now());
+        offsets_for_times(&*self.open_group_client()?, list, timestamp_ms, left)
+    }
+
+    fn set_positions(
+        &self,
+        group: &GroupName,
+        topic: &TopicName,
+        offsets: &[CommittedOffset],
+        timeout: Duration,
+    ) -> Result<(), EngineError> {
+        let list = offset_list(topic.as_str(), offsets)?;
+        self.group_request(timeout, |client, left| {
+            commit_result(topic.as_str(), alter_group_offsets(client, group.as_str(), &list, left))
+        })
+    }
+
+    fn describe_group(
+        &self,
+        group: &GroupName,
+        timeout: Duration,
+    ) -> Result<Option<GroupDescription>, EngineError> {
+        self.group_request(timeout, |client, left| {
+            ffi::describe_protocol(client, group.as_str(), left).map(Some).map_err(from_code)
+        })
+    }
+
+    fn members(
+        &self,
+        group: &GroupName,
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<Vec<GroupMember>, EngineError> {
+        self.group_request(timeout, |client, left| {
+            ffi::describe_group(client, group.as_str(), Some(topic.as_str()), left).map_err(from_code)
+        })
+    }
+}
+
+impl fmt::Debug for KafkaAdmin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KafkaAdmin").field("cluster", &self.cluster.name).finish_non_exhaustive()
+    }
+}
+
+/// The settings in an answer about one resource, but for secrets.
+fn described(response: Result<Vec<ConfigEntry>, ErrorCode>) -> Result<BTreeMap<String, String>, EngineError> {
+    let entries = response
+        .map_err(|code| EngineError { reason: format!("DescribeConfigs: {code}"), ..from_code(code) })?;
+    Ok(entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect())
+}
+
+/// The native client. Its destructor joins threads, so it is destroyed on a thread of its own.
+struct Native(Option<AdminClient>);
+
+impl Native {
+    fn get(&self) -> &AdminClient {
+        self.0.as_ref().expect("taken only by the destructor")
+    }
+}
+
+impl Drop for KafkaAdmin {
+    /// Both clients take their time to close; nobody is to wait for that.
+    fn drop(&mut self) {
+        let native = self.native.0.take();
+        let group_client = self.group_client.get_mut().take();
+        drop_in_background((native, group_client));
+    }
+}

@@ -1,0 +1,164 @@
+//! The client context of a consumer, which handles rebalances.
+
+use std::{
+    error::Error,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use rdkafka::{ClientContext, TopicPartitionList, client::OAuthToken, config::RDKafkaLogLevel};
+
+use super::{control::Control, partition_queues::PartitionQueues};
+use crate::{
+    engine::{AssignmentListener, ConsumerSpec, Membership, Start},
+    kafka::{
+        ffi::{self, Consumer, ErrorCode, Rebalance, RebalanceHandler},
+        logging::ClientLog,
+        metadata::TopicIdLookup,
+        offsets::offset_of,
+        tokens::{ClusterTokenSource, TokenCache},
+    },
+};
+
+/// What a consumer is a member with. Receives the rebalances.
+pub(super) struct ConsumerContext {
+    pub(super) topic: String,
+    listener: Arc<dyn AssignmentListener>,
+    pub(super) log: ClientLog,
+    pub(super) queues: PartitionQueues,
+    pub(super) topic_ids: TopicIdLookup,
+    /// Since the last poll.
+    pub(super) rebalanced: AtomicBool,
+    /// What is given now is taken away at once.
+    pub(super) closing: AtomicBool,
+    /// The group is told when it ends. A static member is to stay known, and of one whose group the broker assigns the library
+    /// tells in any case.
+    pub(super) leaves_on_close: bool,
+    token_source: ClusterTokenSource,
+}
+
+impl ConsumerContext {
+    pub(super) fn new(
+        spec: &ConsumerSpec,
+        listener: Arc<dyn AssignmentListener>,
+        tokens: &TokenCache,
+    ) -> Self {
+        let keeps_membership = spec.properties.iter().any(|(name, value)| {
+            name == "group.instance.id" || name == "group.protocol" && value.eq_ignore_ascii_case("consumer")
+        });
+        Self {
+            topic: spec.topic.to_string(),
+            listener,
+            log: ClientLog::new(spec.cluster.name.as_str(), &spec.client_id),
+            queues: PartitionQueues::default(),
+            topic_ids: TopicIdLookup::default(),
+            rebalanced: AtomicBool::new(false),
+            closing: AtomicBool::new(false),
+            leaves_on_close: spec.membership == Membership::Group && !keeps_membership,
+            token_source: tokens.of(&spec.cluster.name),
+        }
+    }
+
+    fn assign(
+        &self,
+        consumer: &Consumer<Self>,
+        list: &mut TopicPartitionList,
+        partitions: &[i32],
+    ) -> Result<(), ErrorCode> {
+        self.prepare_assignment(consumer, list, partitions);
+        if consumer.is_cooperative() { consumer.incremental_assign(list) } else { consumer.assign(list) }
+    }
+
+    /// Asks the listener where partitions start that are about to be assigned, and notes it in their list.
+    pub(super) fn prepare_assignment(
+        &self,
+        consumer: &Consumer<Self>,
+        list: &mut TopicPartitionList,
+        partitions: &[i32],
+    ) {
+        let control = Control::new(consumer, &self.topic);
+        control.release(partitions);
+        self.queues.add(consumer.client(), &self.topic, partitions);
+        // A client that leaves is not answered any more when it asks where they start.
+        let is_closing = self.closing.load(Ordering::Relaxed);
+        let starts = || if is_closing { Vec::new() } else { self.listener.assigned(&control, partitions) };
+        let Some(starts) = self.call_listener(starts) else { return };
+        self.queues.set_starts(&starts);
+        let unknown =
+            partitions.iter().copied().filter(|partition| starts.iter().all(|(known, _)| known != partition));
+        let unknown: Vec<i32> = unknown.collect();
+        control.pause_until_seek(&unknown);
+        // With no offset at all the library would ask the group's coordinator for one, and after an answer such as "not
+        // coordinator" it never asks again: neither fetches the partition nor lets it be moved. With "the end" it asks the
+        // leader, and an answer that comes after the partition was moved to its start takes it to the end all the same.
+        let placeholders = unknown.into_iter().map(|partition| (partition, Start::At(0)));
+        for (partition, start) in placeholders.chain(starts) {
+            if let Err(error) = list.set_partition_offset(&self.topic, partition, offset_of(start)) {
+                let text = format!("start {start:?} of {}/{partition} not taken: {error}", self.topic);
+                self.log.warn("start", &text);
+            }
+        }
+    }
+
+    fn revoke(
+        &self,
+        consumer: &Consumer<Self>,
+        revoked: &TopicPartitionList,
+        partitions: &[i32],
+    ) -> Result<(), ErrorCode> {
+        let control = Control::new(consumer, &self.topic);
+        let lost = consumer.assignment_lost();
+        if !partitions.is_empty() {
+            control.drain_commits(!lost && !self.closing.load(Ordering::Relaxed));
+            self.call_listener(|| self.listener.revoked(&control, partitions, lost));
+        }
+        control.release(partitions);
+        let unassigned = if consumer.is_cooperative() {
+            consumer.incremental_unassign(revoked)
+        } else {
+            consumer.unassign()
+        };
+        self.queues.remove(partitions);
+        unassigned
+    }
+
+    /// Asks the listener. A panic must not keep the rebalance from being answered: the whole group would wait for this
+    /// member.
+    fn call_listener<T>(&self, call: impl FnOnce() -> T) -> Option<T> {
+        let response = catch_unwind(AssertUnwindSafe(call));
+        if response.is_err() {
+            self.log.warn("listener panicked", "the listener of assignments panicked");
+        }
+        response.ok()
+    }
+}
+
+impl ClientContext for ConsumerContext {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
+    fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
+        self.log.line(level, facility, text);
+    }
+
+    fn generate_oauth_token(&self, _: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
+        self.token_source.token()
+    }
+}
+
+impl RebalanceHandler for ConsumerContext {
+    fn rebalance(&self, consumer: &Consumer<Self>, event: Rebalance, list: &mut TopicPartitionList) {
+        let partitions: Vec<i32> = ffi::entries(list).iter().map(|entry| entry.partition).collect();
+        let done = if event == Rebalance::Assign {
+            self.assign(consumer, list, &partitions)
+        } else {
+            self.revoke(consumer, list, &partitions)
+        };
+        self.rebalanced.store(true, Ordering::Relaxed);
+        if let Err(error) = done {
+            self.log.warn("rebalance", &format!("the client refused its part in a rebalance: {error}"));
+        }
+    }
+}

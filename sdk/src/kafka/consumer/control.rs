@@ -1,0 +1,163 @@
+//! Questions and orders to a consumer on its own thread.
+
+use std::time::{Duration, Instant};
+
+use rdkafka::Offset;
+
+use super::{context::ConsumerContext, partition_queues::Unparked};
+use crate::{
+    engine::{CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, Start, TopicMetadata},
+    kafka::{
+        error::{failure, from_code},
+        ffi::{Consumer, ErrorCode},
+        offsets::{
+            commit_result, known_log_ranges, offset_list, offset_of, offsets_for_times, parse_committed,
+            partition_list,
+        },
+    },
+};
+
+/// How long a commit waits for the broker's answer. It may still succeed after that. Short, as the client is not polled
+/// meanwhile: a coordinator that is down must not keep messages of other brokers, nor news of a move, waiting.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a revocation waits for a commit in flight. librdkafka does not rejoin the group before the response either.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A consumer as its listener and its owner see it.
+pub(crate) struct Control<'a> {
+    consumer: &'a Consumer<ConsumerContext>,
+    topic: &'a str,
+}
+
+impl<'a> Control<'a> {
+    pub(super) fn new(consumer: &'a Consumer<ConsumerContext>, topic: &'a str) -> Self {
+        Self { consumer, topic }
+    }
+
+    /// Has the library throw away what it fetched ahead of partitions that have been closed for long.
+    pub(super) fn park(&self) {
+        let queues = &self.consumer.context().queues;
+        let overdue = queues.park(Instant::now());
+        if !overdue.is_empty() {
+            self.log_failure("pause", self.consumer.pause(&partition_list(self.topic, &overdue)));
+            queues.discard(&overdue);
+        }
+    }
+
+    /// Has the library fetch nothing of partitions that are about to be assigned, until they are resumed.
+    pub(super) fn pause_until_seek(&self, partitions: &[i32]) {
+        if partitions.is_empty() {
+            return;
+        }
+        self.log_failure("pause", self.consumer.pause(&partition_list(self.topic, partitions)));
+        self.consumer.context().queues.mark_parked(partitions);
+    }
+
+    /// Forgets that partitions which are taken away are parked: the library would remember it until they come back.
+    pub(super) fn release(&self, partitions: &[i32]) {
+        self.unpark(&self.consumer.context().queues.resume(partitions));
+    }
+
+    fn unpark(&self, parked: &[Unparked]) {
+        if parked.is_empty() {
+            return;
+        }
+        // Where the library itself would go on may lie behind an error, and the message in its place be missed.
+        for (partition, next) in parked {
+            if let Some(next) = next {
+                let moved = self.consumer.seek(self.topic, *partition, Offset::Offset(*next), Duration::ZERO);
+                self.log_failure("seek", moved);
+            }
+        }
+        let partitions: Vec<i32> = parked.iter().map(|(partition, _)| *partition).collect();
+        self.log_failure("resume", self.consumer.resume(&partition_list(self.topic, &partitions)));
+    }
+
+    fn log_failure(&self, operation: &str, result: Result<(), ErrorCode>) {
+        if let Err(error) = result {
+            self.consumer
+                .context()
+                .log
+                .warn(operation, &format!("the client refused to {operation} partitions: {error}"));
+        }
+    }
+
+    pub(super) fn begin_commit(&self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
+        self.consumer.commits().begin(self.consumer.client(), offset_list(self.topic, offsets)?);
+        Ok(())
+    }
+
+    pub(super) fn poll_commit(&self) -> Option<Result<(), EngineError>> {
+        self.consumer
+            .commits()
+            .poll(self.consumer.client())
+            .map(|response| commit_result(self.topic, response))
+    }
+
+    /// Prepares a revocation. A queued commit must not be sent after it, where it would overwrite the next owner's
+    /// offsets, and the final commit cannot be sent while another is in flight.
+    pub(super) fn drain_commits(&self, may_wait: bool) {
+        self.consumer.commits().drain(if may_wait { DRAIN_TIMEOUT } else { Duration::ZERO });
+    }
+}
+
+impl ConsumerControl for Control<'_> {
+    fn pause(&self, partitions: &[i32]) {
+        self.consumer.context().queues.pause(partitions);
+    }
+
+    fn resume(&self, partitions: &[i32]) {
+        self.unpark(&self.consumer.context().queues.resume(partitions));
+    }
+
+    fn seek(&self, partition: i32, start: Start, timeout: Duration) -> Result<(), EngineError> {
+        self.consumer.seek(self.topic, partition, offset_of(start), timeout).map_err(|code| {
+            failure(FailureKind::Other, format!("cannot seek {}/{partition}: {code}", self.topic))
+        })?;
+        self.consumer.context().queues.set_position(partition, start);
+        Ok(())
+    }
+
+    fn commit(&self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        let offsets = offset_list(self.topic, offsets)?;
+        commit_result(
+            self.topic,
+            self.consumer.commits().commit(self.consumer.client(), &offsets, COMMIT_TIMEOUT),
+        )
+    }
+
+    fn committed(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
+        parse_committed(
+            self.consumer
+                .committed(&mut partition_list(self.topic, partitions), timeout)
+                .map_err(from_code)?,
+        )
+    }
+
+    fn log_ranges(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
+        match known_log_ranges(self.consumer.client(), self.topic, partitions, timeout)? {
+            (found, Some(failure)) if found.is_empty() => Err(failure),
+            (found, _) => Ok(found.into_iter().collect()),
+        }
+    }
+
+    fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
+        self.consumer
+            .context()
+            .topic_ids
+            .topic_metadata(self.consumer.client(), self.topic, timeout)
+            .map(Some)
+    }
+
+    fn offsets_for_times(
+        &self,
+        partitions: &[i32],
+        timestamp_ms: i64,
+        timeout: Duration,
+    ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
+        offsets_for_times(self.consumer, partition_list(self.topic, partitions), timestamp_ms, timeout)
+    }
+}

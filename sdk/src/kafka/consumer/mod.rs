@@ -1,0 +1,256 @@
+//! A member of a consumer group. Everything, rebalances too, happens on the thread that polls.
+
+mod context;
+mod control;
+pub(super) mod describe_group;
+mod fetch_error;
+mod leave_group;
+mod partition_queues;
+pub(super) mod probe;
+mod records;
+mod topic_id;
+
+use std::{
+    ops::Deref,
+    sync::{Arc, atomic::Ordering},
+    thread,
+    time::Duration,
+};
+
+use self::{
+    context::ConsumerContext, control::Control, fetch_error::FetchError, leave_group::leave,
+    partition_queues::PollWaker, records::next_records, topic_id::TopicIdMonitor,
+};
+use super::{
+    config::ClientSettings,
+    connection::ConnectionMonitor,
+    error::{fatal, from_client_error, from_code},
+    ffi::{self, ClientError, Consumer, WatchedQueue, deadline},
+    metadata::topic_info,
+    offsets::{offset_of, partition_list},
+    tokens::TokenCache,
+};
+use crate::engine::{
+    AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError, FailureKind, Membership,
+    OpenError, Records, Start, TopicId, controlled::Controlled,
+};
+
+/// A subscribed consumer.
+pub(super) struct KafkaConsumer {
+    // Before the client that they belong to: none of its queues may outlive it.
+    events: WatchedQueue<PollWaker>,
+    topic_id: TopicIdMonitor,
+    native: Native,
+    topic: String,
+    monitor: ConnectionMonitor,
+    /// The partition that the last records came from.
+    last_partition: i32,
+    /// Came after records; it must not take them with it.
+    pending_error: Option<EngineError>,
+}
+
+impl KafkaConsumer {
+    pub(super) fn open(
+        spec: &ConsumerSpec,
+        listener: Arc<dyn AssignmentListener>,
+        tokens: &TokenCache,
+    ) -> Result<Self, OpenError> {
+        let settings = ClientSettings::consumer(spec)?;
+        let topic = spec.topic.to_string();
+        let context = ConsumerContext::new(spec, listener, tokens);
+        let poll_waker = Arc::clone(&context.queues.poll_waker);
+        let native: Consumer<ConsumerContext> = settings.open(context)?;
+        let events = WatchedQueue::of_events(native.client(), poll_waker)
+            .ok_or_else(|| settings.unusable("the client has no group"))?;
+        if spec.membership == Membership::Group {
+            native
+                .subscribe(&topic)
+                .map_err(|code| settings.unusable(&format!("cannot subscribe: {code}")))?;
+        }
+        Ok(Self {
+            events,
+            topic_id: TopicIdMonitor::default(),
+            native: Native(Some(native)),
+            topic,
+            monitor: settings.monitor(),
+            last_partition: -1,
+            pending_error: None,
+        })
+    }
+
+    /// Serves the client's events, rebalances among them; whether there was none.
+    fn serve_event(&self, into: &mut Vec<Records>) -> Result<bool, EngineError> {
+        match self.native.poll(Duration::ZERO, |message| next_records(&mut std::iter::once(message))) {
+            Some(Err(error)) => Err(self.map_error(&error)),
+            // Of a partition that has no queue of its own.
+            Some(Ok(records)) => {
+                into.extend(records);
+                Ok(false)
+            }
+            None => {
+                let rebalanced = self.native.context().rebalanced.swap(false, Ordering::Relaxed);
+                Ok(!rebalanced && self.events.len() == 0)
+            }
+        }
+    }
+
+    /// An error in the port's words. Of one that is for good the client knows the cause.
+    fn map_error(&self, error: &ClientError) -> EngineError {
+        self.native.context().log.error(error);
+        let mapped = self.monitor.record(error).unwrap_or_else(|| from_client_error(error));
+        let cause = ffi::fatal_error(self.native.client()).filter(|_| mapped.kind == FailureKind::Fatal);
+        cause.map_or(mapped, |(code, text)| fatal(code, &text))
+    }
+
+    /// Reports a partition's error. Seeks back if librdkafka has skipped a batch that it could not decode.
+    fn fetch_failed(&self, error: &FetchError) -> EngineError {
+        let failure = error.describe(&self.topic);
+        if error.skips_batch()
+            && let Err(code) = self.native.seek(
+                &self.topic,
+                error.partition,
+                offset_of(Start::At(error.offset)),
+                Duration::ZERO,
+            )
+        {
+            // A new client starts at the committed offset, which is before the batch.
+            return fatal(code, &failure.reason);
+        }
+        failure
+    }
+
+    /// Messages fetched ahead of a partition.
+    #[cfg(all(test, feature = "testing"))]
+    pub(super) fn fetched_ahead(&self, partition: i32) -> usize {
+        self.native.context().queues.fetched_ahead(partition)
+    }
+}
+
+impl Controlled for KafkaConsumer {
+    type Control<'a> = Control<'a>;
+
+    fn control(&self) -> Control<'_> {
+        Control::new(&self.native, &self.topic)
+    }
+}
+
+impl ConsumerClient for KafkaConsumer {
+    fn poll(&mut self, timeout: Duration, max: usize, into: &mut Vec<Records>) -> Result<(), EngineError> {
+        if let Some(error) = self.pending_error.take() {
+            return Err(error);
+        }
+        let deadline = deadline(timeout);
+        self.control().park();
+        loop {
+            // What comes with a rebalance may be from before it, so that it is left for the next call.
+            if !self.serve_event(into).inspect_err(|_| self.topic_id.interrupt_all())? {
+                return Ok(());
+            }
+            let ConsumerContext { queues, topic_ids, .. } = &**self.native.context();
+            self.topic_id.update(self.native.client(), &self.topic, topic_ids, queues);
+            let taken = queues
+                .take(max, &mut self.last_partition, into, |partition| self.topic_id.admit(partition))
+                .map_err(|error| self.fetch_failed(&error));
+            if !into.is_empty() {
+                self.pending_error = taken.err();
+                return Ok(());
+            }
+            taken?;
+            let wake_at = self.topic_id.next_update(deadline);
+            if !queues.poll_waker.wait(wake_at) && wake_at == deadline {
+                // A queue that did not knock would never be heard of again.
+                queues.mark_all_ready();
+                return Ok(());
+            }
+        }
+    }
+
+    fn assign(&mut self, partitions: &[i32]) -> Result<(), EngineError> {
+        let mut list = partition_list(&self.topic, partitions);
+        let context = self.native.context();
+        context.prepare_assignment(&self.native, &mut list, partitions);
+        self.native.incremental_assign(&list).map_err(from_code)
+    }
+
+    fn partitions(&self, timeout: Duration) -> Result<i32, EngineError> {
+        Ok(topic_info(self.native.client(), &self.topic, timeout)?.map_or(0, |info| info.partitions))
+    }
+
+    fn refresh_partitions(&mut self, timeout: Duration) -> Result<(), EngineError> {
+        // librdkafka checks the subscription only against a response that lists all topics, as this one does.
+        ffi::broker_ids(self.native.client(), timeout).map(drop).map_err(from_code)
+    }
+
+    fn known_end(&self, partition: i32) -> Option<i64> {
+        ffi::known_log_end(self.native.client(), &self.topic, partition)
+    }
+
+    fn known_start(&self, partition: i32) -> Option<i64> {
+        ffi::known_log_start(self.native.client(), &self.topic, partition)
+    }
+
+    fn known_topic_id(&self) -> Option<TopicId> {
+        self.topic_id.id()
+    }
+
+    fn fetch_position(&self, partition: i32) -> Option<i64> {
+        // Read before the queue is checked: any record below this log start was queued by an earlier fetch.
+        let (start, end) = (self.known_start(partition), self.known_end(partition)?);
+        if !self.native.context().queues.is_drained(partition) {
+            return None;
+        }
+        ffi::position(self.native.client(), &self.topic, partition).max(start).filter(|offset| *offset <= end)
+    }
+
+    fn begin_commit(&mut self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
+        self.control().begin_commit(offsets)
+    }
+
+    fn poll_commit(&mut self) -> Option<Result<(), EngineError>> {
+        self.control().poll_commit()
+    }
+
+    fn close(self: Box<Self>) {
+        let Self { events, topic_id, mut native, .. } = *self;
+        drop((events, topic_id));
+        if let Some(native) = native.0.take() {
+            prepare_close(&native);
+        }
+    }
+}
+
+/// The native consumer. Its destructor leaves the group and waits for the broker, so one that was not closed is
+/// destroyed on a thread of its own.
+struct Native(Option<Consumer<ConsumerContext>>);
+
+impl Deref for Native {
+    type Target = Consumer<ConsumerContext>;
+
+    fn deref(&self) -> &Self::Target {
+        self.0.as_ref().expect("taken only by the calls that consume the consumer")
+    }
+}
+
+impl Drop for Native {
+    fn drop(&mut self) {
+        let Some(native) = self.0.take() else { return };
+        let context = Arc::clone(native.context());
+        let started =
+            thread::Builder::new().name("zms-consumer-drop".to_owned()).spawn(move || prepare_close(&native));
+        if let Err(error) = started {
+            context.log.warn("drop", &format!("no thread to leave the group on, left it here: {error}"));
+        }
+    }
+}
+
+/// What comes before a client is destroyed: leaves the group, unless that is to remember the member.
+fn prepare_close(native: &Consumer<ConsumerContext>) {
+    let context = native.context();
+    context.queues.clear();
+    context.closing.store(true, Ordering::Relaxed);
+    if context.leaves_on_close {
+        leave(native, &context.topic);
+        // What was given meanwhile.
+        context.queues.clear();
+    }
+}

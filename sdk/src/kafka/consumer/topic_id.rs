@@ -1,0 +1,151 @@
+//! Tracks the id of a consumer's topic.
+//!
+//! When a topic is deleted and created again, librdkafka adopts the new id and keeps fetching at the old offset. It
+//! reports neither, and records do not carry the id. The consumer therefore requests the id periodically, and before
+//! it delivers the first records after an interruption of fetching.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use rdkafka::client::{Client, ClientContext};
+use zms_core::consumer::commit_metadata::TopicId;
+
+use super::partition_queues::PartitionQueues;
+use crate::kafka::{
+    ffi::{TopicIdRequest, known_log_end},
+    metadata::TopicIdLookup,
+};
+
+const REQUEST_INTERVAL: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest that records wait for the id. A broker that does not respond must not stop the consumer.
+const MAX_HOLD: Duration = Duration::from_secs(1);
+/// How often a poll checks for the response while records wait.
+const RESPONSE_CHECK: Duration = Duration::from_millis(2);
+/// A failed fetch clears the partition's cached watermarks until the retry, `fetch.error.backoff.ms` (500 ms) later.
+const SCAN_INTERVAL: Duration = Duration::from_millis(50);
+/// After this long without a scan, a failed fetch may have gone unnoticed.
+const MAX_SCAN_GAP: Duration = Duration::from_millis(400);
+
+/// Keeps the topic id current without blocking the poll thread. Must be dropped before its client.
+#[derive(Default)]
+pub(super) struct TopicIdMonitor {
+    id: Option<TopicId>,
+    /// The broker has no topic ids.
+    is_disabled: bool,
+    request: Option<TopicIdRequest>,
+    requested_at: Option<Instant>,
+    scanned_at: Option<Instant>,
+    /// The assigned partitions that have been fetched at least once.
+    partitions: BTreeMap<i32, FetchState>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum FetchState {
+    Continuous,
+    /// The next records may belong to a new topic.
+    Interrupted,
+    /// Records have waited since this time for the response to a later request.
+    Held(Instant),
+}
+
+impl TopicIdMonitor {
+    pub(super) fn id(&self) -> Option<TopicId> {
+        self.id
+    }
+
+    /// Looks for interruptions, handles a response, and sends a request if one is due.
+    pub(super) fn update<C: ClientContext>(
+        &mut self,
+        client: &Client<C>,
+        topic: &str,
+        lookup: &TopicIdLookup,
+        queues: &PartitionQueues,
+    ) {
+        if self.is_disabled {
+            return;
+        }
+        let now = Instant::now();
+        if self.scanned_at.is_none_or(|at| now >= at + SCAN_INTERVAL) {
+            if self.scanned_at.replace(now).is_some_and(|at| now >= at + MAX_SCAN_GAP) {
+                self.interrupt_all();
+            }
+            self.scan(client, topic, queues);
+        }
+        match self.request.as_ref().map(|request| request.response(Duration::ZERO)) {
+            Some(None) => return,
+            Some(Some(Ok(id))) => {
+                (self.id, self.is_disabled) = (id, id.is_none());
+                self.release();
+            }
+            Some(Some(Err(_))) => {
+                lookup.use_next_broker();
+                self.release();
+            }
+            None => {}
+        }
+        let is_due = match self.requested_at {
+            Some(at) => now >= at + REQUEST_INTERVAL || self.is_holding(),
+            None => !self.partitions.is_empty(),
+        };
+        if is_due {
+            self.request = lookup.send(client, topic, REQUEST_TIMEOUT).ok();
+            self.requested_at = Some(now);
+        }
+    }
+
+    /// Requires a new response before any further record is delivered.
+    pub(super) fn interrupt_all(&mut self) {
+        for state in self.partitions.values_mut().filter(|state| **state == FetchState::Continuous) {
+            *state = FetchState::Interrupted;
+        }
+    }
+
+    /// Whether the records that wait in a partition's queue may be delivered.
+    pub(super) fn admit(&mut self, partition: i32) -> bool {
+        if self.is_disabled {
+            return true;
+        }
+        let state = self.partitions.entry(partition).or_insert(FetchState::Continuous);
+        match *state {
+            FetchState::Interrupted => *state = FetchState::Held(Instant::now()),
+            FetchState::Held(since) if since.elapsed() >= MAX_HOLD => *state = FetchState::Continuous,
+            FetchState::Held(_) | FetchState::Continuous => {}
+        }
+        *state == FetchState::Continuous
+    }
+
+    /// The time at which a poll that ends at `deadline` must call [`update`](Self::update) again.
+    pub(super) fn next_update(&self, deadline: Instant) -> Instant {
+        if self.is_holding() { deadline.min(Instant::now() + RESPONSE_CHECK) } else { deadline }
+    }
+
+    fn scan<C: ClientContext>(&mut self, client: &Client<C>, topic: &str, queues: &PartitionQueues) {
+        let state = |(partition, is_parked): (i32, bool)| {
+            let is_fetching = !is_parked && known_log_end(client, topic, partition).is_some();
+            let state = match self.partitions.get(&partition) {
+                None => is_fetching.then_some(FetchState::Continuous)?,
+                Some(FetchState::Continuous) if !is_fetching => FetchState::Interrupted,
+                Some(state) => *state,
+            };
+            Some((partition, state))
+        };
+        self.partitions = queues.assigned().into_iter().filter_map(state).collect();
+    }
+
+    /// Ends the request and releases the records that were fetched before it was sent.
+    fn release(&mut self) {
+        self.request = None;
+        for state in self.partitions.values_mut() {
+            if matches!(*state, FetchState::Held(since) if Some(since) <= self.requested_at) {
+                *state = FetchState::Continuous;
+            }
+        }
+    }
+
+    fn is_holding(&self) -> bool {
+        !self.is_disabled && self.partitions.values().any(|state| matches!(state, FetchState::Held(_)))
+    }
+}

@@ -1,0 +1,204 @@
+//! Reading the configuration of topics and brokers, and changing settings of a topic.
+
+use std::{
+    ffi::{CStr, CString},
+    ptr, slice,
+    time::Duration,
+};
+
+use rdkafka::client::{Client, ClientContext};
+
+use super::{
+    ErrorCode,
+    event::Event,
+    groups::{first, text},
+    request::{Options, Queue, RESPONSE_GRACE, succeeded},
+    sys,
+};
+
+/// The owner of a configuration.
+#[derive(Clone, Copy)]
+pub(in crate::kafka) enum Resource<'a> {
+    Topic(&'a str),
+    Broker(i32),
+}
+
+/// One setting of a topic or broker.
+pub(in crate::kafka) struct ConfigEntry {
+    pub(in crate::kafka) name: String,
+    /// `None` when it is unset or sensitive.
+    pub(in crate::kafka) value: Option<String>,
+    /// Set on the topic itself, not inherited from the broker.
+    pub(in crate::kafka) is_topic_override: bool,
+}
+
+/// A `DescribeConfigs` request in flight. Must be dropped before its client.
+pub(in crate::kafka) struct PendingConfigs {
+    queue: Queue,
+    timeout: Duration,
+}
+
+/// Requests a configuration, from `broker` if one is given.
+pub(in crate::kafka) fn describe_configs<C: ClientContext>(
+    client: &Client<C>,
+    resource: Resource<'_>,
+    broker: Option<i32>,
+    timeout: Duration,
+) -> Result<PendingConfigs, ErrorCode> {
+    let mut resource = ConfigResource::new(resource)?;
+    let queue = Queue::new(client);
+    let options = Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECONFIGS, timeout);
+    if let Some(broker) = broker {
+        options.set_broker(broker)?;
+    }
+    // SAFETY: all four are alive; the call copies the resource and the options and answers with an event on `queue`.
+    unsafe { sys::rd_kafka_DescribeConfigs(client.native_ptr(), &raw mut resource.0, 1, options.0, queue.0) };
+    Ok(PendingConfigs { queue, timeout })
+}
+
+impl PendingConfigs {
+    /// Waits for the response.
+    pub(in crate::kafka) fn response(self) -> Result<Vec<ConfigEntry>, ErrorCode> {
+        const TOPIC: i32 = sys::rd_kafka_ConfigSource_t::RD_KAFKA_CONFIG_SOURCE_DYNAMIC_TOPIC_CONFIG as i32;
+        let event = self.queue.response(self.timeout.saturating_add(RESPONSE_GRACE))?;
+        // SAFETY: the result, its resource and that resource's `count` entries live as long as the event.
+        unsafe {
+            let result = sys::rd_kafka_event_DescribeConfigs_result(event.0);
+            let resource = first(result.is_null(), |count| {
+                sys::rd_kafka_DescribeConfigs_result_resources(result, count)
+            })?;
+            succeeded(sys::rd_kafka_ConfigResource_error(resource))?;
+            let mut count = 0;
+            let entries = sys::rd_kafka_ConfigResource_configs(resource, &raw mut count);
+            let entry = |index| {
+                let entry = *entries.add(index);
+                let value = sys::rd_kafka_ConfigEntry_value(entry);
+                let is_shown = !value.is_null() && sys::rd_kafka_ConfigEntry_is_sensitive(entry) == 0;
+                ConfigEntry {
+                    name: text(sys::rd_kafka_ConfigEntry_name(entry)),
+                    value: is_shown.then(|| text(value)),
+                    is_topic_override: sys::rd_kafka_ConfigEntry_source(entry) == TOPIC,
+                }
+            };
+            Ok((0..count).map(entry).collect())
+        }
+    }
+}
+
+const ALTER: sys::rd_kafka_admin_op_t = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_INCREMENTALALTERCONFIGS;
+
+/// Changes these settings of a topic in one request, and no others. `None` restores the cluster's default.
+pub(in crate::kafka) fn set_topic_settings<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    settings: &[(&str, Option<&str>)],
+    timeout: Duration,
+) -> Result<(), ErrorCode> {
+    alter(client, topic, settings, &Options::new(client, ALTER, timeout), timeout)
+}
+
+/// Checks that [`set_topic_settings`] would succeed, on `broker` if one is given.
+pub(in crate::kafka) fn validate_topic_settings<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    settings: &[(&str, Option<&str>)],
+    broker: Option<i32>,
+    timeout: Duration,
+) -> Result<(), ErrorCode> {
+    let options = Options::new(client, ALTER, timeout);
+    options.set_validate_only(true)?;
+    if let Some(broker) = broker {
+        options.set_broker(broker)?;
+    }
+    alter(client, topic, settings, &options, timeout)
+}
+
+fn alter<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    settings: &[(&str, Option<&str>)],
+    options: &Options,
+    timeout: Duration,
+) -> Result<(), ErrorCode> {
+    let change = ConfigResource::new(Resource::Topic(topic))?;
+    settings.iter().try_for_each(|(name, value)| change.add(name, *value))?;
+    let queue = Queue::new(client);
+    // SAFETY: all four are alive; the call copies the change and the options and answers with an event on `queue`.
+    unsafe {
+        sys::rd_kafka_IncrementalAlterConfigs(
+            client.native_ptr(),
+            (&raw const change.0).cast_mut(),
+            1,
+            options.0,
+            queue.0,
+        );
+    }
+    outcome(&queue.response(timeout.saturating_add(RESPONSE_GRACE))?)
+}
+
+/// What became of the one change that was asked for.
+fn outcome(event: &Event) -> Result<(), ErrorCode> {
+    // SAFETY: the event is alive; the result is null when it is of another kind.
+    let result = unsafe { sys::rd_kafka_event_IncrementalAlterConfigs_result(event.0) };
+    if result.is_null() {
+        return Err(ErrorCode::FAIL);
+    }
+    let mut count = 0;
+    // SAFETY: the result lives with its event, and has `count` resources.
+    let changed = unsafe {
+        let resources = sys::rd_kafka_IncrementalAlterConfigs_result_resources(result, &raw mut count);
+        if resources.is_null() { &[] } else { slice::from_raw_parts(resources, count) }
+    };
+    let Some(resource) = changed.first() else { return Err(ErrorCode::FAIL) };
+    // SAFETY: the resource lives with its event; so do the words, which are null without an error.
+    let (code, text) = unsafe {
+        let text = sys::rd_kafka_ConfigResource_error_string(*resource);
+        let text = if text.is_null() { None } else { Some(CStr::from_ptr(text).to_string_lossy()) };
+        (sys::rd_kafka_ConfigResource_error(*resource), text)
+    };
+    succeeded(code).inspect_err(|code| tracing::debug!(%code, text = ?text, "a setting was not changed"))
+}
+
+struct ConfigResource(*mut sys::rd_kafka_ConfigResource_t);
+
+impl ConfigResource {
+    fn new(resource: Resource<'_>) -> Result<Self, ErrorCode> {
+        use sys::rd_kafka_ResourceType_t::{RD_KAFKA_RESOURCE_BROKER, RD_KAFKA_RESOURCE_TOPIC};
+        let (kind, name) = match resource {
+            Resource::Topic(topic) => (RD_KAFKA_RESOURCE_TOPIC, CString::new(topic)),
+            Resource::Broker(id) => (RD_KAFKA_RESOURCE_BROKER, CString::new(id.to_string())),
+        };
+        let name = name.map_err(|_| ErrorCode::INVALID_ARGUMENT)?;
+        // SAFETY: the name lives through the call, which copies it.
+        let created = unsafe { sys::rd_kafka_ConfigResource_new(kind, name.as_ptr()) };
+        if created.is_null() { Err(ErrorCode::INVALID_ARGUMENT) } else { Ok(Self(created)) }
+    }
+
+    fn add(&self, name: &str, value: Option<&str>) -> Result<(), ErrorCode> {
+        use sys::rd_kafka_AlterConfigOpType_t::{
+            RD_KAFKA_ALTER_CONFIG_OP_TYPE_DELETE as DELETE, RD_KAFKA_ALTER_CONFIG_OP_TYPE_SET as SET,
+        };
+        let text = |text: &str| CString::new(text).map_err(|_| ErrorCode::INVALID_ARGUMENT);
+        let (name, value) = (text(name)?, value.map(text).transpose()?);
+        let operation = if value.is_some() { SET } else { DELETE };
+        let value = value.as_ref().map_or(ptr::null(), |value| value.as_ptr());
+        // SAFETY: the change is alive, and the texts live through the call, which copies them; an error is the caller's.
+        unsafe {
+            let refused =
+                sys::rd_kafka_ConfigResource_add_incremental_config(self.0, name.as_ptr(), operation, value);
+            if !refused.is_null() {
+                let code = sys::rd_kafka_error_code(refused);
+                sys::rd_kafka_error_destroy(refused);
+                return Err(code);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for ConfigResource {
+    fn drop(&mut self) {
+        // SAFETY: made by `new`, destroyed once.
+        unsafe { sys::rd_kafka_ConfigResource_destroy(self.0) }
+    }
+}

@@ -1,0 +1,76 @@
+//! Calls of the library that are safe only while a client's main thread does nothing.
+
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::{Condvar, Mutex};
+use rdkafka::client::{Client, ClientContext};
+
+use super::{
+    ErrorCode,
+    queue::{Wake, WatchedQueue},
+    request::Options,
+    sys,
+};
+
+/// Runs `act`, which must be short, while the client's main thread stands still. That thread gets there within a moment;
+/// when it does not within `limit`, nothing is run.
+pub(super) fn with_main_thread_paused<C: ClientContext, R>(
+    client: &Client<C>,
+    timeout: Duration,
+    act: impl FnOnce() -> R,
+) -> Result<R, ErrorCode> {
+    let pause = Arc::new(Pause::default());
+    let responses = WatchedQueue::for_responses(client, Arc::clone(&pause));
+    // Dropped before the queue, which cannot be given back while it holds the main thread.
+    let _end = ResumeGuard(&pause);
+    // A request that has no time: the main thread answers it by itself, and at once.
+    let options =
+        Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, Duration::ZERO);
+    // SAFETY: all three are alive; the call copies the options and answers with an event on the queue.
+    unsafe { sys::rd_kafka_DescribeCluster(client.native_ptr(), options.0, responses.native_ptr()) };
+    if pause.wait_paused(timeout) { Ok(act()) } else { Err(ErrorCode::OPERATION_TIMED_OUT) }
+}
+
+/// Holds the thread that puts an answer into a queue.
+#[derive(Default)]
+struct Pause {
+    phase: Mutex<Phase>,
+    changed: Condvar,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum Phase {
+    #[default]
+    Requested,
+    Paused,
+    Resumed,
+}
+
+impl Pause {
+    fn wait_paused(&self, timeout: Duration) -> bool {
+        let mut phase = self.phase.lock();
+        self.changed.wait_while_for(&mut phase, |phase| *phase == Phase::Requested, timeout);
+        *phase == Phase::Paused
+    }
+}
+
+impl Wake for Pause {
+    fn wake(&self) {
+        let mut phase = self.phase.lock();
+        if *phase == Phase::Requested {
+            *phase = Phase::Paused;
+            self.changed.notify_all();
+        }
+        self.changed.wait_while(&mut phase, |phase| *phase == Phase::Paused);
+    }
+}
+
+/// Ends a pause, also one that has not begun.
+struct ResumeGuard<'a>(&'a Pause);
+
+impl Drop for ResumeGuard<'_> {
+    fn drop(&mut self) {
+        *self.0.phase.lock() = Phase::Resumed;
+        self.0.changed.notify_all();
+    }
+}

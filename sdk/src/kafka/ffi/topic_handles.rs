@@ -1,0 +1,118 @@
+//! Handles of a client's topics, made once. By name the library would look each record's topic up under its lock.
+
+use std::{
+    collections::HashMap,
+    ffi::CString,
+    hash::{BuildHasherDefault, Hasher},
+    ptr,
+    sync::Arc,
+};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use rdkafka::client::{Client, ClientContext};
+use zms_core::metadata::name::TopicName;
+
+use super::{ErrorCode, sys};
+
+/// The handles of one client. Must be dropped before it.
+#[derive(Default)]
+pub(super) struct TopicHandles {
+    /// By where the name lies in memory: who sends often has one name and clones of it. Found without a lock.
+    by_address: ArcSwap<HashMap<usize, CachedHandle, BuildHasherDefault<AddressHasher>>>,
+    by_name: Mutex<HashMap<TopicName, Arc<Handle>>>,
+}
+
+#[derive(Clone)]
+struct CachedHandle {
+    handle: Arc<Handle>,
+    /// Keeps its place from being used for another name.
+    _name: TopicName,
+}
+
+pub(super) struct Handle(pub(super) *mut sys::rd_kafka_topic_t);
+
+// SAFETY: the library's topic handles are thread-safe.
+unsafe impl Send for Handle {}
+// SAFETY: as above.
+unsafe impl Sync for Handle {}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        // SAFETY: made by `topic_handle` for a client that is still alive; given back once.
+        unsafe { sys::rd_kafka_topic_destroy(self.0) }
+    }
+}
+
+impl TopicHandles {
+    /// Runs `act` with the handle of a topic, which stays alive meanwhile. Always the same client's.
+    pub(super) fn with<C: ClientContext, R>(
+        &self,
+        client: &Client<C>,
+        name: &TopicName,
+        act: impl FnOnce(*mut sys::rd_kafka_topic_t) -> R,
+    ) -> Result<R, ErrorCode> {
+        if let Some(cached) = self.by_address.load().get(&name_address(name)) {
+            return Ok(act(cached.handle.0));
+        }
+        let handle = self.get_or_create(client, name)?;
+        Ok(act(handle.0))
+    }
+
+    fn get_or_create<C: ClientContext>(
+        &self,
+        client: &Client<C>,
+        name: &TopicName,
+    ) -> Result<Arc<Handle>, ErrorCode> {
+        let mut by_name = self.by_name.lock();
+        if let Some(handle) = by_name.get(name) {
+            return Ok(handle.clone());
+        }
+        let handle = Arc::new(topic_handle(client, name.as_str())?);
+        by_name.insert(name.clone(), handle.clone());
+        // One place for each name, so that this does not grow with every copy of it.
+        let mut by_address = HashMap::clone(&self.by_address.load());
+        by_address.insert(name_address(name), CachedHandle { handle: handle.clone(), _name: name.clone() });
+        self.by_address.store(Arc::new(by_address));
+        Ok(handle)
+    }
+}
+
+/// The handle must be dropped before the client.
+pub(super) fn topic_handle<C: ClientContext>(client: &Client<C>, name: &str) -> Result<Handle, ErrorCode> {
+    let name = CString::new(name).map_err(|_| ErrorCode::INVALID_TOPIC)?;
+    // SAFETY: the client is alive while borrowed; the name is copied; without a configuration the client's holds.
+    let handle = unsafe { sys::rd_kafka_topic_new(client.native_ptr(), name.as_ptr(), ptr::null_mut()) };
+    if handle.is_null() {
+        // SAFETY: reads what the call before left for this thread.
+        return Err(unsafe { sys::rd_kafka_last_error() });
+    }
+    Ok(Handle(handle))
+}
+
+fn name_address(name: &TopicName) -> usize {
+    Arc::as_ptr(name.as_arc()).cast::<u8>().addr()
+}
+
+/// Spreads addresses, which have their low bits in common.
+#[derive(Default)]
+struct AddressHasher(u64);
+
+impl Hasher for AddressHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(MULTIPLIER);
+        }
+    }
+
+    fn write_usize(&mut self, address: usize) {
+        self.0 = (address as u64 >> 4).wrapping_mul(MULTIPLIER);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
+/// 2^64 divided by the golden ratio.
+const MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;

@@ -1,0 +1,93 @@
+//! Looks up the partitions and the id of a topic.
+
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use rdkafka::{ClientContext, client::Client};
+
+use super::{
+    error::from_code,
+    ffi::{self, ErrorCode, PartitionMetadata, TopicIdRequest, TopicOverview, deadline, topic_overview},
+};
+use crate::engine::{EngineError, TopicInfo, TopicMetadata};
+
+/// What a cluster knows of a topic; `None` when it does not exist.
+pub(super) fn topic_info<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    timeout: Duration,
+) -> Result<Option<TopicInfo>, EngineError> {
+    match ffi::topic_partitions(client, topic, timeout) {
+        Ok(partitions) => Ok(Some(info(&partitions))),
+        Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC) => Ok(None),
+        Err(code) => Err(EngineError { reason: format!("topic {topic}: {code}"), ..from_code(code) }),
+    }
+}
+
+fn info(partitions: &[PartitionMetadata]) -> TopicInfo {
+    TopicInfo {
+        partitions: i32::try_from(partitions.len()).unwrap_or(i32::MAX),
+        leaderless: partitions.iter().filter(|it| it.leader < 0).map(|it| it.id).collect(),
+        replication: partitions.iter().map(|it| it.replicas).min().unwrap_or(0),
+    }
+}
+
+/// Sends topic id requests to one broker until a request fails, then to the next.
+#[derive(Default)]
+pub(super) struct TopicIdLookup {
+    /// `None` is the controller: librdkafka finds it after all brokers were replaced, but mock clusters have none.
+    brokers: Mutex<VecDeque<Option<i32>>>,
+}
+
+impl TopicIdLookup {
+    /// Blocks until the cluster has described the topic.
+    pub(super) fn topic_metadata<C: ClientContext>(
+        &self,
+        client: &Client<C>,
+        topic: &str,
+        timeout: Duration,
+    ) -> Result<TopicMetadata, EngineError> {
+        let deadline = deadline(timeout);
+        let failed = |code| EngineError {
+            reason: format!("cannot look up the id of topic {topic}: {code}"),
+            ..from_code(code)
+        };
+        let TopicOverview { partitions, brokers } = topic_overview(client, topic, timeout).map_err(failed)?;
+        *self.brokers.lock() = brokers.iter().copied().map(Some).chain([None]).collect();
+        let mut failure = ErrorCode::OPERATION_TIMED_OUT;
+        for _ in brokers {
+            let timeout = deadline.saturating_duration_since(Instant::now()) / 2;
+            match self.send(client, topic, timeout).map_err(failed)?.response(timeout) {
+                Some(Ok(id)) => {
+                    return Ok(TopicMetadata {
+                        id,
+                        partitions: i32::try_from(partitions).unwrap_or(i32::MAX),
+                    });
+                }
+                Some(Err(code)) => failure = code,
+                None => {}
+            }
+            self.use_next_broker();
+        }
+        Err(failed(failure))
+    }
+
+    pub(super) fn send<C: ClientContext>(
+        &self,
+        client: &Client<C>,
+        topic: &str,
+        timeout: Duration,
+    ) -> Result<TopicIdRequest, ErrorCode> {
+        let broker = self.brokers.lock().front().copied().flatten();
+        TopicIdRequest::send(client, topic, broker, timeout)
+    }
+
+    pub(super) fn use_next_broker(&self) {
+        let mut brokers = self.brokers.lock();
+        let failed = brokers.pop_front();
+        brokers.extend(failed);
+    }
+}

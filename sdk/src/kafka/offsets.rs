@@ -1,0 +1,203 @@
+//! Where logs begin and end.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use rdkafka::{
+    Offset, TopicPartitionList,
+    client::{Client, ClientContext},
+};
+
+use super::{
+    error::{failure, from_code, from_kafka_error},
+    ffi::{self, Consumer, End, ErrorCode, ListEntry, LogEnds, RebalanceHandler},
+};
+use crate::engine::{CommittedOffset, EngineError, FailureKind, LogRange, Start};
+
+/// The logs of these partitions, in this order.
+pub(super) fn log_ranges<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    partitions: &[i32],
+    timeout: Duration,
+) -> Result<Vec<LogRange>, EngineError> {
+    let (found, failure) = known_log_ranges(client, topic, partitions, timeout)?;
+    if let Some(failure) = failure {
+        return Err(failure);
+    }
+    in_order(topic, partitions, found)
+}
+
+fn in_order<T>(topic: &str, partitions: &[i32], mut found: BTreeMap<i32, T>) -> Result<Vec<T>, EngineError> {
+    let missing = |partition: &i32| failure(FailureKind::Other, format!("no answer for {topic}/{partition}"));
+    partitions.iter().map(|partition| found.remove(partition).ok_or_else(|| missing(partition))).collect()
+}
+
+/// Ends of all of these partitions, each kind in the order of the partitions.
+pub(super) fn log_ends<C: ClientContext, const N: usize>(
+    client: &Client<C>,
+    topic: &str,
+    partitions: &[i32],
+    kinds: [End; N],
+    timeout: Duration,
+) -> Result<[Vec<i64>; N], EngineError> {
+    // All are asked before the first is waited for.
+    let requests =
+        kinds.map(|end| ffi::request_log_ends(client, partition_list(topic, partitions), end, timeout));
+    let mut found = [const { Vec::new() }; N];
+    for (ends, requests) in found.iter_mut().zip(requests) {
+        let mut failure = None;
+        let known =
+            self::ends(topic, requests.map_err(|code| list_offsets_error(topic, None, code))?, &mut failure)?;
+        if let Some(failure) = failure {
+            return Err(failure);
+        }
+        *ends = in_order(topic, partitions, known)?;
+    }
+    Ok(found)
+}
+
+/// The logs of those of these partitions that answer, and why another does not: two requests to each of their
+/// leaders, at the same time.
+pub(super) fn known_log_ranges<C: ClientContext>(
+    client: &Client<C>,
+    topic: &str,
+    partitions: &[i32],
+    timeout: Duration,
+) -> Result<(BTreeMap<i32, LogRange>, Option<EngineError>), EngineError> {
+    let ask = |end| {
+        let list = partition_list(topic, partitions);
+        ffi::request_log_ends(client, list, end, timeout)
+            .map_err(|code| list_offsets_error(topic, None, code))
+    };
+    let (low, high) = (ask(End::Low)?, ask(End::High)?);
+    let (mut failure, mut ranges) = (None, BTreeMap::new());
+    let low = ends(topic, low, &mut failure)?;
+    for (partition, high) in ends(topic, high, &mut failure)? {
+        if let Some(low) = low.get(&partition) {
+            ranges.insert(partition, LogRange { low: *low, high });
+        }
+    }
+    Ok((ranges, failure))
+}
+
+pub(super) fn partition_list(topic: &str, partitions: &[i32]) -> TopicPartitionList {
+    let mut list = TopicPartitionList::with_capacity(partitions.len());
+    for partition in partitions {
+        list.add_partition(topic, *partition);
+    }
+    list
+}
+
+fn ends(
+    topic: &str,
+    requests: LogEnds,
+    failure: &mut Option<EngineError>,
+) -> Result<BTreeMap<i32, i64>, EngineError> {
+    let mut found = BTreeMap::new();
+    for entry in requests.response().map_err(|code| list_offsets_error(topic, None, code))? {
+        match entry.error {
+            ErrorCode::NO_ERROR if entry.offset >= 0 => {
+                found.insert(entry.partition, entry.offset);
+            }
+            // So the library shows a partition whose leader did not answer: without an error, and with a number that is
+            // no offset.
+            ErrorCode::NO_ERROR => {
+                *failure =
+                    Some(list_offsets_error(topic, Some(entry.partition), ErrorCode::OPERATION_TIMED_OUT));
+            }
+            code => *failure = Some(list_offsets_error(topic, Some(entry.partition), code)),
+        }
+    }
+    Ok(found)
+}
+
+fn list_offsets_error(topic: &str, partition: Option<i32>, code: ErrorCode) -> EngineError {
+    let subject = partition.map_or_else(|| topic.to_owned(), |partition| format!("{topic}/{partition}"));
+    // librdkafka forgets the leaders when all brokers are down.
+    if code == ErrorCode::NO_ENT {
+        return failure(
+            FailureKind::Unreachable,
+            format!("ends of the log of {subject}: no leader is available"),
+        );
+    }
+    EngineError { reason: format!("ends of the log of {subject}: {code}"), ..from_code(code) }
+}
+
+/// Where librdkafka is to start.
+pub(super) fn offset_of(start: Start) -> Offset {
+    match start {
+        Start::Earliest => Offset::Beginning,
+        Start::Latest => Offset::End,
+        Start::At(offset) => Offset::Offset(offset),
+    }
+}
+
+/// Positions of a topic as the library wants them.
+pub(super) fn offset_list(
+    topic: &str,
+    offsets: &[CommittedOffset],
+) -> Result<TopicPartitionList, EngineError> {
+    let mut list = TopicPartitionList::with_capacity(offsets.len());
+    for position in offsets {
+        let mut entry = list.add_partition(topic, position.partition);
+        entry.set_offset(Offset::Offset(position.offset)).map_err(|error| from_kafka_error(&error))?;
+        if !position.metadata.is_empty() {
+            entry.set_metadata(&position.metadata);
+        }
+    }
+    Ok(list)
+}
+
+/// How a commit ended, by its answer.
+pub(super) fn commit_result(
+    topic: &str,
+    response: Result<Vec<ListEntry>, ErrorCode>,
+) -> Result<(), EngineError> {
+    let entries = response.map_err(from_code)?;
+    match entries.into_iter().find(|entry| entry.error != ErrorCode::NO_ERROR) {
+        Some(entry) => Err(EngineError {
+            reason: format!("commit of {topic}/{} at {}: {}", entry.partition, entry.offset, entry.error),
+            ..from_code(entry.error)
+        }),
+        None => Ok(()),
+    }
+}
+
+/// The first offset of each partition whose message is not older than a time; `None` behind the last message.
+pub(super) fn offsets_for_times<C: RebalanceHandler>(
+    consumer: &Consumer<C>,
+    mut list: TopicPartitionList,
+    timestamp_ms: i64,
+    timeout: Duration,
+) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
+    // Nothing is older than the epoch, and a negative number would mean something else.
+    list.set_all_offsets(Offset::Offset(timestamp_ms.max(0))).map_err(|error| from_kafka_error(&error))?;
+    let entries = consumer.offsets_for_times(&mut list, timeout).map_err(from_code)?;
+    let failed = entries.iter().find(|entry| entry.error != ErrorCode::NO_ERROR);
+    let answered = entries.iter().filter(|entry| entry.error == ErrorCode::NO_ERROR);
+    // Behind the last message the library answers with its number for the end, which is negative.
+    let found: Vec<_> =
+        answered.map(|entry| (entry.partition, Some(entry.offset).filter(|offset| *offset >= 0))).collect();
+    match failed {
+        Some(failed) if found.is_empty() => Err(from_code(failed.error)),
+        _ => Ok(found),
+    }
+}
+
+/// Committed positions, as they were answered; partitions without one are left out.
+pub(super) fn parse_committed(entries: Vec<ListEntry>) -> Result<Vec<CommittedOffset>, EngineError> {
+    let mut offsets = Vec::with_capacity(entries.len());
+    for entry in entries {
+        if entry.error != ErrorCode::NO_ERROR {
+            return Err(from_code(entry.error));
+        }
+        if entry.offset >= 0 {
+            offsets.push(CommittedOffset {
+                partition: entry.partition,
+                offset: entry.offset,
+                metadata: entry.metadata,
+            });
+        }
+    }
+    Ok(offsets)
+}

@@ -1,0 +1,164 @@
+//! What becomes of records: librdkafka's delivery reports as outcomes.
+
+use std::{
+    collections::BTreeMap,
+    error::Error,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    vec,
+};
+
+use rdkafka::{ClientContext, client::OAuthToken, config::RDKafkaLogLevel};
+
+use super::{
+    record_slot::{RecordSlot, RecordSlots},
+    rejected_batch::retryable_records,
+};
+use crate::{
+    engine::{Batch, EngineError, FailureKind, Outcome, Ticket},
+    kafka::{
+        connection::ConnectionMonitor,
+        error::from_code,
+        ffi::{DeliveryReport, ErrorCode, Persistence},
+        logging::ClientLog,
+        tokens::ClusterTokenSource,
+    },
+    util::prefetch::prefetch_line,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Counters {
+    /// Records handed over, or about to be, whose completion has not returned.
+    pub(super) outstanding: AtomicUsize,
+    /// Records that a close gave up.
+    pub(super) purged: AtomicUsize,
+}
+
+/// Where the library's own words go.
+pub(super) struct ProducerContext {
+    pub(super) log: Arc<ClientLog>,
+    pub(super) token_source: ClusterTokenSource,
+}
+
+impl ClientContext for ProducerContext {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
+    fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
+        self.log.line(level, facility, text);
+    }
+
+    fn generate_oauth_token(&self, _: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
+        self.token_source.token()
+    }
+}
+
+/// Completes what was reported.
+pub(super) struct DeliveryReportHandler {
+    pub(super) counters: Arc<Counters>,
+    pub(super) log: Arc<ClientLog>,
+    pub(super) monitor: Arc<ConnectionMonitor>,
+    /// The reason for the last purge, unless that was a close.
+    pub(super) purge_cause: Option<EngineError>,
+    pub(super) batch: Batch,
+    pub(super) slots: Arc<RecordSlots>,
+    /// On their way there.
+    pub(super) free_slots: Vec<Arc<RecordSlot>>,
+}
+
+/// Completed together: what they have in common is then touched rarely, and what each has is still in the CPU's cache
+/// when it is touched again.
+const BATCH_SIZE: usize = 128;
+/// The memory of a record is asked for when so many others are to be completed before it.
+const PREFETCH_DISTANCE: usize = 4;
+
+impl DeliveryReportHandler {
+    pub(super) fn complete(&mut self, reports: &mut Vec<(DeliveryReport, Arc<RecordSlot>)>) {
+        let retryable = retryable_records(reports);
+        let total = reports.len();
+        let mut rest = reports.drain(..);
+        while rest.len() > 0 {
+            let first = total - rest.len();
+            self.complete_part(&mut rest, first, &retryable);
+        }
+    }
+
+    /// `first` is the index that the next report has in `retryable`.
+    fn complete_part(
+        &mut self,
+        reports: &mut vec::Drain<'_, (DeliveryReport, Arc<RecordSlot>)>,
+        first: usize,
+        retryable: &BTreeMap<usize, &str>,
+    ) {
+        let mut count = 0;
+        while count < BATCH_SIZE
+            && let Some((report, slot)) = reports.next()
+        {
+            let retry_reason = retryable.get(&(first + count));
+            count += 1;
+            if let Some((_, later)) = reports.as_slice().get(PREFETCH_DISTANCE) {
+                prefetch_line(&**later);
+            }
+            // Its data goes first, because the ticket gives back what counts its memory.
+            let (mut outcome, ticket) = release_slot(self.outcome(&report), &slot);
+            if let (Some(reason), Outcome::NotSent(error) | Outcome::Returned(error, _)) =
+                (retry_reason, &mut outcome)
+            {
+                *error = EngineError {
+                    kind: FailureKind::Other,
+                    reason: format!("{reason}, so a retry may succeed: {error}"),
+                };
+            }
+            if let Some(ticket) = ticket {
+                // A panic must leave no other report unserved.
+                self.catch_panic(|handler| ticket.complete_in(outcome, &mut handler.batch));
+            }
+            self.free_slots.push(slot);
+        }
+        self.slots.take_back(&mut self.free_slots);
+        self.catch_panic(|handler| handler.batch.settle());
+        self.counters.outstanding.fetch_sub(count, Ordering::SeqCst);
+    }
+
+    fn catch_panic(&mut self, act: impl FnOnce(&mut Self)) {
+        if catch_unwind(AssertUnwindSafe(|| act(self))).is_err() {
+            self.log.warn("completion panicked", "a completion of a record panicked");
+        }
+    }
+
+    fn outcome(&self, report: &DeliveryReport) -> Outcome {
+        let Some(code) = report.error else {
+            return Outcome::Delivered {
+                partition: report.partition,
+                offset: Some(report.offset).filter(|offset| *offset >= 0),
+                timestamp_ms: report.timestamp_ms,
+            };
+        };
+        let error = if matches!(code, ErrorCode::PURGE_QUEUE | ErrorCode::PURGE_INFLIGHT) {
+            self.purge_cause.clone().unwrap_or_else(|| {
+                self.counters.purged.fetch_add(1, Ordering::SeqCst);
+                from_code(code)
+            })
+        } else {
+            self.monitor.explain(from_code(code))
+        };
+        match report.persistence {
+            Persistence::Never => Outcome::NotSent(error),
+            Persistence::Possible | Persistence::Certain => Outcome::Unknown(error),
+        }
+    }
+}
+
+/// Empties a load. A record that its topic does not take goes back to its owner: the topic may have been closed here, and
+/// live elsewhere.
+fn release_slot(outcome: Outcome, slot: &RecordSlot) -> (Outcome, Option<Ticket>) {
+    match outcome {
+        Outcome::NotSent(error) if matches!(error.kind, FailureKind::TooLarge | FailureKind::Denied) => {
+            let (message, ticket) = slot.take_message();
+            (Outcome::Returned(error, Box::new(message)), ticket)
+        }
+        outcome => (outcome, slot.clear()),
+    }
+}

@@ -1,0 +1,265 @@
+//! A record with all that belongs to it, in one allocation that is librdkafka's from the hand-over to the report, and the
+//! list of those that are on their way, by which they can be taken back.
+
+use std::{
+    mem,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use bytes::{BufMut, Bytes};
+use parking_lot::Mutex;
+
+use crate::{
+    engine::{COPIED, Completion, Ticket},
+    kafka::ffi::{DeliveryOpaque, RecordView},
+    message::Message,
+    util::object_pool::ObjectPool,
+};
+
+/// Used again when it comes back. Locked for moments: it is filled and emptied once for each record, by one thread each, and
+/// looked at by whoever takes records back. It lies in as few lines of a CPU's cache as it can.
+#[derive(Default)]
+#[repr(align(64))]
+pub(super) struct RecordSlot(Mutex<SlotState>);
+
+/// What reports need comes first, in one line of a CPU's cache.
+#[derive(Default)]
+#[repr(C)]
+struct SlotState {
+    /// None when it is empty, or was taken back.
+    ticket: Option<Ticket>,
+    /// Grows in the order of the hand-overs.
+    number: u64,
+    message: StoredMessage,
+}
+
+/// A message, as it is kept until its report.
+#[repr(u8)]
+enum StoredMessage {
+    /// Its payload is where the library reads it.
+    Original(Message),
+    /// Payload, then key. The library has a copy of its own, and the message's own memory was given back at once on the
+    /// thread that sends, which mostly made it: what one thread frees for another costs the allocator more than copies do.
+    Copied { payload: Option<u8>, key: Option<u8>, partition: Option<i32>, bytes: [u8; COPIED] },
+}
+
+impl Default for StoredMessage {
+    fn default() -> Self {
+        Self::Original(Message::default())
+    }
+}
+
+impl StoredMessage {
+    /// Puts a message in the place of what is here, and leaves the rest of the place as it is: no byte is written in vain.
+    fn store(&mut self, message: Message) {
+        let length = |part: &Option<Bytes>| part.as_ref().map(Bytes::len);
+        let (payload, key) = (length(&message.payload), length(&message.key));
+        // Headers and a time are rare, and left to the other way.
+        let is_plain = message.headers.is_empty() && message.timestamp_ms.is_none();
+        if !is_plain || payload.unwrap_or(0) + key.unwrap_or(0) > COPIED {
+            *self = Self::Original(message);
+            return;
+        }
+        if let Self::Original(_) = self {
+            *self = Self::Copied { payload: None, key: None, partition: None, bytes: [0; COPIED] };
+        }
+        if let Self::Copied { payload: payload_length, key: key_length, partition, bytes } = self {
+            let mut rest = &mut bytes[..];
+            rest.put_slice(message.payload.as_deref().unwrap_or_default());
+            rest.put_slice(message.key.as_deref().unwrap_or_default());
+            *payload_length = payload.and_then(|length| u8::try_from(length).ok());
+            *key_length = key.and_then(|length| u8::try_from(length).ok());
+            *partition = message.partition;
+        }
+    }
+
+    fn view(&self) -> RecordView<'_> {
+        match self {
+            Self::Original(message) => RecordView {
+                payload: message.payload.as_deref(),
+                key: message.key.as_deref(),
+                headers: &message.headers,
+                partition: message.partition.unwrap_or(-1),
+                timestamp_ms: message.timestamp_ms.unwrap_or(0),
+                is_small: false,
+            },
+            Self::Copied { payload, key, partition, bytes } => {
+                let (first, second) = bytes.split_at(payload.map_or(0, usize::from));
+                RecordView {
+                    payload: payload.map(|_| first),
+                    key: key.map(|length| &second[..usize::from(length)]),
+                    headers: &[],
+                    partition: partition.unwrap_or(-1),
+                    timestamp_ms: 0,
+                    is_small: true,
+                }
+            }
+        }
+    }
+
+    /// Once more, whole.
+    fn message(&self) -> Message {
+        if let Self::Original(message) = self {
+            return message.clone();
+        }
+        let RecordView { payload, key, partition, .. } = self.view();
+        Message {
+            payload: payload.map(Bytes::copy_from_slice),
+            key: key.map(Bytes::copy_from_slice),
+            partition: Some(partition).filter(|it| *it >= 0),
+            ..Message::default()
+        }
+    }
+
+    /// Lets go of a message whose memory is its own.
+    fn clear(&mut self) -> Option<Message> {
+        match self {
+            Self::Original(message) => Some(mem::take(message)),
+            Self::Copied { .. } => None,
+        }
+    }
+}
+
+/// The loads of one client.
+pub(super) struct RecordSlots {
+    pool: ObjectPool<Arc<RecordSlot>>,
+    last_number: AtomicU64,
+    /// All that there are. Grows only when there is none to be used again.
+    all: Mutex<Vec<Weak<RecordSlot>>>,
+}
+
+impl RecordSlots {
+    /// Keeps this many for the next records.
+    pub(super) fn new(pool: usize) -> Self {
+        Self { pool: ObjectPool::new(pool), last_number: AtomicU64::new(0), all: Mutex::default() }
+    }
+
+    pub(super) fn fill(&self, message: Message, ticket: Ticket) -> Arc<RecordSlot> {
+        let slot = self.pool.take(|| self.allocate());
+        let mut state = slot.0.lock();
+        state.number = self.last_number.fetch_add(1, Ordering::Relaxed);
+        state.message.store(message);
+        state.ticket = Some(ticket);
+        drop(state);
+        slot
+    }
+
+    /// Takes empty ones back.
+    pub(super) fn take_back(&self, empty: &mut Vec<Arc<RecordSlot>>) {
+        self.pool.recycle(empty);
+    }
+
+    /// Gives the memory back that waits for the next records.
+    pub(super) fn shrink(&self) {
+        self.pool.clear();
+        // As long as it is listed an allocation is not given back.
+        let mut all = self.all.lock();
+        all.retain(|slot| slot.strong_count() > 0);
+        all.shrink_to_fit();
+    }
+
+    /// The records on their way whose completions are wanted, in the order of their hand-overs. The library goes on
+    /// with them, and nobody learns what becomes of that.
+    pub(super) fn recall(&self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {
+        let slots: Vec<_> = self.all.lock().iter().filter_map(Weak::upgrade).collect();
+        let mut recalled: Vec<_> = slots.iter().filter_map(|slot| slot.0.lock().recalled(wanted)).collect();
+        recalled.sort_unstable_by_key(|(number, _, _)| *number);
+        recalled.into_iter().map(|(_, message, ticket)| (message, ticket)).collect()
+    }
+
+    fn allocate(&self) -> Arc<RecordSlot> {
+        let slot = Arc::new(RecordSlot::default());
+        let mut all = self.all.lock();
+        if all.len() == all.capacity() {
+            all.retain(|slot| slot.strong_count() > 0);
+        }
+        all.push(Arc::downgrade(&slot));
+        slot
+    }
+}
+
+impl RecordSlot {
+    /// Empties it of a record that is over; without a ticket it was taken back.
+    pub(super) fn clear(&self) -> Option<Ticket> {
+        let mut state = self.0.lock();
+        let message = state.message.clear();
+        let ticket = state.ticket.take();
+        drop(state);
+        drop(message);
+        ticket
+    }
+
+    /// The same of a record that goes on.
+    pub(super) fn take_message(&self) -> (Message, Option<Ticket>) {
+        let message = self.0.lock().message.message();
+        (message, self.clear())
+    }
+}
+
+impl SlotState {
+    fn recalled(&mut self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Option<(u64, Message, Ticket)> {
+        let completion = self.ticket.as_ref().and_then(Ticket::completion);
+        let ticket = completion.is_some_and(wanted).then(|| self.ticket.take()).flatten()?;
+        Some((self.number, self.message.message(), ticket))
+    }
+}
+
+impl DeliveryOpaque for RecordSlot {
+    fn with_record<R>(&self, read: impl FnOnce(&RecordView<'_>) -> R) -> R {
+        let state = self.0.lock();
+        read(&state.message.view())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{engine::Outcome, util::object_pool::FRONT};
+
+    struct Nobody;
+
+    impl Completion for Nobody {
+        fn complete(self: Box<Self>, _: Outcome) {}
+    }
+
+    #[test]
+    fn a_message_is_whole_again_whether_or_not_it_was_copied() {
+        let slots = RecordSlots::new(2);
+        for (message, is_copied) in [
+            (Message::new("x").key("k").partition(3), true),
+            (Message::new(""), true),
+            (Message::tombstone("k"), true),
+            (Message::tombstone(""), true),
+            (Message::default().partition(0), true),
+            (Message::new(vec![7; COPIED]), true),
+            (Message::new(vec![7; COPIED]).key("k"), false),
+            (Message::new("x").header("h", "v"), false),
+            (Message::new("x").timestamp_ms(5), false),
+        ] {
+            let slot = slots.fill(message.clone(), Ticket::new(Box::new(Nobody)));
+            assert_eq!(
+                matches!(slot.0.lock().message, StoredMessage::Copied { .. }),
+                is_copied,
+                "{message:?}"
+            );
+            slot.with_record(|record| {
+                assert_eq!(
+                    (record.payload, record.key),
+                    (message.payload.as_deref(), message.key.as_deref())
+                );
+            });
+            assert_eq!(slots.recall(&|_| false).len(), 0);
+            let recalled = slots.recall(&|_| true);
+            assert_eq!(recalled.iter().map(|(message, _)| message).collect::<Vec<_>>(), [&message]);
+            let (take_message, ticket) = slot.take_message();
+            assert_eq!((take_message, ticket.is_none()), (message, true), "it was taken back");
+            slots.take_back(&mut vec![slot]);
+        }
+        assert_eq!(slots.all.lock().len(), FRONT, "the same are used again and again");
+        slots.shrink();
+        assert!(slots.all.lock().is_empty());
+    }
+}

@@ -1,0 +1,22 @@
+//! Questions of whoever moves a topic, as far as the mock cluster answers them.
+
+use zms_core::migration::{BrokerQuery, BrokerResponse};
+
+use super::{TIMEOUT, cluster_with, group, spec, topic};
+use crate::{
+    engine::migration::MigrationEngine,
+    kafka::KafkaEngine,
+    testing::{Api, BrokerError},
+};
+
+#[test]
+fn a_coordinator_that_has_changed_is_an_error_and_no_more() {
+    let cluster = cluster_with("orders", 2);
+    let client = KafkaEngine::new().open_for_moves(&spec(&cluster)).unwrap();
+    let committed = BrokerQuery::Committed { cluster: spec(&cluster).name.clone(), group: group() };
+    cluster.fail_requests(Api::OffsetFetch, &[BrokerError::NotCoordinator; 20]);
+    assert!(client.answer(&topic("orders"), &committed, TIMEOUT).is_err());
+    cluster.heal_requests(Api::OffsetFetch);
+    let answer = client.answer(&topic("orders"), &committed, TIMEOUT);
+    assert_eq!(answer.unwrap(), BrokerResponse::Committed(vec![None, None]));
+}
