@@ -1,16 +1,16 @@
-//! How a handle is set up.
+//! Configures and connects a [`Zms`] handle.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use zms_core::{metadata::BrokerKind, stats::statistics::Reporter};
 
 use super::{
-    ConnectError, Zms,
     dead_letters::DeadLetterSender,
-    handle::Inner,
-    status::view,
-    subscriptions::{Subscriptions, clients},
+    error::ConnectError,
+    handle::{Inner, Zms},
+    status::metrics_sampler,
+    subscriptions::{Subscriptions, client_sampler},
 };
 use crate::{
     config::ConfigError,
@@ -21,15 +21,16 @@ use crate::{
     routing::{Router, RoutingConfig},
     telemetry::{
         metrics::publish,
-        statistics::{Post, Statistics, Writer},
+        statistics::{ReportPublisher, ReportWriter, Statistics},
     },
     util::timeout::bounded,
 };
 
 pub(super) const STATISTICS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Settings of a [`Zms`] handle. It begins with what the environment says, over a file if there is one
-/// ([`from_config`](Self::from_config)); what is set on it wins over both.
+/// Builder for a [`Zms`] handle.
+///
+/// Settings made here override environment variables, which override the [configuration file](Self::from_config).
 ///
 /// ```no_run
 /// use std::time::Duration;
@@ -48,9 +49,9 @@ pub(super) const STATISTICS_INTERVAL: Duration = Duration::from_secs(10);
 /// ```
 #[derive(Debug, Clone)]
 pub struct ZmsBuilder {
-    /// Without a connect string unless one is set.
+    /// Its connect string is empty until one is set.
     pub(super) zookeeper: ZooKeeperOptions,
-    /// In place of `zookeeper`.
+    /// Overrides `zookeeper`.
     registry: Option<SharedRegistry>,
     instance: Option<String>,
     addresses: Vec<String>,
@@ -64,8 +65,8 @@ pub struct ZmsBuilder {
     engines: Engines,
     statistics: Option<Duration>,
     metrics: Duration,
-    /// What is wrong with the environment.
-    pub(super) refused: Option<ConfigError>,
+    /// An invalid environment variable, reported by `connect`.
+    pub(super) environment_error: Option<ConfigError>,
 }
 
 #[derive(Debug, Clone)]
@@ -76,7 +77,7 @@ enum Snapshot {
 }
 
 impl ZmsBuilder {
-    /// Without file and environment.
+    /// Returns the defaults, without reading a file or the environment.
     pub(super) fn bare() -> Self {
         Self {
             zookeeper: ZooKeeperOptions::new(""),
@@ -93,12 +94,13 @@ impl ZmsBuilder {
             engines: Engines::default(),
             statistics: Some(STATISTICS_INTERVAL),
             metrics: Duration::from_secs(10),
-            refused: None,
+            environment_error: None,
         }
     }
 
-    /// The registry in `ZooKeeper`: `host:port` separated by commas, and a chroot if there is one
-    /// (`zk1:2181,zk2:2181/prod`). Default: `ZMS_ZK`. Required, unless [`registry`](Self::registry) is used.
+    /// Sets the `ZooKeeper` connect string, such as `zk1:2181,zk2:2181/prod`. Default: `ZMS_ZK`.
+    ///
+    /// Required unless [`registry`](Self::registry) is set.
     #[must_use]
     pub fn zookeeper(mut self, connect: impl Into<String>) -> Self {
         self.zookeeper = self.zookeeper.at(connect);
@@ -106,8 +108,8 @@ impl ZmsBuilder {
         self
     }
 
-    /// The registry in `ZooKeeper`, with authentication, TLS or other timeouts, in place of all that file and environment
-    /// say about it.
+    /// Sets all `ZooKeeper` options, including authentication, TLS and timeouts. Replaces those from the file and the
+    /// environment.
     #[must_use]
     pub fn zookeeper_with(mut self, options: ZooKeeperOptions) -> Self {
         self.zookeeper = options;
@@ -115,7 +117,8 @@ impl ZmsBuilder {
         self
     }
 
-    /// A registry that is connected already, such as [`MemoryRegistry`](crate::registry::MemoryRegistry).
+    /// Uses a connected registry, such as a [`MemoryRegistry`](crate::registry::MemoryRegistry).
+    ///
     /// [`Zms::close`] closes it. No snapshot is kept unless [`snapshot_directory`](Self::snapshot_directory) is set.
     #[must_use]
     pub fn registry(mut self, registry: SharedRegistry) -> Self {
@@ -123,92 +126,96 @@ impl ZmsBuilder {
         self
     }
 
-    /// Name of this service instance, as operators see it in `zmsctl clients` and brokers in `client.id`. Default: the
-    /// name of the program.
+    /// Sets the name of this service instance, which appears in `zmsctl clients` and in `client.id`. Default: the name of
+    /// the executable.
     #[must_use]
     pub fn instance(mut self, name: impl Into<String>) -> Self {
         self.instance = Some(name.into());
         self
     }
 
-    /// Own addresses, in place of those found. Gray release compares them with the registry's lists; the first one
-    /// stands in registrations. Default: `ZMS_IP`, else the address by which the registry is reached.
+    /// Sets this client's IP addresses, which gray release matches against. The client registers with the first.
+    ///
+    /// Default: `ZMS_IP`, or else the local address that reaches the registry.
     #[must_use]
     pub fn addresses(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.addresses = addresses.into_iter().map(Into::into).collect();
         self
     }
 
-    /// How long a topic or group that the registry does not know is waited for. Default: 10 s.
+    /// Sets how long to wait for a topic or group that is not in the registry. Default: 10 s.
     #[must_use]
-    pub fn resolve_timeout(mut self, limit: Duration) -> Self {
-        self.resolve_timeout = Some(bounded(limit));
+    pub fn resolve_timeout(mut self, timeout: Duration) -> Self {
+        self.resolve_timeout = Some(bounded(timeout));
         self
     }
 
-    /// How long the registry may be silent at the start before the snapshot on disk is used. Default: 3 s.
+    /// Sets how long to wait for the registry at startup before using the snapshot on disk. Default: 3 s.
     #[must_use]
-    pub fn offline_grace(mut self, limit: Duration) -> Self {
-        self.offline_grace = Some(bounded(limit));
+    pub fn offline_grace(mut self, timeout: Duration) -> Self {
+        self.offline_grace = Some(bounded(timeout));
         self
     }
 
-    /// Mean time between complete readings of what is in use, behind the watches; by them changed credentials in files are
-    /// noticed, too. Default: 60 s.
+    /// Sets the mean interval at which all entries in use are read again, in addition to the watches. Changed credential
+    /// files are detected at the same interval. Default: 60 s.
     #[must_use]
     pub fn reread_every(mut self, interval: Duration) -> Self {
         self.reread_every = Some(bounded(interval));
         self
     }
 
-    /// Where the last-known-good snapshot is kept, from which a start without the registry works. Default:
-    /// `ZMS_STATE_DIR`, else the XDG state directory.
+    /// Sets the directory of the registry snapshot, which lets the service start while the registry is down.
+    ///
+    /// Default: `ZMS_STATE_DIR`, or else the XDG state directory.
     #[must_use]
     pub fn snapshot_directory(mut self, directory: impl Into<PathBuf>) -> Self {
         self.snapshot = Snapshot::Directory(directory.into());
         self
     }
 
-    /// Keeps no snapshot: a start without the registry fails.
+    /// Disables the snapshot, so that startup fails while the registry is down.
     #[must_use]
     pub fn without_snapshot(mut self) -> Self {
         self.snapshot = Snapshot::Off;
         self
     }
 
-    /// How sending is set up, in place of all that file and environment say about it.
+    /// Sets all producer options, replacing those from the file and the environment. See also
+    /// [`tune_producer`](Self::tune_producer).
     #[must_use]
     pub fn producer(mut self, options: ProducerOptions) -> Self {
         self.producer = options;
         self
     }
 
-    /// How often metrics are brought up to date at the recorder that the service has installed for the `metrics` crate, if it
-    /// has. docs/operations.md has a table of them. Default: 10 s; less than 100 ms is taken as that.
+    /// Sets how often metrics are published to the service's `metrics` recorder, if it has installed one. Default: 10 s.
+    /// Minimum: 100 ms.
     #[must_use]
     pub fn metrics_every(mut self, interval: Duration) -> Self {
         self.metrics = bounded(interval).max(Duration::from_millis(100));
         self
     }
 
-    /// How often statistics are reported, in the messages that ZMS's console and `zmsctl top` read: one for each topic sent
-    /// to and each group handled, to the topics `statistic_topic_producerinfo` and `statistic_topic_consumerinfo`. Default:
-    /// 10 s, as ZMS does; less than a second is taken as a second. Where the registry has no such topics nothing is sent;
-    /// they are looked for once a minute. Cost: a client for each cluster that these topics live on.
+    /// Sets how often statistics are reported to ZMS's console and `zmsctl top`. Default: 10 s, as in ZMS. Minimum: 1 s.
+    ///
+    /// Each report is one message per topic or group in use, sent to `statistic_topic_producerinfo` or
+    /// `statistic_topic_consumerinfo`. This opens one more client for each cluster of those topics. If the registry lacks
+    /// them, nothing is sent and the SDK checks again once a minute.
     #[must_use]
     pub fn statistics_every(mut self, interval: Duration) -> Self {
         self.statistics = Some(bounded(interval).max(Duration::from_secs(1)));
         self
     }
 
-    /// Reports no statistics.
+    /// Disables statistics reports.
     #[must_use]
     pub fn without_statistics(mut self) -> Self {
         self.statistics = None;
         self
     }
 
-    /// Changes how sending is set up, and leaves the rest as file and environment say.
+    /// Changes some producer options and keeps the others from the file and the environment.
     ///
     /// ```
     /// let builder = zms_sdk::Zms::builder().tune_producer(|options| options.buffer(64 << 20));
@@ -220,7 +227,7 @@ impl ZmsBuilder {
         self
     }
 
-    /// What moves messages, in place of the Kafka client.
+    /// Sets the engine for Kafka clusters. Default: [`KafkaEngine::new`](crate::kafka::KafkaEngine::new).
     #[must_use]
     pub fn engine(mut self, engine: Arc<dyn Engine>) -> Self {
         self.engines = self.engines.with(BrokerKind::Kafka, engine);
@@ -237,21 +244,20 @@ impl ZmsBuilder {
         self
     }
 
-    /// Connects.
+    /// Connects to the registry and returns the handle.
     ///
-    /// Waits for `ZooKeeper` up to its `connect_timeout`. Where a snapshot stands on disk it waits only for
-    /// [`offline_grace`](Self::offline_grace): then the handle starts from that, with a warning, and follows the registry as
-    /// soon as it is there. Dropping the future gives the attempt up.
+    /// Waits for `ZooKeeper` up to its `connect_timeout`. If there is a snapshot on disk, it waits only for
+    /// [`offline_grace`](Self::offline_grace), then logs a warning and starts from the snapshot. The handle follows the
+    /// registry as soon as it is available. Dropping the future cancels the attempt.
     ///
     /// # Errors
-    /// [`ConnectError`] when the registry cannot be reached and there is no snapshot, or options do not fit one
-    /// another.
+    /// [`ConnectError`] if the options are invalid, or the registry is unreachable and there is no snapshot.
     pub async fn connect(self) -> Result<Zms, ConnectError> {
-        if let Some(refused) = self.refused {
-            return Err(refused.into());
+        if let Some(environment_error) = self.environment_error {
+            return Err(environment_error.into());
         }
-        let is_given = self.registry.is_some();
-        let connect = if is_given { "given" } else { self.zookeeper.connect_string() };
+        let has_registry = self.registry.is_some();
+        let connect = if has_registry { "given" } else { self.zookeeper.connect_string() };
         if connect.is_empty() {
             return Err(ConnectError::NoRegistry);
         }
@@ -262,7 +268,7 @@ impl ZmsBuilder {
         producer.check_with(&*engine)?;
         let mut routing = routing_config(connect.to_owned(), instance.clone()).await;
         routing.broker_kinds = broker_kinds;
-        if is_given {
+        if has_registry {
             routing.snapshot = None;
         } else if let Some(directory) = &self.state_directory {
             routing.keep_snapshot_in(directory);
@@ -275,11 +281,11 @@ impl ZmsBuilder {
         if !self.addresses.is_empty() {
             routing.addresses = self.addresses;
         }
-        if let Some(limit) = self.resolve_timeout {
-            routing.resolve_timeout = limit;
+        if let Some(timeout) = self.resolve_timeout {
+            routing.resolve_timeout = timeout;
         }
-        if let Some(limit) = self.offline_grace {
-            routing.offline_grace = limit;
+        if let Some(timeout) = self.offline_grace {
+            routing.offline_grace = timeout;
         }
         if let Some(interval) = self.reread_every {
             routing.reread_every = interval;
@@ -296,37 +302,39 @@ impl ZmsBuilder {
         let subscriptions = Arc::new(Subscriptions::default());
         let statistics = match self.statistics {
             Some(every) => {
-                let writer = Writer::new(Reporter { instance: instance.clone(), ip });
-                let post = Post::new(&registry, &router, &engine, &instance);
-                Statistics::start(every, clients(&producers, &subscriptions), writer, post)
+                let writer = ReportWriter::new(Reporter { instance: instance.clone(), ip });
+                let publisher = ReportPublisher::new(&registry, &router, &engine, &instance);
+                Statistics::start(every, client_sampler(&producers, &subscriptions), writer, publisher)
             }
             None => Statistics::off(),
         };
-        let zms = Zms::new(Inner {
-            statistics,
-            dead_letters: Arc::new(dead_letters),
-            producers,
-            router,
-            engine,
-            registry,
-            instance,
-            resolver,
-            subscriptions,
-            consumers: self.consumers,
-        });
-        tokio::spawn(publish(self.metrics, view(&zms.inner)));
+        let zms = Zms {
+            inner: Arc::new(Inner {
+                statistics,
+                dead_letters: Arc::new(dead_letters),
+                producers,
+                router,
+                engine,
+                registry,
+                instance,
+                resolver,
+                subscriptions,
+                consumers: self.consumers,
+            }),
+        };
+        tokio::spawn(publish(self.metrics, metrics_sampler(&zms.inner)));
         Ok(zms)
     }
 }
 
-/// Host names may have to be resolved, which blocks.
+/// Runs on a blocking thread because it may resolve host names.
 async fn routing_config(connect: String, instance: String) -> RoutingConfig {
     let (given, name) = (connect.clone(), instance.clone());
     let found = tokio::task::spawn_blocking(move || RoutingConfig::detect(&given, &name)).await;
     found.unwrap_or_else(|_| RoutingConfig::new(&connect, &instance))
 }
 
-/// With a snapshot on disk the registry has to answer within the grace; otherwise it is followed when it is there.
+/// Connects to `ZooKeeper`. With a snapshot on disk, continues in the background after `offline_grace`.
 async fn open(
     options: ZooKeeperOptions,
     routing: &mut RoutingConfig,
@@ -335,14 +343,14 @@ async fn open(
     if !has_snapshot {
         return Ok(Arc::new(ZooKeeper::connect(options).await?));
     }
-    let (asked, grace) = (Instant::now(), routing.offline_grace);
-    let reason = match timeout(grace, ZooKeeper::connect(options.clone())).await {
+    let (started, grace) = (Instant::now(), routing.offline_grace);
+    let reason = match tokio::time::timeout(grace, ZooKeeper::connect(options.clone())).await {
         Ok(Ok(registry)) => return Ok(Arc::new(registry)),
         Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no answer in {grace:?}"),
+        Err(_) => format!("no response within {grace:?}"),
     };
-    tracing::warn!(reason, "the registry does not answer; starting from the snapshot on disk");
-    routing.unreachable_since = Some(asked);
+    tracing::warn!(reason, "the registry is unreachable; starting from the snapshot on disk");
+    routing.unreachable_since = Some(started);
     Ok(Arc::new(ZooKeeper::start(options)?))
 }
 

@@ -1,4 +1,4 @@
-//! The handle as the sender of its subscriptions' dead letters.
+//! Publishes the dead letters of a handle's subscriptions.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use crate::{
     routing::ResolveError,
 };
 
-/// Sends letters by topic name through the handle's own producers.
+/// Sends dead letters through the handle's producers.
 ///
-/// It keeps them, and not the handle: subscriptions that outlive the last clone of their handle can still bury, and
-/// [`Zms::close`](super::Zms::close) closes the producers only after the subscriptions have ended.
+/// It holds the producers rather than the handle, so a subscription that outlives the last clone of its handle can still
+/// publish. [`Zms::close`](super::Zms::close) closes the producers only after the subscriptions have stopped.
 pub(super) struct DeadLetterSender {
     resolver: Arc<Resolver>,
 }
@@ -27,8 +27,9 @@ impl DeadLetterSink for Arc<DeadLetterSender> {
     fn bury(&self, letter: DeadLetter, done: DeadLetterCallback) {
         let DeadLetter { topic, message } = letter;
         match self.resolver.producer(topic.as_str(), Demand::Detached) {
-            Ok(producer) => producer
-                .try_send_with(message, move |sent| done(sent.map(drop).map_err(|error| unsent(&error)))),
+            Ok(producer) => producer.try_send_with(message, move |sent| {
+                done(sent.map(drop).map_err(|error| send_failed(&error)))
+            }),
             Err(error) => done(Err(unresolved(topic.as_str(), &error))),
         }
     }
@@ -37,21 +38,21 @@ impl DeadLetterSink for Arc<DeadLetterSender> {
 fn unresolved(topic: &str, error: &ResolveError) -> DeadLetterError {
     let create = match error {
         ResolveError::UnknownTopic { .. } => format!(
-            ", or create and add it at once with `zmsctl topic create {topic} --cluster <cluster> --partitions <number> --register`"
+            ", or create and register it with `zmsctl topic create {topic} --cluster <cluster> --partitions <number> --register`"
         ),
         _ => String::new(),
     };
     DeadLetterError::new(format!("{error}{create}"))
 }
 
-fn unsent(error: &SendError) -> DeadLetterError {
+fn send_failed(error: &SendError) -> DeadLetterError {
     if let SendError::Unresolved { topic, source, .. } = error {
         return unresolved(topic, source);
     }
     let too_large =
         matches!(error, SendError::TooLarge { .. } | SendError::NotSent { kind: FailureKind::TooLarge, .. });
     let remedy = if too_large {
-        "; a letter is larger than its message by some headers: raise max.message.bytes of the topic, and the limit of the producers' settings if that is what stands in the way"
+        "; a dead letter adds headers to its message: raise the topic's max.message.bytes and, if necessary, the producer's size limit"
     } else {
         ""
     };

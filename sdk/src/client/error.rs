@@ -1,43 +1,43 @@
-//! Why a handle did not come to be, or did not end as asked.
+//! Errors of connecting and closing a handle.
 
 use std::time::Duration;
 
 use crate::{config::ConfigError, producer::ProducerConfigError, registry::port::RegistryError};
 
-/// Why [`Zms::connect`](super::Zms::connect) failed.
+/// An error from [`Zms::connect`](super::Zms::connect).
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectError {
-    /// No registry was named.
+    /// No registry is configured.
     #[error(
-        "no registry given: set ZMS_ZK, `connect` in the file's section [zookeeper], or `zookeeper(\"host:2181\")` on the builder"
+        "no registry is configured: set ZMS_ZK, `connect` in the file's [zookeeper] section, or `zookeeper(\"host:2181\")` on the builder"
     )]
     NoRegistry,
-    /// The configuration file or the environment has settings that are wrong.
+    /// The configuration file or the environment has invalid settings.
     #[error("{0}")]
     Config(#[from] ConfigError),
-    /// The registry cannot be used, and no snapshot of it stands on disk. Check the address, and that `ZooKeeper`
-    /// runs; retrying may help.
+    /// The registry is unavailable and there is no snapshot on disk. Check the address and that `ZooKeeper` is running. A
+    /// retry may succeed.
     #[error("cannot connect to the registry: {0}")]
     Registry(#[from] RegistryError),
-    /// Producer settings do not fit one another.
+    /// The producer settings are inconsistent.
     #[error("producer settings: {0}")]
     Producer(#[from] ProducerConfigError),
 }
 
 crate::util::error::debug_as_display!(ConnectError);
 
-/// What a [`Zms::close`](super::Zms::close) had to give up at its deadline.
+/// [`Zms::close`](super::Zms::close) timed out with work outstanding.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "not closed cleanly within {limit:?}: {undelivered} messages given up, {subscriptions} subscriptions still ending"
+    "close timed out after {limit:?}: {undelivered} messages undelivered, {subscriptions} subscriptions still stopping"
 )]
 pub struct CloseError {
-    /// The deadline given.
+    /// The timeout passed to `close`.
     pub limit: Duration,
-    /// Messages whose senders got an error.
+    /// The number of sends that were failed.
     pub undelivered: usize,
-    /// Subscriptions with handlers still running; their messages are handled again.
+    /// The number of subscriptions whose handlers were still running. Their messages will be redelivered.
     pub subscriptions: usize,
 }
 

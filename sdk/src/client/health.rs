@@ -1,4 +1,4 @@
-//! Whether a handle works.
+//! The health report of a handle.
 
 use std::time::SystemTime;
 
@@ -7,18 +7,18 @@ use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
 
 use crate::{consumer::Health, util::serialize};
 
-/// Whether a handle works: its subscriptions, its sends, its registry.
+/// The health of a handle's subscriptions, producers and registry connection.
 ///
-/// It can be serialised; names are those of the fields in `camelCase`.
+/// Serializes with field names in `camelCase`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ZmsHealth {
-    /// Since when the registry is away, if it is; as JSON `registryAwaySinceMs`, since the Unix epoch. Messages flow all the
-    /// same.
+    /// The time at which the registry became unreachable, if it is. Messages keep flowing meanwhile. In JSON:
+    /// `registryAwaySinceMs`, since the Unix epoch.
     #[serde(rename = "registryAwaySinceMs", serialize_with = "serialize::some_time")]
     pub registry_away: Option<SystemTime>,
-    /// The subscriptions that run, and those of groups that have ended by themselves and were not begun again.
+    /// The running subscriptions, and those that have failed and were not restarted.
     pub subscriptions: Vec<SubscriptionHealth>,
     /// Groups whose [`Subscription`](crate::Subscription) was dropped without a shutdown, until they are subscribed to again.
     /// JSON omits an empty list.
@@ -27,7 +27,7 @@ pub struct ZmsHealth {
     /// [`Health::Stopped`], so the handle is not ready. A later drop may be deliberate and does not affect readiness.
     #[serde(serialize_with = "serialize::texts", skip_serializing_if = "Vec::is_empty")]
     pub dropped: Vec<GroupName>,
-    /// Topics to which nothing can be sent, because no client can be opened for their cluster.
+    /// Topics that cannot be sent to, because no client can be opened for their cluster.
     pub unusable: Vec<UnusableTopic>,
     /// A message for each cluster whose entry has lost its `security.protocol` without a current backup. This process keeps
     /// its previous settings and stays ready; one that starts without a snapshot does not have them. JSON omits an empty
@@ -52,19 +52,19 @@ pub struct StaleTopic {
     pub reason: String,
 }
 
-/// One subscription.
+/// The health of one subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct SubscriptionHealth {
-    /// Its group, or the topic that it reads without one.
+    /// The group, or the topic of a standalone subscription.
     #[serde(serialize_with = "serialize::text")]
     pub group: GroupName,
-    /// How it is.
+    /// The subscription's health.
     pub health: Health,
 }
 
-/// A topic to which nothing can be sent.
+/// A topic that cannot be sent to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -72,21 +72,21 @@ pub struct UnusableTopic {
     /// The topic.
     #[serde(serialize_with = "serialize::text")]
     pub topic: TopicName,
-    /// Its cluster.
+    /// The topic's cluster.
     #[serde(serialize_with = "serialize::text")]
     pub cluster: ClusterName,
-    /// Why no client can be opened.
+    /// The reason why no client can be opened.
     pub reason: String,
 }
 
 impl ZmsHealth {
-    /// For a readiness probe: all subscriptions handle messages, and all topics in use can be sent to.
+    /// Returns whether every subscription is consuming and every topic in use can be sent to. For a readiness probe.
     pub fn is_ready(&self) -> bool {
         self.unusable.is_empty() && self.subscriptions.iter().all(|one| one.health.is_ready())
     }
 
-    /// For a liveness probe: no subscription has ended by itself. Everything else mends itself, or would fail in the same
-    /// way after a restart.
+    /// Returns whether no subscription has failed. For a liveness probe: any other problem either resolves itself or would
+    /// survive a restart.
     pub fn is_alive(&self) -> bool {
         self.subscriptions.iter().all(|one| one.health.is_alive())
     }

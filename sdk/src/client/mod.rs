@@ -1,4 +1,4 @@
-//! The handle: one for a process.
+//! The [`Zms`] handle, which connects the registry, the router, the producers and the subscriptions.
 
 mod builder;
 mod config_keys;

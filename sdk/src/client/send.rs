@@ -1,19 +1,80 @@
-//! More ways to send by topic name. Each finds the topic's producer and goes on as that does.
+//! Sends by topic name. Each method looks up the topic's [`Producer`] and delegates to it.
 
 use std::{io, slice};
 
 use serde::Serialize;
+use zms_core::metadata::name::TopicName;
 
-use super::Zms;
+use super::handle::{Inner, Zms};
 use crate::{
     message::{Message, Receipt},
-    producer::{Demand, SendError, Sending, may_block},
+    producer::{Demand, Producer, SendError, Sending, may_block},
     routing::ResolveError,
 };
 
 impl Zms {
-    /// Sends a message if it can be taken at once; see [`Producer::try_send`](crate::Producer::try_send). Never waits, not even for the route of a
-    /// topic that this handle has not sent to yet: that is fetched in the background then, and the message comes back.
+    /// Returns a producer for one topic. It follows the topic when that migrates to another cluster.
+    ///
+    /// Resolves the topic and fetches its metadata, so that the first send does not wait for either.
+    ///
+    /// Beyond 100 topics, a topic is only looked up here, and is watched and registered at its first send, which takes a
+    /// few milliseconds longer. Until then it costs about a kilobyte, operators do not see this client among its producers,
+    /// and [`Producer::cluster`] returns `None`.
+    ///
+    /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`ResolveError`] if the topic does not resolve to a cluster within `resolve_timeout`.
+    pub async fn producer(&self, topic: &str) -> Result<Producer, ResolveError> {
+        self.inner.resolver.open(&TopicName::new(topic)?).await
+    }
+
+    /// Sends a message and waits for the broker's acknowledgement. The first send to a topic resolves it.
+    ///
+    /// See [`Producer::send`] for backpressure and cancel safety.
+    ///
+    /// # Errors
+    /// [`SendError`] says whether the message may have been written, and returns the message if no client accepted it.
+    pub async fn send(&self, topic: &str, message: Message) -> Result<Receipt, SendError> {
+        match self.producer_for(topic, slice::from_ref(&message)).await {
+            Ok(producer) => producer.send(message).await,
+            Err(error) => Err(SendError::unresolved(topic, error, message)),
+        }
+    }
+
+    /// Sends a message and passes the result to `callback`, exactly once.
+    ///
+    /// Waits for space in the send buffer and, on the first send to a topic, for its route. See [`Producer::send_with`].
+    pub async fn send_with(
+        &self,
+        topic: &str,
+        message: Message,
+        callback: impl FnOnce(Result<Receipt, SendError>) + Send + 'static,
+    ) {
+        match self.inner.resolver.producer_for(topic, slice::from_ref(&message), Demand::Detached).await {
+            Ok(producer) => producer.send_with(message, callback).await,
+            Err(error) => callback(Err(SendError::unresolved(topic, error, message))),
+        }
+    }
+
+    /// Sends a message without waiting and without a result. Drops it if the send buffer is full.
+    ///
+    /// Until the topic has a route, its messages wait in the send buffer in call order. Up to 1,000 topics can wait at a
+    /// time. [`Status::sends`] counts the messages that are dropped or fail.
+    pub fn send_oneway(&self, topic: &str, message: Message) {
+        let Inner { resolver, producers, .. } = &*self.inner;
+        match resolver.producer(topic, Demand::Background) {
+            Ok(producer) => producer.send_oneway(message),
+            Err(ResolveError::NotYet { .. }) => {
+                producers.drop_oneway(topic, &"too many topics are waiting for a route");
+            }
+            Err(error) => producers.drop_oneway(topic, &error),
+        }
+    }
+
+    /// Sends a message if it can be accepted at once. See [`Producer::try_send`].
+    ///
+    /// Never waits. If the topic has no route yet, this starts resolving it in the background and returns the message.
     ///
     /// ```
     /// # #[cfg(feature = "testing")]
@@ -29,7 +90,7 @@ impl Zms {
     ///     Ok(sending) => assert_eq!(sending.await?.topic.as_str(), "orders"),
     ///     Err(error @ SendError::BufferFull { .. }) => {
     ///         println!("{error}");
-    ///         let _to_keep_or_drop = error.into_message();
+    ///         let _message = error.into_message();
     ///     }
     ///     Err(error) => println!("{error}"),
     /// }
@@ -41,8 +102,8 @@ impl Zms {
     /// ```
     ///
     /// # Errors
-    /// As [`Producer::try_send`](crate::Producer::try_send), and [`SendError::Unresolved`] with [`ResolveError::NotYet`] while the route is being
-    /// fetched.
+    /// Those of [`Producer::try_send`], and [`SendError::Unresolved`] with [`ResolveError::NotYet`] while the topic is
+    /// being resolved.
     pub fn try_send(&self, topic: &str, message: Message) -> Result<Sending, SendError> {
         if let Some(producer) = self.inner.producers.lookup(topic) {
             return producer.try_send(message);
@@ -53,8 +114,7 @@ impl Zms {
         Err(SendError::unresolved(topic, source, message))
     }
 
-    /// Sends messages in this order, and waits for the results, in the same order and one for each; see
-    /// [`Producer::send_batch`](crate::Producer::send_batch). The first send to a topic resolves it.
+    /// Sends messages in order and returns one result for each, in the same order. See [`Producer::send_batch`].
     ///
     /// ```
     /// # #[cfg(feature = "testing")]
@@ -76,7 +136,7 @@ impl Zms {
     /// # fn main() {}
     /// ```
     pub async fn send_batch(&self, topic: &str, messages: Vec<Message>) -> Vec<Result<Receipt, SendError>> {
-        match self.find(topic, &messages).await {
+        match self.producer_for(topic, &messages).await {
             Ok(producer) => producer.send_batch(messages).await,
             Err(error) => {
                 let unresolved = |message| Err(SendError::unresolved(topic, error.clone(), message));
@@ -85,8 +145,7 @@ impl Zms {
         }
     }
 
-    /// Sends `value` as JSON, serialized straight into memory of the send buffer; see [`Producer::send_json`](crate::Producer::send_json). The first
-    /// send to a topic resolves it.
+    /// Sends `value` as JSON, serializing it directly into the send buffer. See [`Producer::send_json`].
     ///
     /// ```
     /// # #[cfg(feature = "testing")]
@@ -109,38 +168,36 @@ impl Zms {
     /// ```
     ///
     /// # Errors
-    /// As [`Producer::send_json`](crate::Producer::send_json).
+    /// Those of [`Producer::send_json`].
     pub async fn send_json<T: Serialize + Sync + ?Sized>(
         &self,
         topic: &str,
         message: Message,
         value: &T,
     ) -> Result<Receipt, SendError> {
-        match self.find(topic, slice::from_ref(&message)).await {
+        match self.producer_for(topic, slice::from_ref(&message)).await {
             Ok(producer) => producer.send_json(message, value).await,
             Err(error) => Err(SendError::unresolved(topic, error, message)),
         }
     }
 
-    /// Sends a message whose payload `write` makes, straight into memory of the send buffer; see
-    /// [`Producer::send_written`](crate::Producer::send_written). The first send to a topic resolves it.
+    /// Sends a message whose payload `write` produces directly in the send buffer. See [`Producer::send_written`].
     ///
     /// # Errors
-    /// As [`Producer::send_written`](crate::Producer::send_written).
+    /// Those of [`Producer::send_written`].
     pub async fn send_written(
         &self,
         topic: &str,
         message: Message,
         write: impl FnMut(&mut dyn io::Write) -> io::Result<()> + Send,
     ) -> Result<Receipt, SendError> {
-        match self.find(topic, slice::from_ref(&message)).await {
+        match self.producer_for(topic, slice::from_ref(&message)).await {
             Ok(producer) => producer.send_written(message, write).await,
             Err(error) => Err(SendError::unresolved(topic, error, message)),
         }
     }
 
-    /// Sends a message and keeps the calling thread until it is acknowledged; see [`Producer::send_blocking`](crate::Producer::send_blocking). The first
-    /// send to a topic resolves it.
+    /// Sends a message and blocks the thread until it is acknowledged. See [`Producer::send_blocking`].
     ///
     /// ```
     /// # #[cfg(feature = "testing")]
@@ -158,7 +215,7 @@ impl Zms {
     /// # }
     /// assert!(thread.join().unwrap().is_ok());
     ///
-    /// // Here, on a thread of an async runtime, it is refused.
+    /// // It fails on a thread of an async runtime.
     /// let refused = zms.send_blocking("orders", Message::new("paid"));
     /// assert!(matches!(refused, Err(SendError::AsyncThread { .. })));
     /// # Ok(())
@@ -169,12 +226,17 @@ impl Zms {
     /// ```
     ///
     /// # Errors
-    /// As [`Producer::send_blocking`](crate::Producer::send_blocking).
+    /// Those of [`Producer::send_blocking`].
     pub fn send_blocking(&self, topic: &str, message: Message) -> Result<Receipt, SendError> {
         let message = may_block(topic, message)?;
         match self.inner.resolver.producer_blocking(topic, slice::from_ref(&message)) {
             Ok(producer) => producer.send_blocking(message),
             Err(error) => Err(SendError::unresolved(topic, error, message)),
         }
+    }
+
+    /// Returns the producer for a send whose caller awaits the result.
+    async fn producer_for(&self, topic: &str, messages: &[Message]) -> Result<Producer, ResolveError> {
+        self.inner.resolver.producer_for(topic, messages, Demand::Awaited).await
     }
 }

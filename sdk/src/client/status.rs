@@ -1,4 +1,4 @@
-//! What a handle shows of itself.
+//! The status report of a handle.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,38 +10,38 @@ use crate::{
     producer::ProducerStats,
     registry::port::Session,
     routing::RoutingCounters,
-    telemetry::metrics::{Member, View},
+    telemetry::metrics::{Member, MetricsSample},
     util::serialize,
 };
 
-/// A handle at one moment.
+/// The state and counters of a handle.
 ///
-/// It can be serialised; names are those of the fields in `camelCase` and stay, fields may be added.
+/// Serializes with field names in `camelCase`. The names are stable, and fields may be added.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Status {
     /// The connection to the registry.
     pub registry: Session,
-    /// Topics that this handle sends to.
+    /// The number of topics that this handle sends to.
     pub topics: usize,
-    /// Its subscriptions, those without a group included.
+    /// The number of subscriptions, including standalone ones.
     pub groups: usize,
-    /// Routes in use that come from the snapshot on disk, because the registry has not answered yet.
+    /// The number of routes that come from the snapshot on disk because the registry has not responded yet.
     pub routes_from_snapshot: usize,
-    /// Age of the snapshot on disk, when there is one; as JSON `snapshotAgeMs`, in milliseconds.
+    /// The age of the snapshot on disk, if there is one. In JSON: `snapshotAgeMs`.
     #[serde(rename = "snapshotAgeMs", serialize_with = "serialize::some_millis")]
     pub snapshot_age: Option<Duration>,
-    /// Entries that cannot be followed now, with the reason; their last good route stands.
+    /// A message for each entry that cannot be applied. The last valid route stays in use.
     pub troubles: Vec<String>,
-    /// Counts of following the registry.
+    /// Routing counters.
     pub routing: RoutingCounters,
-    /// Sends.
+    /// Producer statistics.
     pub sends: ProducerStats,
 }
 
-/// What the metrics are read from, for as long as the handle is there.
-pub(super) fn view(inner: &Arc<Inner>) -> impl Fn() -> Option<View> + Send + use<> {
+/// Returns a function that samples the handle for its metrics, and returns `None` once the handle is dropped.
+pub(super) fn metrics_sampler(inner: &Arc<Inner>) -> impl Fn() -> Option<MetricsSample> + Send + use<> {
     let inner = Arc::downgrade(inner);
     let member = |ending: &Ending| Member {
         figures: ending.figures(),
@@ -50,7 +50,7 @@ pub(super) fn view(inner: &Arc<Inner>) -> impl Fn() -> Option<View> + Send + use
     };
     move || {
         let inner = inner.upgrade()?;
-        Some(View {
+        Some(MetricsSample {
             session: *inner.registry.session().borrow(),
             routing: inner.router.inspect(),
             sends: inner.producers.stats(),

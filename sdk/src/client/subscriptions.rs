@@ -1,4 +1,4 @@
-//! What a handle subscribes to: each group once, all ended with it.
+//! Tracks a handle's subscriptions, allows one per group, and stops them at shutdown.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -6,15 +6,16 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use zms_core::metadata::name::GroupName;
 
-use super::SubscriptionHealth;
+use super::health::SubscriptionHealth;
 use crate::{
     consumer::{Dropped, Ending, Fault, Health, SubscribeError},
     producer::Producers,
-    telemetry::statistics::{Clients, Look},
+    routing::ResolveError,
+    telemetry::statistics::{ClientSampler, Clients},
 };
 
-/// What a subscription gets to end that begins while its handle closes.
-const LATE_LIMIT: Duration = Duration::from_secs(5);
+/// The shutdown timeout of a subscription that starts while its handle is closing.
+const LATE_START_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How many ended subscriptions each list of the health report keeps.
 const MAX_ENDED: usize = 64;
@@ -22,37 +23,39 @@ const MAX_ENDED: usize = 64;
 /// The subscriptions of a handle.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
-    seats: Mutex<Seats>,
+    table: Mutex<SubscriptionTable>,
 }
 
 #[derive(Debug, Default)]
-struct Seats {
-    taken: BTreeMap<Subscribed, Option<Ending>>,
+struct SubscriptionTable {
+    running: BTreeMap<SubscriptionKey, Option<Ending>>,
     readers: u64,
-    /// Those that have ended by themselves or were dropped unused, the latest last, until their group is subscribed to again.
+    /// Subscriptions that failed or were dropped unused, oldest first, until their group is subscribed to again.
     failed: Vec<(GroupName, Option<Fault>)>,
     /// Groups whose subscription was dropped, until they are subscribed to again.
     dropped: Vec<GroupName>,
     closed: bool,
 }
 
-/// Who has a place.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Subscribed {
+enum SubscriptionKey {
     Group(GroupName),
-    /// One of any number without a group.
+    /// A standalone subscription, by sequence number.
     Reader(u64),
 }
 
-/// A subscription's place; free again when dropped.
+/// A subscription's entry in [`Subscriptions`]. Dropping it removes the entry.
 #[derive(Debug)]
-pub(super) struct Seat {
-    all: Arc<Subscriptions>,
-    who: Subscribed,
+pub(super) struct SubscriptionGuard {
+    subscriptions: Arc<Subscriptions>,
+    key: SubscriptionKey,
 }
 
-/// Those whom statistics are about, for as long as the handle is there.
-pub(super) fn clients(producers: &Arc<Producers>, subscriptions: &Arc<Subscriptions>) -> Look {
+/// Returns a function that samples the handle for its statistics, and returns `None` once the handle is dropped.
+pub(super) fn client_sampler(
+    producers: &Arc<Producers>,
+    subscriptions: &Arc<Subscriptions>,
+) -> ClientSampler {
     let (producers, subscriptions) = (Arc::downgrade(producers), Arc::downgrade(subscriptions));
     Box::new(move || {
         let (topics, members) = (producers.upgrade()?.figures(), subscriptions.upgrade()?.members());
@@ -61,49 +64,48 @@ pub(super) fn clients(producers: &Arc<Producers>, subscriptions: &Arc<Subscripti
 }
 
 impl Subscriptions {
-    /// Takes a group's place.
-    pub(super) fn take(self: &Arc<Self>, group: &GroupName) -> Result<Seat, SubscribeError> {
-        let mut seats = self.seats.lock();
-        if seats.closed {
-            return Err(SubscribeError::Unresolved(crate::routing::ResolveError::Closed));
+    /// Reserves the entry of a group.
+    pub(super) fn reserve(self: &Arc<Self>, group: &GroupName) -> Result<SubscriptionGuard, SubscribeError> {
+        let mut table = self.table.lock();
+        if table.closed {
+            return Err(SubscribeError::Unresolved(ResolveError::Closed));
         }
-        let who = Subscribed::Group(group.clone());
-        if seats.taken.contains_key(&who) {
+        let key = SubscriptionKey::Group(group.clone());
+        if table.running.contains_key(&key) {
             return Err(SubscribeError::AlreadySubscribed { group: group.clone() });
         }
-        seats.taken.insert(who.clone(), None);
-        Ok(Seat { all: Arc::clone(self), who })
+        table.running.insert(key.clone(), None);
+        Ok(SubscriptionGuard { subscriptions: Arc::clone(self), key })
     }
 
-    /// Takes a place for one that reads without a group.
-    pub(super) fn take_alone(self: &Arc<Self>) -> Result<Seat, SubscribeError> {
-        let mut seats = self.seats.lock();
-        if seats.closed {
-            return Err(SubscribeError::Unresolved(crate::routing::ResolveError::Closed));
+    /// Reserves an entry for a standalone subscription.
+    pub(super) fn reserve_standalone(self: &Arc<Self>) -> Result<SubscriptionGuard, SubscribeError> {
+        let mut table = self.table.lock();
+        if table.closed {
+            return Err(SubscribeError::Unresolved(ResolveError::Closed));
         }
-        seats.readers += 1;
-        let who = Subscribed::Reader(seats.readers);
-        seats.taken.insert(who.clone(), None);
-        Ok(Seat { all: Arc::clone(self), who })
+        table.readers += 1;
+        let key = SubscriptionKey::Reader(table.readers);
+        table.running.insert(key.clone(), None);
+        Ok(SubscriptionGuard { subscriptions: Arc::clone(self), key })
     }
 
-    /// Ends all subscriptions within `limit`, at the same time; how many did not end cleanly. None begins after it.
-    pub(super) async fn end_all(&self, limit: Duration) -> usize {
+    /// Stops all subscriptions concurrently and refuses new ones. Returns how many did not stop cleanly within `timeout`.
+    pub(super) async fn stop_all(&self, timeout: Duration) -> usize {
         let endings: Vec<Ending> = {
-            let mut seats = self.seats.lock();
-            seats.closed = true;
-            seats.taken.values().flatten().cloned().collect()
+            let mut table = self.table.lock();
+            table.closed = true;
+            table.running.values().flatten().cloned().collect()
         };
-        let ended = join_all(endings.iter().map(|ending| ending.end(limit))).await;
+        let ended = join_all(endings.iter().map(|ending| ending.end(timeout))).await;
         ended.into_iter().filter(Result::is_err).count()
     }
 
-    /// How each one is.
     pub(super) fn health(&self) -> Vec<SubscriptionHealth> {
-        // Outside of the lock: each takes locks of its own.
+        // Each subscription takes its own locks, so ours is released first.
         let (endings, failed) = {
-            let seats = self.seats.lock();
-            (seats.taken.values().flatten().cloned().collect::<Vec<_>>(), seats.failed.clone())
+            let table = self.table.lock();
+            (table.running.values().flatten().cloned().collect::<Vec<_>>(), table.failed.clone())
         };
         let running = endings.iter().map(|one| (one.group().clone(), one.health()));
         let ended = failed.into_iter().map(|(group, fault)| (group, Health::Stopped { fault }));
@@ -112,51 +114,50 @@ impl Subscriptions {
 
     /// Groups whose subscription ended because it was dropped.
     pub(super) fn dropped(&self) -> Vec<GroupName> {
-        self.seats.lock().dropped.clone()
+        self.table.lock().dropped.clone()
     }
 
-    /// Those that are members of a group; not those who read without one.
+    /// Returns the subscriptions that belong to a group.
     pub(super) fn members(&self) -> Vec<Ending> {
-        let member = |(who, ending): (&Subscribed, &Option<Ending>)| match who {
-            Subscribed::Group(_) => ending.clone(),
-            Subscribed::Reader(_) => None,
+        let member = |(key, ending): (&SubscriptionKey, &Option<Ending>)| match key {
+            SubscriptionKey::Group(_) => ending.clone(),
+            SubscriptionKey::Reader(_) => None,
         };
-        self.seats.lock().taken.iter().filter_map(member).collect()
+        self.table.lock().running.iter().filter_map(member).collect()
     }
 
-    /// How many subscriptions there are.
     pub(super) fn len(&self) -> usize {
-        self.seats.lock().taken.len()
+        self.table.lock().running.len()
     }
 }
 
-impl Seat {
-    /// The group's subscription runs. One that begins while the handle closes is ended at once.
+impl SubscriptionGuard {
+    /// Records that the subscription has started. Stops it at once if the handle is closing.
     pub(super) fn began(&self, ending: Ending) {
-        let mut seats = self.all.seats.lock();
-        if seats.closed {
-            ending.order(LATE_LIMIT);
+        let mut table = self.subscriptions.table.lock();
+        if table.closed {
+            ending.order(LATE_START_TIMEOUT);
         } else {
-            seats.failed.retain(|(group, _)| group != ending.group());
-            seats.dropped.retain(|group| group != ending.group());
-            seats.taken.insert(self.who.clone(), Some(ending));
+            table.failed.retain(|(group, _)| group != ending.group());
+            table.dropped.retain(|group| group != ending.group());
+            table.running.insert(self.key.clone(), Some(ending));
         }
     }
 }
 
-impl Drop for Seat {
+impl Drop for SubscriptionGuard {
     fn drop(&mut self) {
-        let mut seats = self.all.seats.lock();
-        let Some(ended) = seats.taken.remove(&self.who).flatten() else { return };
+        let mut table = self.subscriptions.table.lock();
+        let Some(ended) = table.running.remove(&self.key).flatten() else { return };
         let group = ended.group();
-        // A panicking poll thread releases its seat before it records the fault.
+        // A panicking poll thread releases its entry before it records the fault.
         let panicked = std::thread::panicking().then(|| Fault::Panicked { group: group.clone() });
         let fault = ended.fault().or(panicked);
         if fault.is_some() || ended.dropped() == Some(Dropped::Unused) {
-            push_bounded(&mut seats.failed, (group.clone(), fault));
+            push_bounded(&mut table.failed, (group.clone(), fault));
         }
-        if ended.dropped().is_some() && !seats.dropped.contains(group) {
-            push_bounded(&mut seats.dropped, group.clone());
+        if ended.dropped().is_some() && !table.dropped.contains(group) {
+            push_bounded(&mut table.dropped, group.clone());
         }
     }
 }

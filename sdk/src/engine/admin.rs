@@ -1,78 +1,83 @@
-//! Questions to clusters, and administration.
+//! The admin client of an engine.
 
 use std::{fmt, ops::Range, time::Duration};
 
 use zms_core::{
+    consumer::assignor::GroupDescription,
     metadata::name::{GroupName, TopicName},
     migration::TopicAccess,
 };
 
-use super::{CommittedOffset, EngineError, GroupDescription, LogRange};
+use super::{
+    consumer::{CommittedOffset, LogRange},
+    failure::EngineError,
+};
 
-/// A topic as its cluster knows it.
+/// The partitions and replicas of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicInfo {
     /// Number of partitions.
     pub partitions: i32,
-    /// Partitions without a leader now.
+    /// The partitions that have no leader.
     pub leaderless: Vec<i32>,
     /// Smallest number of replicas of any partition.
     pub replication: i32,
 }
 
-/// Questions to a cluster, and administration of its topics. All calls block up to their limit.
+/// An admin client for one cluster. Every call blocks for up to its timeout.
 pub trait ClusterAdmin: Send + Sync + fmt::Debug {
-    /// Kafka's own cluster id, as the brokers said it last. To learn who answers at the addresses now, open a new
-    /// handle.
+    /// Returns the cluster id that the brokers last reported. Open a new client to learn which cluster is at the address
+    /// now.
     ///
     /// # Errors
-    /// [`EngineError`] when no broker has answered yet and none does in time.
-    fn cluster_id(&self, limit: Duration) -> Result<String, EngineError>;
+    /// [`EngineError`] if no broker has responded yet and none does in time.
+    fn cluster_id(&self, timeout: Duration) -> Result<String, EngineError>;
 
-    /// What the cluster knows of a topic; `None` when it does not exist.
+    /// Describes a topic, or returns `None` if it does not exist.
     ///
     /// # Errors
-    /// [`EngineError`] when no broker answers.
-    fn topic(&self, topic: &TopicName, limit: Duration) -> Result<Option<TopicInfo>, EngineError>;
+    /// [`EngineError`] if no broker responds.
+    fn topic(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicInfo>, EngineError>;
 
     /// Creates a topic.
     ///
     /// # Errors
-    /// [`EngineError`] when it exists, the settings are refused, or no broker answers.
-    fn create_topic(&self, topic: &NewTopic, limit: Duration) -> Result<(), EngineError>;
+    /// [`EngineError`] if it exists, the brokers reject its configuration, or no broker responds.
+    fn create_topic(&self, topic: &NewTopic, timeout: Duration) -> Result<(), EngineError>;
 
-    /// Settings of a topic as they are in force.
+    /// Returns the effective configuration of a topic.
     ///
     /// # Errors
-    /// [`EngineError`] when it does not exist or no broker answers.
+    /// [`EngineError`] if the topic does not exist or no broker responds.
     fn topic_settings(
         &self,
         topic: &TopicName,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<std::collections::BTreeMap<String, String>, EngineError>;
 
-    /// Settings of each broker as they are in force; those that do not answer are left out, and all of a
-    /// kind of cluster that does not tell.
+    /// Returns the effective configuration of each broker that responds. Empty if the engine does not support this.
     ///
     /// # Errors
-    /// [`EngineError`] when none answers, or none may be asked.
-    fn broker_settings(&self, _limit: Duration) -> Result<Vec<BrokerSettings>, EngineError> {
+    /// [`EngineError`] if every broker denies the request or fails to respond.
+    fn broker_settings(&self, _timeout: Duration) -> Result<Vec<BrokerSettings>, EngineError> {
         Ok(Vec::new())
     }
 
-    /// Who may read and write a topic, which need not exist; [`TopicAccess::Untold`] where the engine cannot tell.
+    /// Returns the Read and Write ACLs of a topic, which need not exist, or [`TopicAccess::Untold`] if the engine does not
+    /// support this.
     ///
     /// # Errors
-    /// [`EngineError`] when no broker answers, with [`FailureKind::Denied`](super::FailureKind::Denied) when they do not tell this client.
-    fn access(&self, _topic: &TopicName, _limit: Duration) -> Result<TopicAccess, EngineError> {
+    /// [`EngineError`] if no broker responds, or with [`FailureKind::Denied`](super::FailureKind::Denied) if this client
+    /// may not list ACLs.
+    fn access(&self, _topic: &TopicName, _timeout: Duration) -> Result<TopicAccess, EngineError> {
         Ok(TopicAccess::Untold)
     }
 
-    /// The log of each partition, up to the high watermark.
+    /// Returns the log start offset and high watermark of each partition.
     ///
     /// # Errors
-    /// [`EngineError`] when a partition has no leader or no broker answers.
-    fn log_ranges(&self, topic: &TopicName, limit: Duration) -> Result<Vec<LogRange>, EngineError>;
+    /// [`EngineError`] if a partition has no leader or no broker responds.
+    fn log_ranges(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<LogRange>, EngineError>;
 
     /// Returns the high watermarks of each topic's partitions, in the order of `topics`.
     ///
@@ -82,51 +87,50 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
         topics.iter().map(ends).collect()
     }
 
-    /// Committed positions of a group on a topic, without joining it.
+    /// Returns a group's committed offsets on a topic, without joining the group.
     ///
     /// # Errors
-    /// [`EngineError`] when no broker answers.
+    /// [`EngineError`] if no broker responds.
     fn committed(
         &self,
         group: &GroupName,
         topic: &TopicName,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Vec<CommittedOffset>, EngineError>;
 
-    /// The first offset of each partition whose message is not older than a time, in milliseconds since the Unix epoch;
-    /// `None` behind the last message.
+    /// Returns each partition's first offset at or after a time in Unix milliseconds, or `None` if it has no such record.
     ///
     /// # Errors
-    /// [`EngineError`] when the topic does not exist or no broker answers.
+    /// [`EngineError`] if the topic does not exist or no broker responds.
     fn offsets_for_times(
         &self,
         topic: &TopicName,
         timestamp_ms: i64,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError>;
 
-    /// Commits positions for a group that has no members.
+    /// Commits offsets for an empty group.
     ///
     /// # Errors
-    /// [`EngineError`], with [`FailureKind::Superseded`](super::FailureKind::Superseded) when the group has members.
+    /// [`EngineError`], with [`FailureKind::Superseded`](super::FailureKind::Superseded) if the group has members.
     fn set_positions(
         &self,
         group: &GroupName,
         topic: &TopicName,
-        positions: &[CommittedOffset],
-        limit: Duration,
+        offsets: &[CommittedOffset],
+        timeout: Duration,
     ) -> Result<(), EngineError>;
 
-    /// Whether a stretch of a partition's log holds any message that consumers get: offsets alone do not tell, for
-    /// compaction and transactions leave gaps. `true` where the engine cannot tell.
+    /// Returns whether an offset range of a partition holds a record that consumers would receive. Compaction and
+    /// transactions leave offsets without one. Returns `true` if the engine does not support this.
     ///
     /// # Errors
-    /// [`EngineError`] when no broker answers.
+    /// [`EngineError`] if no broker responds.
     fn has_messages(
         &self,
         _topic: &TopicName,
-        (_partition, _stretch): (i32, Range<i64>),
-        _limit: Duration,
+        (_partition, _offsets): (i32, Range<i64>),
+        _timeout: Duration,
     ) -> Result<bool, EngineError> {
         Ok(true)
     }
@@ -143,39 +147,39 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
         Ok(None)
     }
 
-    /// The members of a group, with what they have of a topic; empty where the engine cannot tell.
+    /// Returns the members of a group with their partitions of `topic`. Empty if the engine does not support this.
     ///
     /// # Errors
-    /// [`EngineError`] when no broker answers.
+    /// [`EngineError`] if no broker responds.
     fn members(
         &self,
         _group: &GroupName,
         _topic: &TopicName,
-        _limit: Duration,
+        _timeout: Duration,
     ) -> Result<Vec<GroupMember>, EngineError> {
         Ok(Vec::new())
     }
 }
 
-/// A member of a consumer group, as the brokers know it.
+/// A member of a consumer group, as the coordinator reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMember {
-    /// The id that the group has given it.
+    /// The member id.
     pub id: String,
-    /// Its `client.id`.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// The address that it comes from.
+    /// The member's address.
     pub host: String,
-    /// What it has of the topic.
+    /// The member's assigned partitions of the topic.
     pub partitions: Vec<i32>,
 }
 
-/// What one broker is set to.
+/// The configuration of one broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerSettings {
-    /// Its id.
+    /// The broker id.
     pub broker: i32,
-    /// The settings in force, by Kafka's names; secrets are left out.
+    /// The effective settings by Kafka's names, without sensitive ones.
     pub settings: std::collections::BTreeMap<String, String>,
 }
 

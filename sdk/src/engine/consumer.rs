@@ -1,37 +1,39 @@
-//! Consumers: partitions that come and go, their messages and positions.
+//! The consumer client of an engine.
 
 use std::time::Duration;
 
-use super::{EngineError, Records, TopicId};
+use zms_core::consumer::commit_metadata::TopicId;
 
-/// A committed position: the offset of the next message to handle.
+use super::{failure::EngineError, records::Records};
+
+/// The committed offset of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedOffset {
     /// Partition.
     pub partition: i32,
-    /// Offset of the next message to handle.
+    /// The offset of the next record to process.
     pub offset: i64,
-    /// Text kept with it; empty when none.
+    /// The commit metadata; empty if there is none.
     pub metadata: String,
 }
 
-/// Where a partition's reading starts.
+/// The offset at which fetching starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// The oldest message still there.
+    /// The log start offset.
     Earliest,
-    /// The end.
+    /// The log end offset.
     Latest,
     /// This offset.
     At(i64),
 }
 
-/// The log of one partition: `[low, high)`.
+/// The offsets `low..high` of a partition's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogRange {
-    /// Offset of the oldest message still there.
+    /// The log start offset.
     pub low: i64,
-    /// High watermark: the offset that the next message will get.
+    /// The high watermark.
     pub high: i64,
 }
 
@@ -44,63 +46,68 @@ pub struct TopicMetadata {
     pub partitions: i32,
 }
 
-/// Learns of assignments. Called inside [`ConsumerClient::poll`], [`ConsumerClient::assign`] and
-/// [`ConsumerClient::close`], on their thread.
+/// Receives rebalance events. Runs on the calling thread of [`ConsumerClient::poll`], [`ConsumerClient::assign`] and
+/// [`ConsumerClient::close`].
 pub trait AssignmentListener: Send + Sync {
-    /// These partitions are given to this member, none when the group has more members than partitions; the answer tells
-    /// where each starts. Partitions not answered for wait: seek when it is known, then resume
-    /// them. All others are delivered from then on, whatever was paused in an earlier assignment.
+    /// Handles newly assigned partitions and returns their start offsets. `partitions` is empty if the group has more
+    /// members than partitions.
+    ///
+    /// A partition without a start offset stays paused until the caller seeks and resumes it. The others are fetched at
+    /// once, even if they were paused in an earlier assignment.
     fn assigned(&self, control: &dyn ConsumerControl, partitions: &[i32]) -> Vec<(i32, Start)>;
 
-    /// These partitions are taken away when this returns. `lost`: they are gone already and commits are in vain.
+    /// Handles partitions that are revoked when this returns. If `lost`, the member no longer owns them and a commit would
+    /// fail.
     fn revoked(&self, control: &dyn ConsumerControl, partitions: &[i32], lost: bool);
 }
 
-/// Questions and orders that a consumer's own thread may give at any time, also inside [`AssignmentListener`] calls.
+/// The operations that a consumer's thread can call at any time, including from an [`AssignmentListener`].
 pub trait ConsumerControl {
-    /// Stops delivery of these partitions; what was fetched ahead may be kept. Partitions that are not assigned are
-    /// passed over.
+    /// Stops delivering records of these partitions. Prefetched records may be kept. Ignores unassigned partitions.
     fn pause(&self, partitions: &[i32]);
 
-    /// Starts delivery again.
+    /// Resumes delivering records of these partitions.
     fn resume(&self, partitions: &[i32]);
 
-    /// Moves the fetch position of an assigned partition.
+    /// Sets the fetch position of an assigned partition.
     ///
     /// # Errors
-    /// [`EngineError`] when the partition is not assigned or the broker did not answer.
-    fn seek(&self, partition: i32, start: Start, limit: Duration) -> Result<(), EngineError>;
+    /// [`EngineError`] if the partition is not assigned or the broker does not respond.
+    fn seek(&self, partition: i32, start: Start, timeout: Duration) -> Result<(), EngineError>;
 
-    /// Blocking: commits these positions and waits for the broker's answer, some seconds at most; it may still take
-    /// effect after that. Only for partitions that are held: a commit by a member that has just lost its place makes
-    /// it begin its joining anew, so one that retries without polling may never get in again.
+    /// Commits offsets and blocks for a few seconds at most. The commit may still take effect after a timeout.
+    ///
+    /// Commit only assigned partitions. A commit by an evicted member restarts its join, so a caller that retries without
+    /// polling may never rejoin.
     ///
     /// # Errors
-    /// [`EngineError`] when one of them failed; with [`FailureKind::Superseded`](super::FailureKind::Superseded) the group has moved on.
-    fn commit(&self, positions: &[CommittedOffset]) -> Result<(), EngineError>;
+    /// [`EngineError`] if any partition failed, with [`FailureKind::Superseded`](super::FailureKind::Superseded) if the
+    /// group has rebalanced.
+    fn commit(&self, offsets: &[CommittedOffset]) -> Result<(), EngineError>;
 
-    /// Blocking: committed positions of the group; partitions without one are left out.
+    /// Blocking: returns the group's committed offsets, omitting partitions that have none.
     ///
     /// # Errors
-    /// [`EngineError`] when the broker does not answer in time.
-    fn committed(&self, partitions: &[i32], limit: Duration) -> Result<Vec<CommittedOffset>, EngineError>;
+    /// [`EngineError`] if the broker does not respond in time.
+    fn committed(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<CommittedOffset>, EngineError>;
 
-    /// Blocking: the logs of these partitions, up to the high watermark; those that do not answer may be left out.
+    /// Blocking: returns the log start offset and high watermark of these partitions. May omit those whose leader does not
+    /// respond.
     ///
     /// # Errors
-    /// [`EngineError`] when none answers in time. One partition without a leader may use up the time of all.
-    fn log_ranges(&self, partitions: &[i32], limit: Duration) -> Result<Vec<(i32, LogRange)>, EngineError>;
+    /// [`EngineError`] if no leader responds in time. One leaderless partition may use up the whole timeout.
+    fn log_ranges(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<(i32, LogRange)>, EngineError>;
 
-    /// Blocking: for each of these partitions the offset of its first message whose timestamp is not before
-    /// `timestamp_ms`, `None` where there is none; those that do not answer may be left out.
+    /// Blocking: returns each partition's first offset at or after `timestamp_ms`, or `None` if it has no such record. May
+    /// omit partitions whose leader does not respond.
     ///
     /// # Errors
-    /// [`EngineError`] when none answers in time.
+    /// [`EngineError`] if no leader responds in time.
     fn offsets_for_times(
         &self,
         partitions: &[i32],
         timestamp_ms: i64,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError>;
 
     /// Blocking: requests the topic's metadata from the cluster. Returns `None` if the engine does not support this.
@@ -112,52 +119,52 @@ pub trait ConsumerControl {
     }
 }
 
-/// A consumer of one topic on one cluster, a member of a group or not. Belongs to one thread.
+/// A consumer of one topic on one cluster, as a group member or with manual assignment. Used by one thread.
 pub trait ConsumerClient: ConsumerControl + Send {
-    /// Waits up to `limit` for a first record, then takes what is there, up to `max` records, into `into`. Must be
-    /// called at least once in `max.poll.interval.ms`, also while everything is paused.
+    /// Waits up to `timeout` for a record, then appends up to `max` available records to `into`.
+    ///
+    /// Must be called at least once per `max.poll.interval.ms`, even while all partitions are paused.
     ///
     /// # Errors
-    /// [`EngineError`] for whatever the client reports; all but [`FailureKind::Fatal`](super::FailureKind::Fatal) and [`FailureKind::Fenced`](super::FailureKind::Fenced) pass,
-    /// keep polling.
-    fn poll(&mut self, limit: Duration, max: usize, into: &mut Vec<Records>) -> Result<(), EngineError>;
+    /// Any [`EngineError`] that the client reports. Keep polling unless its kind is
+    /// [`FailureKind::Fatal`](super::FailureKind::Fatal) or [`FailureKind::Fenced`](super::FailureKind::Fenced).
+    fn poll(&mut self, timeout: Duration, max: usize, into: &mut Vec<Records>) -> Result<(), EngineError>;
 
-    /// As [`commit`](ConsumerControl::commit), but does not wait for the answer, which [`poll_commit`] gives. One that
-    /// is still on its way is given up: it may still take effect, but never after a later commit.
+    /// Starts an asynchronous [`commit`](ConsumerControl::commit), whose result [`poll_commit`](Self::poll_commit) returns.
     ///
-    /// [`poll_commit`]: Self::poll_commit
+    /// It supersedes an outstanding commit, which may still take effect, but never after this one.
     ///
     /// # Errors
-    /// [`EngineError`] when the client does not take it.
-    fn begin_commit(&mut self, positions: &[CommittedOffset]) -> Result<(), EngineError>;
+    /// [`EngineError`] if the client rejects the offsets.
+    fn begin_commit(&mut self, offsets: &[CommittedOffset]) -> Result<(), EngineError>;
 
-    /// The answer to the last [`begin_commit`](Self::begin_commit), once; `None` while there is none. Never waits.
+    /// Returns the result of the latest [`begin_commit`](Self::begin_commit) once it is available, and only once. Does not
+    /// block.
     fn poll_commit(&mut self) -> Option<Result<(), EngineError>>;
 
-    /// Of a consumer opened as [`Membership::Alone`](super::Membership::Alone): takes these partitions, beside those that it has.
-    /// [`AssignmentListener::assigned`] is called for them before this returns; those that it does not answer for start at
-    /// the end. Nobody takes them away again.
+    /// Adds partitions to a consumer opened with [`Membership::Alone`](super::Membership::Alone). They are never revoked.
+    ///
+    /// Calls [`AssignmentListener::assigned`] for their start offsets before it returns.
     ///
     /// # Errors
-    /// [`EngineError`] when the client refuses.
+    /// [`EngineError`] if the client rejects the assignment.
     fn assign(&mut self, partitions: &[i32]) -> Result<(), EngineError>;
 
-    /// Blocking: how many partitions the topic has, 0 when it does not exist.
+    /// Blocking: returns the topic's partition count, or 0 if it does not exist.
     ///
     /// # Errors
-    /// [`EngineError`] when no broker answers in time.
-    fn partitions(&self, limit: Duration) -> Result<i32, EngineError>;
+    /// [`EngineError`] if no broker responds in time.
+    fn partitions(&self, timeout: Duration) -> Result<i32, EngineError>;
 
     /// Makes the client pick up new partitions now. A group member starts a rebalance if there are any.
     ///
     /// # Errors
-    /// [`EngineError`] when no broker answers.
+    /// [`EngineError`] if no broker responds.
     fn refresh_partitions(&mut self, _timeout: Duration) -> Result<(), EngineError> {
         Ok(())
     }
 
-    /// The end of a partition's log (the offset that the next message will get) as the last fetch found it. Asks nobody;
-    /// `None` when it is not known, or the engine does not tell.
+    /// A partition's high watermark as of the last fetch, if known. Does not block.
     fn known_end(&self, _partition: i32) -> Option<i64> {
         None
     }
@@ -178,6 +185,6 @@ pub trait ConsumerClient: ConsumerControl + Send {
         None
     }
 
-    /// Blocking: leaves the group ([`AssignmentListener::revoked`] is called for what is held) and closes.
+    /// Blocking: revokes the assignment through [`AssignmentListener::revoked`], leaves the group and closes the client.
     fn close(self: Box<Self>);
 }

@@ -1,17 +1,18 @@
-//! Clients that answer through a control of their own.
+//! Implements [`ConsumerControl`] by delegation.
 
 use std::time::Duration;
 
-use super::{CommittedOffset, ConsumerControl, EngineError, LogRange, Start, TopicMetadata};
+use super::{
+    consumer::{CommittedOffset, ConsumerControl, LogRange, Start, TopicMetadata},
+    failure::EngineError,
+};
 
-/// A client whose questions and orders all go through another control, made for the call.
+/// A client that delegates every [`ConsumerControl`] call to a short-lived view of itself.
 pub(crate) trait Controlled {
-    /// That control.
     type Control<'a>: ConsumerControl
     where
         Self: 'a;
 
-    /// Makes it.
     fn control(&self) -> Self::Control<'_>;
 }
 
@@ -24,20 +25,20 @@ impl<T: Controlled> ConsumerControl for T {
         self.control().resume(partitions);
     }
 
-    fn seek(&self, partition: i32, start: Start, limit: Duration) -> Result<(), EngineError> {
-        self.control().seek(partition, start, limit)
+    fn seek(&self, partition: i32, start: Start, timeout: Duration) -> Result<(), EngineError> {
+        self.control().seek(partition, start, timeout)
     }
 
-    fn commit(&self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
-        self.control().commit(positions)
+    fn commit(&self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
+        self.control().commit(offsets)
     }
 
-    fn committed(&self, partitions: &[i32], limit: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
-        self.control().committed(partitions, limit)
+    fn committed(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
+        self.control().committed(partitions, timeout)
     }
 
-    fn log_ranges(&self, partitions: &[i32], limit: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
-        self.control().log_ranges(partitions, limit)
+    fn log_ranges(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
+        self.control().log_ranges(partitions, timeout)
     }
 
     fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
@@ -48,8 +49,8 @@ impl<T: Controlled> ConsumerControl for T {
         &self,
         partitions: &[i32],
         timestamp_ms: i64,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
-        self.control().offsets_for_times(partitions, timestamp_ms, limit)
+        self.control().offsets_for_times(partitions, timestamp_ms, timeout)
     }
 }

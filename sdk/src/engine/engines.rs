@@ -12,11 +12,11 @@ use zms_core::{
 };
 
 use super::{
-    ConsumerSpec, Engine, OpenError, ProducerSpec,
     admin::ClusterAdmin,
     consumer::{AssignmentListener, ConsumerClient},
     failure::{EngineError, FailureKind},
     migration::{HistoryCopier, MigrationClient, MigrationEngine},
+    open::{ConsumerSpec, Engine, OpenError, ProducerSpec},
     producer::ProducerClient,
 };
 

@@ -1,53 +1,53 @@
-//! What can go wrong, as far as decisions depend on it.
+//! Errors of an engine, classified by how the SDK reacts to them.
 
-/// What kind of broker-side or client-side failure happened, as far as decisions depend on it.
+/// The class of a broker or client error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FailureKind {
-    /// No broker answered in time.
+    /// No broker responded in time.
     Unreachable,
-    /// The message is larger than the client's or the topic's limit, or the text of a commit than the broker's.
+    /// The message exceeds the client's or the topic's size limit, or commit metadata exceeds the broker's.
     TooLarge,
     /// The topic (or partition) does not exist on this cluster.
     UnknownTopic,
-    /// Not allowed to do this, or not known to the brokers at all.
+    /// Authentication or authorization failed.
     Denied,
-    /// The brokers do not take the client as it is set: a session timeout out of their range, another assignment strategy
-    /// than the group's, a mechanism or a version that they do not support.
+    /// The brokers reject the client's configuration: its session timeout, assignment strategy, SASL mechanism or protocol
+    /// version.
     Unsuited,
-    /// The broker refused the record for good (closed topic, invalid record, policy).
+    /// The broker rejected the record permanently, because of a write fence, an invalid record or a policy.
     Rejected,
     /// The client's own queue is full.
     QueueFull,
-    /// The client is closing and gave the record up.
+    /// The client is closing and purged the record.
     Purged,
-    /// The group moved on without this member (rebalance, generation, fencing).
+    /// The group has rebalanced, or has evicted this member.
     Superseded,
-    /// Another client has joined the group as the same static member. This one has failed for good; to open another one
-    /// would fence that one in turn.
+    /// Another client has joined the group with the same static member id. This client is unusable, and a replacement would
+    /// fence the other one in turn.
     Fenced,
-    /// The client has failed for good and must be replaced.
+    /// The client is unusable and must be replaced.
     Fatal,
-    /// Anything else; may pass.
+    /// Any other error. It may be transient.
     Other,
     /// A fetched batch is corrupt, or this build lacks its compression codec. Its partition stops there.
     Undecodable,
 }
 
 impl FailureKind {
-    /// Whether it stays until somebody mends its cause; the client goes on trying where it can.
+    /// Returns whether the error persists until its cause is fixed. The client keeps retrying where it can.
     pub fn is_lasting(self) -> bool {
         matches!(self, Self::Denied | Self::Unsuited | Self::Fenced | Self::Fatal | Self::Undecodable)
     }
 }
 
-/// A failure in the engine: its kind, and the words of the client library.
+/// An error from an engine.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{reason}")]
 pub struct EngineError {
-    /// What decisions depend on.
+    /// The class of the error.
     pub kind: FailureKind,
-    /// The client library's words, with its error code.
+    /// The client library's message and error code.
     pub reason: String,
 }
 

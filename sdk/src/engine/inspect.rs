@@ -7,7 +7,7 @@ use std::{
 
 use zms_core::{metadata::name::TopicName, migration::Acl};
 
-use super::EngineError;
+use super::failure::EngineError;
 
 /// Inspects a cluster. Every call blocks for up to about its timeout, and changes nothing.
 pub trait Inspector {

@@ -1,4 +1,4 @@
-//! What moving a topic asks of a cluster, beside what services ask. A port; the Kafka adapter is in [`crate::kafka`].
+//! The broker operations that a migration needs. The Kafka implementation is in [`crate::kafka`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,8 +17,13 @@ use zms_core::{
     },
 };
 
+use super::{
+    admin::{ClusterAdmin, NewTopic},
+    failure::EngineError,
+    open::OpenError,
+};
+
 pub use super::copy::{CopyError, CopyOffsets, HistoryCopier};
-use super::{ClusterAdmin, EngineError, NewTopic, OpenError};
 
 /// The configuration of a topic on one cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -57,12 +62,12 @@ impl fmt::Display for BrokerVersion {
     }
 }
 
-/// Opens clusters for those who move topics.
+/// Opens the clients that a migration uses on one kind of broker.
 pub trait MigrationEngine: Send + Sync + fmt::Debug + 'static {
-    /// Opens a cluster. Does not wait for it to be reachable.
+    /// Opens a client without waiting for the cluster.
     ///
     /// # Errors
-    /// [`OpenError`] when the configuration is refused.
+    /// [`OpenError`] if the configuration is invalid.
     fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MigrationClient>, OpenError>;
 
     /// Creates a copier for a topic, without waiting for the clusters; `None` if the engine does not offer this.
@@ -79,7 +84,7 @@ pub trait MigrationEngine: Send + Sync + fmt::Debug + 'static {
     }
 }
 
-/// A cluster as whoever moves a topic sees it. All calls block, up to about their limit.
+/// The migration coordinator's client for one cluster. Every call blocks for up to about its timeout.
 pub trait MigrationClient: Send + Sync + fmt::Debug {
     /// Returns the queries of the preflight checks. Without them, those checks report that their facts are unknown.
     #[doc(hidden)]
@@ -98,15 +103,15 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
         Ok(None)
     }
 
-    /// Asks the brokers about a topic.
+    /// Runs a query about a topic.
     ///
     /// # Errors
-    /// [`EngineError`] when not everybody who has to answer does.
+    /// [`EngineError`] unless every broker that the query needs responds.
     fn answer(
         &self,
         topic: &TopicName,
-        fact: &BrokerQuery,
-        limit: Duration,
+        query: &BrokerQuery,
+        timeout: Duration,
     ) -> Result<BrokerResponse, EngineError>;
 
     /// Returns the cluster's admin client, if the engine has one that reports group members. Without it, the consumers
@@ -228,10 +233,14 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
         Ok(None)
     }
 
-    /// Has the brokers do something with a topic.
+    /// Applies an action to a topic.
     ///
     /// # Errors
-    /// [`EngineError`] when it was not done, or nobody knows whether it was.
-    fn carry_out(&self, topic: &TopicName, action: &BrokerAction, limit: Duration)
-    -> Result<(), EngineError>;
+    /// [`EngineError`] if the action failed or its outcome is unknown.
+    fn carry_out(
+        &self,
+        topic: &TopicName,
+        action: &BrokerAction,
+        timeout: Duration,
+    ) -> Result<(), EngineError>;
 }

@@ -1,60 +1,63 @@
-//! Producers: records handed over, and what became of each.
+//! The producer client of an engine, and its delivery results.
 
 use std::{any::Any, fmt, time::Duration};
 
 use zms_core::metadata::name::TopicName;
 
-use super::{EngineError, FailureKind, TopicInfo};
+use super::{
+    admin::TopicInfo,
+    failure::{EngineError, FailureKind},
+};
 use crate::message::Message;
 
-/// Payload and key of a record are copied by clients, to be kept until its report, if they are no larger together: what a
-/// record takes of memory is counted so.
+/// A client copies a record whose key and payload have at most this many bytes, and keeps the copy until the delivery
+/// report. The send buffer accounts for that copy.
 pub const COPIED: usize = 128;
 
-/// How a record handed over ended. Exactly one for each.
+/// The delivery result of a record. Every accepted record gets exactly one.
 #[derive(Debug, Clone)]
 pub enum Outcome {
-    /// The broker acknowledged it.
+    /// The broker acknowledged the record.
     Delivered {
         /// Partition.
         partition: i32,
-        /// Offset, where the broker told.
+        /// The offset, if the broker reported it.
         offset: Option<i64>,
         /// Timestamp in milliseconds since the Unix epoch, where known.
         timestamp_ms: Option<i64>,
     },
-    /// It certainly never was persisted: safe to send again.
+    /// The record was not persisted, so it is safe to send again.
     NotSent(EngineError),
-    /// The same, and the broker refused it for good where it was sent: here it is, for another try elsewhere.
+    /// The broker rejected the record permanently. The message is returned so that it can be sent to another cluster.
     Returned(EngineError, Box<Message>),
-    /// It may have been persisted.
+    /// The record may have been persisted.
     Unknown(EngineError),
 }
 
-/// Learns how one record ended. Whoever made the ticket gets its own type back from [`Ticket::into_completion`].
+/// The callback for one record's delivery result. [`Ticket::into_completion`] returns it for downcasting.
 pub trait Completion: Any + Send {
-    /// Called exactly once, on the client's own thread: must not block.
+    /// Called exactly once, on the client's thread. Must not block.
     fn complete(self: Box<Self>, outcome: Outcome);
 
-    /// The same in place of it, for one of several that end together: what is done once for all of them may be put off
-    /// until the batch is settled.
+    /// Called instead of [`complete`](Self::complete) when several records complete together. Work that they share can be
+    /// deferred to `batch`.
     fn complete_in(self: Box<Self>, outcome: Outcome, _batch: &mut Batch) {
         self.complete(outcome);
     }
 }
 
-/// Completions that end together, and what they put off until all of them are told. Dropping it settles it.
+/// The deferred work of completions that run together. Dropping the batch runs it.
 #[derive(Default)]
 pub struct Batch(Option<Box<dyn DeferredWork>>);
 
-/// What completions put off.
+/// Work that several completions share.
 pub trait DeferredWork: Any + Send {
-    /// Does it. More may be put off afterwards.
+    /// Runs the work. More may be deferred afterwards.
     fn settle(&mut self);
 }
 
 impl Batch {
-    /// What completions of this kind put off.
+    /// Returns the deferred work of type `T`, after running any work of another type.
     #[expect(clippy::missing_panics_doc, reason = "never")]
     pub fn put_off<T: DeferredWork + Default>(&mut self) -> &mut T {
         let of_this_kind = self.0.as_deref().is_some_and(|other| (other as &dyn Any).is::<T>());
@@ -63,10 +66,10 @@ impl Batch {
             self.0 = None;
         }
         let any: &mut dyn Any = &mut **self.0.get_or_insert_with(|| Box::<T>::default());
-        any.downcast_mut().expect("it is of this kind, or was made just now")
+        any.downcast_mut().expect("the type was just checked")
     }
 
-    /// Does what was put off.
+    /// Runs the deferred work.
     pub fn settle(&mut self) {
         if let Some(put_off) = &mut self.0 {
             put_off.settle();
@@ -86,8 +89,7 @@ impl fmt::Debug for Batch {
     }
 }
 
-/// A promise of exactly one [`Outcome`]. Dropped without one, it completes as [`Outcome::Unknown`], so that no sender
-/// ever waits for nothing.
+/// The obligation to report exactly one [`Outcome`]. Dropping it reports [`Outcome::Unknown`], so a send never hangs.
 pub struct Ticket(Option<Box<dyn Completion>>);
 
 impl Ticket {
@@ -96,26 +98,26 @@ impl Ticket {
         Self(Some(completion))
     }
 
-    /// Fulfils the promise.
+    /// Reports the outcome.
     pub fn complete(mut self, outcome: Outcome) {
         if let Some(completion) = self.0.take() {
             completion.complete(outcome);
         }
     }
 
-    /// Fulfils the promise, along with others.
+    /// Reports the outcome as part of a batch.
     pub fn complete_in(mut self, outcome: Outcome, batch: &mut Batch) {
         if let Some(completion) = self.0.take() {
             completion.complete_in(outcome, batch);
         }
     }
 
-    /// Who learns of it.
+    /// Returns the completion.
     pub fn completion(&self) -> Option<&dyn Completion> {
         self.0.as_deref()
     }
 
-    /// Takes the promise back: for whoever gets its record back in [`Refused`] and tries another client.
+    /// Returns the completion without calling it, so that a [`Refused`] record can be sent through another client.
     pub fn into_completion(mut self) -> Option<Box<dyn Completion>> {
         self.0.take()
     }
@@ -126,7 +128,7 @@ impl Drop for Ticket {
         if let Some(completion) = self.0.take() {
             completion.complete(Outcome::Unknown(EngineError {
                 kind: FailureKind::Other,
-                reason: "the client dropped the record without a report".to_owned(),
+                reason: "the client dropped the record without a delivery report".to_owned(),
             }));
         }
     }
@@ -138,28 +140,29 @@ impl fmt::Debug for Ticket {
     }
 }
 
-/// A record that was not taken: everything comes back.
+/// A record that the client did not accept.
 #[derive(Debug)]
 pub struct Refused {
-    /// Why.
+    /// The reason.
     pub error: EngineError,
     /// The message, unchanged.
     pub message: Message,
-    /// Its ticket, not completed.
+    /// The ticket, not yet completed.
     pub ticket: Ticket,
 }
 
 /// A producer on one cluster, shared by many topics.
 pub trait ProducerClient: Send + Sync + fmt::Debug {
-    /// Hands a record over. Never blocks. Records of one partition are sent in the order of these calls.
+    /// Enqueues a record without blocking. Records of one partition are sent in call order.
     ///
     /// # Errors
-    /// [`Refused`] with the message and ticket when the client did not take it.
+    /// [`Refused`] returns the message and ticket if the client did not accept them.
     #[expect(clippy::result_large_err, reason = "the refused message goes back to its owner")]
     fn produce(&self, topic: &TopicName, message: Message, ticket: Ticket) -> Result<(), Refused>;
 
-    /// Hands several records over, in order. Never blocks. Those that were not taken, in order. When the client fails for
-    /// good or is closed meanwhile, none behind the first one concerned is taken.
+    /// Enqueues records in order without blocking, and returns the refused ones in order.
+    ///
+    /// If the client fails fatally or closes during the call, it refuses all remaining records.
     fn produce_all(&self, topic: &TopicName, records: Vec<(Message, Ticket)>) -> Vec<Refused> {
         let mut refused: Vec<Refused> = Vec::new();
         for (message, ticket) in records {
@@ -174,22 +177,21 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
         refused
     }
 
-    /// Takes back records that are handed over and not reported, of those whose completion `wanted` accepts: their
-    /// messages and tickets, in the order in which they were handed over. The client may still send them, but nobody
-    /// learns what becomes of that. None where the engine cannot.
+    /// Takes back the in-flight records whose completion matches `wanted`, in the order in which they were enqueued.
+    ///
+    /// The client may still send them, but does not report the result. Returns none if the engine does not support this.
     fn recall(&self, _wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {
         Vec::new()
     }
 
-    /// Blocking: fetches metadata of a topic, so that its first record does not wait for it.
+    /// Blocking: fetches a topic's metadata, so that its first record does not wait for it.
     ///
     /// # Errors
-    /// [`EngineError`] when the cluster is unreachable or the topic unknown on it.
-    fn warm(&self, topic: &TopicName, limit: Duration) -> Result<TopicInfo, EngineError>;
+    /// [`EngineError`] if the cluster is unreachable or the topic does not exist.
+    fn warm(&self, topic: &TopicName, timeout: Duration) -> Result<TopicInfo, EngineError>;
 
-    /// Blocking: connects to those who lead the topic's partitions, as far as they answer, so that the first records do not
-    /// wait for that. Nothing where the engine cannot.
-    fn meet(&self, _topic: &TopicName, _limit: Duration) {}
+    /// Blocking: connects to the topic's partition leaders, so that its first records do not wait for that. Best effort.
+    fn meet(&self, _topic: &TopicName, _timeout: Duration) {}
 
     /// Blocking: checks that this client may write to the topic, as far as the brokers report that.
     ///
@@ -203,22 +205,22 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// topic through another client. Engines whose clients recover by themselves keep the default, `false`.
     ///
     /// # Errors
-    /// [`EngineError`] when the cluster does not answer.
-    fn was_recreated(&self, _topic: &TopicName, _limit: Duration) -> Result<bool, EngineError> {
+    /// [`EngineError`] if the cluster does not respond.
+    fn was_recreated(&self, _topic: &TopicName, _timeout: Duration) -> Result<bool, EngineError> {
         Ok(false)
     }
 
-    /// Records handed over and not yet reported.
+    /// Returns the number of records that await their delivery report.
     fn outstanding(&self) -> usize;
 
-    /// Blocking: has what waits for its batch to fill sent without further waiting, until nothing is outstanding or the
-    /// limit has passed. Does nothing where records do not wait.
-    fn hurry(&self, _limit: Duration) {}
+    /// Blocking: sends lingering records at once, until none is outstanding or the timeout expires.
+    fn hurry(&self, _timeout: Duration) {}
 
-    /// The failure after which this client cannot work any more, if there was one.
+    /// Returns the error that has made this client unusable, if any.
     fn fatal(&self) -> Option<EngineError>;
 
-    /// Blocking: sends what is queued, and at the limit gives the rest up. When it returns every ticket is completed.
-    /// The number given up. Idempotent.
-    fn close(&self, limit: Duration) -> usize;
+    /// Blocking: flushes for up to `timeout`, then purges the remaining records and returns their number.
+    ///
+    /// Every ticket is completed when this returns. Idempotent.
+    fn close(&self, timeout: Duration) -> usize;
 }

@@ -1,4 +1,4 @@
-//! Records as they come from a broker: many in one piece of memory.
+//! Fetched records, stored in batches that share one buffer.
 
 use std::{ops::Range, sync::Arc};
 
@@ -7,11 +7,10 @@ use zms_core::consumer::backpressure::Load;
 
 use crate::message::headers::{HeaderTable, Headers};
 
-/// Records of one partition that follow one another in its log, in one piece of memory: a record costs no allocation of
-/// its own.
+/// Consecutive records of one partition in a shared buffer, without an allocation per record.
 ///
-/// The memory is given back with the last of them, so that they are few: no more than [`Records::FULL`] with the bytes
-/// of all but the last one's headers, and a record whose key and payload are larger than that is alone.
+/// One live record keeps the whole buffer alive, so a batch is small: at most [`Records::FULL`], not counting the last
+/// record's headers. A larger record is a batch of its own.
 #[derive(Debug)]
 pub struct Records {
     partition: i32,
@@ -20,7 +19,7 @@ pub struct Records {
     headers: Option<Arc<HeaderTable>>,
 }
 
-/// A record among others.
+/// A view of one record in a [`Records`] batch.
 #[derive(Debug, Clone, Copy)]
 pub struct Record<'a> {
     /// Partition.
@@ -38,13 +37,13 @@ pub struct Record<'a> {
 }
 
 impl Record<'_> {
-    /// Bytes that count against limits: key, payload, names and values of headers.
+    /// Returns the size that counts against buffer limits: key, payload, and header names and values.
     pub fn size(&self) -> usize {
         self.key.map_or(0, <[u8]>::len) + self.payload.map_or(0, <[u8]>::len) + self.headers.size()
     }
 }
 
-/// Where a record's parts are: its key, then its payload.
+/// The location of a record in the buffer. The payload follows the key.
 #[derive(Debug)]
 struct Entry {
     offset: i64,
@@ -55,7 +54,7 @@ struct Entry {
     headers: Range<usize>,
 }
 
-/// The length of a part that may be absent, in one word.
+/// An optional length in one word.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Part(usize);
 
@@ -81,103 +80,7 @@ impl Entry {
         let start = self.start + self.key.len();
         (self.payload != Part::ABSENT).then(|| start..start + self.payload.len())
     }
-}
 
-impl Records {
-    /// What lies together at most.
-    pub const FULL: Load = Load { messages: 64, bytes: 64 << 10 };
-
-    /// Their partition.
-    pub fn partition(&self) -> i32 {
-        self.partition
-    }
-
-    /// How many there are.
-    pub fn len(&self) -> usize {
-        self.entries.len()
-    }
-
-    /// Whether there is none.
-    pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
-    }
-
-    /// One of them.
-    ///
-    /// # Panics
-    /// When `index` is not below the length; as the other methods with an index.
-    pub fn get(&self, index: usize) -> Record<'_> {
-        self.record(&self.entries[index])
-    }
-
-    /// The offset of one of them.
-    pub fn offset(&self, index: usize) -> i64 {
-        self.entries[index].offset
-    }
-
-    /// Bytes of one of them that count against limits: key, payload, names and values of headers.
-    pub fn size(&self, index: usize) -> usize {
-        self.entries[index].size(self.headers.as_deref())
-    }
-
-    /// The key of one of them.
-    pub fn key(&self, index: usize) -> Option<&[u8]> {
-        self.entries[index].key().map(|range| &self.bytes[range])
-    }
-
-    /// The payload of one of them.
-    pub fn payload(&self, index: usize) -> Option<&[u8]> {
-        self.entries[index].payload().map(|range| &self.bytes[range])
-    }
-
-    /// The key of one of them, to keep.
-    pub fn key_bytes(&self, index: usize) -> Option<Bytes> {
-        self.entries[index].key().map(|range| self.kept(range))
-    }
-
-    /// The payload of one of them, to keep.
-    pub fn payload_bytes(&self, index: usize) -> Option<Bytes> {
-        self.entries[index].payload().map(|range| self.kept(range))
-    }
-
-    /// One after the other.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = Record<'_>> {
-        self.entries.iter().map(|entry| self.record(entry))
-    }
-
-    /// Leaves out those whose offset, size and headers `keep` answers with `false`. Their bytes stay in memory as long
-    /// as the others.
-    pub fn retain(&mut self, mut keep: impl FnMut(i64, usize, Headers<'_>) -> bool) {
-        let table = self.headers.as_deref();
-        self.entries.retain(|entry| keep(entry.offset, entry.size(table), entry.headers(table)));
-    }
-
-    /// Takes away those from `index` on. Both parts keep all bytes in memory.
-    #[must_use]
-    pub fn split_off(&mut self, index: usize) -> Self {
-        Self {
-            partition: self.partition,
-            entries: self.entries.split_off(index),
-            bytes: self.bytes.clone(),
-            headers: self.headers.clone(),
-        }
-    }
-
-    fn record(&self, entry: &Entry) -> Record<'_> {
-        entry.record(self.partition, &self.bytes, self.headers.as_deref())
-    }
-
-    /// Shares the memory where that keeps little else alive, and copies otherwise.
-    fn kept(&self, range: Range<usize>) -> Bytes {
-        if range.len() >= self.bytes.len() / 2 {
-            self.bytes.slice(range)
-        } else {
-            Bytes::copy_from_slice(&self.bytes[range])
-        }
-    }
-}
-
-impl Entry {
     fn size(&self, headers: Option<&HeaderTable>) -> usize {
         let headers = headers.map_or(0, |headers| headers.part(self.headers.clone()).size());
         self.key.len() + self.payload.len() + headers
@@ -199,7 +102,100 @@ impl Entry {
     }
 }
 
-/// Puts [`Records`] together.
+impl Records {
+    /// The maximum size of a batch.
+    pub const FULL: Load = Load { messages: 64, bytes: 64 << 10 };
+
+    /// Returns the partition.
+    pub fn partition(&self) -> i32 {
+        self.partition
+    }
+
+    /// Returns the number of records.
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns whether there are no records.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Returns the record at `index`.
+    ///
+    /// # Panics
+    /// If `index` is out of bounds, like every method that takes an index.
+    pub fn get(&self, index: usize) -> Record<'_> {
+        self.record(&self.entries[index])
+    }
+
+    /// Returns a record's offset.
+    pub fn offset(&self, index: usize) -> i64 {
+        self.entries[index].offset
+    }
+
+    /// Returns a record's [size](Record::size).
+    pub fn size(&self, index: usize) -> usize {
+        self.entries[index].size(self.headers.as_deref())
+    }
+
+    /// Returns a record's key.
+    pub fn key(&self, index: usize) -> Option<&[u8]> {
+        self.entries[index].key().map(|range| &self.bytes[range])
+    }
+
+    /// Returns a record's payload.
+    pub fn payload(&self, index: usize) -> Option<&[u8]> {
+        self.entries[index].payload().map(|range| &self.bytes[range])
+    }
+
+    /// Returns a record's key as owned bytes.
+    pub fn key_bytes(&self, index: usize) -> Option<Bytes> {
+        self.entries[index].key().map(|range| self.to_bytes(range))
+    }
+
+    /// Returns a record's payload as owned bytes.
+    pub fn payload_bytes(&self, index: usize) -> Option<Bytes> {
+        self.entries[index].payload().map(|range| self.to_bytes(range))
+    }
+
+    /// Iterates over the records in offset order.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = Record<'_>> {
+        self.entries.iter().map(|entry| self.record(entry))
+    }
+
+    /// Keeps the records for whose offset, size and headers `keep` returns `true`. Frees no memory.
+    pub fn retain(&mut self, mut keep: impl FnMut(i64, usize, Headers<'_>) -> bool) {
+        let table = self.headers.as_deref();
+        self.entries.retain(|entry| keep(entry.offset, entry.size(table), entry.headers(table)));
+    }
+
+    /// Splits off the records from `index` on. Both batches share the whole buffer.
+    #[must_use]
+    pub fn split_off(&mut self, index: usize) -> Self {
+        Self {
+            partition: self.partition,
+            entries: self.entries.split_off(index),
+            bytes: self.bytes.clone(),
+            headers: self.headers.clone(),
+        }
+    }
+
+    fn record(&self, entry: &Entry) -> Record<'_> {
+        entry.record(self.partition, &self.bytes, self.headers.as_deref())
+    }
+
+    /// Shares the buffer if the range is at least half of it, and otherwise copies the range.
+    fn to_bytes(&self, range: Range<usize>) -> Bytes {
+        if range.len() >= self.bytes.len() / 2 {
+            self.bytes.slice(range)
+        } else {
+            Bytes::copy_from_slice(&self.bytes[range])
+        }
+    }
+}
+
+/// Builder for a [`Records`] batch.
 #[derive(Debug)]
 pub struct RecordsBuilder {
     partition: i32,
@@ -209,17 +205,17 @@ pub struct RecordsBuilder {
 }
 
 impl RecordsBuilder {
-    /// Begins with none, and room for this many with this many bytes of keys and payloads.
-    pub fn with_capacity(partition: i32, room: Load) -> Self {
+    /// Creates an empty batch with capacity for this many records and bytes of keys and payloads.
+    pub fn with_capacity(partition: i32, capacity: Load) -> Self {
         Self {
             partition,
-            entries: Vec::with_capacity(room.messages),
-            bytes: Vec::with_capacity(room.bytes),
+            entries: Vec::with_capacity(capacity.messages),
+            bytes: Vec::with_capacity(capacity.bytes),
             headers: HeaderTable::default(),
         }
     }
 
-    /// Whether a record of this size may follow on `load`, the records there are, within [`Records::FULL`].
+    /// Returns whether a record of `size` bytes can join a batch of `load` without exceeding [`Records::FULL`].
     pub fn fits(load: Load, size: usize) -> bool {
         let Load { messages, bytes } = Records::FULL;
         load.messages == 0 || (load.messages < messages && load.bytes.saturating_add(size) <= bytes)
@@ -241,7 +237,7 @@ impl RecordsBuilder {
         self.entries.push(Entry { offset, timestamp_ms, start, key, payload, headers });
     }
 
-    /// Adds a header to the record that was pushed last; without one, nothing.
+    /// Adds a header to the last record. Does nothing if there is no record.
     pub fn header(&mut self, name: &str, value: Option<&[u8]>) {
         if let Some(last) = self.entries.last_mut() {
             self.headers.push(name, value);
@@ -249,12 +245,12 @@ impl RecordsBuilder {
         }
     }
 
-    /// What was pushed, headers included.
+    /// Returns the size of the batch, including headers.
     pub fn load(&self) -> Load {
         Load { messages: self.entries.len(), bytes: self.bytes.len() + self.headers.size() }
     }
 
-    /// The records pushed.
+    /// Returns the batch.
     pub fn build(self) -> Records {
         let Self { partition, entries, bytes, headers } = self;
         let headers = (headers.len() > 0).then(|| Arc::new(headers));
@@ -262,7 +258,7 @@ impl RecordsBuilder {
     }
 }
 
-/// A record with memory of its own, for tests to compare.
+/// An owned record for comparisons in tests.
 #[cfg(all(test, feature = "testing"))]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OwnRecord {
@@ -331,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn without_headers_nothing_is_kept_for_them() {
+    fn a_batch_without_headers_has_no_header_table() {
         let mut builder = RecordsBuilder::with_capacity(0, Load { messages: 1, bytes: 1 });
         builder.push(0, None, None, Some(b"x"));
         let records = builder.build();
@@ -351,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_retained_leaves_the_others_as_they_are() {
+    fn retain_leaves_the_other_records_intact() {
         let mut records = three();
         records.retain(|offset, size, _| (offset, size) != (3, 0));
         assert_eq!(offsets(&records), [1, 4]);
@@ -360,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn kept_bytes_share_memory_only_with_little_else() {
+    fn owned_bytes_share_the_buffer_only_if_they_are_most_of_it() {
         let mut builder = RecordsBuilder::with_capacity(0, Load::default());
         builder.push(0, None, Some(b"key"), Some(b"a payload that is nearly everything"));
         let records = builder.build();
@@ -373,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn records_lie_together_up_to_either_limit_and_a_larger_one_alone() {
+    fn a_batch_fills_to_either_limit_and_an_oversized_record_is_alone() {
         let fits = |messages, bytes, size| RecordsBuilder::fits(Load { messages, bytes }, size);
         let Load { messages: most, bytes: full } = Records::FULL;
         assert!(fits(0, 0, usize::MAX));

@@ -2,7 +2,7 @@
 
 use zms_core::migration::BrokerAction;
 
-use super::EngineError;
+use super::failure::EngineError;
 
 /// The only member of a group. It consumes nothing, and leaves when another member joins or when it is dropped.
 pub trait StandbyMember: Send + Sync {

@@ -1,4 +1,4 @@
-//! From specs to librdkafka's configuration.
+//! Builds librdkafka's configuration from the engine's specs.
 
 use std::str::FromStr;
 
@@ -16,32 +16,29 @@ use crate::{
     engine::{ConsumerSpec, OpenError, ProducerSpec},
 };
 
-/// How long a fetcher rests that finds its queue full. librdkafka's default of 1 s makes it stand still with every
-/// full queue, however fast the queue is emptied.
+/// The fetch backoff when a queue is full. librdkafka's default of 1 s stalls the partition however fast the queue drains.
 const QUEUE_BACKOFF: (&str, &str) = ("fetch.queue.backoff.ms", "10");
 
-/// What a partition's queue holds when its fetcher rests; one more fetch may be under way then. Each partition has a
-/// queue of its own, and the library's limits, 64 MiB and 100,000 messages, are meant for one queue of all. A message
-/// fetched ahead costs some 500 bytes beside its own, so that the number counts for small ones. The size is also the
-/// limit of a broker's answer to one fetch, unless that is set apart.
+/// The prefetch limits of one partition's queue; one more fetch may be in flight. librdkafka's defaults, 64 MiB and 100,000
+/// records, assume one queue for all partitions. The count matters for small records, because each has about 500 bytes of
+/// overhead. The size also limits a fetch response unless `fetch.max.bytes` is set.
 const QUEUE_LIMITS: [(&str, &str); 2] =
     [("queued.max.messages.kbytes", "4096"), ("queued.min.messages", "10000")];
-/// How long a broker may keep a fetch that finds nothing. There is one fetch at a time for each broker, so that one sent
-/// while the busy partitions' queues were full, for idle partitions alone, keeps the busy ones waiting for that long. With
-/// the library's 500 ms their queues ran dry meanwhile.
+/// How long a broker may hold an empty fetch. Each broker has one fetch in flight, so a fetch for idle partitions delays
+/// the busy ones, whose queues run dry within librdkafka's default of 500 ms.
 const FETCH_WAIT: (&str, &str) = ("fetch.wait.max.ms", "100");
 
-/// Hash of keys as in Java's client, so that both put a key on the same partition.
+/// The Java client's key hash, so that both choose the same partition.
 const PARTITIONER: (&str, &str) = ("partitioner", "murmur2_random");
-/// How long a new client waits for a topic that its cluster does not know. The library's own limit, 30 s, is not below
-/// the delivery timeout, so that a message to a missing topic would end as one that just took too long.
+/// How long a new client waits for an unknown topic. librdkafka's default of 30 s is not below the delivery timeout, so a
+/// send to a missing topic would be reported as a timeout.
 const UNKNOWN_TOPIC_TIMEOUT: (&str, &str) = ("topic.metadata.propagation.max.ms", "5000");
-/// The longest wait between two attempts to connect. With the library's own, 10 s, sends in flight to a dead broker ended
-/// up to that much after their delivery timeout, and a broker that came back was not noticed for as long.
+/// The maximum reconnect backoff. librdkafka's default of 10 s delays both the timeout of records in flight to a dead
+/// broker and the detection of its return by up to that long.
 const RECONNECT: (&str, &str) = ("reconnect.backoff.max.ms", "2000");
 const ASSIGNMENT: (&str, &str) = ("partition.assignment.strategy", "cooperative-sticky");
 
-/// A client's properties, ready to open it. No `Debug`: values may be secrets.
+/// The properties of one client. Not `Debug`, because values may be secrets.
 pub(super) struct ClientSettings {
     cluster: String,
     config: ClientConfig,
@@ -50,7 +47,6 @@ pub(super) struct ClientSettings {
 }
 
 impl ClientSettings {
-    /// For a producer.
     pub(super) fn producer(spec: &ProducerSpec) -> Result<Self, OpenError> {
         let mut settings = Self::new(&spec.cluster);
         for (property, value) in [PARTITIONER, UNKNOWN_TOPIC_TIMEOUT] {
@@ -61,7 +57,6 @@ impl ClientSettings {
         Ok(settings)
     }
 
-    /// For a member of a group.
     pub(super) fn consumer(spec: &ConsumerSpec) -> Result<Self, OpenError> {
         let mut settings = Self::new(&spec.cluster);
         for (property, value) in QUEUE_LIMITS.into_iter().chain([QUEUE_BACKOFF, FETCH_WAIT]) {
@@ -75,14 +70,13 @@ impl ClientSettings {
         settings.put("enable.auto.commit", "false");
         settings.put("enable.auto.offset.store", "false");
         settings.put("enable.partition.eof", "false");
-        // Asked when the log leaves a running reader behind: retention overtook it, or the topic was created again. The
-        // library's default leaps to the end, past messages that nobody has handled.
+        // Applies when a running consumer's offset goes out of range, through retention or a recreated topic. librdkafka's
+        // default would skip to the end, past unprocessed records.
         settings.put("auto.offset.reset", "earliest");
         Ok(settings)
     }
 
-    /// Whether librdkafka knows these properties and takes their values. References are left out: what they stand for may
-    /// be there later.
+    /// Checks that librdkafka accepts these properties. Skips secret references, which may only resolve later.
     pub(super) fn check(properties: &[(String, String)]) -> Result<(), String> {
         let mut config = ClientConfig::new();
         for (property, value) in properties.iter().filter(|(_, value)| !secret::is_reference(value)) {
@@ -93,8 +87,8 @@ impl ClientSettings {
         checked.map(drop).map_err(|error| settings.reason(&error))
     }
 
-    /// For questions: sees the whole log, also what open transactions hold back, and reports only by return values,
-    /// because nobody polls such a client for its log lines.
+    /// Returns the settings of an admin client. It sees offsets in open transactions, and does not log because it is not
+    /// polled.
     pub(super) fn admin(cluster: &ClusterSpec) -> Result<Self, OpenError> {
         let mut settings = Self::new(cluster);
         settings.put("client.id", "zms-admin");
@@ -115,7 +109,7 @@ impl ClientSettings {
         is("sasl.mechanisms", "OAUTHBEARER") && !is("sasl.oauthbearer.method", "oidc")
     }
 
-    /// The same under a group's name.
+    /// Adds a `group.id`.
     pub(super) fn for_group(mut self, group: &str) -> Self {
         self.put("group.id", group);
         self.fit_fetch_size();
@@ -123,7 +117,7 @@ impl ClientSettings {
         self
     }
 
-    /// The same for reading what readers see, with a notice at the end.
+    /// Reads only committed records, and reports the end of each partition.
     pub(super) fn read_committed(mut self) -> Self {
         self.put("isolation.level", "read_committed");
         self.put("enable.partition.eof", "true");
@@ -137,7 +131,6 @@ impl ClientSettings {
         self
     }
 
-    /// Opens the client.
     pub(super) fn open<C, T>(&self, context: C) -> Result<T, OpenError>
     where
         C: ClientContext,
@@ -146,7 +139,7 @@ impl ClientSettings {
         self.config.create_with_context(context).map_err(|error| self.refused(&error))
     }
 
-    /// A property as librdkafka has it, also where nobody set it.
+    /// Returns a property's effective value, which may be librdkafka's default.
     pub(super) fn value<T: FromStr>(&self, property: &str) -> Option<T> {
         self.config.create_native_config().ok()?.get(property).ok()?.parse().ok()
     }
@@ -156,7 +149,6 @@ impl ClientSettings {
         ConnectionMonitor::new(self.config.get("security.protocol"), self.config.get("sasl.password"))
     }
 
-    /// Why librdkafka refused.
     fn refused(&self, error: &KafkaError) -> OpenError {
         OpenError::Config { cluster: self.cluster.clone(), reason: self.reason(error) }
     }
@@ -180,7 +172,7 @@ impl ClientSettings {
         }
     }
 
-    /// Why a client cannot be used, in our own words.
+    /// Returns the error for a client that was created but cannot be used.
     pub(super) fn unusable(&self, reason: &str) -> OpenError {
         OpenError::Config { cluster: self.cluster.clone(), reason: reason.to_owned() }
     }
@@ -195,7 +187,7 @@ impl ClientSettings {
         self.config.set(property, value);
     }
 
-    /// The cluster's properties, the caller's over them, and what holds for every client.
+    /// Applies the cluster's properties, then the caller's, then those that no client may override.
     fn layer(&mut self, cluster: &ClusterSpec, own: &[(String, String)]) -> Result<(), OpenError> {
         let own = own.iter().map(|(property, value)| (property, value));
         for (property, value) in cluster.properties.iter().chain(own) {
@@ -223,7 +215,7 @@ impl ClientSettings {
         Ok(())
     }
 
-    /// The library refuses a longest wait below the first one, so one that is set stands alone.
+    /// librdkafka rejects a maximum below the initial backoff, so the default applies only if neither is set.
     fn default_reconnect(&mut self) {
         if [RECONNECT.0, "reconnect.backoff.ms"].iter().all(|set| self.config.get(set).is_none()) {
             self.put(RECONNECT.0, RECONNECT.1);
@@ -245,7 +237,7 @@ impl ClientSettings {
         }
     }
 
-    /// The broker assigns under the consumer protocol; librdkafka then refuses a strategy.
+    /// In the consumer protocol the broker assigns partitions, and librdkafka rejects a strategy.
     fn default_assignment(&mut self) {
         let broker_assigns =
             self.config.get("group.protocol").is_some_and(|it| it.eq_ignore_ascii_case("consumer"));
@@ -254,7 +246,7 @@ impl ClientSettings {
         }
     }
 
-    /// What librdkafka said up to where it quotes the value of a reference, be it only the beginning of it.
+    /// Truncates librdkafka's message where it quotes a secret, or the beginning of one.
     fn without_secrets(&self, mut text: String) -> String {
         for value in self.secret.iter().filter_map(|property| self.config.get(property)) {
             let beginning: String = value.trim_start().chars().take(16).collect();
@@ -266,7 +258,7 @@ impl ClientSettings {
         text
     }
 
-    /// librdkafka quotes the value in its words.
+    /// Returns whether librdkafka's message about a property is safe to show. It quotes the value.
     fn may_show(&self, property: &str) -> bool {
         const SENSITIVE: [&str; 8] =
             ["password", "secret", "token", "key", "pem", "username", "jaas", "oauth"];

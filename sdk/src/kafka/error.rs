@@ -1,11 +1,11 @@
-//! librdkafka's errors in the port's words.
+//! Converts librdkafka's errors to [`EngineError`].
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 use super::ffi::{ClientError, ErrorCode};
 use crate::engine::{EngineError, FailureKind};
 
-/// The kind of a failure, as far as decisions depend on it.
+/// Classifies an error code.
 pub(super) fn kind_of(code: ErrorCode) -> FailureKind {
     use RDKafkaErrorCode as Code;
     let Some(code) = code.known() else { return FailureKind::Other };
@@ -68,12 +68,11 @@ pub(super) fn kind_of(code: ErrorCode) -> FailureKind {
     }
 }
 
-/// A failure with librdkafka's words and code.
 pub(super) fn from_code(code: ErrorCode) -> EngineError {
     EngineError { kind: kind_of(code), reason: code.to_string() }
 }
 
-/// A failure for good, of which the client has told the cause.
+/// Converts the cause of a fatal client error.
 pub(super) fn fatal(code: ErrorCode, text: &str) -> EngineError {
     let kind = if kind_of(code) == FailureKind::Fenced { FailureKind::Fenced } else { FailureKind::Fatal };
     EngineError { kind, reason: format!("{code}: {text}") }
@@ -95,7 +94,6 @@ pub(super) fn from_kafka_error(error: &KafkaError) -> EngineError {
     failure(FailureKind::Other, error.to_string())
 }
 
-/// A failure in our own words.
 pub(super) fn failure(kind: FailureKind, reason: impl Into<String>) -> EngineError {
     EngineError { kind, reason: reason.into() }
 }
@@ -105,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_no_retry_mends_is_lasting_and_what_passes_is_not() {
+    fn only_errors_that_need_a_fix_are_persistent() {
         use RDKafkaErrorCode as Code;
         for lasting in [
             Code::Authentication,

@@ -1,5 +1,5 @@
-//! librdkafka's log lines and error callbacks as `tracing` events: one of a kind and minute, with the number of those
-//! left out since the last. A dead broker would otherwise write thousands.
+//! Forwards librdkafka's log lines and errors to `tracing`. Each kind is logged once a minute with a count of the
+//! suppressed lines, because a dead broker causes thousands.
 
 use std::{
     collections::HashMap,
@@ -13,17 +13,17 @@ use super::ffi::ClientError;
 use crate::util::log_throttle::LogThrottle;
 
 const WINDOW: Duration = Duration::from_secs(60);
-/// Kinds are librdkafka's facilities and error codes, a few dozen; more than this share one entry.
+/// A kind is a librdkafka facility or error code, of which there are a few dozen. Any excess shares one throttle.
 const MAX_KINDS: usize = 256;
 
-/// Says whether a line of a kind is written, and counts those that are not.
+/// One throttle for each kind of log line.
 #[derive(Debug, Default)]
 struct Limiter {
     kinds: HashMap<String, LogThrottle>,
 }
 
 impl Limiter {
-    /// `Some(n)`: write it, `n` like it were left out before.
+    /// Returns the number of suppressed lines if this one should be logged.
     fn admit(&mut self, kind: &str, now: Instant) -> Option<u64> {
         let kind = if self.kinds.len() < MAX_KINDS || self.kinds.contains_key(kind) { kind } else { "other" };
         if let Some(throttle) = self.kinds.get(kind) {
@@ -33,7 +33,7 @@ impl Limiter {
     }
 }
 
-/// Where one client's lines go.
+/// The log of one client.
 #[derive(Debug)]
 pub(super) struct ClientLog {
     cluster: String,
@@ -46,10 +46,10 @@ impl ClientLog {
         Self { cluster: cluster.to_owned(), client: client.to_owned(), limiter: Mutex::default() }
     }
 
-    /// A log line of librdkafka.
+    /// Logs a line from librdkafka.
     pub(super) fn line(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
         let (cluster, client) = (self.cluster.as_str(), self.client.as_str());
-        // Clients of both kinds get all properties of their cluster, so librdkafka remarks on the other kind's.
+        // Every client gets all properties of its cluster, so librdkafka warns about those for the other client type.
         if matches!(level, RDKafkaLogLevel::Debug) || facility == "CONFWARN" {
             tracing::debug!(target: "zms_sdk::kafka", cluster, client, facility, "{text}");
             return;
@@ -66,13 +66,13 @@ impl ClientLog {
         }
     }
 
-    /// An error that librdkafka reports outside any call. It goes on by itself, so this is a warning.
+    /// Logs an error event as a warning, because librdkafka recovers by itself.
     pub(super) fn error(&self, error: &ClientError) {
         let kind = error.code.known().map_or_else(|| error.code.to_string(), |code| format!("{code:?}"));
         self.warn(&kind, &error.text);
     }
 
-    /// Something that this adapter has to say, under the same limit.
+    /// Logs a throttled warning from the adapter.
     pub(super) fn warn(&self, kind: &str, text: &str) {
         let (cluster, client) = (self.cluster.as_str(), self.client.as_str());
         if let Some(left_out) = self.admit(kind) {
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_a_minute_tells_how_many_it_stands_for() {
+    fn one_line_a_minute_counts_the_suppressed_ones() {
         let mut limiter = Limiter::default();
         let start = Instant::now();
         assert_eq!(limiter.admit("FAIL", start), Some(0));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_without_end_do_not_fill_memory() {
+    fn the_number_of_kinds_is_bounded() {
         let mut limiter = Limiter::default();
         let now = Instant::now();
         for number in 0..10 * MAX_KINDS {

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::engine::{EngineError, TopicInfo, TopicMetadata};
 
-/// What a cluster knows of a topic; `None` when it does not exist.
+/// Describes a topic, or returns `None` if it does not exist.
 pub(super) fn topic_info<C: ClientContext>(
     client: &Client<C>,
     topic: &str,

@@ -1,11 +1,15 @@
-//! The Kafka adapter: librdkafka behind the engine port.
+//! The Kafka engine, built on librdkafka.
 //!
-//! It translates and decides nothing. A client's properties come from four layers, later ones winning: the SDK's
-//! defaults (`partitioner=murmur2_random`, `partition.assignment.strategy=cooperative-sticky`), the cluster's
-//! properties, the caller's, and what the SDK relies on and nobody may change: no topic is ever created by accident
-//! (`allow.auto.create.topics=false`) and positions move only by explicit commits (`enable.auto.commit=false`,
-//! `enable.auto.offset.store=false`). The values `${env:NAME}` and `${file:/path}` are resolved here, at the last
-//! moment, and appear in no log, error or `Debug` text.
+//! A client's properties come from four layers, each overriding the previous one:
+//!
+//! - The SDK's defaults, such as `partitioner=murmur2_random` and `partition.assignment.strategy=cooperative-sticky`.
+//! - The cluster's properties in the registry.
+//! - The producer's or subscription's properties.
+//! - The properties that the SDK relies on: `allow.auto.create.topics`, `enable.auto.commit` and `enable.auto.offset.store`
+//!   are always `false`.
+//!
+//! `${env:NAME}` and `${file:/path}` values are resolved when a client is opened, and never appear in logs, errors or
+//! `Debug` output.
 
 mod admin;
 mod config;
@@ -39,23 +43,23 @@ use crate::engine::{
 
 pub use self::tokens::Token;
 
-/// Kafka through librdkafka. Clients opened by it are independent of one another.
+/// The engine for Kafka clusters. Its clients are independent of one another.
 #[derive(Debug, Clone, Default)]
 pub struct KafkaEngine {
     tokens: TokenCache,
 }
 
 impl KafkaEngine {
-    /// An engine.
+    /// Creates an engine without a token source.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Asks the application for tokens, for clusters whose `sasl.mechanism` is `OAUTHBEARER`. Needs the feature `ssl`.
+    /// Sets the token source for clusters whose `sasl.mechanism` is `OAUTHBEARER`. Needs the feature `ssl`.
     ///
-    /// All clients of a cluster share a token for three quarters of its life. The source is called on threads of clients,
-    /// which do nothing else meanwhile: it may ask another service, and should answer within some seconds. What it fails
-    /// with is logged as a failed authentication, and it is asked again after ten seconds.
+    /// All clients of a cluster share a token for three quarters of its lifetime. `source` runs on a client's thread and
+    /// blocks it, so it may call another service but should return within seconds. An error is logged as an authentication
+    /// failure, and `source` is called again after ten seconds.
     ///
     /// ```
     /// use std::{sync::Arc, time::{Duration, SystemTime}};

@@ -1,4 +1,4 @@
-//! Where logs begin and end.
+//! Looks up log offsets, and converts committed offsets to and from librdkafka's partition lists.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::engine::{CommittedOffset, EngineError, FailureKind, LogRange, Start};
 
-/// The logs of these partitions, in this order.
+/// Returns the log range of every partition, in the given order.
 pub(super) fn log_ranges<C: ClientContext>(
     client: &Client<C>,
     topic: &str,
@@ -28,11 +28,12 @@ pub(super) fn log_ranges<C: ClientContext>(
 }
 
 fn in_order<T>(topic: &str, partitions: &[i32], mut found: BTreeMap<i32, T>) -> Result<Vec<T>, EngineError> {
-    let missing = |partition: &i32| failure(FailureKind::Other, format!("no answer for {topic}/{partition}"));
+    let missing =
+        |partition: &i32| failure(FailureKind::Other, format!("no response for {topic}/{partition}"));
     partitions.iter().map(|partition| found.remove(partition).ok_or_else(|| missing(partition))).collect()
 }
 
-/// Ends of all of these partitions, each kind in the order of the partitions.
+/// Returns the offsets of each of `kinds` for every partition, in the given order.
 pub(super) fn log_ends<C: ClientContext, const N: usize>(
     client: &Client<C>,
     topic: &str,
@@ -40,7 +41,7 @@ pub(super) fn log_ends<C: ClientContext, const N: usize>(
     kinds: [End; N],
     timeout: Duration,
 ) -> Result<[Vec<i64>; N], EngineError> {
-    // All are asked before the first is waited for.
+    // All requests are sent before the first response is awaited.
     let requests =
         kinds.map(|end| ffi::request_log_ends(client, partition_list(topic, partitions), end, timeout));
     let mut found = [const { Vec::new() }; N];
@@ -56,8 +57,8 @@ pub(super) fn log_ends<C: ClientContext, const N: usize>(
     Ok(found)
 }
 
-/// The logs of those of these partitions that answer, and why another does not: two requests to each of their
-/// leaders, at the same time.
+/// Returns the log ranges that are available, and the error of a partition that failed. Sends two concurrent requests to
+/// each leader.
 pub(super) fn known_log_ranges<C: ClientContext>(
     client: &Client<C>,
     topic: &str,
@@ -99,8 +100,7 @@ fn ends(
             ErrorCode::NO_ERROR if entry.offset >= 0 => {
                 found.insert(entry.partition, entry.offset);
             }
-            // So the library shows a partition whose leader did not answer: without an error, and with a number that is
-            // no offset.
+            // If a leader does not respond, librdkafka reports no error and a negative offset.
             ErrorCode::NO_ERROR => {
                 *failure =
                     Some(list_offsets_error(topic, Some(entry.partition), ErrorCode::OPERATION_TIMED_OUT));
@@ -117,13 +117,12 @@ fn list_offsets_error(topic: &str, partition: Option<i32>, code: ErrorCode) -> E
     if code == ErrorCode::NO_ENT {
         return failure(
             FailureKind::Unreachable,
-            format!("ends of the log of {subject}: no leader is available"),
+            format!("cannot list the offsets of {subject}: no leader is available"),
         );
     }
-    EngineError { reason: format!("ends of the log of {subject}: {code}"), ..from_code(code) }
+    EngineError { reason: format!("cannot list the offsets of {subject}: {code}"), ..from_code(code) }
 }
 
-/// Where librdkafka is to start.
 pub(super) fn offset_of(start: Start) -> Offset {
     match start {
         Start::Earliest => Offset::Beginning,
@@ -132,7 +131,7 @@ pub(super) fn offset_of(start: Start) -> Offset {
     }
 }
 
-/// Positions of a topic as the library wants them.
+/// Converts offsets to a librdkafka partition list.
 pub(super) fn offset_list(
     topic: &str,
     offsets: &[CommittedOffset],
@@ -148,7 +147,7 @@ pub(super) fn offset_list(
     Ok(list)
 }
 
-/// How a commit ended, by its answer.
+/// Returns the first error in a commit response.
 pub(super) fn commit_result(
     topic: &str,
     response: Result<Vec<ListEntry>, ErrorCode>,
@@ -163,28 +162,29 @@ pub(super) fn commit_result(
     }
 }
 
-/// The first offset of each partition whose message is not older than a time; `None` behind the last message.
+/// Returns each partition's first offset at or after a time, or `None` if it has no such record.
 pub(super) fn offsets_for_times<C: RebalanceHandler>(
     consumer: &Consumer<C>,
     mut list: TopicPartitionList,
     timestamp_ms: i64,
     timeout: Duration,
 ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
-    // Nothing is older than the epoch, and a negative number would mean something else.
+    // Negative values are librdkafka's special offsets, and no record is older than the epoch.
     list.set_all_offsets(Offset::Offset(timestamp_ms.max(0))).map_err(|error| from_kafka_error(&error))?;
     let entries = consumer.offsets_for_times(&mut list, timeout).map_err(from_code)?;
     let failed = entries.iter().find(|entry| entry.error != ErrorCode::NO_ERROR);
-    let answered = entries.iter().filter(|entry| entry.error == ErrorCode::NO_ERROR);
-    // Behind the last message the library answers with its number for the end, which is negative.
-    let found: Vec<_> =
-        answered.map(|entry| (entry.partition, Some(entry.offset).filter(|offset| *offset >= 0))).collect();
+    let commit_result = entries.iter().filter(|entry| entry.error == ErrorCode::NO_ERROR);
+    // If there is no such record, librdkafka returns its negative constant for the end.
+    let found: Vec<_> = commit_result
+        .map(|entry| (entry.partition, Some(entry.offset).filter(|offset| *offset >= 0)))
+        .collect();
     match failed {
         Some(failed) if found.is_empty() => Err(from_code(failed.error)),
         _ => Ok(found),
     }
 }
 
-/// Committed positions, as they were answered; partitions without one are left out.
+/// Converts an `OffsetFetch` response, omitting partitions without a committed offset.
 pub(super) fn parse_committed(entries: Vec<ListEntry>) -> Result<Vec<CommittedOffset>, EngineError> {
     let mut offsets = Vec::with_capacity(entries.len());
     for entry in entries {

@@ -1,4 +1,4 @@
-//! Tokens for clusters that authenticate their clients by `OAUTHBEARER`.
+//! Fetches and caches `OAUTHBEARER` tokens.
 
 use std::{
     collections::HashMap,
@@ -15,7 +15,7 @@ use zms_core::metadata::{ClusterSpec, name::ClusterName};
 
 use super::ffi;
 
-/// What a client shows a cluster whose `sasl.mechanism` is `OAUTHBEARER`. Its value is never shown in logs or errors.
+/// An `OAUTHBEARER` token. Its value never appears in logs or errors.
 #[derive(Clone)]
 pub struct Token {
     value: String,
@@ -24,7 +24,7 @@ pub struct Token {
 }
 
 impl Token {
-    /// A token as it is sent (of a JWT all three parts), the name that it stands for, and its end.
+    /// Creates a token from its wire value (for a JWT, all three parts), its principal and its expiry time.
     pub fn new(value: impl Into<String>, principal: impl Into<String>, expires: SystemTime) -> Self {
         Self { value: value.into(), principal: principal.into(), expires }
     }
@@ -42,17 +42,16 @@ impl fmt::Debug for Token {
 type SourceError = Box<dyn Error + Send + Sync>;
 type Source = dyn Fn(&ClusterName) -> Result<Token, SourceError> + Send + Sync;
 
-/// The application's source of tokens, with the last one for each cluster.
+/// The application's token source, with the latest token of each cluster.
 #[derive(Clone, Default)]
 pub(super) struct TokenCache {
     source: Option<Arc<Source>>,
-    /// Short: a token is copied or put in.
     cached: Arc<Mutex<HashMap<ClusterName, CachedToken>>>,
 }
 
 struct CachedToken {
     token: Token,
-    /// Clients ask for another one after four fifths of its life, and must then not get the same.
+    /// librdkafka asks again after four fifths of the lifetime, and must then get a new token.
     refresh_at: SystemTime,
 }
 
@@ -63,7 +62,7 @@ impl TokenCache {
         Self { source: Some(Arc::new(source)), cached: Arc::default() }
     }
 
-    /// For the clients of one cluster.
+    /// Returns the token source of one cluster.
     pub(super) fn of(&self, cluster: &ClusterName) -> ClusterTokenSource {
         ClusterTokenSource { tokens: self.clone(), cluster: cluster.clone() }
     }
@@ -75,7 +74,7 @@ impl fmt::Debug for TokenCache {
     }
 }
 
-/// Tokens for one cluster.
+/// Supplies the tokens of one cluster.
 #[derive(Debug, Clone)]
 pub(super) struct ClusterTokenSource {
     tokens: TokenCache,
@@ -83,7 +82,7 @@ pub(super) struct ClusterTokenSource {
 }
 
 impl ClusterTokenSource {
-    /// A token with some life left, from the application if the last one has not.
+    /// Returns the cached token, or a new one if that is due for a refresh.
     pub(super) fn token(&self) -> Result<OAuthToken, Box<dyn Error>> {
         let now = SystemTime::now();
         let cached = self
@@ -91,7 +90,7 @@ impl ClusterTokenSource {
             .cached
             .lock()
             .get(&self.cluster)
-            // By both: the clock may have been set back since.
+            // Both are checked because the clock may have been set back.
             .filter(|cached| cached.refresh_at > now && cached.token.expires > now)
             .map(|cached| cached.token.clone());
         let token = match cached {
@@ -106,14 +105,14 @@ impl ClusterTokenSource {
         })
     }
 
-    /// The application may take its time, so nothing is locked meanwhile.
+    /// Calls the application, which may be slow, without holding the lock.
     fn fetch(&self, now: SystemTime) -> Result<Token, SourceError> {
         let cluster = &self.cluster;
         let Some(source) = &self.tokens.source else {
-            return Err(format!("cluster {cluster} wants a token: see KafkaEngine::tokens").into());
+            return Err(format!("cluster {cluster} needs a token: see KafkaEngine::tokens").into());
         };
         let fetched = catch_unwind(AssertUnwindSafe(|| source(cluster)));
-        let token = fetched.map_err(|_| format!("the source of tokens panicked for cluster {cluster}"))??;
+        let token = fetched.map_err(|_| format!("the token source panicked for cluster {cluster}"))??;
         let lifetime = token.expires.duration_since(now).unwrap_or(Duration::ZERO);
         self.tokens.cached.lock().insert(
             cluster.clone(),
@@ -122,13 +121,13 @@ impl ClusterTokenSource {
         Ok(token)
     }
 
-    /// Gives a client a token that nobody polls for its wishes.
+    /// Sets the token of a client that is not polled for refresh events.
     pub(super) fn provide<C: ClientContext>(&self, client: &Client<C>) {
         ffi::set_token(client, self.token());
     }
 }
 
-/// Whether clients of a cluster ask the application for tokens, and not an address by themselves.
+/// Returns whether the application supplies the cluster's tokens, rather than an OIDC endpoint.
 pub(super) fn needs_token(cluster: &ClusterSpec) -> bool {
     let is = |names: &[&str], value: &str| {
         let mut found = names.iter().filter_map(|name| cluster.properties.get(*name));
@@ -153,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_share_a_token_until_it_grows_old() {
+    fn clients_share_a_token_until_its_refresh_is_due() {
         let young = token_source(Duration::from_secs(3600));
         assert_eq!(young.token().unwrap().token, "a-0");
         assert_eq!(young.clone().token().unwrap().token, "a-0");
@@ -163,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn no_source_and_one_that_fails_say_so() {
+    fn a_missing_or_failing_source_is_an_error() {
         let of = |tokens: TokenCache| {
             tokens.of(&ClusterName::new("a").unwrap()).token().map(drop).unwrap_err().to_string()
         };

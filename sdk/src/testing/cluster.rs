@@ -1,4 +1,4 @@
-//! A Kafka cluster inside the process.
+//! An in-process Kafka cluster.
 
 use std::{fmt, time::Duration};
 
@@ -6,12 +6,12 @@ use rdkafka::types::RDKafkaRespErr;
 
 use crate::kafka::ffi::{ErrorCode, MockHandle};
 
-/// Consumer properties under which groups of the classic protocol form at once on a [`MockCluster`], and change within
-/// seconds: for that it waits for a session but one second.
+/// Consumer properties that make a classic-protocol group on a [`MockCluster`] form at once and rebalance within seconds.
+/// The mock delays a rebalance by the session timeout less one second.
 ///
-/// On a machine so busy that a client gets no processor for three seconds, a member is taken for dead: its messages are
-/// delivered again. A test that cannot bear that sets a longer `session.timeout.ms`; while a group has one member, that
-/// costs no time.
+/// On a machine so busy that a client gets no CPU for three seconds, the member is evicted and its messages are
+/// redelivered. A test that cannot tolerate this should raise `session.timeout.ms`, which costs no time while the group has
+/// one member.
 pub const FAST_GROUP_PROPERTIES: [(&str, &str); 6] = [
     ("session.timeout.ms", "3000"),
     ("heartbeat.interval.ms", "100"),
@@ -21,7 +21,7 @@ pub const FAST_GROUP_PROPERTIES: [(&str, &str); 6] = [
     ("reconnect.backoff.max.ms", "200"),
 ];
 
-/// The same for groups of the consumer protocol (KIP-848), where the broker sets the timing.
+/// Like [`FAST_GROUP_PROPERTIES`], for the consumer protocol (KIP-848), in which the broker sets the timeouts.
 pub const FAST_CONSUMER_PROTOCOL_PROPERTIES: [(&str, &str); 5] = [
     ("group.protocol", "consumer"),
     ("fetch.wait.max.ms", "5"),
@@ -30,20 +30,21 @@ pub const FAST_CONSUMER_PROTOCOL_PROPERTIES: [(&str, &str); 5] = [
     ("reconnect.backoff.max.ms", "200"),
 ];
 
-/// A Kafka cluster inside the process, on ports of the loopback interface. It is librdkafka's mock: quick, and good for
-/// faults, but no reference. It differs from a real cluster in this:
+/// An in-process Kafka cluster on loopback ports, backed by librdkafka's mock.
 ///
-/// - a log keeps 5 MiB or 100,000 batches per partition and silently drops the oldest;
-/// - it never refuses a message for its size, and checks neither idempotence nor transactions;
-/// - topics can be neither created through a client, nor grown, deleted or compacted, and have no settings to read;
-/// - a broker that is down keeps its leaderships;
-/// - a commit during an eager rebalance is refused, where a real broker accepts it;
-/// - the timestamp in its acknowledgements is always 1234, not the record's;
-/// - it finds no message by its time: a seek or a start at a time goes to the end of the log;
-/// - there is no TLS and no authentication.
+/// It is fast and can inject faults, but it differs from a real cluster:
 ///
-/// Cheap: about a millisecond, and a few threads. Can be shared between threads; the cluster ends when it is dropped,
-/// before or after its clients.
+/// - A partition keeps 5 MiB or 100,000 batches, and silently drops the oldest.
+/// - It enforces no message size limit, idempotence or transactions.
+/// - Clients cannot create, grow, delete or compact topics, or read their configuration.
+/// - A broker that is down remains the leader of its partitions.
+/// - It rejects a commit during an eager rebalance, which a real broker accepts.
+/// - The timestamp in an acknowledgement is always 1234.
+/// - An offset lookup by timestamp always returns the end of the log.
+/// - It has no TLS and no authentication.
+///
+/// Starting one takes about a millisecond and a few threads. It can be shared between threads, and stops when it is
+/// dropped, before or after its clients.
 ///
 /// ```
 /// use zms_sdk::testing::MockCluster;
@@ -58,7 +59,7 @@ pub struct MockCluster {
     brokers: i32,
 }
 
-/// A mock cluster could not do as told.
+/// An error from a [`MockCluster`] operation.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("mock cluster: cannot {action}: {reason}")]
 pub struct MockClusterError {
@@ -66,35 +67,35 @@ pub struct MockClusterError {
     reason: String,
 }
 
-/// A kind of request whose answers can be made to fail.
+/// A request type that [`MockCluster::fail_requests`] can fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Api {
-    /// Sending records.
+    /// Writes records.
     Produce,
-    /// Reading records.
+    /// Reads records.
     Fetch,
-    /// Asking where a log begins and ends.
+    /// Looks up log start and end offsets.
     ListOffsets,
-    /// Asking for brokers, topics and leaders.
+    /// Lists brokers, topics and leaders.
     Metadata,
-    /// Committing positions.
+    /// Commits offsets.
     OffsetCommit,
-    /// Asking for committed positions.
+    /// Fetches committed offsets.
     OffsetFetch,
-    /// Asking for a group's coordinator.
+    /// Looks up a group's coordinator.
     FindCoordinator,
-    /// Joining a group of the classic protocol.
+    /// Joins a group in the classic protocol.
     JoinGroup,
-    /// Learning one's partitions in the classic protocol.
+    /// Fetches the assignment in the classic protocol.
     SyncGroup,
-    /// Staying a member in the classic protocol.
+    /// Keeps a member alive in the classic protocol.
     Heartbeat,
-    /// Leaving a group of the classic protocol.
+    /// Leaves a group in the classic protocol.
     LeaveGroup,
-    /// Staying a member, and learning one's partitions, in the consumer protocol.
+    /// Keeps a member alive and fetches its assignment in the consumer protocol.
     ConsumerGroupHeartbeat,
-    /// Getting the number that idempotent producers need.
+    /// Allocates the id of an idempotent producer.
     InitProducerId,
 }
 
@@ -118,43 +119,43 @@ impl Api {
     }
 }
 
-/// What a broker answers to a request that it fails.
+/// An error that a mock broker can respond with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BrokerError {
-    /// It does not know the topic or partition.
+    /// The topic or partition does not exist.
     UnknownTopicOrPartition,
     /// Another broker leads the partition.
     NotLeader,
-    /// It took too long.
+    /// The request timed out on the broker.
     RequestTimedOut,
     /// The message is larger than the topic's limit.
     MessageTooLarge,
     /// Too few replicas are in sync; nothing was written.
     NotEnoughReplicas,
-    /// Too few replicas are in sync; the leader has written it.
+    /// Too few replicas are in sync, but the leader has appended the record.
     NotEnoughReplicasAfterAppend,
-    /// The broker's disk is full, or broken.
+    /// The broker's disk is full or has failed.
     StorageFailure,
-    /// The record breaks a policy of the broker.
+    /// The record violates a broker policy.
     PolicyViolation,
-    /// Not allowed on this topic.
+    /// Topic authorization failed.
     TopicDenied,
-    /// Not allowed in this group.
+    /// Group authorization failed.
     GroupDenied,
-    /// The group's coordinator is starting.
+    /// The group's coordinator is loading.
     CoordinatorLoading,
     /// Another broker coordinates the group.
     NotCoordinator,
-    /// The group has formed anew without this member.
+    /// The group has a newer generation.
     IllegalGeneration,
-    /// The group does not know this member.
+    /// The coordinator does not know the member.
     UnknownMember,
-    /// The group is forming anew.
+    /// The group is rebalancing.
     RebalanceInProgress,
-    /// The text kept with a position is too long.
+    /// The commit metadata is too large.
     OffsetMetadataTooLarge,
-    /// No answer: the connection is cut.
+    /// The broker closes the connection without a response.
     Disconnect,
 }
 
@@ -183,14 +184,14 @@ impl BrokerError {
     }
 }
 
-/// Number of all brokers, in librdkafka's words.
+/// librdkafka's id for all brokers.
 const ALL: i32 = -1;
 
 impl MockCluster {
-    /// Starts a cluster of `brokers` brokers, numbered from 1.
+    /// Starts a cluster whose brokers are numbered from 1.
     ///
     /// # Errors
-    /// When there are no threads or ports left.
+    /// If no thread or port is available.
     pub fn start(brokers: u16) -> Result<Self, MockClusterError> {
         let brokers = i32::from(brokers.max(1));
         let native = MockHandle::new(brokers).map_err(|code| MockClusterError::new("start", code))?;
@@ -205,22 +206,22 @@ impl MockCluster {
         &self.native
     }
 
-    /// Bootstrap servers.
+    /// Returns the bootstrap servers.
     pub fn bootstrap(&self) -> &str {
         &self.bootstrap
     }
 
-    /// Creates a topic with `partitions` partitions, replicated to up to three brokers.
+    /// Creates a topic, replicated to up to three brokers.
     ///
     /// # Errors
-    /// When it exists.
+    /// If the topic exists.
     pub fn create_topic(&self, topic: &str, partitions: i32) -> Result<(), MockClusterError> {
         self.native
             .create_topic(topic, partitions, self.brokers.min(3))
             .map_err(|code| MockClusterError::new(&format!("create topic {topic}"), code))
     }
 
-    /// Cuts every connection and takes no new ones. Logs, groups and leaderships stay.
+    /// Closes every connection and refuses new ones. Logs, groups and leaders are kept.
     ///
     /// # Errors
     /// Never in practice.
@@ -228,7 +229,7 @@ impl MockCluster {
         self.native.set_down(ALL).map_err(|code| MockClusterError::new("take all brokers down", code))
     }
 
-    /// Takes connections again.
+    /// Accepts connections again.
     ///
     /// # Errors
     /// Never in practice.
@@ -236,27 +237,27 @@ impl MockCluster {
         self.native.set_up(ALL).map_err(|code| MockClusterError::new("bring all brokers up", code))
     }
 
-    /// Cuts the connections of one broker.
+    /// Closes one broker's connections and refuses new ones.
     ///
     /// # Errors
-    /// When there is no such broker.
+    /// If the broker does not exist.
     pub fn broker_down(&self, broker: i32) -> Result<(), MockClusterError> {
         self.native
             .set_down(broker)
             .map_err(|code| MockClusterError::new(&format!("take broker {broker} down"), code))
     }
 
-    /// Brings one broker back.
+    /// Makes one broker accept connections again.
     ///
     /// # Errors
-    /// When there is no such broker.
+    /// If the broker does not exist.
     pub fn broker_up(&self, broker: i32) -> Result<(), MockClusterError> {
         self.native
             .set_up(broker)
             .map_err(|code| MockClusterError::new(&format!("bring broker {broker} up"), code))
     }
 
-    /// Delays every answer of every broker. Zero ends it.
+    /// Delays every response of every broker. Zero removes the delay.
     ///
     /// # Errors
     /// Never in practice.
@@ -267,10 +268,10 @@ impl MockCluster {
             .map_err(|code| MockClusterError::new("set the round-trip time", code))
     }
 
-    /// Moves a partition's leadership.
+    /// Makes `broker` the leader of a partition.
     ///
     /// # Errors
-    /// When there is no such broker. A partition cannot be made leaderless: librdkafka's mock crashes on that.
+    /// If the broker does not exist. A partition cannot be made leaderless, because that crashes librdkafka's mock.
     pub fn move_leader(&self, topic: &str, partition: i32, broker: i32) -> Result<(), MockClusterError> {
         let action = format!("move {topic}/{partition} to broker {broker}");
         if !(1..=self.brokers).contains(&broker) {
@@ -279,42 +280,42 @@ impl MockCluster {
         self.native.set_leader(topic, partition, broker).map_err(|code| MockClusterError::new(&action, code))
     }
 
-    /// Lets the next requests of a kind fail, each with the next of these errors. librdkafka retries some of them by
-    /// itself, so that the application never sees them.
+    /// Fails the next requests of a type, one for each of `errors`. librdkafka retries some errors internally, so the
+    /// application may not see them.
     pub fn fail_requests(&self, api: Api, errors: &[BrokerError]) {
         let errors: Vec<_> = errors.iter().map(|error| error.native().into()).collect();
         self.native.push_errors(api.key(), &errors);
     }
 
-    /// Takes back what [`Self::fail_requests`] has left.
+    /// Clears the remaining errors of [`Self::fail_requests`].
     pub fn heal_requests(&self, api: Api) {
         self.native.clear_errors(api.key());
     }
 
-    /// Lets the cluster deny that it knows a topic, or know it again. Its log stays.
+    /// Reports a topic as unknown until [`Self::show_topic`]. Its log is kept.
     ///
     /// # Errors
-    /// When the name is no topic name.
+    /// If the topic name is invalid.
     pub fn hide_topic(&self, topic: &str) -> Result<(), MockClusterError> {
         self.native
             .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART.into())
             .map_err(|code| MockClusterError::new(&format!("hide topic {topic}"), code))
     }
 
-    /// Lets the cluster refuse a topic to everybody, or no longer with [`Self::show_topic`]. Its log stays.
+    /// Denies every client access to a topic until [`Self::show_topic`]. Its log is kept.
     ///
     /// # Errors
-    /// When the name is no topic name.
+    /// If the topic name is invalid.
     pub fn deny_topic(&self, topic: &str) -> Result<(), MockClusterError> {
         self.native
             .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED.into())
             .map_err(|code| MockClusterError::new(&format!("deny topic {topic}"), code))
     }
 
-    /// Ends [`Self::hide_topic`] and [`Self::deny_topic`].
+    /// Undoes [`Self::hide_topic`] and [`Self::deny_topic`].
     ///
     /// # Errors
-    /// When the name is no topic name.
+    /// If the topic name is invalid.
     pub fn show_topic(&self, topic: &str) -> Result<(), MockClusterError> {
         self.native
             .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR.into())

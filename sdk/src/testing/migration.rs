@@ -1,4 +1,4 @@
-//! The clusters of a sandbox as whoever moves a topic sees them.
+//! The migration engine of a sandbox.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -23,7 +23,7 @@ use crate::{
     kafka::KafkaEngine,
 };
 
-/// A real cluster's brokers may be behind one another, and strangers may write to it. Nothing of that is in a sandbox.
+/// Returns short waits. A sandbox has no lagging replicas and no unregistered producers.
 pub(super) fn settings() -> CoordinatorConfig {
     CoordinatorConfig {
         name: "the test".to_owned(),
@@ -35,8 +35,8 @@ pub(super) fn settings() -> CoordinatorConfig {
     }
 }
 
-/// Asks the mock what it can answer. It can neither close a topic nor tell who is a member of a group: the first is noted
-/// here and keeps nobody from writing, the second counts as nobody.
+/// Forwards what the mock cluster supports. The mock cannot fence a topic or list a group's members, so a fence is only
+/// recorded here, without blocking writes, and every group is reported as empty.
 #[derive(Debug, Default)]
 pub(super) struct SandboxEngine {
     kafka: KafkaEngine,
@@ -73,8 +73,8 @@ impl SandboxCluster {
         }
     }
 
-    fn topic(&self, topic: &TopicName, limit: Duration) -> Result<Option<TopicFacts>, EngineError> {
-        let found = self.admin.topic(topic, limit)?;
+    fn topic(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicFacts>, EngineError> {
+        let found = self.admin.topic(topic, timeout)?;
         Ok(found.map(|found| TopicFacts {
             partitions: usize::try_from(found.partitions).unwrap_or_default(),
             ..TopicFacts::default()
@@ -83,40 +83,41 @@ impl SandboxCluster {
 
     fn commit(
         &self,
-        (topic, group): (&TopicName, &GroupName),
+        topic: &TopicName,
+        group: &GroupName,
         offsets: &[i64],
         tag: Option<&StartTag>,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<(), EngineError> {
         let start = CommitMetadata { start: tag.cloned(), ..CommitMetadata::default() };
-        let positions = (0..).zip(offsets).map(|(partition, &offset)| CommittedOffset {
+        let commits = (0..).zip(offsets).map(|(partition, &offset)| CommittedOffset {
             partition,
             offset,
-            metadata: start.encode(offset, LONGEST_TEXT),
+            metadata: start.encode(offset, MAX_METADATA_BYTES),
         });
-        self.admin.set_positions(group, topic, &positions.collect::<Vec<_>>(), limit)
+        self.admin.set_positions(group, topic, &commits.collect::<Vec<_>>(), timeout)
     }
 }
 
-/// Longest text beside a position.
-const LONGEST_TEXT: usize = 4096;
+/// The brokers' default of `offset.metadata.max.bytes`.
+const MAX_METADATA_BYTES: usize = 4096;
 
 impl MigrationClient for SandboxCluster {
     fn answer(
         &self,
         topic: &TopicName,
-        fact: &BrokerQuery,
-        limit: Duration,
+        query: &BrokerQuery,
+        timeout: Duration,
     ) -> Result<BrokerResponse, EngineError> {
-        match fact {
-            BrokerQuery::Topic { .. } => self.topic(topic, limit).map(BrokerResponse::Topic),
+        match query {
+            BrokerQuery::Topic { .. } => self.topic(topic, timeout).map(BrokerResponse::Topic),
             BrokerQuery::Writes { .. } => Ok(BrokerResponse::Writes(self.writes(topic))),
             BrokerQuery::Members { .. } => Ok(BrokerResponse::Members(GroupMembers::default())),
             BrokerQuery::Access { .. } => Ok(BrokerResponse::Access(TopicAccess::Unchecked)),
             BrokerQuery::Identity { .. }
             | BrokerQuery::Ends { .. }
             | BrokerQuery::Committed { .. }
-            | BrokerQuery::Remainder { .. } => self.kafka.answer(topic, fact, limit),
+            | BrokerQuery::Remainder { .. } => self.kafka.answer(topic, query, timeout),
         }
     }
 
@@ -124,7 +125,7 @@ impl MigrationClient for SandboxCluster {
         &self,
         topic: &TopicName,
         action: &BrokerAction,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<(), EngineError> {
         match action {
             BrokerAction::Close { .. } => {
@@ -134,7 +135,7 @@ impl MigrationClient for SandboxCluster {
                 self.closed.lock().remove(&(self.name.clone(), topic.clone()));
             }
             BrokerAction::CommitAsMember { group, offsets, tag, .. } => {
-                self.commit((topic, group), offsets, tag.as_ref(), limit)?;
+                self.commit(topic, group, offsets, tag.as_ref(), timeout)?;
             }
             BrokerAction::CreateTopic { .. } => {
                 let reason = format!("create {topic} with Sandbox::topic, which does so on every cluster");

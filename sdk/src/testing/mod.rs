@@ -1,4 +1,4 @@
-//! For users' own tests: in-process Kafka clusters and an in-memory registry.
+//! In-process Kafka clusters and an in-memory registry, for testing services. Start with [`Sandbox`].
 
 mod cluster;
 mod migration;

@@ -1,23 +1,27 @@
-//! A whole estate inside the process: clusters, a registry, and handles that see them as services do.
+//! A complete deployment inside the process.
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use zms_core::metadata::property::{Scope, check};
+use zms_core::metadata::{
+    name::{ClusterName, GroupName, NameError, TopicName},
+    property::{Scope, check},
+};
 
 use super::{
-    FAST_GROUP_PROPERTIES, MockCluster, MockClusterError,
+    cluster::{FAST_GROUP_PROPERTIES, MockCluster, MockClusterError},
     migration::{self, SandboxEngine},
 };
 use crate::{
-    ClusterName, ConnectError, GroupName, NameError, TopicName, Zms, ZmsBuilder,
     admin::{Admin, AdminError, Format, Safety},
+    client::{ConnectError, Zms, ZmsBuilder},
     migration::{MigrationError, MigrationOptions, MigrationReport, Migrator},
     registry::MemoryRegistry,
 };
 
-/// Kafka clusters (librdkafka's mock) and a registry, all inside the process: for tests of services that use this
-/// SDK. See [`MockCluster`] for how it differs from a real one.
+/// In-process Kafka clusters with a registry, for testing services that use this SDK.
+///
+/// [`MockCluster`] lists how the clusters differ from real ones.
 ///
 /// ```
 /// use zms_sdk::{Message, testing::Sandbox};
@@ -37,7 +41,7 @@ use crate::{
 /// ```
 pub struct Sandbox {
     store: MemoryRegistry,
-    /// The registry clients of the handles made here.
+    /// The registry clients of the handles from [`builder`](Self::builder).
     handles: Mutex<Vec<Handle>>,
     clusters: BTreeMap<String, MockCluster>,
     admin: Admin,
@@ -46,7 +50,7 @@ pub struct Sandbox {
 
 type Handle = Box<dyn Fn() -> Option<MemoryRegistry> + Send + Sync>;
 
-/// The sandbox could not do as told.
+/// An error from a [`Sandbox`] operation.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SandboxError {
@@ -56,27 +60,27 @@ pub enum SandboxError {
     /// A mock cluster failed.
     #[error(transparent)]
     Cluster(#[from] MockClusterError),
-    /// The registry refused.
+    /// The registry edit failed.
     #[error(transparent)]
     Registry(#[from] AdminError),
-    /// A topic could not be moved.
+    /// The migration failed.
     #[error(transparent)]
     Move(#[from] MigrationError),
     /// The sandbox has no such cluster.
     #[error("the sandbox has no cluster {name}; it was started with {known:?}")]
     NoCluster {
-        /// The name asked for.
+        /// The requested name.
         name: String,
-        /// Those that there are.
+        /// The names of the sandbox's clusters.
         known: Vec<String>,
     },
 }
 
 impl Sandbox {
-    /// Starts one cluster of one broker for each name, registered under it.
+    /// Starts and registers a single-broker cluster for each name.
     ///
     /// # Errors
-    /// [`SandboxError`] when a name is not valid or a cluster cannot be started.
+    /// [`SandboxError`] if a name is invalid or a cluster cannot be started.
     pub async fn start(names: impl IntoIterator<Item = &str>) -> Result<Self, SandboxError> {
         let store = MemoryRegistry::new();
         let admin = Admin::new(store.shared());
@@ -94,10 +98,10 @@ impl Sandbox {
         Ok(Self { store, handles: Mutex::default(), clusters, admin, migrator })
     }
 
-    /// Creates a topic on every cluster, so that it can move, and registers it as living on `cluster`.
+    /// Registers a topic on `cluster`. Creates it on every cluster, so that it can be migrated.
     ///
     /// # Errors
-    /// [`SandboxError`] when it exists or the cluster does not.
+    /// [`SandboxError`] if the topic exists or the cluster does not.
     pub async fn topic(&self, topic: &str, partitions: i32, cluster: &str) -> Result<(), SandboxError> {
         self.cluster(cluster)?;
         for mock in self.clusters.values() {
@@ -108,12 +112,12 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Registers a group bound to `topic`, on the topic's cluster, with timings that suit tests.
+    /// Registers a group for `topic` on the topic's cluster, with short timeouts.
     ///
     /// # Errors
-    /// [`SandboxError`] when it exists or the topic does not.
+    /// [`SandboxError`] if the group exists or the topic does not.
     pub async fn group(&self, group: &str, topic: &str) -> Result<(), SandboxError> {
-        // What the registry may not set, the SDK sets itself.
+        // The SDK itself sets the properties that the registry may not.
         let settable = FAST_GROUP_PROPERTIES.iter().filter(|(name, _)| check(Scope::Consumer, name).is_ok());
         let (group, topic) = (GroupName::new(group)?, TopicName::new(topic)?);
         let add = self.admin.add_group(&group, Format::Json, &topic, |meta| {
@@ -123,22 +127,21 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Moves a topic with its groups to another cluster, as `zmsctl topic migrate` does, and waits for the end. Services
-    /// lose, repeat and reorder nothing by it, and no send fails.
+    /// Migrates a topic and its groups like `zmsctl topic migrate`, and waits until that completes. No message is lost,
+    /// duplicated or reordered, and no send fails.
     ///
-    /// It is the real protocol, in the order of real moves; only the mock cannot close the topic that is left, so that a
-    /// client which does not follow moves would go on writing there unpunished. For other modes, and to see how far it
-    /// is, use [`moves`](Self::moves).
+    /// This runs the real protocol, except that the mock cannot fence the source topic: a client that ignores the migration
+    /// could keep writing there. Use [`migrator`](Self::migrator) for other modes and for progress.
     ///
     /// # Errors
-    /// [`SandboxError::Move`] when something stands in its way; [`SandboxError::NoCluster`].
+    /// [`SandboxError::Move`] if the migration is refused or fails, or [`SandboxError::NoCluster`].
     pub async fn migrate(&self, topic: &str, to: &str) -> Result<MigrationReport, SandboxError> {
         self.cluster(to)?;
-        let wanted = MigrationOptions::to(ClusterName::new(to)?);
-        Ok(self.migrator.start(&TopicName::new(topic)?, wanted).end().await?)
+        let options = MigrationOptions::to(ClusterName::new(to)?);
+        Ok(self.migrator.start(&TopicName::new(topic)?, options).end().await?)
     }
 
-    /// What runs moves here: to begin, watch and abort them.
+    /// Returns the migrator, which starts, watches and aborts migrations.
     pub fn migrator(&self) -> &Migrator {
         &self.migrator
     }
@@ -148,11 +151,11 @@ impl Sandbox {
         self.migrator()
     }
 
-    /// Moves a topic, then its groups, to another cluster, as an operator who edits the registry by hand does. See also
-    /// [`migrate`](Self::migrate).
+    /// Switches a topic and then its groups to another cluster by editing the registry, without a
+    /// [migration](Self::migrate).
     ///
     /// # Errors
-    /// [`SandboxError`] when the topic or the cluster does not exist.
+    /// [`SandboxError`] if the topic or the cluster does not exist.
     pub async fn switch_topic(&self, topic: &str, to: &str) -> Result<(), SandboxError> {
         self.cluster(to)?;
         let (topic, to) = (TopicName::new(topic)?, ClusterName::new(to)?);
@@ -171,7 +174,7 @@ impl Sandbox {
         self.switch_topic(topic, to).await
     }
 
-    /// A handle with a session of its own, as another process would have.
+    /// Connects a handle with its own registry session, like that of a separate process.
     ///
     /// # Errors
     /// See [`ZmsBuilder::connect`].
@@ -179,30 +182,29 @@ impl Sandbox {
         self.builder().connect().await
     }
 
-    /// Settings for such a handle.
+    /// Returns a builder for a handle with its own registry session.
     pub fn builder(&self) -> ZmsBuilder {
         let client = self.store.connect();
         self.handles.lock().push(Box::new(client.observed()));
         Zms::builder().registry(client.shared()).resolve_timeout(Duration::from_secs(10))
     }
 
-    /// Cuts all handles made here off from the registry, which itself can still be edited: what they would see of an
-    /// outage.
+    /// Simulates a registry outage for every handle of this sandbox. The registry can still be edited.
     pub fn registry_down(&self) {
         self.each_client(MemoryRegistry::disconnect);
     }
 
-    /// Gives those that were cut off their registry back.
+    /// Ends the outage of [`registry_down`](Self::registry_down).
     pub fn registry_up(&self) {
         self.each_client(MemoryRegistry::reconnect);
     }
 
-    fn each_client(&self, order: impl Fn(&MemoryRegistry)) {
+    fn each_client(&self, action: impl Fn(&MemoryRegistry)) {
         let mut handles = self.handles.lock();
-        handles.retain(|client| client().inspect(&order).is_some());
+        handles.retain(|client| client().inspect(&action).is_some());
     }
 
-    /// A cluster, to break and to mend.
+    /// Returns a cluster, for injecting faults.
     ///
     /// # Errors
     /// [`SandboxError::NoCluster`].
@@ -213,13 +215,13 @@ impl Sandbox {
             .ok_or_else(|| SandboxError::NoCluster { name: name.to_owned(), known: known() })
     }
 
-    /// The registry, as a client of its own: what is broken on it concerns no handle. For those see
+    /// Returns the sandbox's own registry client. Faults injected into it affect no handle; see
     /// [`registry_down`](Self::registry_down).
     pub fn registry(&self) -> &MemoryRegistry {
         &self.store
     }
 
-    /// The registry's editor.
+    /// Returns the registry editor.
     pub fn admin(&self) -> &Admin {
         &self.admin
     }

@@ -1,7 +1,7 @@
-//! From nodes to routes: gray release, clusters, migration record, adopted together.
+//! Resolves registry entries to a cluster, applying gray release and the topic's migration record.
 //!
-//! The migration record counts before the nodes: while a move runs it decides where sends go and what groups handle,
-//! and gray release is out of force.
+//! The migration record takes precedence. While a migration runs it selects the cluster for producers and consumers, and
+//! gray release is ignored.
 
 use crate::{
     metadata::{
@@ -13,12 +13,12 @@ use crate::{
     routing::route::Traffic,
 };
 
-/// Where a topic's sends go, or which cluster a group handles, and whether it does so now.
+/// The cluster that a topic's producers or a group's consumers use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
     /// The cluster.
     pub cluster: ClusterName,
-    /// Held: sends wait; of a group, nothing is handled.
+    /// While held, producers queue their messages and consumers pause.
     pub traffic: Traffic,
 }
 
@@ -32,7 +32,7 @@ impl Target {
     }
 }
 
-/// Where a topic's sends go for a client with these addresses. `record` and `topic` must have been read in this order.
+/// Returns the cluster that a producer with the addresses `own` sends to. `record` must have been read before `topic`.
 pub fn topic_target(record: Option<&MigrationRecord>, topic: &TopicMeta, own: &[String]) -> Target {
     let running = record.filter(|record| record.is_running());
     let node = match running {
@@ -45,10 +45,11 @@ pub fn topic_target(record: Option<&MigrationRecord>, topic: &TopicMeta, own: &[
     }
 }
 
-/// Which cluster a group handles for a client with these addresses, as far as one can say it by one cluster: that of
-/// most of its work. `record` is that of the group's topic, and must have been read before `group`. Joining a second
-/// cluster, and the rest of one that is being left, are matters of the move:
-/// [`member_plan`](crate::migration::member_plan).
+/// Returns the primary cluster of a consumer with the addresses `own`.
+///
+/// `record` belongs to the group's topic and must have been read before `group`.
+/// [`member_plan`](crate::migration::member_plan) decides when the consumer joins a second cluster and how it drains the
+/// first.
 pub fn group_target(record: Option<&MigrationRecord>, group: &GroupMeta, own: &[String]) -> Target {
     let Some(record) = record.filter(|record| record.is_running()) else {
         return Target::open(gated(group.gate.as_ref(), &group.cluster, own));
@@ -67,20 +68,20 @@ fn gated<'a>(gate: Option<&'a GrayRelease>, cluster: &'a ClusterName, own: &[Str
     gate.filter(|gate| gate.admits(own)).map_or(cluster, |gate| &gate.cluster)
 }
 
-/// A cluster as its clients are opened.
+/// A resolved cluster entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// What clients are opened with.
+    /// The settings for the cluster's clients.
     pub spec: ClusterSpec,
-    /// Properties of the node that were left out: to be logged once.
+    /// Properties that the registry may not set. The caller logs them once.
     pub dropped: Vec<Dropped>,
 }
 
-/// Why no client can be opened for a cluster.
+/// The reason why no client can be opened for a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClusterFault {
-    /// The node names no bootstrap servers.
+    /// The entry has no bootstrap servers.
     #[error(
         "cluster {cluster} has no bootstrap servers; set them with `zmsctl cluster set {cluster} --bootstrap <host:port,…>`"
     )]
@@ -88,20 +89,20 @@ pub enum ClusterFault {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// The node names a kind of broker that this SDK has no engine for.
+    /// There is no engine for the entry's broker kind.
     #[error("cluster {cluster} is of type {kind}, which is not supported; only kafka is")]
     UnsupportedBroker {
         /// The cluster.
         cluster: ClusterName,
-        /// The kind found.
+        /// The broker kind in the entry.
         kind: BrokerKind,
     },
-    /// The node misspells `security.protocol`. Without that property a client would connect in plain text.
+    /// The entry misspells `security.protocol`. Without that property a client would connect in plain text.
     #[error("cluster {cluster} has the unknown property {property}; did you mean security.protocol?")]
     MisspeltSecurityProtocol {
         /// The cluster.
         cluster: ClusterName,
-        /// The name found.
+        /// The misspelt name.
         property: String,
     },
 }
@@ -206,8 +207,8 @@ mod tests {
     }
 
     #[test]
-    fn each_phase_sends_and_handles_where_the_protocol_says() {
-        // The nodes say what they say in the middle of a phase: the group's may differ from what is handled.
+    fn each_phase_routes_producers_and_consumers_as_the_protocol_specifies() {
+        // In the middle of a phase the group's entry may name another cluster than the one being consumed.
         let phases = [
             ("idle", "", "n", "n"),
             ("init", "", "n", "n"),
@@ -236,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn gray_release_holds_for_its_clients_and_only_while_nothing_moves() {
+    fn gray_release_applies_to_listed_clients_unless_a_migration_runs() {
         let own = ["10.1.1.10".to_owned()];
         let gate = Some(gate_for("10.1.1.10"));
         let (topic, group) = (topic("n", gate.clone()), group("n", gate));
@@ -259,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_becomes_a_spec_without_what_the_registry_may_not_set() {
+    fn a_spec_omits_properties_that_the_registry_may_not_set() {
         let data = "bootAddr= h1:9092 , h2:9092,\nbrokerType=KAFKA\nclusterId=X\nproperties.sasl.username=u\nproperties.client.id=x";
         let meta = ClusterMeta::parse("/zms/cluster/a", data.as_bytes()).unwrap().unwrap();
         let described = cluster_spec(&name("a"), &meta, ChangeId(7)).unwrap();

@@ -1,4 +1,4 @@
-//! What a topic or group resolves to at one moment: immutable, shared, swapped whole.
+//! Immutable routes of topics and groups. A change replaces the whole route.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,87 +10,87 @@ use crate::{
     migration::{ActiveMigration, Mode},
 };
 
-/// Where a route was learnt.
+/// The origin of a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
     /// Read from the registry in this process.
     Registry,
-    /// Taken from the last-known-good snapshot on disk.
+    /// Read from the snapshot on disk.
     Snapshot {
         /// When the snapshot was written, in milliseconds since the Unix epoch.
         written_at_ms: u64,
     },
 }
 
-/// Whether sends of a topic flow.
+/// Whether a topic's messages are sent or held.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Traffic {
-    /// Sends go to the route's cluster.
+    /// Messages go to the route's cluster.
     Open,
-    /// Sends wait, first in, first out, until a later route opens them.
+    /// Messages wait in order until a later route is open.
     Held {
-        /// Why, in words for logs and errors.
+        /// The reason, for logs and errors.
         reason: String,
     },
 }
 
-/// Where a topic's messages go now.
+/// The route of a topic's producers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicRoute {
     /// The topic.
     pub topic: TopicName,
     /// The cluster, with this client's gray release applied.
     pub cluster: Arc<ClusterSpec>,
-    /// Whether sends flow.
+    /// Whether messages are sent or held.
     pub traffic: Traffic,
-    /// Producer overrides of the topic node (`profile`, `linger`, …), text as found.
+    /// The unvalidated producer settings of the topic's entry, such as `profile` and `linger`.
     pub producer: BTreeMap<String, String>,
-    /// Where statistics of its producers go.
+    /// The destination of the producers' statistics.
     pub statistics: StatisticsLogger,
-    /// The topic's present or last move, read before the node that the rest was made of. `None`: it never moved.
+    /// The topic's current or latest migration, if any. It was read before the other entries.
     pub moving: Option<Arc<ActiveMigration>>,
-    /// The session of the registry in which all of it was read, after the client had registered under it: what is
-    /// acknowledged in answer to it belongs to this session. `None`: nothing can be, for it is from the snapshot on disk.
+    /// The registry session in which the client registered and then read this route. Acknowledgements of the route belong
+    /// to that session. `None` for a route from the snapshot, which cannot be acknowledged.
     pub session: Option<u64>,
-    /// The latest change among the nodes that this route was made of.
+    /// The latest change among the entries that the route was built from.
     pub changed: ChangeId,
-    /// Where it was learnt.
+    /// The origin of the route.
     pub source: Source,
 }
 
 impl TopicRoute {
-    /// Whether it is part of a move that promises order: nothing is sent to its cluster while anything is still on its
-    /// way to another.
+    /// Returns whether an order-preserving migration is running. If so, a producer must not send to this route's cluster
+    /// while it has records in flight to another.
     pub fn keeps_order(&self) -> bool {
         let record = self.moving.as_ref().map(|moving| &moving.record.value);
         record.is_some_and(|record| record.is_running() && record.mode != Mode::Forced)
     }
 }
 
-/// What a consumer group handles now.
+/// The route of a consumer group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupRoute {
     /// The group.
     pub group: GroupName,
-    /// The topic that it is bound to.
+    /// The topic that the group is bound to.
     pub topic: TopicName,
     /// The cluster, with this client's gray release applied.
     pub cluster: Arc<ClusterSpec>,
-    /// Where it begins without a committed position.
+    /// The start offset of a partition without a committed offset.
     pub consume_from: ConsumeFrom,
-    /// Every member gets every message.
+    /// Every member receives every message.
     pub broadcast: bool,
-    /// Nothing is handled until the registry says otherwise; members stay joined.
+    /// Consumption is paused. Members stay in the group.
     pub suspended: bool,
-    /// Consumer overrides of the group node, text as found.
+    /// The unvalidated consumer settings of the group's entry.
     pub consumer: BTreeMap<String, String>,
-    /// The topic's present or last move, read before the node that the rest was made of. `None`: it never moved.
+    /// The topic's current or latest migration, if any. It was read before the other entries.
     pub moving: Option<Arc<ActiveMigration>>,
-    /// The session of the registry in which all of it was read, after the client had registered under it: what is
-    /// acknowledged in answer to it belongs to this session. `None`: nothing can be, for it is from the snapshot on disk.
+    /// The registry session in which the client registered and then read this route. Acknowledgements of the route belong
+    /// to that session. `None` for a route from the snapshot, which cannot be acknowledged.
     pub session: Option<u64>,
-    /// The latest change among the nodes that this route was made of.
+    /// The latest change among the entries that the route was built from.
     pub changed: ChangeId,
-    /// Where it was learnt.
+    /// The origin of the route.
     pub source: Source,
 }

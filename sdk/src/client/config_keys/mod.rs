@@ -1,10 +1,10 @@
-//! A handle's settings from a file and the environment.
+//! Reads a handle's settings from a file and the environment.
 
 use std::{ffi::OsString, net::IpAddr, path::Path, time::Duration};
 
 use zms_core::metadata::input;
 
-use super::{ZmsBuilder, builder::STATISTICS_INTERVAL};
+use super::builder::{STATISTICS_INTERVAL, ZmsBuilder};
 use crate::{
     config::{ConfigError, ConfigSource, Key, user_file},
     consumer::Configured,
@@ -14,7 +14,7 @@ use crate::{
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Those that stand before the first section. The setters of [`ZmsBuilder`] document them.
+/// The top-level keys. The setters of [`ZmsBuilder`] document them.
 const KEYS: &[Key<ZmsBuilder>] = &[
     Key::text("instance", "a name", |builder, name| (!name.is_empty()).then(|| builder.instance(name))),
     Key::text("addresses", "IP addresses", |builder: ZmsBuilder, list| {
@@ -47,12 +47,13 @@ const KEYS: &[Key<ZmsBuilder>] = &[
 impl ZmsBuilder {
     pub(super) fn new() -> Self {
         let mut builder = Self::bare();
-        builder.refused = builder.fill(ConfigSource::new(&variable)).err();
+        builder.environment_error = builder.fill(ConfigSource::new(&variable)).err();
         builder
     }
 
-    /// Begins with the settings of a TOML file, and those of the environment over them. `examples/zms.toml` has all there
-    /// are. Reads the file, which blocks; [`Zms::from_config`](crate::Zms::from_config) does so elsewhere.
+    /// Creates a builder from a TOML file, with environment variables overriding it. `examples/zms.toml` lists every key.
+    ///
+    /// Blocks while it reads the file. [`Zms::from_config`](crate::Zms::from_config) is the async form.
     ///
     /// ```no_run
     /// # async fn connect() -> Result<(), zms_sdk::ConnectError> {
@@ -65,7 +66,7 @@ impl ZmsBuilder {
     /// ```
     ///
     /// # Errors
-    /// [`ConfigError`] with each wrong value, its place and what is accepted; settings that there are not are errors too.
+    /// [`ConfigError`] lists every unknown key and invalid value, with its location and the accepted values.
     pub fn from_config(path: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let mut builder = Self::bare();
         builder.fill(ConfigSource::read(path.as_ref(), &variable))?;
@@ -92,10 +93,7 @@ impl ZmsBuilder {
         self.consumers = Configured::read(&mut source, &engine);
         let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
         for (variable, near) in source.misspelled(names) {
-            tracing::warn!(
-                variable,
-                "no setting is read from this variable of the environment; did you mean {near}?"
-            );
+            tracing::warn!(variable, "unknown environment variable; did you mean {near}?");
         }
         source.finish()
     }

@@ -17,7 +17,7 @@ fn read(text: &str, environment: &'static [(&'static str, &'static str)]) -> Res
     Ok(builder)
 }
 
-/// What is wrong, without the file's name.
+/// Returns the error lines without the file name.
 fn refused(text: &str, environment: &'static [(&'static str, &'static str)]) -> Vec<String> {
     let error = read(text, environment).unwrap_err();
     let without_file = |line: &str| match line.split_once(':') {
@@ -42,7 +42,7 @@ fn the_example_has_every_setting_and_is_accepted() {
     let producer = producer::KEYS.iter().map(|key| ("producer]", key.name));
     let consumer = Configured::names().map(|name| ("consumer]", name));
     for (section, name) in general.chain(zookeeper).chain(producer).chain(consumer) {
-        // What needs a feature is commented out.
+        // Keys that need a cargo feature are commented out.
         let is_there =
             [format!("\n{name} = "), format!("\n# {name} = ")].iter().any(|it| names(section).contains(it));
         assert!(is_there, "{section} {name}");
@@ -64,7 +64,7 @@ fn the_environment_wins_over_the_file_and_code_over_both() {
 }
 
 #[test]
-fn everything_wrong_is_told_at_once_with_its_place_and_range() {
+fn all_errors_are_reported_with_their_location_and_range() {
     let file = "\
 resolve_timeout = 10
 [producer]
@@ -95,7 +95,7 @@ connect = 'zk1'
 }
 
 #[test]
-fn a_variable_that_looks_like_a_setting_is_told() {
+fn a_misspelt_variable_is_reported() {
     let mut source = ConfigSource::new(&|_| None);
     source.fill(&["producer"], producer::KEYS, &mut producer::ProducerOptions::new());
     let names =
@@ -105,7 +105,7 @@ fn a_variable_that_looks_like_a_setting_is_told() {
 }
 
 #[test]
-fn what_does_not_work_together_is_refused_with_the_numbers() {
+fn conflicting_settings_are_reported_with_their_values() {
     let faults = refused("[producer]\nbuffer = '1MiB'\nblock_size = '1MiB'", &[]);
     assert!(
         faults[0].contains("[producer]") && faults[0].contains("block_size is 1048576 bytes"),
@@ -132,7 +132,7 @@ fn a_setting_without_its_feature_names_it() {
 
 #[cfg(feature = "zookeeper-tls")]
 #[test]
-fn certificates_go_together() {
+fn a_client_certificate_needs_its_key_and_the_ca() {
     const KEY: &[(&str, &str)] = &[("ZMS_ZK_KEY", "/key.pem")];
     let complete = "[zookeeper]\ncertificate = '/crt.pem'\nconnect = 'zk1'\nca = '/ca.pem'";
     assert!(read(complete, KEY).is_ok());

@@ -1,4 +1,4 @@
-//! Whether a cluster is the one that the registry means: an address may belong to another cluster by now.
+//! Verifies a cluster's id, because its address may have been reused by another cluster.
 
 use std::time::Duration;
 
@@ -10,11 +10,10 @@ use crate::{
     kafka::tokens::TokenCache,
 };
 
-/// How long a cluster is asked who it is.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Refuses a cluster whose id is not the one stated. A cluster that does not answer passes: nothing can be sent to it
-/// or read from it either, and an outage must not look like a wrong address.
+/// Fails if the brokers report another id than the registry. An unreachable cluster passes: no record can be sent to it or
+/// read from it, and an outage must not look like a wrong address.
 pub(in crate::kafka) fn check(cluster: &ClusterSpec, tokens: &TokenCache) -> Result<(), OpenError> {
     let Some(stated) = &cluster.kafka_id else { return Ok(()) };
     match KafkaAdmin::open(cluster, tokens)?.cluster_id(TIMEOUT) {
@@ -23,7 +22,7 @@ pub(in crate::kafka) fn check(cluster: &ClusterSpec, tokens: &TokenCache) -> Res
             Err(OpenError::OtherCluster { cluster: cluster.name.to_string(), stated: stated.clone(), found })
         }
         Err(error) => {
-            tracing::warn!(cluster = %cluster.name, %error, "the cluster does not say whether it is the one stated");
+            tracing::warn!(cluster = %cluster.name, %error, "cannot verify the cluster id");
             Ok(())
         }
     }

@@ -1,4 +1,4 @@
-//! Questions to a cluster, and its topics' administration.
+//! The admin client, and the migration client that builds on it.
 
 mod end_offsets;
 pub(super) mod identity;
@@ -45,20 +45,21 @@ use crate::engine::{
 /// The timeout of the first attempt at a group request.
 const FIRST_GROUP_ATTEMPT: Duration = Duration::from_secs(3);
 
-/// A handle for questions.
+/// The admin client of one cluster.
 pub(super) struct KafkaAdmin {
     cluster: ClusterSpec,
     native: Native,
     monitor: ConnectionMonitor,
-    /// Opened at the first question about a group.
+    /// Opened for the first group request.
     group_client: Mutex<Option<GroupClient>>,
-    /// Where the cluster wants tokens: nobody polls these clients for their wishes, so each gets one with each question.
+    /// Set if the cluster needs tokens. These clients are not polled for refresh events, so they get a token before each
+    /// request.
     token_source: Option<ClusterTokenSource>,
     tokens: TokenCache,
 }
 
-/// Asks about groups. The library looks for its own group when a coordinator has moved, and crashes in a client that has
-/// none, as an administrator's has not.
+/// The client for group requests. When a coordinator changes, librdkafka looks up the client's own group, and crashes if it
+/// has none, as an admin client does not.
 type GroupClient = Arc<Consumer<DefaultClientContext>>;
 
 impl KafkaAdmin {
@@ -120,7 +121,7 @@ impl KafkaAdmin {
         drop_in_background(group_client);
     }
 
-    /// The client that asks about groups.
+    /// Returns the client for group requests, and opens it if necessary.
     pub(super) fn open_group_client(&self) -> Result<GroupClient, EngineError> {
         let mut open = self.group_client.lock();
         let group_client: GroupClient = if let Some(group_client) = &*open {
@@ -193,7 +194,7 @@ impl ClusterAdmin for KafkaAdmin {
     fn cluster_id(&self, timeout: Duration) -> Result<String, EngineError> {
         self.request(timeout, |client, left| {
             ffi::cluster_id(client, left).ok_or_else(|| {
-                let reason = format!("cluster {} did not tell its id in time", self.cluster.name);
+                let reason = format!("cluster {} did not report its id in time", self.cluster.name);
                 failure(FailureKind::Unreachable, reason)
             })
         })
@@ -251,7 +252,7 @@ impl ClusterAdmin for KafkaAdmin {
         let deadline = deadline(timeout);
         let brokers =
             self.request(timeout, |client, left| ffi::broker_ids(client, left).map_err(from_code))?;
-        // All are asked before the first is waited for: each answers for itself.
+        // Each broker describes only itself, so all requests are sent before the first response is awaited.
         let left = deadline.saturating_duration_since(Instant::now());
         let ask = |id| (id, describe_configs(self.client(), Resource::Broker(id), None, left));
         let responses: Vec<_> = brokers.into_iter().map(ask).collect();
@@ -276,7 +277,7 @@ impl ClusterAdmin for KafkaAdmin {
         if !acls.is_empty() {
             return Ok(TopicAccess::Acls(acls));
         }
-        // Why there are none has to be asked: nobody is checked, or we may not know, or there are none.
+        // An empty list has three causes: there is no authorizer, this client may not list ACLs, or there are none.
         let settings = self.broker_settings(left())?;
         let authorizer = settings.iter().find_map(|broker| broker.settings.get("authorizer.class.name"));
         match authorizer.map(String::as_str) {
@@ -370,14 +371,14 @@ impl fmt::Debug for KafkaAdmin {
     }
 }
 
-/// The settings in an answer about one resource, but for secrets.
+/// Returns the non-sensitive settings of a `DescribeConfigs` response.
 fn described(response: Result<Vec<ConfigEntry>, ErrorCode>) -> Result<BTreeMap<String, String>, EngineError> {
     let entries = response
         .map_err(|code| EngineError { reason: format!("DescribeConfigs: {code}"), ..from_code(code) })?;
     Ok(entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect())
 }
 
-/// The native client. Its destructor joins threads, so it is destroyed on a thread of its own.
+/// The librdkafka client, in an `Option` so that it can be destroyed on another thread.
 struct Native(Option<AdminClient>);
 
 impl Native {
@@ -387,7 +388,6 @@ impl Native {
 }
 
 impl Drop for KafkaAdmin {
-    /// Both clients take their time to close; nobody is to wait for that.
     fn drop(&mut self) {
         let native = self.native.0.take();
         let group_client = self.group_client.get_mut().take();

@@ -23,19 +23,19 @@ use crate::{
     },
 };
 
-/// What a consumer is a member with. Receives the rebalances.
+/// The state that a consumer shares with its rebalance callback.
 pub(super) struct ConsumerContext {
     pub(super) topic: String,
     listener: Arc<dyn AssignmentListener>,
     pub(super) log: ClientLog,
     pub(super) queues: PartitionQueues,
     pub(super) topic_ids: TopicIdLookup,
-    /// Since the last poll.
+    /// A rebalance has happened since the last poll.
     pub(super) rebalanced: AtomicBool,
-    /// What is given now is taken away at once.
+    /// Any new assignment is about to be revoked.
     pub(super) closing: AtomicBool,
-    /// The group is told when it ends. A static member is to stay known, and of one whose group the broker assigns the library
-    /// tells in any case.
+    /// Whether closing must leave the group explicitly. A static member stays in its group, and in the consumer protocol
+    /// librdkafka always leaves by itself.
     pub(super) leaves_on_close: bool,
     token_source: ClusterTokenSource,
 }
@@ -72,7 +72,7 @@ impl ConsumerContext {
         if consumer.is_cooperative() { consumer.incremental_assign(list) } else { consumer.assign(list) }
     }
 
-    /// Asks the listener where partitions start that are about to be assigned, and notes it in their list.
+    /// Gets the start offsets of new partitions from the listener, and writes them to `list`.
     pub(super) fn prepare_assignment(
         &self,
         consumer: &Consumer<Self>,
@@ -82,7 +82,7 @@ impl ConsumerContext {
         let control = Control::new(consumer, &self.topic);
         control.release(partitions);
         self.queues.add(consumer.client(), &self.topic, partitions);
-        // A client that leaves is not answered any more when it asks where they start.
+        // A closing client gets no response to offset requests.
         let is_closing = self.closing.load(Ordering::Relaxed);
         let starts = || if is_closing { Vec::new() } else { self.listener.assigned(&control, partitions) };
         let Some(starts) = self.call_listener(starts) else { return };
@@ -91,13 +91,13 @@ impl ConsumerContext {
             partitions.iter().copied().filter(|partition| starts.iter().all(|(known, _)| known != partition));
         let unknown: Vec<i32> = unknown.collect();
         control.pause_until_seek(&unknown);
-        // With no offset at all the library would ask the group's coordinator for one, and after an answer such as "not
-        // coordinator" it never asks again: neither fetches the partition nor lets it be moved. With "the end" it asks the
-        // leader, and an answer that comes after the partition was moved to its start takes it to the end all the same.
+        // Partitions without a start offset get 0 as a placeholder. Without any offset, librdkafka would ask the
+        // coordinator and, after an error such as `NOT_COORDINATOR`, never fetch or seek the partition. With the end
+        // offset it would ask the leader, and a late response would override our seek.
         let placeholders = unknown.into_iter().map(|partition| (partition, Start::At(0)));
         for (partition, start) in placeholders.chain(starts) {
             if let Err(error) = list.set_partition_offset(&self.topic, partition, offset_of(start)) {
-                let text = format!("start {start:?} of {}/{partition} not taken: {error}", self.topic);
+                let text = format!("cannot start {}/{partition} at {start:?}: {error}", self.topic);
                 self.log.warn("start", &text);
             }
         }
@@ -125,12 +125,11 @@ impl ConsumerContext {
         unassigned
     }
 
-    /// Asks the listener. A panic must not keep the rebalance from being answered: the whole group would wait for this
-    /// member.
+    /// Calls the listener and catches a panic. The rebalance must complete, or the whole group would wait for this member.
     fn call_listener<T>(&self, call: impl FnOnce() -> T) -> Option<T> {
         let response = catch_unwind(AssertUnwindSafe(call));
         if response.is_err() {
-            self.log.warn("listener panicked", "the listener of assignments panicked");
+            self.log.warn("listener panicked", "the assignment listener panicked");
         }
         response.ok()
     }
@@ -158,7 +157,7 @@ impl RebalanceHandler for ConsumerContext {
         };
         self.rebalanced.store(true, Ordering::Relaxed);
         if let Err(error) = done {
-            self.log.warn("rebalance", &format!("the client refused its part in a rebalance: {error}"));
+            self.log.warn("rebalance", &format!("cannot apply the assignment: {error}"));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Questions and orders to a consumer on its own thread.
+//! Pause, seek, commit and offset lookups, for the polling thread and its rebalance listener.
 
 use std::time::{Duration, Instant};
 
@@ -17,13 +17,13 @@ use crate::{
     },
 };
 
-/// How long a commit waits for the broker's answer. It may still succeed after that. Short, as the client is not polled
-/// meanwhile: a coordinator that is down must not keep messages of other brokers, nor news of a move, waiting.
+/// How long a synchronous commit waits; it may still succeed later. The client is not polled meanwhile, so a dead
+/// coordinator must not delay records from other brokers, or a migration, for long.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a revocation waits for a commit in flight. librdkafka does not rejoin the group before the response either.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A consumer as its listener and its owner see it.
+/// A borrowed view of a consumer that implements [`ConsumerControl`].
 pub(crate) struct Control<'a> {
     consumer: &'a Consumer<ConsumerContext>,
     topic: &'a str,
@@ -34,7 +34,7 @@ impl<'a> Control<'a> {
         Self { consumer, topic }
     }
 
-    /// Has the library throw away what it fetched ahead of partitions that have been closed for long.
+    /// Parks the partitions that have been paused for long, which discards their prefetched records.
     pub(super) fn park(&self) {
         let queues = &self.consumer.context().queues;
         let overdue = queues.park(Instant::now());
@@ -44,7 +44,7 @@ impl<'a> Control<'a> {
         }
     }
 
-    /// Has the library fetch nothing of partitions that are about to be assigned, until they are resumed.
+    /// Stops librdkafka from fetching partitions that are about to be assigned, until they are resumed.
     pub(super) fn pause_until_seek(&self, partitions: &[i32]) {
         if partitions.is_empty() {
             return;
@@ -53,7 +53,7 @@ impl<'a> Control<'a> {
         self.consumer.context().queues.mark_parked(partitions);
     }
 
-    /// Forgets that partitions which are taken away are parked: the library would remember it until they come back.
+    /// Unparks partitions whose assignment changes. librdkafka would keep them paused in a later assignment.
     pub(super) fn release(&self, partitions: &[i32]) {
         self.unpark(&self.consumer.context().queues.resume(partitions));
     }
@@ -62,7 +62,7 @@ impl<'a> Control<'a> {
         if parked.is_empty() {
             return;
         }
-        // Where the library itself would go on may lie behind an error, and the message in its place be missed.
+        // librdkafka's own position may have advanced past an error, which would skip the record at that offset.
         for (partition, next) in parked {
             if let Some(next) = next {
                 let moved = self.consumer.seek(self.topic, *partition, Offset::Offset(*next), Duration::ZERO);
@@ -75,10 +75,7 @@ impl<'a> Control<'a> {
 
     fn log_failure(&self, operation: &str, result: Result<(), ErrorCode>) {
         if let Err(error) = result {
-            self.consumer
-                .context()
-                .log
-                .warn(operation, &format!("the client refused to {operation} partitions: {error}"));
+            self.consumer.context().log.warn(operation, &format!("cannot {operation} partitions: {error}"));
         }
     }
 

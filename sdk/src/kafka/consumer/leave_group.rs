@@ -1,15 +1,14 @@
-//! Leaving a group so that it waits for nobody.
+//! Leaves a group explicitly, so that the next rebalance does not wait for this member.
 //!
-//! The coordinator keeps a member that does not say that it leaves, and with it the whole group from its next rebalance, until
-//! the member's session ends: 45 seconds by default. librdkafka says it when it closes a client, except when
+//! The coordinator waits for a member that disappears until its session expires, 45 seconds by default. librdkafka sends
+//! `LeaveGroup` on close, except in these cases:
 //!
-//! - the first answer to its wish to join is on its way: the coordinator knows the member by an id that the client does not
-//!   know yet (KIP-394);
-//! - the group is forming: the coordinator answers a member's requests in order, joining is one of them, and the library gives
-//!   up telling after five seconds;
-//! - the member holds nothing, and partitions change hands one by one.
+//! - The first `JoinGroup` response is in flight, so the client does not know its member id yet (KIP-394).
+//! - The group is rebalancing. The coordinator handles a member's requests in order, `LeaveGroup` waits behind `JoinGroup`,
+//!   and librdkafka gives up after five seconds.
+//! - The member has no partitions and the assignor is cooperative.
 //!
-//! A client that unsubscribes says it in time in all of them but the first, which is over within a moment.
+//! Unsubscribing sends the request in time in all cases but the first, which is brief.
 
 use std::time::{Duration, Instant};
 
@@ -19,15 +18,14 @@ use crate::kafka::{
     metadata::topic_info,
 };
 
-/// How long the client is served before it is looked at again.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Limit on joining, and on the answer to whether the cluster is there at all.
+/// The timeout for obtaining a member id, and the interval and timeout of checks that the cluster is reachable.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// The group may wait for other members for as long as they may take between two polls. Nobody waits for this call for that
-/// long, but the group is better off the sooner it knows.
+/// A rebalance can last as long as the other members' poll interval. No caller waits this long, but the group still
+/// benefits from a late `LeaveGroup`.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Leaves the group and serves the client until it has. Gives up when the cluster is not there.
+/// Unsubscribes and polls until the member has left. Gives up if the cluster is unreachable.
 pub(super) fn leave(consumer: &Consumer<ConsumerContext>, topic: &str) {
     let begun = Instant::now();
     let mut has_unsubscribed = false;
@@ -47,7 +45,7 @@ pub(super) fn leave(consumer: &Consumer<ConsumerContext>, topic: &str) {
             }
             next_check = Instant::now() + CHECK_INTERVAL;
         }
-        // What it has to say concerns nobody any more.
+        // Records and errors no longer matter.
         drop(consumer.poll(POLL_INTERVAL, |_| ()));
     }
 }

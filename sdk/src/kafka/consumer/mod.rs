@@ -1,4 +1,4 @@
-//! A member of a consumer group. Everything, rebalances too, happens on the thread that polls.
+//! The consumer client. All events, including rebalances, are handled on the polling thread.
 
 mod context;
 mod control;
@@ -35,17 +35,17 @@ use crate::engine::{
     OpenError, Records, Start, TopicId, controlled::Controlled,
 };
 
-/// A subscribed consumer.
+/// A consumer of one topic.
 pub(super) struct KafkaConsumer {
-    // Before the client that they belong to: none of its queues may outlive it.
+    // Declared before the client, because its queues must be dropped first.
     events: WatchedQueue<PollWaker>,
     topic_id: TopicIdMonitor,
     native: Native,
     topic: String,
     monitor: ConnectionMonitor,
-    /// The partition that the last records came from.
+    /// The partition of the most recently returned records.
     last_partition: i32,
-    /// Came after records; it must not take them with it.
+    /// An error that followed records. The next poll returns it, so that the records are not lost.
     pending_error: Option<EngineError>,
 }
 
@@ -78,11 +78,11 @@ impl KafkaConsumer {
         })
     }
 
-    /// Serves the client's events, rebalances among them; whether there was none.
+    /// Serves one client event, such as a rebalance. Returns `true` if there was none.
     fn serve_event(&self, into: &mut Vec<Records>) -> Result<bool, EngineError> {
         match self.native.poll(Duration::ZERO, |message| next_records(&mut std::iter::once(message))) {
             Some(Err(error)) => Err(self.map_error(&error)),
-            // Of a partition that has no queue of its own.
+            // A record of a partition that has no queue of its own.
             Some(Ok(records)) => {
                 into.extend(records);
                 Ok(false)
@@ -94,7 +94,7 @@ impl KafkaConsumer {
         }
     }
 
-    /// An error in the port's words. Of one that is for good the client knows the cause.
+    /// Logs and converts an error event. For a fatal error, the cause is read from the client.
     fn map_error(&self, error: &ClientError) -> EngineError {
         self.native.context().log.error(error);
         let mapped = self.monitor.record(error).unwrap_or_else(|| from_client_error(error));
@@ -119,10 +119,10 @@ impl KafkaConsumer {
         failure
     }
 
-    /// Messages fetched ahead of a partition.
+    /// Returns the number of prefetched records of a partition.
     #[cfg(all(test, feature = "testing"))]
-    pub(super) fn fetched_ahead(&self, partition: i32) -> usize {
-        self.native.context().queues.fetched_ahead(partition)
+    pub(super) fn prefetched(&self, partition: i32) -> usize {
+        self.native.context().queues.prefetched(partition)
     }
 }
 
@@ -142,7 +142,7 @@ impl ConsumerClient for KafkaConsumer {
         let deadline = deadline(timeout);
         self.control().park();
         loop {
-            // What comes with a rebalance may be from before it, so that it is left for the next call.
+            // Records that arrive with a rebalance may predate it, so they are left for the next call.
             if !self.serve_event(into).inspect_err(|_| self.topic_id.interrupt_all())? {
                 return Ok(());
             }
@@ -158,7 +158,7 @@ impl ConsumerClient for KafkaConsumer {
             taken?;
             let wake_at = self.topic_id.next_update(deadline);
             if !queues.poll_waker.wait(wake_at) && wake_at == deadline {
-                // A queue that did not knock would never be heard of again.
+                // A queue whose wake-up was missed would otherwise never be read again.
                 queues.mark_all_ready();
                 return Ok(());
             }
@@ -219,8 +219,8 @@ impl ConsumerClient for KafkaConsumer {
     }
 }
 
-/// The native consumer. Its destructor leaves the group and waits for the broker, so one that was not closed is
-/// destroyed on a thread of its own.
+/// The librdkafka consumer. Its destructor leaves the group and waits for the broker, so one that was not closed is
+/// destroyed on another thread.
 struct Native(Option<Consumer<ConsumerContext>>);
 
 impl Deref for Native {
@@ -238,19 +238,22 @@ impl Drop for Native {
         let started =
             thread::Builder::new().name("zms-consumer-drop".to_owned()).spawn(move || prepare_close(&native));
         if let Err(error) = started {
-            context.log.warn("drop", &format!("no thread to leave the group on, left it here: {error}"));
+            context.log.warn(
+                "drop",
+                &format!("cannot start a thread, so the consumer was closed in place: {error}"),
+            );
         }
     }
 }
 
-/// What comes before a client is destroyed: leaves the group, unless that is to remember the member.
+/// Releases the partition queues and leaves the group, before the client is destroyed.
 fn prepare_close(native: &Consumer<ConsumerContext>) {
     let context = native.context();
     context.queues.clear();
     context.closing.store(true, Ordering::Relaxed);
     if context.leaves_on_close {
         leave(native, &context.topic);
-        // What was given meanwhile.
+        // Partitions may have been assigned meanwhile.
         context.queues.clear();
     }
 }

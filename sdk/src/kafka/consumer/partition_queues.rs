@@ -1,10 +1,10 @@
-//! Where a consumer's messages wait: one queue for each partition held, apart from the consumer's events.
+//! One prefetch queue for each assigned partition, separate from the consumer's event queue.
 //!
-//! A partition that must not flow is just not taken from. Its fetcher stops by itself when its queue is full, and what
-//! was fetched ahead is kept; librdkafka's own pause throws it away, to be fetched once more.
+//! Pausing a partition only stops reading its queue. librdkafka stops fetching when the queue is full, and the prefetched
+//! records are kept. Its own pause would discard them and fetch them again.
 //!
-//! One that must not flow for long is paused after all: a message that waits keeps the broker's whole answer in memory,
-//! other partitions' messages in it included, and trickling ones keep one answer each.
+//! A partition that stays paused is *parked*: paused in librdkafka as well. Each queued record keeps its whole fetch
+//! response in memory, including records of other partitions, so a slow trickle would retain one response per record.
 
 use std::{
     cell::Cell,
@@ -25,11 +25,11 @@ use crate::{
     kafka::ffi::{Messages, Wake, WatchedQueue},
 };
 
-/// How long a partition keeps what was fetched ahead although it must not flow. Longer than fast handlers need to make
-/// room, and short against the time in which slow ones use up what is fetched again.
+/// How long a paused partition keeps its prefetched records. Fast handlers catch up sooner, and for slow ones the cost of a
+/// refetch is negligible.
 const PARK_AFTER: Duration = Duration::from_secs(2);
 
-/// Rings when there is something for the poll thread to do.
+/// Wakes the poll thread when any queue becomes non-empty.
 #[derive(Default)]
 pub(super) struct PollWaker {
     is_woken: Mutex<bool>,
@@ -37,7 +37,7 @@ pub(super) struct PollWaker {
 }
 
 impl PollWaker {
-    /// Waits until it rings, also if it has done so since the last wait; `false` at the deadline.
+    /// Waits for a wake-up, or consumes one since the last wait. Returns `false` at the deadline.
     pub(super) fn wait(&self, deadline: Instant) -> bool {
         let mut is_woken = self.is_woken.lock();
         self.changed.wait_while_until(&mut is_woken, |is_woken| !*is_woken, deadline);
@@ -52,9 +52,9 @@ impl Wake for PollWaker {
     }
 }
 
-/// Remembers which partition rang, so that only those are looked at.
+/// Marks one partition as ready, so that a poll reads only those queues.
 struct PartitionWaker {
-    /// There may be messages. Set when one enters the empty queue.
+    /// The queue may have records. Set when it becomes non-empty.
     is_ready: AtomicBool,
     poll_waker: Arc<PollWaker>,
 }
@@ -70,7 +70,7 @@ struct PartitionQueue {
     queue: WatchedQueue<PartitionWaker>,
     waker: Arc<PartitionWaker>,
     state: QueueState,
-    /// Where reading goes on; `None` while only the library knows.
+    /// The next offset to deliver, or `None` while only librdkafka knows it.
     next: Cell<Option<i64>>,
     /// The last batch held an error, so librdkafka's position may be past records that were not delivered.
     failed: Cell<bool>,
@@ -79,26 +79,26 @@ struct PartitionQueue {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum QueueState {
     Active,
-    /// Not taken from since then.
+    /// The queue has not been read since this time.
     Paused(Instant),
-    /// Paused in the library, which has thrown away what was fetched ahead.
+    /// Paused in librdkafka, which has discarded the prefetched records.
     Parked,
 }
 
-/// A partition that is to be resumed in the library, and where reading goes on.
+/// A partition to resume in librdkafka, with its next offset.
 pub(super) type Unparked = (i32, Option<i64>);
 
 #[derive(Default)]
 pub(super) struct PartitionQueues {
     pub(super) poll_waker: Arc<PollWaker>,
-    // Held by the poll thread alone; the lock only makes it fit into the client's shared context.
+    // Only the poll thread locks this. The client's context must be `Sync`.
     partitions: Mutex<BTreeMap<i32, PartitionQueue>>,
 }
 
 impl PartitionQueues {
-    /// Gives these partitions queues, open ones. To be called before they are fetched.
+    /// Creates active queues. Must be called before the partitions are fetched.
     pub(super) fn add<C: ClientContext>(&self, client: &Client<C>, topic: &str, partitions: &[i32]) {
-        // One that is held already gives up its queue first: both are the same one below.
+        // An existing handle refers to the same librdkafka queue, so it is dropped first.
         self.remove(partitions);
         for &partition in partitions {
             let waker = Arc::new(PartitionWaker {
@@ -106,7 +106,7 @@ impl PartitionQueues {
                 poll_waker: Arc::clone(&self.poll_waker),
             });
             let queue = WatchedQueue::of_partition(client, topic, partition, Arc::clone(&waker));
-            // Without a queue of its own it is delivered through the consumer's.
+            // Without its own queue, the partition is delivered through the consumer's.
             if let Some(queue) = queue {
                 let opened = PartitionQueue {
                     queue,
@@ -120,37 +120,37 @@ impl PartitionQueues {
         }
     }
 
-    /// Lets go of the queues of partitions that are held no longer.
+    /// Releases the queues of revoked partitions.
     pub(super) fn remove(&self, partitions: &[i32]) {
         for partition in partitions {
             let removed = self.partitions.lock().remove(partition);
             if let Some(PartitionQueue { queue, .. }) = removed {
-                // What was fetched ahead is outdated by now and falls away when it is asked for.
+                // The prefetched records are outdated, and librdkafka drops them only when the queue is read.
                 queue.discard();
             }
         }
     }
 
-    /// Lets go of all queues: none may outlive the client.
+    /// Releases all queues. None may outlive the client.
     pub(super) fn clear(&self) {
         self.partitions.lock().clear();
     }
 
-    /// Where partitions that were just added start.
+    /// Records the start offsets of new partitions.
     pub(super) fn set_starts(&self, starts: &[(i32, Start)]) {
         for (partition, start) in starts {
             self.set_position(*partition, *start);
         }
     }
 
-    /// Reading goes on elsewhere.
+    /// Records a seek.
     pub(super) fn set_position(&self, partition: i32, to: Start) {
         if let Some(partition) = self.partitions.lock().get_mut(&partition) {
             partition.next.set(if let Start::At(offset) = to { Some(offset) } else { None });
         }
     }
 
-    /// Keeps these partitions' messages where they are.
+    /// Stops reading these partitions' queues.
     pub(super) fn pause(&self, partitions: &[i32]) {
         let mut assigned = self.partitions.lock();
         for partition in partitions {
@@ -162,7 +162,7 @@ impl PartitionQueues {
         }
     }
 
-    /// Lets these partitions flow. Those that were parked have to be resumed.
+    /// Resumes reading. Returns the parked partitions, which the caller must resume in librdkafka.
     #[must_use]
     pub(super) fn resume(&self, partitions: &[i32]) -> Vec<Unparked> {
         let mut assigned = self.partitions.lock();
@@ -178,7 +178,7 @@ impl PartitionQueues {
         parked
     }
 
-    /// Parks the partitions that have kept messages for too long. They have to be paused.
+    /// Parks and returns the partitions that have been paused for too long. The caller must pause them in librdkafka.
     #[must_use]
     pub(super) fn park(&self, now: Instant) -> Vec<i32> {
         let mut parked = Vec::new();
@@ -191,7 +191,7 @@ impl PartitionQueues {
         parked
     }
 
-    /// These partitions are paused in the library.
+    /// Records that these partitions are paused in librdkafka.
     pub(super) fn mark_parked(&self, partitions: &[i32]) {
         let mut assigned = self.partitions.lock();
         for partition in partitions {
@@ -201,8 +201,7 @@ impl PartitionQueues {
         }
     }
 
-    /// Lets go of what was fetched ahead of partitions that have been paused: it is outdated, but the library keeps it
-    /// until it is asked for.
+    /// Frees the outdated records of parked partitions. librdkafka drops them only when the queue is read.
     pub(super) fn discard(&self, partitions: &[i32]) {
         let assigned = self.partitions.lock();
         partitions
@@ -211,9 +210,9 @@ impl PartitionQueues {
             .for_each(|assigned| assigned.queue.discard());
     }
 
-    /// Messages fetched ahead of a partition.
+    /// Returns the number of prefetched records of a partition.
     #[cfg(all(test, feature = "testing"))]
-    pub(super) fn fetched_ahead(&self, partition: i32) -> usize {
+    pub(super) fn prefetched(&self, partition: i32) -> usize {
         self.partitions.lock()[&partition].queue.len()
     }
 
@@ -226,23 +225,22 @@ impl PartitionQueues {
             .collect()
     }
 
-    /// Whether a partition is open and everything fetched for it was delivered without an error.
+    /// Whether a partition is active and everything fetched for it was delivered without an error.
     pub(super) fn is_drained(&self, partition: i32) -> bool {
         self.partitions.lock().get(&partition).is_some_and(|assigned| {
             assigned.state == QueueState::Active && !assigned.failed.get() && assigned.queue.len() == 0
         })
     }
 
-    /// Has every queue looked at next time, whether it knocked or not.
+    /// Makes the next poll read every queue.
     pub(super) fn mark_all_ready(&self) {
         for partition in self.partitions.lock().values() {
             partition.waker.is_ready.store(true, Ordering::Release);
         }
     }
 
-    /// Takes what is there, up to `max`, beginning with the partitions after `last`, the one that came last the time
-    /// before. An error comes alone, or with the records before it. Records stay queued while `admit` refuses their
-    /// partition.
+    /// Takes up to `max` records, round-robin from the partition after `last`. The records before an error are still
+    /// appended. A partition's records stay queued while `admit` refuses it.
     pub(super) fn take(
         &self,
         max: usize,
@@ -275,8 +273,8 @@ impl PartitionQueues {
 }
 
 impl PartitionQueue {
-    /// Whether it is closed for long and holds something. Where reading goes on must be known: the library's own idea
-    /// of it also moves with errors.
+    /// Returns whether the partition should be parked. Its next offset must be known, because librdkafka's position also
+    /// advances over errors.
     fn is_overdue(&self, now: Instant) -> bool {
         let QueueState::Paused(since) = self.state else { return false };
         now.saturating_duration_since(since) >= PARK_AFTER
@@ -284,11 +282,11 @@ impl PartitionQueue {
             && self.queue.len() > 0
     }
 
-    /// How many were taken.
+    /// Returns the number of messages taken.
     fn take(&self, max: usize, into: &mut Vec<Records>) -> Result<usize, FetchError> {
         let wanted = max.min(Messages::MAX);
         let messages = self.queue.take(wanted);
-        // A queue that was emptied knocks at the next message; one that was not does not.
+        // Only a drained queue wakes us for its next message.
         if messages.len() == wanted {
             self.waker.is_ready.store(true, Ordering::Release);
         }

@@ -1,4 +1,4 @@
-//! Messages of librdkafka as records of the port.
+//! Copies librdkafka's fetched messages into [`Records`].
 
 use zms_core::consumer::backpressure::Load;
 
@@ -7,8 +7,8 @@ use crate::{
     kafka::ffi::MessageRef,
 };
 
-/// Copies the next of `messages`, all of one partition, out of librdkafka's memory, so that they can be released at
-/// once: a consumer cannot close while any of its messages lives.
+/// Copies the next batch of `messages`, which belong to one partition. The copy lets the caller release them at once; a
+/// consumer cannot close while one exists.
 pub(super) fn next_records<'a>(
     messages: &mut (impl Iterator<Item = MessageRef<'a>> + Clone),
 ) -> Option<Records> {
@@ -17,7 +17,7 @@ pub(super) fn next_records<'a>(
     for message in messages.take(load.messages) {
         copied.push(message.offset(), message.timestamp_ms(), message.key(), message.payload());
         message.each_header(|name, value| copied.header(name, value));
-        // Headers were not counted before.
+        // `batch_size` does not count headers.
         if !RecordsBuilder::fits(copied.load(), 0) {
             break;
         }
@@ -25,7 +25,7 @@ pub(super) fn next_records<'a>(
     Some(copied.build())
 }
 
-/// How many of `messages` may lie together, and how many bytes they have. Headers are apart.
+/// Returns the count and size of the messages that fit in one batch, without their headers.
 fn batch_size<'a>(messages: impl Iterator<Item = MessageRef<'a>>) -> Load {
     let mut load = Load::default();
     for message in messages {

@@ -1,4 +1,4 @@
-//! The ACLs of a topic.
+//! Lists ACLs, and the client's rights on the cluster.
 
 use std::{ffi::CString, ptr, slice, time::Duration};
 
@@ -17,10 +17,10 @@ use super::{
     sys,
 };
 
-/// The ACLs about reading and writing a topic, also those for a prefix of its name and for all topics.
+/// Lists the Read and Write ACLs that match a topic, including prefixed and wildcard ones.
 ///
-/// The library passes over an error in the answer. So there are none, too, when the brokers have no authorizer, or do not
-/// tell this client: see [`may_describe_cluster`].
+/// librdkafka ignores an error in the response, so the list is also empty if there is no authorizer or the request is
+/// denied. See [`may_describe_cluster`].
 pub(in crate::kafka) fn topic_acls<C: ClientContext>(
     client: &Client<C>,
     topic: &str,
@@ -29,7 +29,7 @@ pub(in crate::kafka) fn topic_acls<C: ClientContext>(
     Ok(matching_acls(client, &Filter::new(TOPIC, topic)?, None, timeout)?.concat())
 }
 
-/// The same for a group.
+/// Like [`topic_acls`], for a group.
 pub(in crate::kafka) fn group_acls<C: ClientContext>(
     client: &Client<C>,
     group: &str,
@@ -77,7 +77,7 @@ fn matching_acls<C: ClientContext>(
     }
 }
 
-/// What an ACL says of reading and writing: nothing, or something of one of them or of both.
+/// Returns the Read and Write grants of an ACL: none, one or both.
 ///
 /// # Safety
 /// `acl` must be live.
@@ -105,7 +105,7 @@ unsafe fn read(acl: *const sys::rd_kafka_AclBinding_t) -> Vec<Acl> {
     operations.iter().map(acl).collect()
 }
 
-/// Whether the brokers tell this client about the cluster, its ACLs among it. Without an authorizer they do.
+/// Returns whether this client may describe the cluster, and so list ACLs. True if there is no authorizer.
 pub(in crate::kafka) fn may_describe_cluster<C: ClientContext>(
     client: &Client<C>,
     timeout: Duration,
@@ -152,14 +152,14 @@ impl ClusterRight {
     }
 }
 
-/// Which ACLs are asked for.
+/// A filter for the ACLs that match one resource.
 struct Filter(*mut sys::rd_kafka_AclBindingFilter_t);
 
 impl Filter {
     fn new(resource: sys::rd_kafka_ResourceType_t, name: &str) -> Result<Self, ErrorCode> {
         let name = CString::new(name).map_err(|_| ErrorCode::INVALID_ARGUMENT)?;
         // SAFETY: the name lives through the call, which copies it; null asks for everybody, for every host, and for no
-        // words about an error.
+        // error text.
         let filter = unsafe {
             sys::rd_kafka_AclBindingFilter_new(
                 resource,

@@ -91,6 +91,6 @@ pub(in crate::kafka) fn base_config() -> ClientConfig {
 
 /// Drops clients on a new thread, because destroying one joins its threads.
 pub(in crate::kafka) fn drop_in_background(clients: impl Send + 'static) {
-    // Without a thread they are destroyed here, which takes longer and does no harm.
+    // If no thread can be started they are dropped here, which is only slower.
     let _ = std::thread::Builder::new().name("zms-admin-drop".to_owned()).spawn(move || drop(clients));
 }

@@ -1,4 +1,4 @@
-//! Reading the configuration of topics and brokers, and changing settings of a topic.
+//! Describes the configuration of topics and brokers, and alters that of a topic.
 
 use std::{
     ffi::{CStr, CString},
@@ -136,7 +136,7 @@ fn alter<C: ClientContext>(
     outcome(&queue.response(timeout.saturating_add(RESPONSE_GRACE))?)
 }
 
-/// What became of the one change that was asked for.
+/// Returns the result of the request's only resource.
 fn outcome(event: &Event) -> Result<(), ErrorCode> {
     // SAFETY: the event is alive; the result is null when it is of another kind.
     let result = unsafe { sys::rd_kafka_event_IncrementalAlterConfigs_result(event.0) };
@@ -150,13 +150,14 @@ fn outcome(event: &Event) -> Result<(), ErrorCode> {
         if resources.is_null() { &[] } else { slice::from_raw_parts(resources, count) }
     };
     let Some(resource) = changed.first() else { return Err(ErrorCode::FAIL) };
-    // SAFETY: the resource lives with its event; so do the words, which are null without an error.
+    // SAFETY: the resource lives with its event; so does the error text, which is null without an error.
     let (code, text) = unsafe {
         let text = sys::rd_kafka_ConfigResource_error_string(*resource);
         let text = if text.is_null() { None } else { Some(CStr::from_ptr(text).to_string_lossy()) };
         (sys::rd_kafka_ConfigResource_error(*resource), text)
     };
-    succeeded(code).inspect_err(|code| tracing::debug!(%code, text = ?text, "a setting was not changed"))
+    succeeded(code)
+        .inspect_err(|code| tracing::debug!(%code, text = ?text, "cannot alter the topic configuration"))
 }
 
 struct ConfigResource(*mut sys::rd_kafka_ConfigResource_t);

@@ -1,7 +1,7 @@
-//! Positions of any group, asked for and set by one client.
+//! Fetches and alters the committed offsets of any group.
 //!
-//! It must have a group of its own: when a coordinator has moved, the library looks for that group's too, and crashes
-//! without one.
+//! The client must have a `group.id` of its own. When a coordinator changes, librdkafka also looks up that group, and
+//! crashes without one.
 
 use std::{ffi::CString, time::Duration};
 
@@ -18,7 +18,7 @@ use super::{
     sys,
 };
 
-/// The positions of a group at the partitions of a list, each with an answer of its own.
+/// Fetches a group's offsets for the partitions in `list`. Each entry has its own error code.
 pub(in crate::kafka) fn fetch_group_offsets<C: ClientContext>(
     client: &Client<C>,
     group: &str,
@@ -64,8 +64,7 @@ pub(super) unsafe fn with_offsets<C: ClientContext, T>(
     }
 }
 
-/// Sets the positions of a group at the partitions of a list, each with an answer of its own. The coordinator refuses it
-/// for a group with members.
+/// Commits the offsets in `list` for an empty group. Each entry has its own error code.
 pub(in crate::kafka) fn alter_group_offsets<C: ClientContext>(
     client: &Client<C>,
     group: &str,

@@ -1,4 +1,4 @@
-//! Who is in a group, asked by any client: it need not be the group's own.
+//! Describes any consumer group, not only the client's own.
 
 use std::{
     ffi::{CStr, CString, c_char},
@@ -79,8 +79,7 @@ pub(super) fn with_description<C: ClientContext, T: Default>(
     }
 }
 
-/// Whether a group's coordinator knows this client as a member, and the client knows that. Always, with the group protocol
-/// `consumer`.
+/// Returns whether the client has a member id. Always true with the group protocol `consumer`.
 pub(in crate::kafka) fn is_member<C: ClientContext>(client: &Client<C>) -> bool {
     // SAFETY: the client is alive. The text is ours until it is given back, and null when there is no group.
     unsafe {
@@ -115,10 +114,10 @@ unsafe fn members(
     }
 }
 
-/// The result for the one group, topic or resource in a request.
+/// Returns the result for the only group, topic or resource of a request.
 ///
 /// # Safety
-/// `groups` must answer null or an array of as many as it says.
+/// `groups` must return null, or an array of the length that it stores.
 pub(super) unsafe fn first<T>(
     is_missing: bool,
     groups: impl FnOnce(*mut usize) -> *mut *const T,

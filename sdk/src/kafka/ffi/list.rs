@@ -1,4 +1,4 @@
-//! Partition lists, and requests about them that answer within a limit.
+//! Reads partition lists, and sends `ListOffsets` requests.
 
 use std::{ffi::CString, slice, time::Duration};
 
@@ -25,8 +25,8 @@ pub(in crate::kafka) struct ListEntry {
     pub(in crate::kafka) error: ErrorCode,
 }
 
-/// Reads a partition list. The crate's own accessor panics on metadata that is not UTF-8, which any client may have
-/// committed; here it becomes empty, as if there were none.
+/// Reads a partition list. Metadata that is not UTF-8, which any client can commit, is returned as empty; the `rdkafka`
+/// crate's accessor panics on it.
 pub(in crate::kafka) fn entries(list: &TopicPartitionList) -> Vec<ListEntry> {
     // SAFETY: the list is alive and borrowed, so nobody changes it meanwhile.
     unsafe { raw_entries(list.ptr()) }
@@ -70,19 +70,19 @@ pub(super) unsafe fn entry(element: *const sys::rd_kafka_topic_partition_t) -> L
     }
 }
 
-/// Which end of a log.
+/// The offset that a `ListOffsets` request asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::kafka) enum End {
-    /// The oldest message still there.
+    /// The log start offset.
     Low,
-    /// The high watermark, whatever the client's isolation level: the crate's own call answers with the last stable
-    /// offset to a client that reads only what is committed.
+    /// The high watermark at any isolation level. The `rdkafka` crate's call returns the last stable offset to a
+    /// `read_committed` client.
     High,
     /// The last stable offset: below the high watermark while a transaction is open.
     Stable,
 }
 
-/// The high watermark that came with the last messages fetched, if there were any.
+/// The high watermark of the last fetch response.
 pub(in crate::kafka) fn known_log_end<C: ClientContext>(
     client: &Client<C>,
     topic: &str,
@@ -129,20 +129,20 @@ fn watermarks<C: ClientContext>(client: &Client<C>, topic: &str, partition: i32)
     (error == ErrorCode::NO_ERROR && high >= 0).then_some((low, high))
 }
 
-/// A question for one end of each of some logs, under way.
+/// A `ListOffsets` request in flight.
 pub(in crate::kafka) struct LogEnds {
     queue: Queue,
     timeout: Duration,
 }
 
-/// Asks for one end of each of these logs.
+/// Requests one offset of each partition in `list`.
 pub(in crate::kafka) fn request_log_ends<C: ClientContext>(
     client: &Client<C>,
     mut list: TopicPartitionList,
     end: End,
     timeout: Duration,
 ) -> Result<LogEnds, ErrorCode> {
-    // The library's numbers for "the beginning" and "the end" of a consumer are those of this request, too.
+    // This request uses the same constants for the earliest and latest offset as a consumer.
     let which = if end == End::Low { Offset::Beginning } else { Offset::End };
     list.set_all_offsets(which).map_err(|_| ErrorCode::INVALID_ARGUMENT)?;
     let queue = Queue::new(client);
@@ -150,9 +150,9 @@ pub(in crate::kafka) fn request_log_ends<C: ClientContext>(
     if end == End::Stable {
         options.read_committed();
     }
-    // When the client does not know all leaders, the call first looks for them, on this thread; and when news of leaders
-    // come meanwhile, the main thread goes on with the same search and frees what this one still writes to. librdkafka up
-    // to 2.15 is like that.
+    // If some leaders are unknown, the call first looks them up on this thread. If metadata arrives meanwhile,
+    // librdkafka's main thread continues the same lookup and frees memory that this thread still writes to. This affects
+    // librdkafka up to 2.15.
     with_main_thread_paused(client, timeout, || {
         // SAFETY: all four are alive; the call copies list and options and answers with an event on `queue`. The main
         // thread, which alone takes up such searches, stands still.
@@ -162,12 +162,12 @@ pub(in crate::kafka) fn request_log_ends<C: ClientContext>(
 }
 
 impl LogEnds {
-    /// Waits for the answer, which is for each partition apart, in any order.
+    /// Waits for the response, which has an entry for each partition in any order.
     pub(in crate::kafka) fn response(self) -> Result<Vec<ListEntry>, ErrorCode> {
         Ok(self.by_topic()?.into_iter().map(|(_, entry)| entry).collect())
     }
 
-    /// Like [`Self::answer`], with the topic of each partition.
+    /// Like [`Self::response`], with the topic of each partition.
     pub(in crate::kafka) fn by_topic(self) -> Result<Vec<(String, ListEntry)>, ErrorCode> {
         let event = self.queue.response(self.timeout.saturating_add(RESPONSE_GRACE))?;
         // SAFETY: the event is alive.

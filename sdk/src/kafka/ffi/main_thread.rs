@@ -1,4 +1,4 @@
-//! Calls of the library that are safe only while a client's main thread does nothing.
+//! Pauses a client's main thread, for librdkafka calls that race with it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,8 +12,8 @@ use super::{
     sys,
 };
 
-/// Runs `act`, which must be short, while the client's main thread stands still. That thread gets there within a moment;
-/// when it does not within `limit`, nothing is run.
+/// Runs `act`, which must be short, while the client's main thread is paused. Fails without running it if the thread does
+/// not pause within `timeout`.
 pub(super) fn with_main_thread_paused<C: ClientContext, R>(
     client: &Client<C>,
     timeout: Duration,
@@ -21,9 +21,9 @@ pub(super) fn with_main_thread_paused<C: ClientContext, R>(
 ) -> Result<R, ErrorCode> {
     let pause = Arc::new(Pause::default());
     let responses = WatchedQueue::for_responses(client, Arc::clone(&pause));
-    // Dropped before the queue, which cannot be given back while it holds the main thread.
+    // Dropped before the queue, which cannot be destroyed while its callback blocks the main thread.
     let _end = ResumeGuard(&pause);
-    // A request that has no time: the main thread answers it by itself, and at once.
+    // The main thread itself fails a request with a zero timeout, at once.
     let options =
         Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, Duration::ZERO);
     // SAFETY: all three are alive; the call copies the options and answers with an event on the queue.
@@ -31,7 +31,7 @@ pub(super) fn with_main_thread_paused<C: ClientContext, R>(
     if pause.wait_paused(timeout) { Ok(act()) } else { Err(ErrorCode::OPERATION_TIMED_OUT) }
 }
 
-/// Holds the thread that puts an answer into a queue.
+/// Blocks the thread that enqueues a response.
 #[derive(Default)]
 struct Pause {
     phase: Mutex<Phase>,
@@ -65,7 +65,7 @@ impl Wake for Pause {
     }
 }
 
-/// Ends a pause, also one that has not begun.
+/// Resumes the main thread on drop, or cancels a pause that has not begun.
 struct ResumeGuard<'a>(&'a Pause);
 
 impl Drop for ResumeGuard<'_> {

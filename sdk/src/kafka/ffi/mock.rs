@@ -1,4 +1,4 @@
-//! The client library's mock cluster.
+//! librdkafka's mock cluster.
 
 use std::ffi::{CStr, CString, c_int};
 
@@ -6,11 +6,10 @@ use rdkafka::producer::{BaseProducer, DefaultProducerContext, Producer};
 
 use super::{ErrorCode, request::succeeded as done, sys};
 
-/// The client library's mock cluster. The crate's own handle can neither be shared between threads nor set the
-/// timing of groups.
+/// A handle to a mock cluster. That of the `rdkafka` crate is not `Sync` and cannot set group timing.
 pub(crate) struct MockHandle {
     cluster: *mut sys::rd_kafka_mock_cluster_t,
-    /// Lends its handle to the cluster, so it goes after it; never sends anything.
+    /// The client that owns the cluster, and so must be dropped after it. It sends nothing.
     _owner: BaseProducer<DefaultProducerContext>,
 }
 
@@ -52,7 +51,7 @@ impl MockHandle {
         })
     }
 
-    /// Answers metadata requests for a topic with an error; no error takes it back.
+    /// Makes metadata requests for a topic fail with `error`. `NO_ERROR` clears it.
     pub(crate) fn topic_error(&self, topic: &str, error: ErrorCode) -> Done {
         let topic = text(topic)?;
         // SAFETY: the cluster is alive; the name is copied.
@@ -61,7 +60,7 @@ impl MockHandle {
     }
 
     pub(crate) fn set_leader(&self, topic: &str, partition: i32, broker: i32) -> Done {
-        // The library crashes on the next produce to a partition without a leader.
+        // librdkafka crashes on the next produce request to a leaderless partition.
         if broker < 0 {
             return Err(ErrorCode::INVALID_ARGUMENT);
         }
@@ -72,19 +71,19 @@ impl MockHandle {
         })
     }
 
-    /// Broker `-1`: all.
+    /// Broker -1 means all brokers.
     pub(crate) fn set_down(&self, broker: i32) -> Done {
         // SAFETY: the cluster is alive.
         done(unsafe { sys::rd_kafka_mock_broker_set_down(self.cluster, broker) })
     }
 
-    /// Broker `-1`: all.
+    /// Broker -1 means all brokers.
     pub(crate) fn set_up(&self, broker: i32) -> Done {
         // SAFETY: the cluster is alive.
         done(unsafe { sys::rd_kafka_mock_broker_set_up(self.cluster, broker) })
     }
 
-    /// Broker `-1`: all.
+    /// Broker -1 means all brokers.
     pub(crate) fn set_round_trip(&self, broker: i32, milliseconds: c_int) -> Done {
         // SAFETY: the cluster is alive.
         done(unsafe { sys::rd_kafka_mock_broker_set_rtt(self.cluster, broker, milliseconds) })
@@ -102,7 +101,7 @@ impl MockHandle {
         unsafe { sys::rd_kafka_mock_clear_request_errors(self.cluster, api) }
     }
 
-    /// Groups form at once, and members of the consumer protocol learn of changes within `heartbeat`.
+    /// Sets the initial rebalance delay and the heartbeat interval of the consumer protocol, in milliseconds.
     pub(crate) fn set_group_timing(&self, rebalance_delay: i32, heartbeat: c_int) {
         // SAFETY: the cluster is alive.
         unsafe {

@@ -1,4 +1,5 @@
-//! What the client library's safe crate does not offer, or offers with a panic. The only unsafe code of this crate.
+//! Safe wrappers for the parts of librdkafka that the `rdkafka` crate lacks, or exposes with a panic. All of the adapter's
+//! unsafe code is here.
 //!
 //! rdkafka's consumer, producer and admin clients read error codes as an enum, also in their destructors, so the adapter
 //! uses only its bare `Client` and makes every request here. See [`ErrorCode`].

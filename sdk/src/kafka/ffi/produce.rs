@@ -1,8 +1,8 @@
-//! Records handed to the library, large ones without copying their payloads, and their reports, many at a time.
+//! Produces records without copying large payloads, and reads their delivery reports in batches.
 //!
-//! A record goes with one allocation of the caller's, its *freight*. The library is given pointers into it, and the
-//! freight itself as the value that comes back with the report. From the hand-over to the report the library has it;
-//! a record that it refuses never left.
+//! Each record is one `Arc` of the caller's, a [`DeliveryOpaque`]. librdkafka gets pointers into it, and the `Arc` itself
+//! as the opaque value that the delivery report returns. librdkafka owns it from a successful produce call until that
+//! report.
 
 use std::{
     ffi::{c_int, c_void},
@@ -32,30 +32,30 @@ use super::{
 };
 use crate::message::Header;
 
-/// What travels with a record: its data, and whatever the sender wants back.
+/// A record's data, together with the state that the caller needs for its delivery report.
 pub(in crate::kafka) trait DeliveryOpaque: Send + Sync + 'static {
-    /// Shows the record in it. Payload and key stay where they are, unchanged, as long as the freight is neither emptied nor
-    /// filled anew, which nobody does between the moment when the library is told of it and the report, or the refusal.
+    /// Passes the record to `read`. The payload and key must not move or change between the produce call and the delivery
+    /// report or rejection.
     fn with_record<R>(&self, read: impl FnOnce(&RecordView<'_>) -> R) -> R;
 }
 
-/// A record as the library is told of it.
+/// A borrowed record in librdkafka's terms.
 pub(in crate::kafka) struct RecordView<'a> {
     pub(in crate::kafka) payload: Option<&'a [u8]>,
     pub(in crate::kafka) key: Option<&'a [u8]>,
     pub(in crate::kafka) headers: &'a [Header],
-    /// -1: any.
+    /// -1 lets the partitioner choose.
     pub(in crate::kafka) partition: i32,
-    /// 0: now.
+    /// 0 means the current time.
     pub(in crate::kafka) timestamp_ms: i64,
-    /// The library copies its payload: its threads then find it beside the rest of the record, and sooner.
+    /// Makes librdkafka copy the payload next to its own message, where its threads read it faster.
     pub(in crate::kafka) is_small: bool,
 }
 
-/// What became of a record.
+/// The delivery result of a record.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::kafka) struct DeliveryReport {
-    /// `None`: it was acknowledged.
+    /// `None` if the record was acknowledged.
     pub(in crate::kafka) error: Option<ErrorCode>,
     pub(in crate::kafka) persistence: Persistence,
     pub(in crate::kafka) partition: i32,
@@ -65,17 +65,16 @@ pub(in crate::kafka) struct DeliveryReport {
     pub(in crate::kafka) continues_batch: bool,
 }
 
-/// A record refused: why, and all of it.
+/// A record that librdkafka did not accept, with the reason.
 pub(in crate::kafka) type Rejected<T> = (ErrorCode, Arc<T>);
 
-/// A producer whose records are all of one type of freight: what makes it safe to take them back from the library.
+/// A producer whose opaque values all have type `T`, which makes it safe to restore them from delivery reports.
 pub(in crate::kafka) struct NativeProducer<C, T>
 where
     C: ClientContext,
 {
-    /// Before the client, which their handles belong to.
+    /// Dropped before the client, as is the queue.
     topics: TopicHandles,
-    /// Before the client too.
     queue: Queue,
     client: Client<C>,
     record: PhantomData<fn(Arc<T>) -> Arc<T>>,
@@ -105,7 +104,7 @@ where
         let _ = unsafe { sys::rd_kafka_purge(self.client.native_ptr(), flags) };
     }
 
-    /// Hands a record over. Never blocks. Records of one partition are sent in the order of these calls.
+    /// Enqueues a record without blocking. Records of one partition are sent in call order.
     pub(in crate::kafka) fn produce(&self, topic: &TopicName, record: Arc<T>) -> Result<(), Rejected<T>> {
         let mut waiting = Some(record);
         let submitted = self.topics.with(self.client(), topic, |handle| {
@@ -118,8 +117,8 @@ where
         }
     }
 
-    /// Hands records over in this order, as many by one call of the library as follow one another to one partition, or to
-    /// any. Those that it refused go into `refused`, in order.
+    /// Enqueues records in order, with one librdkafka call for each run that has the same partition setting. Appends the
+    /// rejected ones to `refused`, in order.
     pub(in crate::kafka) fn produce_all(
         &self,
         topic: &TopicName,
@@ -152,20 +151,20 @@ where
     fn submit(&self, topic: *mut sys::rd_kafka_topic_t, record: Arc<T>) -> Result<(), Rejected<T>> {
         let pointers = record.with_record(RawRecord::of);
         let record = Arc::into_raw(record);
-        // SAFETY: the handle is alive. Payload and key belong to the freight, which is neither emptied nor filled nor
-        // dropped until the library gives it back; key and headers are copied. After success it may be gone at any time,
-        // and is not looked at any more.
+        // SAFETY: the handle is alive. Payload and key belong to `record`, which is neither cleared nor refilled nor
+        // dropped until librdkafka returns it; key and headers are copied. After success it may be freed at any time, and
+        // is not accessed again.
         let code =
             unsafe { produce_one(self.client().native_ptr(), topic, &pointers, record.cast_mut().cast()) };
         if code == ErrorCode::NO_ERROR {
             return Ok(());
         }
-        // SAFETY: the library refused the record, so it neither keeps the freight nor reports on it.
+        // SAFETY: librdkafka refused the record, so it neither keeps the opaque value nor reports on it.
         Err((code, unsafe { Arc::from_raw(record) }))
     }
 
-    /// Waits for an event and serves it: reports go into `into`, in order, log lines to the context, and errors to
-    /// `on_error`. Takes what else is there without waiting, up to about `most` reports.
+    /// Waits for an event, then serves those that are ready, up to about `max` delivery reports. Appends the reports to
+    /// `into` in order, passes log lines to the context, and passes errors to `on_error`.
     pub(in crate::kafka) fn serve(
         &self,
         mut timeout: Duration,
@@ -190,7 +189,7 @@ where
             // SAFETY: the message belongs to the event, which lives through this turn.
             let report = DeliveryReport::of(unsafe { MessageRef::new(message) }, into.len() > first);
             // SAFETY: `_private` is the documented place of a record's opaque value. All records of this client went
-            // through `hand_over`, so this is a freight that it gave away; each is reported once, and the message does not
+            // through `submit`, so this is an `Arc<T>` that it gave away; each is reported once, and the message does not
             // touch its payload any more.
             let record = unsafe { Arc::from_raw((*message)._private.cast::<T>()) };
             into.push((report, record));
@@ -198,11 +197,11 @@ where
     }
 }
 
-/// Plain records that the library takes by one call.
+/// Records without headers or a timestamp, for one `rd_kafka_produce_batch` call.
 struct ProduceBatch {
-    /// Of all of them; -1 for any.
+    /// The partition of every record, or -1 to let the partitioner choose.
     partition: i32,
-    /// All are.
+    /// Whether librdkafka copies the payloads.
     is_small: bool,
     messages: [sys::rd_kafka_message_t; MAX_BATCH],
     count: usize,
@@ -229,19 +228,18 @@ impl Default for ProduceBatch {
 }
 
 impl ProduceBatch {
-    /// Whether a record can go with those that it has.
     fn accepts(&self, message: &sys::rd_kafka_message_t, is_small: bool) -> bool {
         self.count < MAX_BATCH && self.partition == message.partition && self.is_small == is_small
     }
 
-    /// The freight is the library's from here on.
+    /// Takes ownership of the record on behalf of librdkafka.
     fn push<T>(&mut self, message: sys::rd_kafka_message_t, record: Arc<T>) {
         let opaque = Arc::into_raw(record).cast_mut().cast();
         self.messages[self.count] = sys::rd_kafka_message_t { _private: opaque, ..message };
         self.count += 1;
     }
 
-    /// `topic` is a live handle of a client whose records are all of this type of freight, as those here are.
+    /// `topic` must be a live handle of a client whose opaque values all have type `T`, like those in this batch.
     fn submit<T: DeliveryOpaque>(
         &mut self,
         topic: *mut sys::rd_kafka_topic_t,
@@ -252,8 +250,8 @@ impl ProduceBatch {
             return;
         }
         let count = c_int::try_from(length).unwrap_or(c_int::MAX);
-        // SAFETY: the handle is alive, and there are as many messages as said. Each payload lies in its freight, which is
-        // neither emptied nor filled nor dropped until the library gives it back; keys are copied. The library frees no
+        // SAFETY: the handle is alive, and there are `count` messages. Each payload lies in its opaque value, which is
+        // neither cleared nor refilled nor dropped until librdkafka returns it; keys are copied. librdkafka frees no
         // payload. Each message's `err` is set.
         let taken = unsafe {
             sys::rd_kafka_produce_batch(topic, self.partition, message_flags(self.is_small), messages, count)
@@ -269,20 +267,19 @@ impl ProduceBatch {
                 code
             };
             if code != ErrorCode::NO_ERROR {
-                // SAFETY: the library refused the record, so it neither keeps the freight nor reports on it; those that it
-                // took may be gone and are not touched.
+                // SAFETY: librdkafka refused the record, so it neither keeps the opaque value nor reports on it; those
+                // that it accepted may be freed and are not touched.
                 refused.push((code, unsafe { Arc::from_raw((*message)._private.cast()) }));
             }
         }
     }
 }
 
-/// Flags of a record: whether the library copies its payload.
 fn message_flags(is_small: bool) -> c_int {
     if is_small { sys::RD_KAFKA_MSG_F_COPY } else { 0 }
 }
 
-/// A plain record in the library's words, still without its freight, and whether it is small.
+/// Converts a record without headers or a timestamp. Returns the message, which lacks its opaque value, and `is_small`.
 fn plain_message(record: &RecordView<'_>) -> Option<(sys::rd_kafka_message_t, bool)> {
     if !record.headers.is_empty() || record.timestamp_ms != 0 {
         return None;
@@ -293,11 +290,11 @@ fn plain_message(record: &RecordView<'_>) -> Option<(sys::rd_kafka_message_t, bo
     Some((message, record.is_small))
 }
 
-/// A record as pointers for the library. Made while the record is shown, and used until the library has taken it.
+/// Pointers into a record, for one produce call.
 struct RawRecord {
     payload: (*mut c_void, usize),
     key: (*mut c_void, usize),
-    /// A list of copies that is ours; null for none.
+    /// An owned copy of the headers, or null.
     headers: *mut sys::rd_kafka_headers_t,
     partition: i32,
     timestamp_ms: i64,
@@ -318,7 +315,7 @@ impl RawRecord {
 }
 
 impl DeliveryReport {
-    /// Of a record that the library did not take.
+    /// Returns the report for a record that librdkafka did not accept.
     pub(in crate::kafka) fn rejected(code: ErrorCode) -> Self {
         Self {
             error: Some(code),
@@ -355,14 +352,14 @@ unsafe fn produce_one(
     let ((payload, length), (key, key_length)) = (record.payload, record.key);
     if headers.is_null() && timestamp_ms == 0 {
         let flags = message_flags(record.is_small);
-        // SAFETY: by contract; the library does not free the payload.
+        // SAFETY: by contract; librdkafka does not free the payload.
         let failed = unsafe {
             sys::rd_kafka_produce(topic, partition, flags, payload, length, key, key_length, opaque)
         };
         // SAFETY: reads what the call before left for this thread.
         return if failed == 0 { ErrorCode::NO_ERROR } else { unsafe { sys::rd_kafka_last_error() } };
     }
-    // SAFETY: as above. The list of tagged arguments ends with END; headers belong to the library if this succeeds.
+    // SAFETY: as above. The list of tagged arguments ends with END; headers belong to librdkafka if this succeeds.
     let code = unsafe {
         sys::rd_kafka_producev(
             client,
@@ -396,7 +393,7 @@ fn parts(bytes: Option<&[u8]>) -> (*mut c_void, usize) {
     bytes.map_or((ptr::null_mut(), 0), |bytes| (bytes.as_ptr().cast_mut().cast(), bytes.len()))
 }
 
-/// A list of copies; null for none.
+/// Copies headers to a new librdkafka list. Returns null if there are none.
 fn native_headers(headers: &[Header]) -> *mut sys::rd_kafka_headers_t {
     if headers.is_empty() {
         return ptr::null_mut();

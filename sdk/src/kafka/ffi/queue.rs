@@ -1,4 +1,4 @@
-//! Queues of fetched messages, emptied many at a time.
+//! librdkafka queues with a wake-up callback, read in batches.
 
 use std::{
     ffi::{CString, c_void},
@@ -10,24 +10,24 @@ use rdkafka::client::{Client, ClientContext};
 
 use super::{record::MessageRef, sys};
 
-/// Learns that a queue has become worth looking at.
+/// The callback for a queue that becomes non-empty.
 pub(in crate::kafka) trait Wake: Send + Sync {
-    /// Called on the library's threads under the queue's lock: must be short and not call the library.
+    /// Runs on a librdkafka thread under the queue's lock, so it must be short and must not call librdkafka.
     fn wake(&self);
 }
 
-/// A queue of a consumer, and who is woken when something enters it while it is empty.
+/// A queue that wakes `W` when it becomes non-empty.
 pub(in crate::kafka) struct WatchedQueue<W: Wake> {
     queue: *mut sys::rd_kafka_queue_t,
-    /// Given to the library as a plain pointer, so it lives as long as the callback is set.
+    /// librdkafka holds a raw pointer to it while the callback is set.
     _wake: Arc<W>,
 }
 
-// SAFETY: the library's queues are thread-safe, and this handle is one reference to one of them.
+// SAFETY: librdkafka's queues are thread-safe, and this handle is one reference to one of them.
 unsafe impl<W: Wake> Send for WatchedQueue<W> {}
 
 impl<W: Wake> WatchedQueue<W> {
-    /// The queue of one partition, from now on apart from the consumer's own. `None` when the topic's name is no C
+    /// Returns a partition's queue, and detaches it from the consumer's queue. `None` if the topic name is not a valid C
     /// string.
     pub(in crate::kafka) fn of_partition<C: ClientContext>(
         client: &Client<C>,
@@ -47,15 +47,15 @@ impl<W: Wake> WatchedQueue<W> {
         Some(Self::watched(queue, wake))
     }
 
-    /// The queue that a consumer's events come through. Only for watching: taking messages from it here would answer
-    /// rebalances in nobody's name.
+    /// Returns the consumer's event queue, for watching only. Reading it here would complete rebalances without the
+    /// listener.
     pub(in crate::kafka) fn of_events<C: ClientContext>(client: &Client<C>, wake: Arc<W>) -> Option<Self> {
         // SAFETY: the client is alive while borrowed.
         let queue = unsafe { sys::rd_kafka_queue_get_consumer(client.native_ptr()) };
         (!queue.is_null()).then(|| Self::watched(queue, wake))
     }
 
-    /// A new queue, for answers to requests.
+    /// Creates a reply queue.
     pub(super) fn for_responses<C: ClientContext>(client: &Client<C>, wake: Arc<W>) -> Self {
         // SAFETY: the client is alive while borrowed.
         Self::watched(unsafe { sys::rd_kafka_queue_new(client.native_ptr()) }, wake)
@@ -72,18 +72,18 @@ impl<W: Wake> WatchedQueue<W> {
         self.queue
     }
 
-    /// Operations waiting in it.
+    /// Returns the number of queued operations.
     pub(in crate::kafka) fn len(&self) -> usize {
         // SAFETY: the queue is alive until `self` is dropped.
         unsafe { sys::rd_kafka_queue_length(self.queue) }
     }
 
-    /// Empties it.
+    /// Drops all queued messages.
     pub(in crate::kafka) fn discard(&self) {
         while self.take(Messages::MAX).len() == Messages::MAX {}
     }
 
-    /// Takes what is there, up to `max` and to the size of a batch. Fewer mean that the queue was found empty.
+    /// Takes up to `max` messages, and at most [`Messages::MAX`]. Fewer mean that the queue was drained.
     pub(in crate::kafka) fn take(&self, max: usize) -> Messages {
         let mut messages = Messages { taken: [ptr::null_mut(); Messages::MAX], count: 0 };
         // SAFETY: the queue is alive until `self` is dropped, and there is room for what is asked for.
@@ -116,24 +116,23 @@ unsafe extern "C" fn woken<W: Wake>(_: *mut sys::rd_kafka_t, opaque: *mut c_void
     unsafe { &*opaque.cast::<W>() }.wake();
 }
 
-/// Messages taken from a queue. They must not outlive the poll that took them: a consumer cannot be destroyed while one
-/// lives, so that dropping this releases all of them.
+/// Messages taken from a queue, and released on drop. They must not outlive the poll that took them, because a consumer
+/// cannot be destroyed while one exists.
 pub(in crate::kafka) struct Messages {
     taken: [*mut sys::rd_kafka_message_t; Self::MAX],
     count: usize,
 }
 
 impl Messages {
-    /// The most that are taken at once.
+    /// The largest batch.
     pub(in crate::kafka) const MAX: usize = 256;
 
     pub(in crate::kafka) fn len(&self) -> usize {
         self.count
     }
 
-    /// Looks at them, in order.
     pub(in crate::kafka) fn iter(&self) -> impl Iterator<Item = MessageRef<'_>> + Clone {
-        // SAFETY: the library filled in this many, and they live until `self` is dropped.
+        // SAFETY: librdkafka filled in this many, and they live until `self` is dropped.
         self.taken[..self.count].iter().map(|message| unsafe { MessageRef::new(*message) })
     }
 }

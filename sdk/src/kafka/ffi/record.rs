@@ -1,4 +1,4 @@
-//! What a message carries beside its plain parts.
+//! Reads the fields and headers of librdkafka's messages.
 
 use std::{
     ffi::{CStr, c_void},
@@ -11,18 +11,15 @@ use rdkafka::client::{Client, ClientContext};
 
 use super::{ErrorCode, sys, timeout::milliseconds};
 
-/// What is known of a record whose delivery report has come.
+/// Whether a record was written, according to its delivery report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::kafka) enum Persistence {
-    /// It is in no log.
     Never,
-    /// It may be.
     Possible,
-    /// It is.
     Certain,
 }
 
-/// A message in the library's memory: fetched, or reported on.
+/// A fetched message or a delivery report, in librdkafka's memory.
 ///
 /// Fields are read through the pointer: a reference would assert that `err` is a valid value of the bindings' enum.
 #[derive(Clone, Copy)]
@@ -42,12 +39,11 @@ impl<'a> MessageRef<'a> {
         self.message
     }
 
-    /// Whether it is no message but an error that is reported in place of one.
     pub(in crate::kafka) fn is_error(self) -> bool {
         self.error().is_some()
     }
 
-    /// What is reported in place of a message.
+    /// Returns the error that librdkafka delivered in place of a message.
     pub(in crate::kafka) fn error(self) -> Option<ErrorCode> {
         // SAFETY: the message is live.
         let code = unsafe { ErrorCode::read(&raw const (*self.message).err) };
@@ -59,7 +55,6 @@ impl<'a> MessageRef<'a> {
         String::from_utf8_lossy(self.payload().unwrap_or_default()).into_owned()
     }
 
-    /// What is known of a record by its report.
     pub(in crate::kafka) fn persistence(self) -> Persistence {
         use sys::rd_kafka_msg_status_t as Status;
         // SAFETY: the message is live; the function only reads a field.
@@ -98,8 +93,8 @@ impl<'a> MessageRef<'a> {
         (known && timestamp != -1).then_some(timestamp)
     }
 
-    /// Shows the headers of a fetched message, in order. The crate's own accessor panics when a foreign producer wrote a name that is not
-    /// UTF-8; here such bytes become U+FFFD.
+    /// Visits the headers of a fetched message in order. Bytes of a name that are not UTF-8 become U+FFFD; the `rdkafka`
+    /// crate's accessor panics on them.
     pub(in crate::kafka) fn each_header(self, mut see: impl FnMut(&str, Option<&[u8]>)) {
         let mut list = ptr::null_mut();
         // SAFETY: the message is live; on success `list` belongs to it and lives as long.
@@ -144,14 +139,14 @@ pub(super) unsafe fn header<'a>(
     Some((name, unsafe { bytes_at(value, size) }))
 }
 
-/// Asks the broker threads to send what lingers, and keeps asking for `slice`. Somebody must poll afterwards.
+/// Makes the broker threads send lingering records for the duration of `slice`. The caller must poll for the reports.
 pub(in crate::kafka) fn flush_slice<C: ClientContext>(client: &Client<C>, slice: Duration) {
     // SAFETY: the handle is alive while `client` is borrowed; the call is documented as thread-safe. Its result tells
     // only whether reports are outstanding, which the caller counts itself.
     let _ = unsafe { sys::rd_kafka_flush(client.native_ptr(), milliseconds(slice)) };
 }
 
-/// Sends a record as a client in another language may: its only header's name need not be text.
+/// Sends a record whose header name need not be UTF-8, as a client in another language can.
 #[cfg(all(test, feature = "testing"))]
 pub(in crate::kafka) fn send_foreign<C: ClientContext>(
     client: &Client<C>,

@@ -1,4 +1,4 @@
-//! Requests whose answer comes through a queue of their own, within a limit.
+//! Reply queues and options of admin requests.
 
 use std::{
     ptr,
@@ -14,7 +14,7 @@ use super::{
     timeout::{deadline, milliseconds},
 };
 
-/// What the client gets to report by itself that a request's time is up.
+/// Extra time for librdkafka to report a request's timeout itself.
 pub(super) const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 /// The longest timeout that librdkafka accepts for an admin request.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -29,7 +29,7 @@ pub(super) fn succeeded(result: ErrorCode) -> Result<(), ErrorCode> {
 /// A reference to a queue: the reply queue of one call, or a client's event queue.
 pub(super) struct Queue(pub(super) *mut sys::rd_kafka_queue_t);
 
-// SAFETY: the library's queues are thread-safe, and this handle is one reference to one of them.
+// SAFETY: librdkafka's queues are thread-safe, and this handle is one reference to one of them.
 unsafe impl Send for Queue {}
 // SAFETY: as above.
 unsafe impl Sync for Queue {}
@@ -53,7 +53,7 @@ impl Queue {
         (!event.is_null()).then(|| Event(event))
     }
 
-    /// Waits for the answer.
+    /// Waits for the response.
     pub(super) fn response(&self, timeout: Duration) -> Result<Event, ErrorCode> {
         self.event(timeout).ok_or(ErrorCode::OPERATION_TIMED_OUT)?.checked()
     }
@@ -63,7 +63,7 @@ impl Queue {
         self.response(timeout.min(MAX_TIMEOUT / 4))
     }
 
-    /// Waits for an event; `None` when there is none within the limit.
+    /// Waits for an event, or returns `None` after the timeout.
     pub(super) fn event(&self, timeout: Duration) -> Option<Event> {
         let deadline = deadline(timeout);
         loop {
@@ -85,7 +85,7 @@ impl Drop for Queue {
     }
 }
 
-/// How a request is made.
+/// The options of an admin request.
 pub(super) struct Options(pub(super) *mut sys::rd_kafka_AdminOptions_t);
 
 impl Options {
@@ -137,23 +137,23 @@ impl Options {
         })
     }
 
-    /// Has ends read as a reader sees them who waits for transactions to end. For requests about ends only.
+    /// Sets the isolation level `read_committed`. Only for `ListOffsets`.
     pub(super) fn read_committed(&self) {
         use sys::rd_kafka_IsolationLevel_t::RD_KAFKA_ISOLATION_LEVEL_READ_COMMITTED as COMMITTED;
         // SAFETY: the options are alive. The answer is null, or an error that is the caller's.
         unsafe {
             let refused = sys::rd_kafka_AdminOptions_set_isolation_level(self.0, COMMITTED);
-            debug_assert!(refused.is_null(), "requests about ends take it");
+            debug_assert!(refused.is_null(), "ListOffsets accepts this option");
             sys::rd_kafka_error_destroy(refused);
         }
     }
 
-    /// Has the answer say what the client may do. For requests that describe something only.
+    /// Requests the client's authorized operations. Only for describe requests.
     pub(super) fn include_authorized_operations(&self) {
         // SAFETY: as in `read_committed`.
         unsafe {
             let refused = sys::rd_kafka_AdminOptions_set_include_authorized_operations(self.0, 1);
-            debug_assert!(refused.is_null(), "requests that describe take it");
+            debug_assert!(refused.is_null(), "describe requests accept this option");
             sys::rd_kafka_error_destroy(refused);
         }
     }

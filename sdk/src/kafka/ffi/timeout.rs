@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-/// No limit is longer: librdkafka counts milliseconds in 32 bits and reads a negative number as "for ever".
+/// The longest timeout. librdkafka counts milliseconds in 32 bits and treats a negative number as infinite.
 const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// When a limit that begins now ends.
+/// Returns the time at which a timeout that starts now expires.
 pub(in crate::kafka) fn deadline(timeout: Duration) -> Instant {
     Instant::now() + timeout.min(MAX_TIMEOUT)
 }
@@ -19,7 +19,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_beyond_32_bits_of_milliseconds_stays_a_limit() {
+    fn a_timeout_beyond_32_bits_of_milliseconds_is_capped() {
         assert!(deadline(Duration::MAX) <= Instant::now() + MAX_TIMEOUT);
     }
 }

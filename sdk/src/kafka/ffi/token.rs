@@ -1,4 +1,4 @@
-//! Tokens by which clients authenticate.
+//! Sets a client's `OAUTHBEARER` token.
 
 use std::{error::Error, ffi::CString, ptr};
 
@@ -6,8 +6,8 @@ use rdkafka::client::{Client, ClientContext, OAuthToken};
 
 use super::sys;
 
-/// Gives a client a token, or tells it that there is none, which it reports as a failed authentication. A client that
-/// authenticates by other means takes no notice.
+/// Sets a token, or a failure that the client reports as an authentication error. A client with another SASL mechanism
+/// ignores both.
 pub(in crate::kafka) fn set_token<C: ClientContext>(
     client: &Client<C>,
     token: Result<OAuthToken, Box<dyn Error>>,
@@ -21,9 +21,9 @@ pub(in crate::kafka) fn set_token<C: ClientContext>(
 }
 
 fn set<C: ClientContext>(client: &Client<C>, token: OAuthToken) -> Result<(), String> {
-    let text = |text: String| CString::new(text).map_err(|_| "the token is no text".to_owned());
+    let text = |text: String| CString::new(text).map_err(|_| "the token contains a NUL byte".to_owned());
     let (value, principal) = (text(token.token)?, text(token.principal_name)?);
-    // SAFETY: client and texts live through the call, which copies them; there are no extensions, and no words are asked for.
+    // SAFETY: client and texts live through the call, which copies them; there are no extensions, and no error text is requested.
     let code = unsafe {
         sys::rd_kafka_oauthbearer_set_token(
             client.native_ptr(),
@@ -36,5 +36,5 @@ fn set<C: ClientContext>(client: &Client<C>, token: OAuthToken) -> Result<(), St
             0,
         )
     };
-    super::request::succeeded(code).map_err(|code| format!("the token was not taken: {code}"))
+    super::request::succeeded(code).map_err(|code| format!("librdkafka rejected the token: {code}"))
 }

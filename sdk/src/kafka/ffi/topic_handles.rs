@@ -1,4 +1,4 @@
-//! Handles of a client's topics, made once. By name the library would look each record's topic up under its lock.
+//! Caches topic handles. Producing by name would make librdkafka look up each record's topic under its lock.
 
 use std::{
     collections::HashMap,
@@ -18,7 +18,7 @@ use super::{ErrorCode, sys};
 /// The handles of one client. Must be dropped before it.
 #[derive(Default)]
 pub(super) struct TopicHandles {
-    /// By where the name lies in memory: who sends often has one name and clones of it. Found without a lock.
+    /// The lock-free fast path, keyed by the address of the name. Frequent producers pass clones of one `TopicName`.
     by_address: ArcSwap<HashMap<usize, CachedHandle, BuildHasherDefault<AddressHasher>>>,
     by_name: Mutex<HashMap<TopicName, Arc<Handle>>>,
 }
@@ -26,13 +26,13 @@ pub(super) struct TopicHandles {
 #[derive(Clone)]
 struct CachedHandle {
     handle: Arc<Handle>,
-    /// Keeps its place from being used for another name.
+    /// Keeps the address from being reused for another name.
     _name: TopicName,
 }
 
 pub(super) struct Handle(pub(super) *mut sys::rd_kafka_topic_t);
 
-// SAFETY: the library's topic handles are thread-safe.
+// SAFETY: librdkafka's topic handles are thread-safe.
 unsafe impl Send for Handle {}
 // SAFETY: as above.
 unsafe impl Sync for Handle {}
@@ -45,7 +45,7 @@ impl Drop for Handle {
 }
 
 impl TopicHandles {
-    /// Runs `act` with the handle of a topic, which stays alive meanwhile. Always the same client's.
+    /// Runs `act` with a topic's handle. `client` must be the same in every call.
     pub(super) fn with<C: ClientContext, R>(
         &self,
         client: &Client<C>,
@@ -70,7 +70,7 @@ impl TopicHandles {
         }
         let handle = Arc::new(topic_handle(client, name.as_str())?);
         by_name.insert(name.clone(), handle.clone());
-        // One place for each name, so that this does not grow with every copy of it.
+        // Only the first address of each name is cached, which bounds the map.
         let mut by_address = HashMap::clone(&self.by_address.load());
         by_address.insert(name_address(name), CachedHandle { handle: handle.clone(), _name: name.clone() });
         self.by_address.store(Arc::new(by_address));
@@ -94,7 +94,7 @@ fn name_address(name: &TopicName) -> usize {
     Arc::as_ptr(name.as_arc()).cast::<u8>().addr()
 }
 
-/// Spreads addresses, which have their low bits in common.
+/// Hashes addresses, whose low bits are all equal.
 #[derive(Default)]
 struct AddressHasher(u64);
 

@@ -1,4 +1,4 @@
-//! What becomes of records: librdkafka's delivery reports as outcomes.
+//! Converts librdkafka's delivery reports to outcomes and completes their tickets.
 
 use std::{
     collections::BTreeMap,
@@ -31,13 +31,13 @@ use crate::{
 
 #[derive(Debug, Default)]
 pub(super) struct Counters {
-    /// Records handed over, or about to be, whose completion has not returned.
+    /// Records that are enqueued, or about to be, and whose completion has not returned.
     pub(super) outstanding: AtomicUsize,
-    /// Records that a close gave up.
+    /// Records that a close has purged.
     pub(super) purged: AtomicUsize,
 }
 
-/// Where the library's own words go.
+/// Receives librdkafka's log lines and token requests.
 pub(super) struct ProducerContext {
     pub(super) log: Arc<ClientLog>,
     pub(super) token_source: ClusterTokenSource,
@@ -55,7 +55,7 @@ impl ClientContext for ProducerContext {
     }
 }
 
-/// Completes what was reported.
+/// Completes the tickets of reported records.
 pub(super) struct DeliveryReportHandler {
     pub(super) counters: Arc<Counters>,
     pub(super) log: Arc<ClientLog>,
@@ -64,14 +64,14 @@ pub(super) struct DeliveryReportHandler {
     pub(super) purge_cause: Option<EngineError>,
     pub(super) batch: Batch,
     pub(super) slots: Arc<RecordSlots>,
-    /// On their way there.
+    /// Cleared slots, to be returned to the pool together.
     pub(super) free_slots: Vec<Arc<RecordSlot>>,
 }
 
-/// Completed together: what they have in common is then touched rarely, and what each has is still in the CPU's cache
-/// when it is touched again.
+/// The number of records completed together: enough that shared state is rarely touched, and few enough that their own
+/// stays in the CPU cache.
 const BATCH_SIZE: usize = 128;
-/// The memory of a record is asked for when so many others are to be completed before it.
+/// How many reports ahead a slot is prefetched.
 const PREFETCH_DISTANCE: usize = 4;
 
 impl DeliveryReportHandler {
@@ -101,7 +101,7 @@ impl DeliveryReportHandler {
             if let Some((_, later)) = reports.as_slice().get(PREFETCH_DISTANCE) {
                 prefetch_line(&**later);
             }
-            // Its data goes first, because the ticket gives back what counts its memory.
+            // The message is freed first, because completing the ticket releases its share of the send buffer.
             let (mut outcome, ticket) = release_slot(self.outcome(&report), &slot);
             if let (Some(reason), Outcome::NotSent(error) | Outcome::Returned(error, _)) =
                 (retry_reason, &mut outcome)
@@ -112,7 +112,7 @@ impl DeliveryReportHandler {
                 };
             }
             if let Some(ticket) = ticket {
-                // A panic must leave no other report unserved.
+                // A panic must not keep the other reports from being served.
                 self.catch_panic(|handler| ticket.complete_in(outcome, &mut handler.batch));
             }
             self.free_slots.push(slot);
@@ -124,7 +124,7 @@ impl DeliveryReportHandler {
 
     fn catch_panic(&mut self, act: impl FnOnce(&mut Self)) {
         if catch_unwind(AssertUnwindSafe(|| act(self))).is_err() {
-            self.log.warn("completion panicked", "a completion of a record panicked");
+            self.log.warn("completion panicked", "a delivery callback panicked");
         }
     }
 
@@ -151,8 +151,8 @@ impl DeliveryReportHandler {
     }
 }
 
-/// Empties a load. A record that its topic does not take goes back to its owner: the topic may have been closed here, and
-/// live elsewhere.
+/// Clears a slot. A record that the topic rejects is returned to its owner, because the topic may be fenced here and live
+/// on another cluster.
 fn release_slot(outcome: Outcome, slot: &RecordSlot) -> (Outcome, Option<Ticket>) {
     match outcome {
         Outcome::NotSent(error) if matches!(error.kind, FailureKind::TooLarge | FailureKind::Denied) => {

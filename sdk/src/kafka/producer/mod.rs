@@ -1,8 +1,8 @@
-//! The producer: hands records to librdkafka, whose reports come back on one thread of this client.
+//! The producer client. Callers enqueue records in librdkafka, and one poll thread serves the delivery reports.
 //!
-//! That thread owns the native client. It serves reports until it is told to close, then flushes, purges what is left
-//! at the limit, serves those reports too, and only then destroys the client, so neither a caller of `close` nor a
-//! thread that drops the last handle ever waits for librdkafka's threads to end.
+//! The poll thread owns the librdkafka client. On close it flushes until the deadline, purges the remaining records, serves
+//! their reports, and only then destroys the client. Neither `close` nor dropping the producer waits for librdkafka's
+//! threads to exit.
 
 mod delivery_reports;
 mod poll_thread;
@@ -50,7 +50,7 @@ use crate::{
     message::Message,
 };
 
-/// What a client dropped without `close` gets to send what it holds.
+/// The flush timeout of a producer that is dropped without `close`.
 const DROP_GRACE: Duration = Duration::from_secs(5);
 
 type Native = NativeProducer<ProducerContext, RecordSlot>;
@@ -58,7 +58,7 @@ type Native = NativeProducer<ProducerContext, RecordSlot>;
 /// A producer on one cluster.
 pub(super) struct KafkaProducer {
     cluster: String,
-    /// `None` once a close began.
+    /// `None` once closing has begun.
     native: ArcSwapOption<Native>,
     closed: AtomicBool,
     counters: Arc<Counters>,
@@ -72,11 +72,11 @@ pub(super) struct KafkaProducer {
     poll_thread: ThreadId,
 }
 
-/// Allocations kept for the next records. As many as may be on their way at once by a buffer of some size: what comes back
-/// together is needed again soon. They are given back when nothing is reported for a while.
+/// The maximum number of free slots, enough for a full send buffer: reports arrive in bursts, and the slots are soon needed
+/// again. An idle client frees them.
 const POOLED_SLOTS: usize = 1 << 16;
 
-/// Milliseconds of linger from which on records may wait for one more, so that many are handed over together.
+/// The lowest `linger.ms` at which records may be staged, which delays them by about a millisecond.
 const MIN_STAGING_LINGER_MS: f64 = 2.0;
 
 impl KafkaProducer {
@@ -120,7 +120,7 @@ impl KafkaProducer {
             .spawn(move || poll_thread.run())
             .map_err(|error| OpenError::Config {
                 cluster: spec.cluster.name.to_string(),
-                reason: format!("no thread for delivery reports: {error}"),
+                reason: format!("cannot start the poll thread: {error}"),
             })?;
         Ok(Self {
             cluster: spec.cluster.name.to_string(),
@@ -137,9 +137,10 @@ impl KafkaProducer {
         })
     }
 
-    /// Counts records before they are handed over, because their reports may come before that returns; and before the
-    /// look whether a close began, so that the close either stops them or waits for their reports. What is refused is
-    /// counted no more.
+    /// Runs `submit`, which returns a result and the number of refused records.
+    ///
+    /// Records are counted first, for two reasons. Their reports may arrive before `submit` returns. And the count precedes
+    /// the check of `closed`, so a concurrent close either refuses them or waits for their reports.
     fn send<R>(&self, count: usize, submit: impl FnOnce(Option<&Native>) -> (R, usize)) -> R {
         self.counters.outstanding.fetch_add(count, Ordering::SeqCst);
         let native = self.native.load();
@@ -170,7 +171,7 @@ impl KafkaProducer {
         native.produce(topic, slot).map_err(|(code, slot)| (from_code(code), slot))
     }
 
-    /// From here on nothing is taken.
+    /// Refuses further records and tells the poll thread to close.
     fn begin_close(&self, timeout: Duration) {
         self.closed.store(true, Ordering::SeqCst);
         drop(self.native.swap(None));
@@ -213,7 +214,7 @@ impl ProducerClient for KafkaProducer {
                 native.produce_all(topic, &mut all, &mut rejected);
             }
             let rejected = rejected.into_iter().map(|(code, slot)| (from_code(code), slot));
-            // Without a client all of them are left.
+            // If the client is closed, `all` still holds every record.
             let left: Vec<_> = rejected.chain(all.drain(..).map(|slot| (closed(), slot))).collect();
             let count = left.len();
             (left.into_iter().filter_map(refusal).collect::<Vec<_>>(), count)
@@ -240,7 +241,7 @@ impl ProducerClient for KafkaProducer {
         let Some(native) = self.native.load_full() else { return };
         let Ok(info) = self.warm(topic, timeout) else { return };
         let all: Vec<_> = (0..info.partitions).collect();
-        // A question that only leaders answer. The answer is of no use, and without one the first record waits.
+        // `ListOffsets` goes to each leader, which opens the connections. The response is not needed.
         drop(known_log_ranges(native.client(), topic.as_str(), &all, timeout));
     }
 
@@ -283,7 +284,7 @@ impl ProducerClient for KafkaProducer {
 
     fn close(&self, timeout: Duration) -> usize {
         self.begin_close(timeout);
-        // A completion may close the client that reports to it; waiting there would be waiting for itself.
+        // A completion may call this on the poll thread, which must not wait for itself.
         if thread::current().id() == self.poll_thread {
             return self.outstanding();
         }
@@ -307,7 +308,7 @@ impl fmt::Debug for KafkaProducer {
     }
 }
 
-/// What comes back of a record that was not taken, unless it was taken back already.
+/// Returns a refused record to its caller, unless it was recalled.
 fn refusal((error, slot): (EngineError, Arc<RecordSlot>)) -> Option<Refused> {
     let (message, ticket) = slot.take_message();
     ticket.map(|ticket| Refused { error, message, ticket })

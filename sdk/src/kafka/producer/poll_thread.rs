@@ -1,4 +1,4 @@
-//! The thread of a producer: serves the reports, and ends the client.
+//! A producer's poll thread, which serves delivery reports and closes the client.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -13,14 +13,14 @@ use super::{
 };
 use crate::kafka::ffi::{self, DeliveryReport};
 
-/// How long one wait for reports lasts; a close is noticed after it.
+/// The timeout of one poll, and so the delay before a close is noticed.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
-/// So many of them without any report, and memory kept for the next records is given back.
+/// The number of empty polls after which the pooled slots are freed.
 const IDLE_POLLS_BEFORE_SHRINK: u32 = 20;
-/// The same while closing.
+/// The timeout of one poll while closing.
 const CLOSE_SLICE: Duration = Duration::from_millis(20);
 
-/// How far a client is, shared by its handle and its thread.
+/// The close handshake between a producer and its poll thread.
 #[derive(Debug, Default)]
 pub(super) struct CloseSignal {
     state: Mutex<CloseState>,
@@ -39,7 +39,7 @@ enum CloseState {
 }
 
 impl CloseSignal {
-    /// Of several requests the earliest deadline counts, so that none waits longer than it asked for.
+    /// Requests a close. The earliest deadline applies, so that no caller waits longer than it asked.
     pub(super) fn request(&self, deadline: Instant) {
         let mut state = self.state.lock();
         *state = match *state {
@@ -68,25 +68,24 @@ impl CloseSignal {
     }
 }
 
-/// The thread that serves the reports.
 pub(super) struct PollThread {
     pub(super) native: Arc<Native>,
     pub(super) handler: DeliveryReportHandler,
     pub(super) close_signal: Arc<CloseSignal>,
     pub(super) staging: Arc<StagingBuffer>,
-    /// Whether records wait to be sent anyway.
+    /// Whether `linger.ms` is high enough for staging.
     pub(super) lingers: bool,
 }
 
-/// So many reports at a time, and it is worth it to let records wait for one another.
+/// The number of reports in one poll that enables staging.
 const MIN_REPORTS_FOR_STAGING: usize = 64;
-/// How long they wait at most, about.
+/// The approximate time for which a record stays staged.
 const STAGING_INTERVAL: Duration = Duration::from_millis(1);
-/// So many looks without any, and none wait any more.
+/// The number of polls without a staged record that disables staging.
 const IDLE_POLLS_BEFORE_UNSTAGING: u32 = 100;
-/// Reports that are completed together, about; one event of the library may have more.
+/// The approximate maximum of reports per poll. One librdkafka event may have more.
 const BATCH_SIZE: usize = 1000;
-/// A pause of who waits, at the end, for calls that still use the client.
+/// The interval of checks for calls that still use the client after the close.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(1);
 
 impl PollThread {
@@ -108,8 +107,8 @@ impl PollThread {
         self.flush(&mut reports);
         self.purge(&mut reports);
         self.close_signal.set_closed();
-        // A send may not have returned yet although its report has come; it should not be the one that waits for the
-        // client's threads to end.
+        // A produce call may still hold the client although its report was served. It must not be the one to drop the
+        // client and wait for librdkafka's threads.
         while Arc::strong_count(&self.native) > 1 {
             thread::sleep(RELEASE_INTERVAL);
         }
@@ -125,7 +124,7 @@ impl PollThread {
         }
     }
 
-    /// Lets records wait for one another as long as there are many.
+    /// Serves reports with staging enabled, until the load subsides.
     fn serve_staged(&mut self, reports: &mut Vec<(DeliveryReport, Arc<RecordSlot>)>) {
         self.staging.enable();
         let mut idle = 0;
@@ -136,7 +135,7 @@ impl PollThread {
         self.staging.disable(&self.native);
     }
 
-    /// The number of reports that there were.
+    /// Returns the number of reports served.
     fn serve(&mut self, timeout: Duration, reports: &mut Vec<(DeliveryReport, Arc<RecordSlot>)>) -> usize {
         let rejected = self.staging.submit(&self.native);
         let timeout = if rejected.is_empty() { timeout } else { Duration::ZERO };
@@ -164,7 +163,7 @@ impl PollThread {
         }
     }
 
-    /// Again and again: between two looks a record may have moved from the queue into a request.
+    /// Purges repeatedly, because a record may move from the queue into a request during a purge.
     fn purge(&mut self, reports: &mut Vec<(DeliveryReport, Arc<RecordSlot>)>) {
         self.handler.purge_cause = None;
         while self.outstanding() {
@@ -179,7 +178,7 @@ impl PollThread {
 }
 
 impl Drop for PollThread {
-    /// Before the native client goes, and also when the thread dies of a panic: nobody waits for it in vain.
+    /// Runs before the client is dropped, and also after a panic, so that `close` never hangs.
     fn drop(&mut self) {
         self.staging.disable(&self.native);
         self.close_signal.set_closed();

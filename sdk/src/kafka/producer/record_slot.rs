@@ -1,5 +1,4 @@
-//! A record with all that belongs to it, in one allocation that is librdkafka's from the hand-over to the report, and the
-//! list of those that are on their way, by which they can be taken back.
+//! Pooled allocations that hold a record from the produce call until its delivery report.
 
 use std::{
     mem,
@@ -19,30 +18,32 @@ use crate::{
     util::object_pool::ObjectPool,
 };
 
-/// Used again when it comes back. Locked for moments: it is filled and emptied once for each record, by one thread each, and
-/// looked at by whoever takes records back. It lies in as few lines of a CPU's cache as it can.
+/// One in-flight record, aligned to occupy as few cache lines as possible.
+///
+/// The lock is rarely contended: the sending thread fills the slot, the poll thread clears it, and only a recall reads it
+/// in between.
 #[derive(Default)]
 #[repr(align(64))]
 pub(super) struct RecordSlot(Mutex<SlotState>);
 
-/// What reports need comes first, in one line of a CPU's cache.
+/// The fields that a delivery report needs come first, in one cache line.
 #[derive(Default)]
 #[repr(C)]
 struct SlotState {
-    /// None when it is empty, or was taken back.
+    /// `None` if the slot is free or the record was recalled.
     ticket: Option<Ticket>,
-    /// Grows in the order of the hand-overs.
+    /// The sequence number of the produce call.
     number: u64,
     message: StoredMessage,
 }
 
-/// A message, as it is kept until its report.
+/// A message, kept until its delivery report.
 #[repr(u8)]
 enum StoredMessage {
-    /// Its payload is where the library reads it.
+    /// librdkafka reads the payload in place.
     Original(Message),
-    /// Payload, then key. The library has a copy of its own, and the message's own memory was given back at once on the
-    /// thread that sends, which mostly made it: what one thread frees for another costs the allocator more than copies do.
+    /// The payload followed by the key. librdkafka has its own copy. The original is freed at once on the sending thread,
+    /// which usually allocated it: a cross-thread free costs more than the copies.
     Copied { payload: Option<u8>, key: Option<u8>, partition: Option<i32>, bytes: [u8; COPIED] },
 }
 
@@ -53,11 +54,11 @@ impl Default for StoredMessage {
 }
 
 impl StoredMessage {
-    /// Puts a message in the place of what is here, and leaves the rest of the place as it is: no byte is written in vain.
+    /// Stores a message, writing only the bytes that it needs.
     fn store(&mut self, message: Message) {
         let length = |part: &Option<Bytes>| part.as_ref().map(Bytes::len);
         let (payload, key) = (length(&message.payload), length(&message.key));
-        // Headers and a time are rare, and left to the other way.
+        // Headers and timestamps are rare, so such messages are not copied.
         let is_plain = message.headers.is_empty() && message.timestamp_ms.is_none();
         if !is_plain || payload.unwrap_or(0) + key.unwrap_or(0) > COPIED {
             *self = Self::Original(message);
@@ -100,7 +101,7 @@ impl StoredMessage {
         }
     }
 
-    /// Once more, whole.
+    /// Reconstructs the message.
     fn message(&self) -> Message {
         if let Self::Original(message) = self {
             return message.clone();
@@ -114,7 +115,7 @@ impl StoredMessage {
         }
     }
 
-    /// Lets go of a message whose memory is its own.
+    /// Takes the message if it owns heap memory.
     fn clear(&mut self) -> Option<Message> {
         match self {
             Self::Original(message) => Some(mem::take(message)),
@@ -123,16 +124,16 @@ impl StoredMessage {
     }
 }
 
-/// The loads of one client.
+/// The slot pool of one client.
 pub(super) struct RecordSlots {
     pool: ObjectPool<Arc<RecordSlot>>,
     last_number: AtomicU64,
-    /// All that there are. Grows only when there is none to be used again.
+    /// Every slot, for recalls. Grows only when the pool is empty.
     all: Mutex<Vec<Weak<RecordSlot>>>,
 }
 
 impl RecordSlots {
-    /// Keeps this many for the next records.
+    /// Creates a pool that keeps up to `pool` free slots.
     pub(super) fn new(pool: usize) -> Self {
         Self { pool: ObjectPool::new(pool), last_number: AtomicU64::new(0), all: Mutex::default() }
     }
@@ -147,22 +148,22 @@ impl RecordSlots {
         slot
     }
 
-    /// Takes empty ones back.
+    /// Returns cleared slots to the pool.
     pub(super) fn take_back(&self, empty: &mut Vec<Arc<RecordSlot>>) {
         self.pool.recycle(empty);
     }
 
-    /// Gives the memory back that waits for the next records.
+    /// Frees the pooled slots.
     pub(super) fn shrink(&self) {
         self.pool.clear();
-        // As long as it is listed an allocation is not given back.
+        // A weak reference keeps the allocation alive.
         let mut all = self.all.lock();
         all.retain(|slot| slot.strong_count() > 0);
         all.shrink_to_fit();
     }
 
-    /// The records on their way whose completions are wanted, in the order of their hand-overs. The library goes on
-    /// with them, and nobody learns what becomes of that.
+    /// Takes back the in-flight records that match `wanted`, in produce order. librdkafka still sends them, but their
+    /// results are discarded.
     pub(super) fn recall(&self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {
         let slots: Vec<_> = self.all.lock().iter().filter_map(Weak::upgrade).collect();
         let mut recalled: Vec<_> = slots.iter().filter_map(|slot| slot.0.lock().recalled(wanted)).collect();
@@ -182,7 +183,7 @@ impl RecordSlots {
 }
 
 impl RecordSlot {
-    /// Empties it of a record that is over; without a ticket it was taken back.
+    /// Drops the message and returns the ticket, or `None` if the record was recalled.
     pub(super) fn clear(&self) -> Option<Ticket> {
         let mut state = self.0.lock();
         let message = state.message.clear();
@@ -192,7 +193,7 @@ impl RecordSlot {
         ticket
     }
 
-    /// The same of a record that goes on.
+    /// Like [`clear`](Self::clear), and also returns the message.
     pub(super) fn take_message(&self) -> (Message, Option<Ticket>) {
         let message = self.0.lock().message.message();
         (message, self.clear())
@@ -219,14 +220,14 @@ mod tests {
     use super::*;
     use crate::{engine::Outcome, util::object_pool::FRONT};
 
-    struct Nobody;
+    struct Noop;
 
-    impl Completion for Nobody {
+    impl Completion for Noop {
         fn complete(self: Box<Self>, _: Outcome) {}
     }
 
     #[test]
-    fn a_message_is_whole_again_whether_or_not_it_was_copied() {
+    fn a_message_is_restored_whether_or_not_it_was_copied() {
         let slots = RecordSlots::new(2);
         for (message, is_copied) in [
             (Message::new("x").key("k").partition(3), true),
@@ -239,7 +240,7 @@ mod tests {
             (Message::new("x").header("h", "v"), false),
             (Message::new("x").timestamp_ms(5), false),
         ] {
-            let slot = slots.fill(message.clone(), Ticket::new(Box::new(Nobody)));
+            let slot = slots.fill(message.clone(), Ticket::new(Box::new(Noop)));
             assert_eq!(
                 matches!(slot.0.lock().message, StoredMessage::Copied { .. }),
                 is_copied,

@@ -1,8 +1,8 @@
-//! Records that wait for others: to hand many over by one call of the library costs a fraction of as many calls.
+//! Stages records so that one librdkafka call enqueues many, at a fraction of the cost of separate calls.
 //!
-//! They wait where records linger anyway, and only while so many are reported that the thread of the reports is awake all
-//! the time: it looks after them every millisecond, so no sender has to wake it. Whoever sends much fills a call by
-//! itself before that.
+//! Staging is enabled only if records linger anyway, and only while delivery reports keep the poll thread busy. That thread
+//! submits the staged records every millisecond, so a sending thread never has to wake it. A sending thread that fills a
+//! batch submits it itself.
 
 use std::{
     mem,
@@ -18,31 +18,32 @@ use zms_core::metadata::name::TopicName;
 use super::{Native, record_slot::RecordSlot};
 use crate::kafka::ffi::Rejected;
 
-/// What waits to be handed over. Records of one topic leave it in the order in which they came.
+/// Records not yet passed to librdkafka. Each topic's records keep their order.
 #[derive(Default)]
 pub(super) struct StagingBuffer {
-    /// Whether somebody looks after it. Changes under the lock, and from yes to no only when it is empty.
+    /// Whether the poll thread is draining the buffer. Changes under the lock, and is cleared only when the buffer is
+    /// empty.
+    ///
+    /// The lock is held during the librdkafka call, a few microseconds, to keep each topic's records in order.
     is_enabled: AtomicBool,
     staged: Mutex<StagedRecords>,
 }
 
 #[derive(Default)]
 struct StagedRecords {
-    /// Few; each is kept for the next records of its topic.
+    /// A short list. Each `Vec` is reused for the topic's next records.
     topics: Vec<(TopicName, Vec<Arc<RecordSlot>>)>,
-    /// Whether any came since the last look.
+    /// A record was staged since the last check.
     used: bool,
-    /// What the library did not take.
+    /// Records that librdkafka did not accept.
     rejected: Vec<Rejected<RecordSlot>>,
 }
 
-/// As many go together.
+/// The number of records at which a topic's batch is submitted.
 const BATCH_SIZE: usize = 128;
-/// Of so many topics records wait at a time.
 const MAX_TOPICS: usize = 16;
 
 impl StagingBuffer {
-    /// From now on somebody looks after it.
     pub(super) fn enable(&self) {
         let _waiting = self.staged.lock();
         self.is_enabled.store(true, Ordering::Release);
@@ -52,7 +53,7 @@ impl StagingBuffer {
         self.is_enabled.load(Ordering::Acquire)
     }
 
-    /// Lets a record wait. It comes back when nobody looks after it: all that came before it were handed over then.
+    /// Stages a record. Returns it if staging is disabled, in which case all earlier records have been submitted.
     pub(super) fn put(
         &self,
         native: &Native,
@@ -70,26 +71,26 @@ impl StagingBuffer {
         Ok(())
     }
 
-    /// Hands over what waits, so that nothing that comes now passes it by.
+    /// Submits the staged records, so that a record produced directly cannot overtake them.
     pub(super) fn flush(&self, native: &Native) {
         if self.is_enabled() {
             self.staged.lock().submit(native);
         }
     }
 
-    /// The same for the one who looks after it: what the library did not take since the last time.
+    /// Submits the staged records, and returns those that librdkafka has rejected since the last call. For the poll thread.
     pub(super) fn submit(&self, native: &Native) -> Vec<Rejected<RecordSlot>> {
         let mut staged = self.staged.lock();
         staged.submit(native);
         mem::take(&mut staged.rejected)
     }
 
-    /// Whether any came since the last time.
+    /// Returns whether a record was staged since the last call.
     pub(super) fn was_used(&self) -> bool {
         mem::take(&mut self.staged.lock().used)
     }
 
-    /// Hands over what waits, and takes no more.
+    /// Submits the staged records and stops staging.
     pub(super) fn disable(&self, native: &Native) {
         let mut staged = self.staged.lock();
         staged.submit(native);
@@ -98,7 +99,7 @@ impl StagingBuffer {
     }
 }
 
-/// Mostly told without a look at the texts, beside which references are counted all the time.
+/// Compares pointers first. The text shares a cache line with a contended reference count.
 fn is_same(one: &TopicName, other: &TopicName) -> bool {
     Arc::ptr_eq(one.as_arc(), other.as_arc()) || one == other
 }

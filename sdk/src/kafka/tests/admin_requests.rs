@@ -1,4 +1,4 @@
-//! Questions to a cluster, and refused configurations.
+//! Admin requests and invalid configurations.
 
 use std::thread;
 
@@ -42,7 +42,7 @@ fn logs_have_ranges() {
 }
 
 #[test]
-fn asking_for_a_groups_positions_does_not_disturb_the_group() {
+fn fetching_a_groups_offsets_causes_no_rebalance() {
     let cluster = cluster_with("orders", 2);
     let mut member = Member::join_steady(&cluster, "orders", Listener::passive());
     member.hold(2);
@@ -59,7 +59,7 @@ fn asking_for_a_groups_positions_does_not_disturb_the_group() {
 }
 
 #[test]
-fn no_answer_is_an_error_within_the_limit() {
+fn requests_to_an_unreachable_cluster_time_out() {
     let cluster = cluster_with("orders", 1);
     cluster.all_brokers_down().unwrap();
     let admin = admin(&cluster);
@@ -86,7 +86,7 @@ fn no_answer_is_an_error_within_the_limit() {
 }
 
 #[test]
-fn a_leader_that_does_not_answer_has_not_told_where_its_logs_end() {
+fn log_ranges_fails_if_the_leader_is_unreachable() {
     let cluster = cluster_with("orders", 2);
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.hold(2);
@@ -96,16 +96,16 @@ fn a_leader_that_does_not_answer_has_not_told_where_its_logs_end() {
     assert_eq!(error.kind, FailureKind::Unreachable, "{error}");
 }
 
-/// The library looks for their leaders then, and whatever it learns of one topic wakes the questions about all others.
+/// librdkafka then looks up the leaders, and metadata for any topic wakes the lookups of all others.
 #[test]
-fn many_ask_at_once_for_logs_whose_leaders_are_not_known() {
-    const ASKERS: usize = 4;
+fn concurrent_offset_requests_with_unknown_leaders_are_safe() {
+    const THREADS: usize = 4;
     let cluster = cluster_with("orders", 1);
     let client: BaseProducer =
         ClientConfig::new().set("bootstrap.servers", cluster.bootstrap()).create().unwrap();
     let client = client.client();
     thread::scope(|scope| {
-        for asker in 0..ASKERS {
+        for asker in 0..THREADS {
             scope.spawn(move || {
                 for number in 0..500 {
                     let topic = format!("missing-{asker}-{number}");
@@ -129,7 +129,7 @@ fn refused(properties: &[(&str, &str)]) -> OpenError {
 }
 
 #[test]
-fn a_wait_before_reconnecting_above_our_longest_is_taken() {
+fn a_reconnect_backoff_above_the_default_maximum_is_accepted() {
     opened(&[("reconnect.backoff.ms", "5000")]).unwrap();
     opened(&[("reconnect.backoff.max.ms", "60000")]).unwrap();
     refused(&[("reconnect.backoff.ms", "5000"), ("reconnect.backoff.max.ms", "2000")]);
@@ -177,7 +177,7 @@ fn what_the_sdk_relies_on_cannot_be_set_otherwise() {
 }
 
 #[test]
-fn positions_are_set_for_a_group_that_nobody_is_in() {
+fn offsets_can_be_set_for_an_empty_group() {
     let cluster = cluster_with("orders", 2);
     let admin = admin(&cluster);
     let at = |partition, offset| CommittedOffset { partition, offset, metadata: "note".to_owned() };

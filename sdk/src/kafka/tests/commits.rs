@@ -1,4 +1,4 @@
-//! Committed positions.
+//! Offset commits.
 
 use super::*;
 use crate::{
@@ -15,7 +15,7 @@ fn committed(cluster: &MockCluster, to: &str) -> Vec<CommittedOffset> {
 }
 
 #[test]
-fn a_position_is_read_back_as_it_was_committed_with_its_text() {
+fn a_committed_offset_is_read_back_with_its_metadata() {
     let cluster = cluster_with("orders", 3);
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.hold(3);
@@ -28,7 +28,7 @@ fn a_position_is_read_back_as_it_was_committed_with_its_text() {
 }
 
 #[test]
-fn the_next_member_begins_exactly_at_the_committed_position() {
+fn the_next_member_starts_at_the_committed_offset() {
     let cluster = cluster_with("orders", 1);
     fill(&cluster, "orders", 0, 0..5);
     let mut member = Member::join(&cluster, "orders", Listener::passive());
@@ -45,7 +45,7 @@ fn the_next_member_begins_exactly_at_the_committed_position() {
 }
 
 #[test]
-fn closing_without_a_commit_moves_no_position() {
+fn closing_commits_nothing() {
     let cluster = cluster_with("orders", 1);
     fill(&cluster, "orders", 0, 0..5);
     let mut member = Member::join(&cluster, "orders", Listener::passive());
@@ -55,7 +55,7 @@ fn closing_without_a_commit_moves_no_position() {
 }
 
 #[test]
-fn a_failed_commit_is_reported_and_the_member_goes_on() {
+fn a_failed_commit_is_reported_and_the_member_continues() {
     let errors = [
         (BrokerError::IllegalGeneration, FailureKind::Superseded),
         (BrokerError::RebalanceInProgress, FailureKind::Superseded),
@@ -104,7 +104,7 @@ fn metadata_that_the_broker_finds_too_long_is_an_error() {
 }
 
 #[test]
-fn positions_can_be_committed_while_partitions_are_taken_away() {
+fn offsets_can_be_committed_during_a_revocation() {
     let cluster = cluster_with("orders", 1);
     fill(&cluster, "orders", 0, 0..5);
     let on_revoke: OnRevoke = Box::new(|control, partitions, lost| {
@@ -120,8 +120,8 @@ fn positions_can_be_committed_while_partitions_are_taken_away() {
     assert_eq!(committed(&cluster, "orders"), [at(0, 4)]);
 }
 
-/// The answer to the commit that was begun last.
-fn answered(member: &mut Member) -> Result<(), EngineError> {
+/// Polls until the latest asynchronous commit has a result.
+fn commit_result(member: &mut Member) -> Result<(), EngineError> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(answer) = member.client.poll_commit() {
@@ -133,35 +133,35 @@ fn answered(member: &mut Member) -> Result<(), EngineError> {
 }
 
 #[test]
-fn a_commit_that_is_not_waited_for_is_answered_between_polls() {
+fn an_asynchronous_commit_completes_between_polls() {
     let cluster = cluster_with("orders", 2);
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.hold(2);
     assert!(member.client.poll_commit().is_none());
     let positions = vec![CommittedOffset { partition: 0, offset: 5, metadata: "text".to_owned() }, at(1, 8)];
     member.client.begin_commit(&positions).unwrap();
-    answered(&mut member).unwrap();
+    commit_result(&mut member).unwrap();
     assert!(member.client.poll_commit().is_none(), "the answer comes once");
     assert_eq!(committed(&cluster, "orders"), positions);
 
     cluster.fail_requests(Api::OffsetCommit, &[BrokerError::RebalanceInProgress]);
     member.client.begin_commit(&[at(0, 6)]).unwrap();
-    assert_eq!(answered(&mut member).unwrap_err().kind, FailureKind::Superseded);
+    assert_eq!(commit_result(&mut member).unwrap_err().kind, FailureKind::Superseded);
     member.client.begin_commit(&[at(0, 7)]).unwrap();
-    answered(&mut member).unwrap();
+    commit_result(&mut member).unwrap();
     assert_eq!(committed(&cluster, "orders")[0], at(0, 7));
     member.client.close();
 }
 
 #[test]
-fn a_commit_on_its_way_holds_up_neither_the_next_nor_the_end() {
+fn a_commit_in_flight_blocks_neither_the_next_nor_a_close() {
     let cluster = cluster_with("orders", 1);
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.hold(1);
     for offset in 1..=50 {
         member.client.begin_commit(&[at(0, offset)]).unwrap();
     }
-    answered(&mut member).unwrap();
+    commit_result(&mut member).unwrap();
     assert_eq!(committed(&cluster, "orders"), [at(0, 50)]);
     member.client.begin_commit(&[at(0, 51)]).unwrap();
     member.client.close();
@@ -181,7 +181,7 @@ fn a_retried_commit_does_not_overwrite_a_newer_one() {
         } else {
             member.client.begin_commit(&[at(0, 39)]).unwrap();
         }
-        answered(&mut member).unwrap();
+        commit_result(&mut member).unwrap();
         member.poll_until("the retry arrives", |_| committed(&cluster, "orders").len() == 2);
         assert_eq!(committed(&cluster, "orders"), [at(0, 39), at(1, 1)]);
         member.client.close();

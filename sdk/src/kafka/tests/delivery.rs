@@ -1,4 +1,4 @@
-//! How records end: delivered, not sent, or unknown; each exactly once.
+//! Every record gets exactly one outcome: delivered, not sent, or unknown.
 
 use std::{sync::atomic::AtomicBool, thread};
 
@@ -18,7 +18,7 @@ fn unknown(outcome: &Outcome, kind: FailureKind) -> bool {
 }
 
 #[test]
-fn closing_sends_what_lingers() {
+fn closing_flushes_lingering_records() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[("linger.ms", "60000")]);
     let outcomes = Outcomes::new();
@@ -33,7 +33,7 @@ fn closing_sends_what_lingers() {
 }
 
 #[test]
-fn what_a_close_gives_up_while_queued_was_not_sent() {
+fn a_record_purged_from_the_queue_is_not_sent() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[]);
     producer.warm(&topic("orders"), TIMEOUT).unwrap();
@@ -49,7 +49,7 @@ fn what_a_close_gives_up_while_queued_was_not_sent() {
 }
 
 #[test]
-fn what_a_close_gives_up_in_flight_may_have_arrived() {
+fn a_record_purged_in_flight_is_unknown() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[("linger.ms", "0")]);
     send_all(&*producer, "orders", numbered(0, 0..1));
@@ -78,7 +78,7 @@ fn the_shortest_of_several_closes_counts() {
 }
 
 #[test]
-fn a_record_that_never_left_is_not_sent_when_its_time_is_up() {
+fn a_record_that_times_out_in_the_queue_is_not_sent() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[("message.timeout.ms", "500")]);
     cluster.all_brokers_down().unwrap();
@@ -90,7 +90,7 @@ fn a_record_that_never_left_is_not_sent_when_its_time_is_up() {
 }
 
 #[test]
-fn a_record_whose_answer_was_lost_may_have_arrived() {
+fn a_record_whose_response_is_lost_is_unknown() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[("message.timeout.ms", "10000"), ("linger.ms", "0")]);
     send_all(&*producer, "orders", numbered(0, 0..1));
@@ -103,7 +103,7 @@ fn a_record_whose_answer_was_lost_may_have_arrived() {
 }
 
 #[test]
-fn a_message_above_the_clients_limit_comes_back_at_once_and_alone() {
+fn only_the_oversized_message_is_refused() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[("message.max.bytes", "2000")]);
     let outcomes = Outcomes::new();
@@ -151,7 +151,7 @@ fn a_refused_record_is_the_same_when_it_is_sent_again() {
         .timestamp_ms(1_600_000_000_000)
         .partition(1);
     let mut refused = producer.produce(&topic("orders"), message.clone(), outcomes.ticket(1)).unwrap_err();
-    // Often, so that a leak or a header list freed twice would show.
+    // Repeated so that a leak or a double free of the headers would show.
     for _ in 0..10_000 {
         refused = producer.produce(&topic("orders"), refused.message, refused.ticket).unwrap_err();
         assert_eq!(refused.error.kind, FailureKind::QueueFull);
@@ -160,7 +160,7 @@ fn a_refused_record_is_the_same_when_it_is_sent_again() {
     assert_eq!(producer.outstanding(), 1);
     cluster.all_brokers_up().unwrap();
     assert!(matches!(outcomes.next(), Outcome::Delivered { .. }));
-    // The first record's room is free when the whole report that held it has been served.
+    // The queue has space only after the first record's whole report has been served.
     while let Err(again) = producer.produce(&topic("orders"), refused.message, refused.ticket) {
         assert_eq!(again.error.kind, FailureKind::QueueFull);
         refused = again;
@@ -180,7 +180,7 @@ fn a_refused_record_is_the_same_when_it_is_sent_again() {
 }
 
 #[test]
-fn many_records_by_one_call_keep_their_order_and_end_each_by_itself() {
+fn produce_all_keeps_order_and_reports_each_record() {
     let cluster = cluster_with("orders", 2);
     let producer = producer(&cluster, &[("message.max.bytes", "2000")]);
     let outcomes = Outcomes::new();
@@ -195,7 +195,7 @@ fn many_records_by_one_call_keep_their_order_and_end_each_by_itself() {
             _ => message,
         }
     };
-    // Known, so that the partition that does not exist is refused at once.
+    // With metadata, the missing partition is refused at once.
     producer.warm(&topic("orders"), TIMEOUT).unwrap();
     let records = (0..1000).map(|number| (message(number), outcomes.ticket(number))).collect();
     for refused in producer.produce_all(&topic("orders"), records) {
@@ -264,17 +264,17 @@ fn sending_to_an_unknown_topic_creates_none() {
 }
 
 #[test]
-fn after_a_close_began_nothing_is_taken_and_every_close_waits_for_all() {
+fn a_closing_producer_refuses_records_and_every_close_waits() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[]);
     let closed = AtomicBool::new(false);
     let (taken, outcomes) = thread::scope(|scope| {
-        let senders: Vec<_> = (0..3)
+        let threads: Vec<_> = (0..3)
             .map(|_| {
                 scope.spawn(|| {
                     let outcomes = Outcomes::new();
                     for number in 0.. {
-                        // Whether the close had returned is read first: then a record taken would be one too many.
+                        // Read before the produce call: no record may be accepted after `close` has returned.
                         let late = closed.load(std::sync::atomic::Ordering::SeqCst);
                         match producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(number)) {
                             Ok(()) => assert!(!late, "taken after close"),
@@ -299,7 +299,7 @@ fn after_a_close_began_nothing_is_taken_and_every_close_waits_for_all() {
         let closers: Vec<_> = (0..2)
             .map(|_| {
                 scope.spawn(|| {
-                    // The other one may be done before this one begins.
+                    // The other closer may finish before this one starts.
                     while producer.outstanding() == 0 && !closed.load(std::sync::atomic::Ordering::SeqCst) {
                         thread::yield_now();
                     }
@@ -311,7 +311,7 @@ fn after_a_close_began_nothing_is_taken_and_every_close_waits_for_all() {
         for closer in closers {
             closer.join().unwrap();
         }
-        let ended: Vec<_> = senders.into_iter().map(|sender| sender.join().unwrap()).collect();
+        let ended: Vec<_> = threads.into_iter().map(|sender| sender.join().unwrap()).collect();
         ended.into_iter().unzip::<_, _, Vec<usize>, Vec<Outcomes>>()
     });
     assert_eq!(producer.outstanding(), 0);
@@ -355,7 +355,7 @@ fn a_completion_that_panics_or_closes_harms_no_other_record() {
     let closes = Ticket::new(Box::new(Closes(Arc::clone(&producer))));
     producer.produce(&topic("orders"), Message::new("x"), Ticket::new(Box::new(Panics))).unwrap();
     producer.produce(&topic("orders"), Message::new("x"), closes).unwrap();
-    // May come too late, when the second record's report has closed the producer.
+    // The second record's completion may already have closed the producer.
     let third = producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0));
     if let Err(refused) = third {
         refused.ticket.complete(Outcome::NotSent(refused.error));
@@ -377,7 +377,7 @@ fn success_without_an_offset_is_success() {
 }
 
 #[test]
-fn records_on_their_way_are_taken_back_in_order_and_nobody_learns_what_the_broker_makes_of_them() {
+fn recalled_records_are_in_order_and_get_no_delivery_report() {
     let cluster = cluster_with("orders", 4);
     let producer = producer(&cluster, &[("linger.ms", "60000")]);
     let outcomes = Outcomes::new();
@@ -411,7 +411,7 @@ fn records_on_their_way_are_taken_back_in_order_and_nobody_learns_what_the_broke
 }
 
 #[test]
-fn records_are_taken_back_while_they_are_reported_and_each_ends_once() {
+fn a_recall_that_races_with_reports_completes_each_record_once() {
     let cluster = cluster_with("orders", 4);
     let producer = producer(&cluster, &[("linger.ms", "0")]);
     let outcomes = Outcomes::new();
@@ -438,14 +438,14 @@ fn records_are_taken_back_while_they_are_reported_and_each_ends_once() {
 }
 
 #[test]
-fn records_that_wait_for_one_another_keep_their_order_with_all_others_and_a_close_sends_them() {
+fn staged_records_keep_their_order_and_are_flushed_on_close() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[("linger.ms", "5")]);
     let outcomes = Outcomes::new();
     for number in 0..30_000 {
         let message = Message::new(number.to_string());
         let message = match number % 100 {
-            // Handed over by itself.
+            // Bypasses the staging buffer.
             30 => message.partition(0),
             60 => message.header("h", "v"),
             _ => message,

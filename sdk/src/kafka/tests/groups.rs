@@ -1,4 +1,4 @@
-//! Members share partitions, and start where they are told to.
+//! Rebalances and start offsets.
 
 use super::*;
 use crate::testing::FAST_CONSUMER_PROTOCOL_PROPERTIES;
@@ -11,7 +11,7 @@ fn eager() -> Vec<(&'static str, &'static str)> {
     properties
 }
 
-/// With sessions that members do not outlive for want of a processor: the tests count what is delivered.
+/// Uses long sessions, because the tests count deliveries and a busy machine must not evict a member.
 fn protocols() -> [(&'static str, Vec<(&'static str, &'static str)>); 3] {
     let steady = |mut properties: Vec<_>| {
         properties.push(("session.timeout.ms", "6000"));
@@ -85,11 +85,11 @@ fn reading_starts_where_the_listener_says() {
         });
         let mut member = Member::join_with(&cluster, "orders", Listener::starting(on_assign), &properties);
         member.receive(3 + 10);
-        // What was not answered for waits until it is known where it starts.
+        // A partition without a start offset stays paused until a seek.
         member.client.seek(0, Start::At(4), TIMEOUT).unwrap();
         member.client.resume(&[0]);
         member.poll_until("what was sought", |member| texts_of(member, 0).len() == 6);
-        // The end of partition 2 is known to be where reading begins only once something arrives there.
+        // Only a new record shows that partition 2 started at its end.
         fill(&cluster, "orders", 2, 10..12);
         member.poll_until("later records", |member| texts_of(member, 2).contains(&"11".to_owned()));
         assert_eq!(texts_of(&member, 0), ["4", "5", "6", "7", "8", "9"], "{name}");
@@ -106,7 +106,7 @@ fn texts_of(member: &Member, partition: i32) -> Vec<String> {
 }
 
 #[test]
-fn a_partition_that_comes_back_is_delivered_whatever_was_paused_before() {
+fn a_reassigned_partition_is_no_longer_paused() {
     for (name, properties) in protocols() {
         let cluster = cluster_with("orders", 2);
         let mut first = Member::join_with(&cluster, "orders", Listener::passive(), &properties);
@@ -150,7 +150,7 @@ fn a_pause_while_being_assigned_holds_and_keeps_the_start() {
 }
 
 #[test]
-fn pausing_what_is_not_held_is_no_error() {
+fn pausing_an_unassigned_partition_is_ignored() {
     let cluster = cluster_with("orders", 1);
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.client.pause(&[0, 17]);
@@ -175,7 +175,7 @@ fn a_seek_moves_the_position() {
 }
 
 #[test]
-fn what_was_fetched_before_a_seek_of_a_paused_partition_does_not_come() {
+fn a_seek_discards_the_prefetched_records_of_a_paused_partition() {
     for (name, properties) in protocols() {
         let cluster = cluster_with("orders", 2);
         for partition in 0..2 {
@@ -217,7 +217,7 @@ fn a_batch_holds_no_more_than_asked_for() {
 }
 
 #[test]
-fn a_listener_that_panics_keeps_nobody_waiting() {
+fn a_panicking_listener_does_not_block_the_rebalance() {
     let cluster = cluster_with("orders", 1);
     fill(&cluster, "orders", 0, 0..1);
     let on_assign: OnAssign = Box::new(|_, _| panic!("a listener of the test panics"));
@@ -228,7 +228,7 @@ fn a_listener_that_panics_keeps_nobody_waiting() {
 }
 
 #[test]
-fn a_partition_without_an_answer_does_not_hide_the_others() {
+fn log_ranges_omits_only_the_partition_that_fails() {
     let cluster = cluster_with("orders", 2);
     fill(&cluster, "orders", 1, 0..3);
     let on_assign: OnAssign = Box::new(|control, _| {

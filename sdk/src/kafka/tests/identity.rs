@@ -1,4 +1,4 @@
-//! Whether a cluster is the one that the registry means.
+//! Verification of the cluster id.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -15,9 +15,9 @@ use crate::{
     testing::MockCluster,
 };
 
-struct Nobody;
+struct Noop;
 
-impl AssignmentListener for Nobody {
+impl AssignmentListener for Noop {
     fn assigned(&self, _: &dyn ConsumerControl, _: &[i32]) -> Vec<(i32, Start)> {
         Vec::new()
     }
@@ -45,7 +45,7 @@ fn consumer(cluster: Arc<ClusterSpec>) -> Result<(), OpenError> {
     let client_id = "t".to_owned();
     let membership = Membership::Group;
     let spec = ConsumerSpec { cluster, client_id, group, topic, membership, properties: Vec::new() };
-    KafkaEngine::new().open_consumer(&spec, Arc::new(Nobody)).map(|_| ())
+    KafkaEngine::new().open_consumer(&spec, Arc::new(Noop)).map(|_| ())
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn an_address_that_leads_to_another_cluster_is_refused() {
 }
 
 #[test]
-fn a_cluster_that_does_not_answer_is_not_taken_for_another_one() {
+fn an_unreachable_cluster_passes_the_id_check() {
     let a = MockCluster::start(1).unwrap();
     a.all_brokers_down().unwrap();
     producer(spec(Some("some-id".to_owned()), &a)).unwrap();

@@ -1,4 +1,4 @@
-//! Questions of whoever moves a topic, as far as the mock cluster answers them.
+//! The migration queries that the mock cluster supports.
 
 use zms_core::migration::{BrokerQuery, BrokerResponse};
 
@@ -10,7 +10,7 @@ use crate::{
 };
 
 #[test]
-fn a_coordinator_that_has_changed_is_an_error_and_no_more() {
+fn a_coordinator_change_fails_the_query_without_a_crash() {
     let cluster = cluster_with("orders", 2);
     let client = KafkaEngine::new().open_for_moves(&spec(&cluster)).unwrap();
     let committed = BrokerQuery::Committed { cluster: spec(&cluster).name.clone(), group: group() };

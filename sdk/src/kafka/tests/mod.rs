@@ -36,7 +36,7 @@ use crate::{
     testing::{FAST_GROUP_PROPERTIES, MockCluster},
 };
 
-/// Far more than anything here takes on a busy machine.
+/// Far longer than any step takes on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn cluster_with(topic: &str, partitions: i32) -> MockCluster {
@@ -79,7 +79,7 @@ fn admin(cluster: &MockCluster) -> Arc<dyn ClusterAdmin> {
     KafkaEngine::new().open_admin(&spec(cluster)).unwrap()
 }
 
-/// Collects what becomes of records, each under the number that it was sent with.
+/// Collects outcomes by record number.
 struct Outcomes {
     sender: Sender<(usize, Outcome)>,
     receiver: Receiver<(usize, Outcome)>,
@@ -112,7 +112,7 @@ impl Outcomes {
         self.receiver.recv_timeout(TIMEOUT).expect("every record has an outcome").1
     }
 
-    /// Exactly this many, by number.
+    /// Waits for exactly `count` outcomes.
     fn all(&self, count: usize) -> BTreeMap<usize, Outcome> {
         let mut outcomes = BTreeMap::new();
         while outcomes.len() < count {
@@ -123,7 +123,7 @@ impl Outcomes {
         outcomes
     }
 
-    /// Those that are there now.
+    /// Returns the outcomes received so far.
     fn taken(&self) -> BTreeMap<usize, Outcome> {
         let count = self.receiver.len();
         self.all(count)
@@ -163,7 +163,7 @@ struct Log {
 type OnAssign = Box<dyn Fn(&dyn ConsumerControl, &[i32]) -> Vec<(i32, Start)> + Send + Sync>;
 type OnRevoke = Box<dyn Fn(&dyn ConsumerControl, &[i32], bool) + Send + Sync>;
 
-/// Starts where the group has committed, and elsewhere at the beginning.
+/// Starts at the committed offset, or else at the earliest.
 fn as_committed(control: &dyn ConsumerControl, partitions: &[i32]) -> Vec<(i32, Start)> {
     let committed = control.committed(partitions, Duration::from_secs(30)).unwrap();
     let start = |partition: &i32| {
@@ -173,7 +173,7 @@ fn as_committed(control: &dyn ConsumerControl, partitions: &[i32]) -> Vec<(i32, 
     partitions.iter().map(start).collect()
 }
 
-/// Notes what happens and does what a test wants done.
+/// Records the assignment and runs a test's callbacks.
 struct Listener {
     log: Mutex<Log>,
     on_assign: OnAssign,
@@ -223,7 +223,7 @@ impl AssignmentListener for Listener {
     }
 }
 
-/// A consumer, what it got and what it reported.
+/// A consumer with the records and errors that it has returned.
 struct Member {
     client: Box<dyn ConsumerClient>,
     listener: Arc<Listener>,
@@ -236,8 +236,7 @@ impl Member {
         Self::join_with(cluster, to, listener, &FAST_GROUP_PROPERTIES)
     }
 
-    /// A member that is not taken for dead for want of a processor; alone in its group, or else it waits long for the
-    /// others.
+    /// Joins with a long session, so that a busy machine cannot evict the member. Slow unless it is the only one.
     fn join_steady(cluster: &MockCluster, to: &str, listener: Arc<Listener>) -> Self {
         let mut properties = FAST_GROUP_PROPERTIES.to_vec();
         properties.push(("session.timeout.ms", "30000"));

@@ -1,4 +1,4 @@
-//! Clusters that go and come back.
+//! Cluster outages and recovery.
 
 use std::thread;
 
@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[test]
-fn a_member_goes_on_after_an_outage() {
+fn a_member_continues_after_an_outage() {
     let cluster = cluster_with("orders", 1);
     fill(&cluster, "orders", 0, 0..5);
     let mut member = Member::join(&cluster, "orders", Listener::passive());
@@ -26,7 +26,7 @@ fn a_member_goes_on_after_an_outage() {
 }
 
 #[test]
-fn a_producer_delivers_after_an_outage_what_it_took_in_it() {
+fn records_accepted_during_an_outage_are_delivered_after_it() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[]);
     cluster.all_brokers_down().unwrap();
@@ -55,7 +55,7 @@ fn closing_a_member_with_all_brokers_down_ends() {
 }
 
 #[test]
-fn dropping_clients_with_all_brokers_down_holds_up_no_thread() {
+fn dropping_clients_during_an_outage_does_not_block() {
     let cluster = cluster_with("orders", 1);
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.hold(1);
@@ -66,14 +66,14 @@ fn dropping_clients_with_all_brokers_down_holds_up_no_thread() {
     let outcomes = Outcomes::new();
     producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
     cluster.all_brokers_down().unwrap();
-    // A runtime that goes on ticking while its only thread drops all of them.
+    // The runtime's only thread drops all clients.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let slowest = runtime.block_on(async {
         let started = Instant::now();
         drop((member.client, producer, asker));
         started.elapsed()
     });
-    // Closing them here would take as long as an answer, or as the client's own patience: many seconds.
+    // A synchronous close would wait for a response or a timeout, which takes many seconds.
     assert!(slowest < Duration::from_secs(10), "{slowest:?}");
     outcomes.next();
 }
@@ -124,7 +124,7 @@ fn a_moved_leader_is_followed() {
 }
 
 #[test]
-fn a_mock_cluster_may_go_before_its_clients() {
+fn a_mock_cluster_may_be_dropped_before_its_clients() {
     let cluster = cluster_with("orders", 1);
     let mut member = Member::join(&cluster, "orders", Listener::passive());
     member.hold(1);

@@ -1,4 +1,4 @@
-//! Partitions that must not flow for long keep nothing in memory, and miss nothing.
+//! A partition that stays paused frees its prefetched records and loses none.
 
 use super::{
     super::{consumer::KafkaConsumer, tokens::TokenCache},
@@ -6,10 +6,10 @@ use super::{
 };
 
 const MESSAGES: i64 = 3_000;
-/// A queue without messages may hold a few marks of the library.
-const MARKS: usize = 10;
+/// A queue without records may hold a few of librdkafka's control operations.
+const CONTROL_OPS: usize = 10;
 
-/// Every rebalance takes every partition from everybody.
+/// Every rebalance revokes all partitions.
 fn eager() -> Vec<(&'static str, &'static str)> {
     let mut properties = FAST_GROUP_PROPERTIES.to_vec();
     properties.push(("partition.assignment.strategy", "range"));
@@ -69,8 +69,8 @@ impl Stuck {
     }
 
     fn park(&mut self) {
-        self.poll_until("something is fetched ahead", |stuck| stuck.consumer.fetched_ahead(0) > MARKS);
-        self.poll_until("it is given up", |stuck| stuck.consumer.fetched_ahead(0) <= MARKS);
+        self.poll_until("something is fetched ahead", |stuck| stuck.consumer.prefetched(0) > CONTROL_OPS);
+        self.poll_until("it is given up", |stuck| stuck.consumer.prefetched(0) <= CONTROL_OPS);
     }
 
     fn end(self) -> BTreeMap<i32, Vec<i64>> {
@@ -82,14 +82,14 @@ impl Stuck {
 }
 
 #[test]
-fn what_is_fetched_ahead_of_a_partition_is_given_up_in_time_and_comes_again() {
+fn a_parked_partition_discards_and_refetches_its_records() {
     let mut stuck = Stuck::start();
     stuck.park();
     let before = stuck.count(0);
     let all = usize::try_from(MESSAGES).unwrap();
     stuck.poll_until("the other partition goes on", |stuck| stuck.count(1) == all);
     assert_eq!(stuck.count(0), before);
-    assert!(stuck.consumer.fetched_ahead(0) <= MARKS, "nothing is fetched again");
+    assert!(stuck.consumer.prefetched(0) <= CONTROL_OPS, "nothing is fetched again");
     stuck.consumer.resume(&[0]);
     stuck.poll_until("all", |stuck| stuck.count(0) >= all);
     let offsets = stuck.end();
@@ -98,7 +98,7 @@ fn what_is_fetched_ahead_of_a_partition_is_given_up_in_time_and_comes_again() {
 }
 
 #[test]
-fn a_seek_counts_also_when_everything_was_given_up() {
+fn a_seek_applies_to_a_parked_partition() {
     let mut stuck = Stuck::start();
     stuck.park();
     let before = stuck.count(0);
@@ -110,7 +110,7 @@ fn a_seek_counts_also_when_everything_was_given_up() {
 }
 
 #[test]
-fn a_partition_that_comes_back_flows_although_everything_was_given_up() {
+fn a_parked_partition_is_fetched_after_reassignment() {
     let mut stuck = Stuck::start();
     stuck.park();
     let before = stuck.count(0);

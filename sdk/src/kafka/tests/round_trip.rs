@@ -40,7 +40,7 @@ fn every_part_of_a_message_arrives_unchanged() {
 }
 
 #[test]
-fn what_lies_together_is_little_and_a_large_record_lies_alone() {
+fn batches_are_small_and_a_large_record_is_alone() {
     let full = Records::FULL;
     let small = |count: usize| std::iter::repeat_n(Message::new(vec![b's'; 10]), count);
     let mut sent: Vec<_> = small(full.messages + 5).collect();
@@ -82,7 +82,7 @@ fn what_lies_together_is_little_and_a_large_record_lies_alone() {
 }
 
 #[test]
-fn an_acknowledgement_tells_partition_offset_and_timestamp() {
+fn an_acknowledgement_has_partition_offset_and_timestamp() {
     let cluster = cluster_with("orders", 2);
     let producer = producer(&cluster, &[]);
     let outcomes = Outcomes::new();

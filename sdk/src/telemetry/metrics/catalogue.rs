@@ -1,15 +1,11 @@
-//! All metrics that there are. docs/operations.md has the same table, with what to alert on; a test compares the two.
+//! Defines every metric. A test compares this list with the table in the manual.
 
 use metrics::Unit;
 
-/// What kind of number a metric is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// It only grows.
     Counter,
-    /// As it is now.
     Gauge,
-    /// How often each value occurred.
     Histogram,
 }
 
@@ -18,7 +14,7 @@ pub(super) struct Metric {
     pub(super) name: &'static str,
     pub(super) kind: Kind,
     pub(super) unit: Unit,
-    /// Those that it may have.
+    /// The labels that the metric may have.
     pub(super) labels: &'static [&'static str],
     pub(super) help: &'static str,
 }
@@ -48,42 +44,42 @@ macro_rules! catalogue {
 
 catalogue! {
     SENT: "messaging.client.sent.messages", Counter, Count, [SYSTEM, OPERATION, TOPIC, ERROR],
-        "Messages whose send has ended, with error.type those that failed";
+        "Completed sends; failed ones have error.type";
     SEND_TIME: "messaging.client.operation.duration", Histogram, Seconds, [SYSTEM, OPERATION, TOPIC],
-        "From room in the send buffer to the result";
-    UNKNOWN: "zms.producer.unknown", Counter, Count, [], "Sends of which nobody knows whether they arrived";
+        "Time from admission to the send buffer until the result";
+    UNKNOWN: "zms.producer.unknown", Counter, Count, [], "Sends with an unknown outcome";
     DROPPED: "zms.producer.oneway.dropped", Counter, Count, [], "One-way messages dropped";
-    HELD: "zms.producer.held", Gauge, Count, [], "Messages held until their topic has a cluster to go to";
-    WAITING: "zms.producer.waiting", Gauge, Count, [REASON], "Sends that wait, by what for";
-    WAIT_TIME: "zms.producer.wait.duration", Histogram, Seconds, [REASON], "How long sends waited, by what for";
-    BUFFER: "zms.producer.buffer.size", Gauge, Bytes, [], "The send buffer";
-    BUFFER_FREE: "zms.producer.buffer.free", Gauge, Bytes, [], "What is free of the send buffer";
-    BUFFER_USED: "zms.producer.buffer.used", Gauge, Bytes, [CLUSTER], "What the messages of a cluster have of the send buffer";
-    CLIENTS: "zms.producer.clients", Gauge, Count, [CLUSTER], "Clients open for sending";
-    SILENCE: "zms.producer.silence", Gauge, Seconds, [CLUSTER], "How long a cluster has owed reports and sent none";
-    REPLACED: "zms.producer.replaced.clients", Counter, Count, [], "Clients that failed for good and were replaced";
-    SWITCHES: "zms.producer.switches", Counter, Count, [], "Times that a topic changed its client";
+    HELD: "zms.producer.held", Gauge, Count, [], "Messages held until their topic has an open route";
+    WAITING: "zms.producer.waiting", Gauge, Count, [REASON], "Waiting sends, by reason";
+    WAIT_TIME: "zms.producer.wait.duration", Histogram, Seconds, [REASON], "Time that sends waited, by reason";
+    BUFFER: "zms.producer.buffer.size", Gauge, Bytes, [], "Size of the send buffer";
+    BUFFER_FREE: "zms.producer.buffer.free", Gauge, Bytes, [], "Free space in the send buffer";
+    BUFFER_USED: "zms.producer.buffer.used", Gauge, Bytes, [CLUSTER], "Send buffer space in use, by cluster";
+    CLIENTS: "zms.producer.clients", Gauge, Count, [CLUSTER], "Open producer clients";
+    SILENCE: "zms.producer.silence", Gauge, Seconds, [CLUSTER], "Time without a delivery report while records are in flight";
+    REPLACED: "zms.producer.replaced.clients", Counter, Count, [], "Producer clients replaced after a fatal error";
+    SWITCHES: "zms.producer.switches", Counter, Count, [], "Times that a topic switched to another client";
     HANDLED: "messaging.client.consumed.messages", Counter, Count, [SYSTEM, OPERATION, GROUP, TOPIC],
-        "Messages that are over: done, skipped or dead-lettered";
+        "Messages processed, skipped or dead-lettered";
     HANDLE_TIME: "messaging.process.duration", Histogram, Seconds, [SYSTEM, OPERATION, GROUP, TOPIC],
-        "How long calls of the handler took";
-    FAILURES: "zms.consumer.failures", Counter, Count, [GROUP], "Calls of the handler that failed";
-    GIVEN_UP: "zms.consumer.given_up", Counter, Count, [GROUP, REASON], "Messages given up: skipped or dead-lettered";
-    PASSED_OVER: "zms.consumer.passed_over", Counter, Count, [GROUP, REASON], "Offsets passed over without being handled";
+        "Duration of handler calls";
+    FAILURES: "zms.consumer.failures", Counter, Count, [GROUP], "Failed handler calls";
+    GIVEN_UP: "zms.consumer.given_up", Counter, Count, [GROUP, REASON], "Messages skipped or dead-lettered";
+    PASSED_OVER: "zms.consumer.passed_over", Counter, Count, [GROUP, REASON], "Offsets skipped without being delivered";
     OFFSET_RESETS: "zms.consumer.offset.resets", Counter, Count, [GROUP], "Offsets reset because they were outside the log or the topic was recreated";
-    BLOCKED: "zms.consumer.blocked", Gauge, Count, [GROUP], "Messages that used up their attempts and hold others up";
-    LAG: "zms.consumer.lag", Gauge, Count, [GROUP, TOPIC, CLUSTER], "Messages of the partitions held here that are not over";
-    QUEUE: "zms.consumer.queue.messages", Gauge, Count, [GROUP], "Messages in memory";
-    QUEUE_SIZE: "zms.consumer.queue.size", Gauge, Bytes, [GROUP], "Their bytes";
+    BLOCKED: "zms.consumer.blocked", Gauge, Count, [GROUP], "Messages that have exhausted their retries and block others";
+    LAG: "zms.consumer.lag", Gauge, Count, [GROUP, TOPIC, CLUSTER], "Unprocessed messages in the assigned partitions";
+    QUEUE: "zms.consumer.queue.messages", Gauge, Count, [GROUP], "Buffered messages";
+    QUEUE_SIZE: "zms.consumer.queue.size", Gauge, Bytes, [GROUP], "Size of the buffered messages";
     OLDEST: "zms.consumer.oldest.age", Gauge, Seconds, [GROUP], "Age of the oldest unfinished message, since it was fetched";
-    SKEW: "zms.consumer.skew", Gauge, Count, [GROUP], "Messages of the fullest partition over the mean of all; 1: even";
-    PARTITIONS: "zms.consumer.partitions", Gauge, Count, [GROUP], "Partitions held here";
-    REBALANCES: "zms.consumer.rebalances", Counter, Count, [GROUP, REASON], "Times that partitions came and went";
-    COMMIT_FAILURES: "zms.consumer.commit.failures", Counter, Count, [GROUP], "Commits that failed";
-    READY: "zms.consumer.ready", Gauge, Count, [GROUP], "1 while messages are handled, else 0";
-    REGISTRY: "zms.registry.connected", Gauge, Count, [], "1 while the registry answers, else 0";
-    SESSIONS: "zms.registry.sessions", Counter, Count, [], "Sessions with the registry; more than one: it lost sight of this client";
-    CHANGES: "zms.routing.changes", Counter, Count, [], "Routes given to producers and groups";
-    TROUBLES: "zms.routing.troubles", Gauge, Count, [], "Topics and groups whose entry cannot be followed now";
-    MOVING: "zms.migration.running", Gauge, Count, [TOPIC, PHASE], "1 for each topic that moves, with its phase";
+    SKEW: "zms.consumer.skew", Gauge, Count, [GROUP], "Longest partition queue divided by the mean; 1 is even";
+    PARTITIONS: "zms.consumer.partitions", Gauge, Count, [GROUP], "Assigned partitions";
+    REBALANCES: "zms.consumer.rebalances", Counter, Count, [GROUP, REASON], "Assignments, revocations and losses of partitions";
+    COMMIT_FAILURES: "zms.consumer.commit.failures", Counter, Count, [GROUP], "Failed commits";
+    READY: "zms.consumer.ready", Gauge, Count, [GROUP], "1 while the subscription is consuming, else 0";
+    REGISTRY: "zms.registry.connected", Gauge, Count, [], "1 while the registry is connected, else 0";
+    SESSIONS: "zms.registry.sessions", Counter, Count, [], "Registry sessions; more than one means that a session expired";
+    CHANGES: "zms.routing.changes", Counter, Count, [], "Routes applied to producers and groups";
+    TROUBLES: "zms.routing.troubles", Gauge, Count, [], "Topics and groups whose registry entry cannot be applied";
+    MOVING: "zms.migration.running", Gauge, Count, [TOPIC, PHASE], "1 for each migrating topic, with its phase";
 }

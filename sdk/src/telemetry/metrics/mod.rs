@@ -1,7 +1,6 @@
-//! Metrics for the recorder of the `metrics` crate, if the service has installed one.
+//! Publishes metrics to the service's `metrics` recorder, if it has installed one.
 //!
-//! Nothing is told per message: at intervals the numbers that are counted anyway are looked at, and the recorder is told
-//! what is new. Without a recorder that look is all it costs.
+//! Nothing is recorded per message. A task samples the SDK's own counters at an interval and publishes the changes.
 
 mod catalogue;
 mod sampler;
@@ -10,24 +9,24 @@ mod view;
 use std::time::Duration;
 
 use sampler::Sampler;
-pub(crate) use view::{Member, View};
+pub(crate) use view::{Member, MetricsSample};
 
-/// Publishes metrics at this pace, until `look` answers with nothing: the handle is gone.
-pub(crate) async fn publish(every: Duration, look: impl Fn() -> Option<View>) {
+/// Publishes metrics at an interval until `sample` returns `None`, which means that the handle was dropped.
+pub(crate) async fn publish(every: Duration, sample: impl Fn() -> Option<MetricsSample>) {
     let mut sampler = Sampler::default();
     loop {
         tokio::time::sleep(every).await;
-        let view = look();
-        let is_over = view.is_none();
-        // Each time: a recorder may be installed late. It is told of what comes from then on.
+        let sample = sample();
+        let is_closed = sample.is_none();
+        // The service may install its recorder late, so the metrics are described every time.
         metrics::with_recorder(|recorder| {
             sampler::describe(recorder);
             let mut round = sampler.round(recorder);
-            if let Some(view) = view {
-                view.tell(&mut round);
+            if let Some(sample) = sample {
+                sample.publish(&mut round);
             }
         });
-        if is_over {
+        if is_closed {
             return;
         }
     }

@@ -1,4 +1,4 @@
-//! From numbers looked at now and then to a recorder that wants to be told what happened.
+//! Converts sampled totals to the increments that a recorder expects.
 
 use std::{collections::HashMap, time::Instant};
 
@@ -7,46 +7,45 @@ use zms_core::stats::histogram::HistogramSnapshot;
 
 use super::catalogue::{ALL, Kind, Metric, TOPIC};
 
-/// Remembers what it told last.
+/// Remembers the previous sample.
 #[derive(Debug, Default)]
 pub(super) struct Sampler {
     rounds: u64,
-    /// With the round in which each was told last.
+    /// The round in which each gauge was last set.
     gauges: HashMap<Key, u64>,
-    counts: HashMap<Origin, Told<u64>>,
-    times: HashMap<Origin, Told<HistogramSnapshot>>,
+    counts: HashMap<SeriesKey, LastTotal<u64>>,
+    times: HashMap<SeriesKey, LastTotal<HistogramSnapshot>>,
 }
 
-/// What was counted together, whatever labels it is told under.
+/// Identifies a running total, independently of the labels that it is published under.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Origin {
-    /// Of a subscription, when it began: another one of the same group begins at nothing.
+struct SeriesKey {
+    /// The start time of the subscription, if any. A new subscription of the same group counts from zero.
     began: Option<Instant>,
     key: Key,
 }
 
 #[derive(Debug)]
-struct Told<T> {
+struct LastTotal<T> {
     round: u64,
     total: T,
 }
 
-/// One look at everything. What is not told in it any more is over.
+/// One sample of all metrics. Dropping it resets the gauges that it did not set.
 pub(super) struct Round<'a> {
-    of: &'a mut Sampler,
+    sampler: &'a mut Sampler,
     recorder: &'a dyn Recorder,
-    /// Of the subscription that is told of; `None`: the handle.
+    /// The start time of the subscription being recorded, or `None` for the handle.
     began: Option<Instant>,
 }
 
-/// Labels of a metric that vary.
 pub(super) type Labels<'a> = &'a [(&'static str, &'a str)];
 
 const METADATA: Metadata<'static> = Metadata::new("zms_sdk", Level::INFO, Some("zms_sdk"));
 
-/// Values of a histogram that a recorder is told at a time. It may keep each of them, and millions of messages may pass
-/// between two looks.
-const MOST: u64 = 1_000;
+/// The approximate maximum of histogram values per sample. A recorder may store each one, and millions of messages may pass
+/// between two samples.
+const MAX_HISTOGRAM_VALUES: u64 = 1_000;
 
 pub(super) fn describe(recorder: &dyn Recorder) {
     for Metric { name, kind, unit, help, .. } in ALL {
@@ -62,22 +61,22 @@ pub(super) fn describe(recorder: &dyn Recorder) {
 impl Sampler {
     pub(super) fn round<'a>(&'a mut self, recorder: &'a dyn Recorder) -> Round<'a> {
         self.rounds += 1;
-        Round { of: self, recorder, began: None }
+        Round { sampler: self, recorder, began: None }
     }
 }
 
 impl Round<'_> {
-    /// What follows is of a subscription that began then, and counts from there.
-    pub(super) fn turn_to(&mut self, began: Instant) {
+    /// Attributes the following metrics to the subscription that started at `began`.
+    pub(super) fn begin_subscription(&mut self, began: Instant) {
         self.began = Some(began);
     }
 
-    /// `total` is what it has come to since the beginning. The recorder is told what is new: it has counters of its own, to
-    /// which others may add, and which outlive what is counted here.
+    /// Publishes the increase of `total`. The recorder's counter may have other writers and may outlive ours, so it is
+    /// never set to an absolute value.
     pub(super) fn count(&mut self, metric: &Metric, labels: Labels<'_>, total: u64) {
-        let told = Told { round: self.of.rounds, total };
+        let last = LastTotal { round: self.sampler.rounds, total };
         let before =
-            self.of.counts.insert(self.origin(metric, labels), told).map_or(0, |before| before.total);
+            self.sampler.counts.insert(self.series(metric, labels), last).map_or(0, |before| before.total);
         let counter = self.recorder.register_counter(&key(metric, labels), &METADATA);
         counter.increment(total.saturating_sub(before));
     }
@@ -85,7 +84,7 @@ impl Round<'_> {
     pub(super) fn gauge(&mut self, metric: &Metric, labels: Labels<'_>, value: f64) {
         let key = key(metric, labels);
         self.recorder.register_gauge(&key, &METADATA).set(value);
-        self.of.gauges.insert(key, self.of.rounds);
+        self.sampler.gauges.insert(key, self.sampler.rounds);
     }
 
     #[expect(clippy::cast_precision_loss, reason = "nobody counts that far")]
@@ -93,43 +92,46 @@ impl Round<'_> {
         self.gauge(metric, labels, value as f64);
     }
 
-    /// `counted` are times in microseconds since the beginning; those that are new are told, in seconds.
+    /// Publishes, in seconds, the new values of a cumulative histogram of microseconds.
     #[expect(clippy::cast_precision_loss, reason = "times are less precise than that")]
     pub(super) fn times(&mut self, metric: &Metric, labels: Labels<'_>, counted: HistogramSnapshot) {
         let histogram = self.recorder.register_histogram(&key(metric, labels), &METADATA);
-        let origin = self.origin(metric, labels);
-        let new = match self.of.times.get(&origin) {
+        let series = self.series(metric, labels);
+        let new = match self.sampler.times.get(&series) {
             Some(before) => counted.since(&before.total),
             None => counted.clone(),
         };
         for (micros, count) in new.values() {
-            // In proportion, and rare ones are never lost.
-            let told = if new.count() > MOST { (count * MOST).div_ceil(new.count()) } else { count };
-            histogram.record_many(micros as f64 / 1e6, usize::try_from(told).unwrap_or(usize::MAX));
+            // Scales down proportionally, rounding up so that rare values are kept.
+            let count = if new.count() > MAX_HISTOGRAM_VALUES {
+                (count * MAX_HISTOGRAM_VALUES).div_ceil(new.count())
+            } else {
+                count
+            };
+            histogram.record_many(micros as f64 / 1e6, usize::try_from(count).unwrap_or(usize::MAX));
         }
-        self.of.times.insert(origin, Told { round: self.of.rounds, total: counted });
+        self.sampler.times.insert(series, LastTotal { round: self.sampler.rounds, total: counted });
     }
 
-    /// A subscription counts on when its group is bound to another topic.
-    fn origin(&self, metric: &Metric, labels: Labels<'_>) -> Origin {
+    /// Ignores a subscription's topic, because its totals continue when the group is bound to another topic.
+    fn series(&self, metric: &Metric, labels: Labels<'_>) -> SeriesKey {
         let is_lasting = |(name, _): &&(&'static str, &str)| self.began.is_none() || *name != TOPIC;
         let lasting: Vec<_> = labels.iter().filter(is_lasting).copied().collect();
-        Origin { began: self.began, key: key(metric, &lasting) }
+        SeriesKey { began: self.began, key: key(metric, &lasting) }
     }
 }
 
 impl Drop for Round<'_> {
-    /// A recorder keeps a gauge for ever: the lag of a group that went elsewhere would stand still at its last value.
-    /// Subscriptions that have ended are forgotten.
+    /// Zeroes stale gauges, which a recorder would otherwise keep at their last value, and forgets stopped subscriptions.
     fn drop(&mut self) {
-        let (recorder, round) = (self.recorder, self.of.rounds);
-        self.of.counts.retain(|origin, told| origin.began.is_none() || told.round == round);
-        self.of.times.retain(|origin, told| origin.began.is_none() || told.round == round);
-        self.of.gauges.retain(|key, told| {
-            if *told < round {
+        let (recorder, round) = (self.recorder, self.sampler.rounds);
+        self.sampler.counts.retain(|series, last| series.began.is_none() || last.round == round);
+        self.sampler.times.retain(|series, last| series.began.is_none() || last.round == round);
+        self.sampler.gauges.retain(|key, last| {
+            if *last < round {
                 recorder.register_gauge(key, &METADATA).set(0.0);
             }
-            *told == round
+            *last == round
         });
     }
 }

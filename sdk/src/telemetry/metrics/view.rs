@@ -1,4 +1,4 @@
-//! What the metrics are read from, and which is which.
+//! Maps a sample of a handle's state to metrics.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -15,18 +15,18 @@ use crate::{
     routing::RoutingInspection,
 };
 
-/// A handle at one moment.
-pub(crate) struct View {
+/// A sample of a handle's state.
+pub(crate) struct MetricsSample {
     pub(crate) session: Session,
     pub(crate) routing: RoutingInspection,
     pub(crate) sends: ProducerStats,
-    /// How long sends waited, by the names of [`SendWaits`].
+    /// Wait times by the field names of [`SendWaits`].
     pub(crate) waited: Vec<(&'static str, HistogramSnapshot)>,
     pub(crate) topics: Vec<TopicMetrics>,
     pub(crate) members: Vec<Member>,
 }
 
-/// This process as a member of a group.
+/// A sample of one group subscription.
 pub(crate) struct Member {
     pub(crate) figures: GroupMetrics,
     pub(crate) inspection: Inspection,
@@ -35,49 +35,49 @@ pub(crate) struct Member {
 
 const KAFKA: (&str, &str) = (SYSTEM, "kafka");
 
-impl View {
-    pub(super) fn tell(self, to: &mut Round<'_>) {
+impl MetricsSample {
+    pub(super) fn publish(self, round: &mut Round<'_>) {
         let Self { session, routing, sends, waited, topics, members } = self;
-        registry(to, session, &routing);
+        registry(round, session, &routing);
         for topic in topics {
-            sent(to, topic);
+            sent(round, topic);
         }
         for (reason, counted) in waited {
-            to.times(&c::WAIT_TIME, &[(REASON, reason)], counted);
+            round.times(&c::WAIT_TIME, &[(REASON, reason)], counted);
         }
-        producers(to, &sends);
+        producers(round, &sends);
         for member in members {
-            handled(to, member);
+            handled(round, member);
         }
     }
 }
 
-fn registry(to: &mut Round<'_>, session: Session, routing: &RoutingInspection) {
-    to.gauge_count(&c::REGISTRY, &[], usize::from(session.state == SessionState::Connected));
-    to.count(&c::SESSIONS, &[], session.epoch);
-    to.count(&c::CHANGES, &[], routing.counters.adoptions);
+fn registry(round: &mut Round<'_>, session: Session, routing: &RoutingInspection) {
+    round.gauge_count(&c::REGISTRY, &[], usize::from(session.state == SessionState::Connected));
+    round.count(&c::SESSIONS, &[], session.epoch);
+    round.count(&c::CHANGES, &[], routing.counters.adoptions);
     let troubles = routing.entries.iter().filter(|entry| entry.trouble.is_some());
-    to.gauge_count(&c::TROUBLES, &[], troubles.count());
+    round.gauge_count(&c::TROUBLES, &[], troubles.count());
     for (topic, phase) in routing.entries.iter().filter_map(|entry| entry.moving.as_ref()) {
-        to.gauge_count(&c::MOVING, &[(TOPIC, topic.as_str()), (PHASE, &phase.to_string())], 1);
+        round.gauge_count(&c::MOVING, &[(TOPIC, topic.as_str()), (PHASE, &phase.to_string())], 1);
     }
 }
 
-fn sent(to: &mut Round<'_>, TopicMetrics { topic, sends, .. }: TopicMetrics) {
+fn sent(round: &mut Round<'_>, TopicMetrics { topic, sends, .. }: TopicMetrics) {
     let labels = [KAFKA, (OPERATION, "send"), (TOPIC, topic.as_str())];
-    to.count(&c::SENT, &labels, sends.totals.succeeded);
-    // The name that OpenTelemetry has for an error without one.
+    round.count(&c::SENT, &labels, sends.totals.succeeded);
+    // OpenTelemetry's value for an unclassified error.
     let [system, operation, topic] = labels;
-    to.count(&c::SENT, &[system, operation, topic, (ERROR, "_OTHER")], sends.totals.failed);
-    to.times(&c::SEND_TIME, &labels, sends.totals.times);
+    round.count(&c::SENT, &[system, operation, topic, (ERROR, "_OTHER")], sends.totals.failed);
+    round.times(&c::SEND_TIME, &labels, sends.totals.times);
 }
 
-fn producers(to: &mut Round<'_>, sends: &ProducerStats) {
-    to.count(&c::UNKNOWN, &[], sends.unknown);
-    to.count(&c::DROPPED, &[], sends.dropped_oneway);
-    to.count(&c::REPLACED, &[], sends.replaced_clients);
-    to.count(&c::SWITCHES, &[], sends.switches);
-    to.gauge_count(&c::HELD, &[], sends.held);
+fn producers(round: &mut Round<'_>, sends: &ProducerStats) {
+    round.count(&c::UNKNOWN, &[], sends.unknown);
+    round.count(&c::DROPPED, &[], sends.dropped_oneway);
+    round.count(&c::REPLACED, &[], sends.replaced_clients);
+    round.count(&c::SWITCHES, &[], sends.switches);
+    round.gauge_count(&c::HELD, &[], sends.held);
     let SendWaits { route, topic_share, cluster_share, buffer, held, metadata, broker } = &sends.waits;
     for (reason, times) in [
         ("route", route),
@@ -88,15 +88,15 @@ fn producers(to: &mut Round<'_>, sends: &ProducerStats) {
         ("metadata", metadata),
         ("broker", broker),
     ] {
-        to.gauge_count(&c::WAITING, &[(REASON, reason)], times.now);
+        round.gauge_count(&c::WAITING, &[(REASON, reason)], times.now);
     }
     let PoolStats { total, free, clusters, .. } = &sends.pool;
-    to.gauge_count(&c::BUFFER, &[], *total);
-    to.gauge_count(&c::BUFFER_FREE, &[], *free);
-    for of in clusters {
-        // What has no cluster yet has no name.
-        let name = of.cluster.as_ref().map_or("", ClusterName::as_str);
-        to.gauge_count(&c::BUFFER_USED, &[(CLUSTER, name)], of.used);
+    round.gauge_count(&c::BUFFER, &[], *total);
+    round.gauge_count(&c::BUFFER_FREE, &[], *free);
+    for usage in clusters {
+        // Messages without a route have no cluster yet.
+        let name = usage.cluster.as_ref().map_or("", ClusterName::as_str);
+        round.gauge_count(&c::BUFFER_USED, &[(CLUSTER, name)], usage.used);
     }
     let mut clusters: BTreeMap<&str, (usize, Duration)> = BTreeMap::new();
     for ClientStats { cluster, silent_for, .. } in &sends.open_clients {
@@ -104,23 +104,23 @@ fn producers(to: &mut Round<'_>, sends: &ProducerStats) {
         (*clients, *silence) = (*clients + 1, *silent_for.max(silence));
     }
     for (cluster, (clients, silence)) in clusters {
-        to.gauge_count(&c::CLIENTS, &[(CLUSTER, cluster)], clients);
-        to.gauge(&c::SILENCE, &[(CLUSTER, cluster)], silence.as_secs_f64());
+        round.gauge_count(&c::CLIENTS, &[(CLUSTER, cluster)], clients);
+        round.gauge(&c::SILENCE, &[(CLUSTER, cluster)], silence.as_secs_f64());
     }
 }
 
-fn handled(to: &mut Round<'_>, Member { figures, inspection, is_ready }: Member) {
+fn handled(round: &mut Round<'_>, Member { figures, inspection, is_ready }: Member) {
     let Inspection { topic, cluster, counts, partitions, buffered_messages, buffered_bytes, .. } =
         &inspection;
-    to.turn_to(figures.began);
+    round.begin_subscription(figures.began);
     let group = (GROUP, figures.group.as_str());
     let of_group: Labels<'_> = &[group];
     let labels = [KAFKA, (OPERATION, "process"), group, (TOPIC, topic.as_str())];
-    to.count(&c::HANDLED, &labels, counts.handled);
-    to.times(&c::HANDLE_TIME, &labels, figures.totals.times);
-    to.count(&c::FAILURES, of_group, counts.failures);
-    to.count(&c::COMMIT_FAILURES, of_group, counts.commit_failures);
-    to.count(&c::OFFSET_RESETS, of_group, counts.offset_resets);
+    round.count(&c::HANDLED, &labels, counts.handled);
+    round.times(&c::HANDLE_TIME, &labels, figures.totals.times);
+    round.count(&c::FAILURES, of_group, counts.failures);
+    round.count(&c::COMMIT_FAILURES, of_group, counts.commit_failures);
+    round.count(&c::OFFSET_RESETS, of_group, counts.offset_resets);
     for (metric, reason, count) in [
         (&c::PASSED_OVER, "retention", counts.passed_over_retention),
         (&c::PASSED_OVER, "truncated", counts.passed_over_truncated),
@@ -133,22 +133,22 @@ fn handled(to: &mut Round<'_>, Member { figures, inspection, is_ready }: Member)
         (&c::REBALANCES, "revoked", counts.revocations),
         (&c::REBALANCES, "lost", counts.losses),
     ] {
-        to.count(metric, &[group, (REASON, reason)], count);
+        round.count(metric, &[group, (REASON, reason)], count);
     }
     let lag: u64 = partitions.iter().filter_map(PartitionView::lag).sum();
     let of_topic = [group, (TOPIC, topic.as_str()), (CLUSTER, cluster.as_str())];
-    to.gauge_count(&c::LAG, &of_topic, usize::try_from(lag).unwrap_or(usize::MAX));
-    to.gauge_count(&c::BLOCKED, of_group, partitions.iter().map(|one| one.blocked_messages).sum());
-    to.gauge_count(&c::QUEUE, of_group, *buffered_messages);
-    to.gauge_count(&c::QUEUE_SIZE, of_group, *buffered_bytes);
+    round.gauge_count(&c::LAG, &of_topic, usize::try_from(lag).unwrap_or(usize::MAX));
+    round.gauge_count(&c::BLOCKED, of_group, partitions.iter().map(|one| one.blocked_messages).sum());
+    round.gauge_count(&c::QUEUE, of_group, *buffered_messages);
+    round.gauge_count(&c::QUEUE_SIZE, of_group, *buffered_bytes);
     let ages = partitions.iter().filter_map(|one| Some(one.oldest?.age));
-    to.gauge(&c::OLDEST, of_group, ages.max().unwrap_or_default().as_secs_f64());
-    to.gauge(&c::SKEW, of_group, skew(partitions));
-    to.gauge_count(&c::PARTITIONS, of_group, partitions.len());
-    to.gauge_count(&c::READY, of_group, usize::from(is_ready));
+    round.gauge(&c::OLDEST, of_group, ages.max().unwrap_or_default().as_secs_f64());
+    round.gauge(&c::SKEW, of_group, skew(partitions));
+    round.gauge_count(&c::PARTITIONS, of_group, partitions.len());
+    round.gauge_count(&c::READY, of_group, usize::from(is_ready));
 }
 
-/// The fullest partition over the mean; 1 also when all are empty.
+/// Returns the longest partition queue divided by the mean, or 1 if all are empty.
 #[expect(clippy::cast_precision_loss, reason = "queues are bounded")]
 fn skew(partitions: &[PartitionView]) -> f64 {
     let queued = || partitions.iter().map(|one| one.queued_messages);

@@ -1,8 +1,8 @@
-//! ZMS's statistics: every ten seconds a message for each topic sent to and each group handled, for ZMS's console and
-//! `zmsctl top`.
+//! Reports statistics to ZMS's console and `zmsctl top`: one message per topic and group in use, every ten seconds by
+//! default.
 //!
-//! They go out through producers of their own, with a buffer of their own: whatever becomes of them, no message of the
-//! service waits for it. Where the registry has no topic for them nothing is sent, and nothing is said.
+//! Reports have their own producers and send buffer, so they never delay the service's messages. If the registry lacks the
+//! statistics topics, nothing is sent or logged.
 
 mod publisher;
 mod writer;
@@ -13,11 +13,11 @@ use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     task::JoinHandle,
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep_until},
 };
 
-pub(crate) use publisher::Post;
-pub(crate) use writer::{Clients, Writer};
+pub(crate) use publisher::ReportPublisher;
+pub(crate) use writer::{Clients, ReportWriter};
 
 /// Sends statistics until it is closed or dropped.
 #[derive(Debug)]
@@ -26,42 +26,48 @@ pub(crate) struct Statistics {
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// Asked before each report for those to report about; `None`: the handle is gone.
-pub(crate) type Look = Box<dyn Fn() -> Option<Clients> + Send>;
+/// Samples the handle before each report. Returns `None` once the handle is dropped.
+pub(crate) type ClientSampler = Box<dyn Fn() -> Option<Clients> + Send>;
 
 impl Statistics {
-    /// Reports at this pace. Must be called within a tokio runtime.
-    pub(crate) fn start(every: Duration, look: Look, writer: Writer, post: Post) -> Self {
+    /// Starts the reporting task. Must be called within a tokio runtime.
+    pub(crate) fn start(
+        every: Duration,
+        sample: ClientSampler,
+        writer: ReportWriter,
+        publisher: ReportPublisher,
+    ) -> Self {
         let (open, is_open) = watch::channel(true);
-        let task = tokio::spawn(report(every, look, (writer, post), is_open));
+        let task = tokio::spawn(report(every, sample, writer, publisher, is_open));
         Self { open, task: Some(task).into() }
     }
 
-    /// None at all.
+    /// Returns a reporter that sends nothing.
     pub(crate) fn off() -> Self {
         Self { open: watch::Sender::new(false), task: None.into() }
     }
 
-    /// Ends it, within `limit`; what is under way is given up.
-    pub(crate) async fn close(&self, limit: Duration) {
+    /// Stops reporting and waits up to `timeout` for the task. Reports in flight may be lost.
+    pub(crate) async fn close(&self, timeout: Duration) {
         self.open.send_replace(false);
         let task = self.task.lock().take();
         if let Some(task) = task {
-            // Late or not: it ends by itself.
-            let _either_way = timeout(limit, task).await;
+            // After a timeout the task still ends by itself.
+            let _ = tokio::time::timeout(timeout, task).await;
         }
     }
 }
 
 async fn report(
     every: Duration,
-    look: Look,
-    (mut writer, mut post): (Writer, Post),
+    sample: ClientSampler,
+    mut writer: ReportWriter,
+    mut publisher: ReportPublisher,
     mut open: watch::Receiver<bool>,
 ) {
     let mut next = Instant::now() + every;
     let mut closed = std::pin::pin!(async move {
-        // An error is the end of the handle.
+        // An error means that the handle was dropped.
         let _ = open.wait_for(|open| !*open).await;
     });
     loop {
@@ -69,17 +75,17 @@ async fn report(
             () = sleep_until(next) => {}
             () = &mut closed => break,
         }
-        // A report that took long moves the next one, which then tells of more.
+        // A slow report delays the next one, which then covers a longer interval.
         next = Instant::now() + every;
-        let Some(clients) = look() else { break };
+        let Some(clients) = sample() else { break };
         let reporting = async {
-            let reports = writer.write(post.choose(clients).await);
-            post.send(reports).await;
+            let reports = writer.write(publisher.choose(clients).await);
+            publisher.send(reports).await;
         };
         tokio::select! {
             () = reporting => {}
             () = &mut closed => break,
         }
     }
-    post.close().await;
+    publisher.close().await;
 }

@@ -1,4 +1,4 @@
-//! The way of the reports: to their topics, or to the log.
+//! Sends statistics reports to their topics or to the log.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,38 +19,37 @@ use crate::{
     routing::{Router, TopicLease},
 };
 
-/// Sends reports, as far as that goes.
-pub(crate) struct Post {
+/// Sends reports, best effort.
+pub(crate) struct ReportPublisher {
     registry: SharedRegistry,
     router: Arc<Router>,
     engine: Arc<dyn Engine>,
     client_id: String,
-    /// Like that of no other handle, wherever it is.
+    /// A random id that distinguishes this handle from all others.
     reporter: Bytes,
-    /// There from the first topic found.
+    /// Started when the first statistics topic is found.
     producers: Option<Arc<Producers>>,
-    of_producers: Outlet,
-    of_consumers: Outlet,
+    producer_topic: ReportTopic,
+    consumer_topic: ReportTopic,
 }
 
-/// One of the two topics.
-struct Outlet {
+/// One of the two statistics topics.
+struct ReportTopic {
     topic: &'static str,
-    /// When to look whether the registry has it by now.
-    look_at: Instant,
+    /// The time of the next registry lookup.
+    next_lookup: Instant,
     open: Option<(TopicLease, Producer)>,
-    /// It was said once that it does not work.
-    complained: bool,
+    /// A send failure has been logged.
+    has_warned: bool,
 }
 
-/// How often a topic that is missing is looked for.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
-/// Reports under way at a time.
-const AT_ONCE: usize = 64;
-/// What is under way at the end is given up soon.
-const FAREWELL: Duration = Duration::from_millis(500);
+/// The interval between lookups of a missing topic.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(60);
+const MAX_IN_FLIGHT: usize = 64;
+/// The flush timeout at shutdown.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-impl Post {
+impl ReportPublisher {
     pub(crate) fn new(
         registry: &SharedRegistry,
         router: &Arc<Router>,
@@ -64,52 +63,52 @@ impl Post {
             client_id: client_id.to_owned(),
             reporter: format!("{:016x}", fastrand::u64(..)).into(),
             producers: None,
-            of_producers: Outlet::new(statistics::PRODUCERS),
-            of_consumers: Outlet::new(statistics::CONSUMERS),
+            producer_topic: ReportTopic::new(statistics::PRODUCERS),
+            consumer_topic: ReportTopic::new(statistics::CONSUMERS),
         }
     }
 
-    /// Those whose reports have somewhere to go.
+    /// Keeps the topics and groups whose reports have a destination.
     pub(super) async fn choose(&mut self, mut clients: Clients) -> Clients {
-        let to_log = |of: &TopicMetrics| of.logger == StatisticsLogger::Disk;
-        if clients.topics.iter().all(to_log) || !self.find(|post| &mut post.of_producers).await {
+        let to_log = |metrics: &TopicMetrics| metrics.logger == StatisticsLogger::Disk;
+        if clients.topics.iter().all(to_log) || !self.find(|publisher| &mut publisher.producer_topic).await {
             clients.topics.retain(to_log);
         }
-        if clients.groups.is_empty() || !self.find(|post| &mut post.of_consumers).await {
+        if clients.groups.is_empty() || !self.find(|publisher| &mut publisher.consumer_topic).await {
             clients.groups.clear();
         }
         clients
     }
 
-    /// Sends what can be sent. Ends when all have their results, within the delivery timeout of the first that fails.
+    /// Sends the reports and waits for their results. The first failure for a topic ends its sends.
     pub(super) async fn send(&mut self, Reports { producers, consumers, disk }: Reports) {
         for report in disk {
             tracing::info!(target: "zms_sdk::statistics", "{report}");
         }
-        self.of_producers.deliver(producers, &self.reporter).await;
-        self.of_consumers.deliver(consumers, &self.reporter).await;
+        self.producer_topic.deliver(producers, &self.reporter).await;
+        self.consumer_topic.deliver(consumers, &self.reporter).await;
     }
 
     pub(super) async fn close(self) {
         if let Some(producers) = self.producers {
-            producers.close(FAREWELL).await;
+            producers.close(CLOSE_TIMEOUT).await;
         }
     }
 
-    /// Whether a topic is there to send to. It is looked for now and then.
-    async fn find(&mut self, outlet: fn(&mut Self) -> &mut Outlet) -> bool {
-        if outlet(self).open.is_none() && outlet(self).look_at <= Instant::now() {
-            outlet(self).look_at = Instant::now() + LOOK_EVERY;
-            let topic = outlet(self).topic;
-            outlet(self).open = self.open(topic).await;
+    /// Returns whether the topic is open, and looks it up if that is due.
+    async fn find(&mut self, select: fn(&mut Self) -> &mut ReportTopic) -> bool {
+        if select(self).open.is_none() && select(self).next_lookup <= Instant::now() {
+            select(self).next_lookup = Instant::now() + LOOKUP_INTERVAL;
+            let topic = select(self).topic;
+            select(self).open = self.open(topic).await;
         }
-        outlet(self).open.is_some()
+        select(self).open.is_some()
     }
 
-    /// `None` while the registry does not lead to it.
+    /// Returns `None` if the topic does not resolve.
     async fn open(&mut self, topic: &str) -> Option<(TopicLease, Producer)> {
         let name = TopicName::new(topic).ok()?;
-        // Asked first: resolving would wait for a topic that most estates will never have.
+        // Checked first, because resolving would wait for a topic that most deployments do not have.
         self.registry.read(&path::topic(&name)).await.ok().flatten()?;
         if self.producers.is_none() {
             let config = options(&self.client_id).build().ok()?;
@@ -122,23 +121,23 @@ impl Post {
     }
 }
 
-impl Outlet {
+impl ReportTopic {
     fn new(topic: &'static str) -> Self {
-        Self { topic, look_at: Instant::now(), open: None, complained: false }
+        Self { topic, next_lookup: Instant::now(), open: None, has_warned: false }
     }
 
     async fn deliver(&mut self, reports: Vec<String>, reporter: &Bytes) {
-        let Self { topic, open: Some((_, producer)), complained, .. } = self else { return };
+        let Self { topic, open: Some((_, producer)), has_warned, .. } = self else { return };
         if let Err(error) =
             send_all(producer, reports.into_iter().map(|report| message(report, reporter))).await
-            && !std::mem::replace(complained, true)
+            && !std::mem::replace(has_warned, true)
         {
-            tracing::warn!(topic, %error, "statistics cannot be sent; the service is well without, and this is said once");
+            tracing::warn!(topic, %error, "statistics cannot be sent; the service is unaffected, and further failures are not logged");
         }
     }
 }
 
-/// A loss is a gap in a chart, so that an acknowledgement by the leader is enough, and some seconds.
+/// A lost report is only a gap in a chart, so the leader's acknowledgement and short timeouts suffice.
 fn options(client_id: &str) -> ProducerOptions {
     ProducerOptions::new()
         .client_id(client_id)
@@ -152,17 +151,17 @@ fn options(client_id: &str) -> ProducerOptions {
         .buffer(1 << 20)
 }
 
-/// What tells reporters apart stands beside the report, which stays as ZMS's console knows it.
+/// Puts the reporter's id in a header, so that the payload stays in the console's format.
 fn message(report: String, reporter: &Bytes) -> Message {
     Message::new(report).header(statistics::CLIENT_HEADER, reporter.clone())
 }
 
-/// Some at a time, and none after one that fails: the next report tells more than this one would late.
+/// Sends in chunks and stops at the first failure. The next report supersedes these.
 async fn send_all(producer: &Producer, reports: impl Iterator<Item = Message>) -> Result<(), SendError> {
     let mut reports = reports.peekable();
     while reports.peek().is_some() {
         let sending: Result<Vec<_>, _> =
-            reports.by_ref().take(AT_ONCE).map(|report| producer.try_send(report)).collect();
+            reports.by_ref().take(MAX_IN_FLIGHT).map(|report| producer.try_send(report)).collect();
         for result in join_all(sending?).await {
             result?;
         }
@@ -175,13 +174,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn its_own_settings_fit_one_another_and_the_client_library() {
+    fn the_producer_options_are_valid() {
         let built = options("tests").build().unwrap();
         built.check_with(&crate::engine::Engines::default()).unwrap();
     }
 
     #[test]
-    fn who_reports_stands_beside_the_report() {
+    fn the_reporter_id_is_a_header() {
         let sent = message("{}".to_owned(), &Bytes::from_static(b"7"));
         let [header] = sent.headers() else { panic!("{sent:?}") };
         assert_eq!((header.name.as_str(), header.value.as_deref()), ("zms-client", Some(&b"7"[..])));

@@ -1,4 +1,4 @@
-//! What is reported, from counts of one report to those of the next.
+//! Builds statistics reports from the change in the counters since the previous report.
 
 use std::{
     collections::HashMap,
@@ -12,34 +12,34 @@ use zms_core::{
 
 use crate::{consumer::GroupMetrics, producer::TopicMetrics};
 
-/// Those who are reported about.
+/// The counters of the topics and groups to report.
 pub(crate) struct Clients {
     pub(crate) topics: Vec<TopicMetrics>,
     pub(crate) groups: Vec<GroupMetrics>,
 }
 
-/// Reports by where they go, each as JSON.
+/// JSON reports by destination.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Reports {
     pub(super) producers: Vec<String>,
     pub(super) consumers: Vec<String>,
-    /// To the log: the topic's entry says `statisticsLogger=disk`.
+    /// Reports for the log, of topics with `statisticsLogger=disk`.
     pub(super) disk: Vec<String>,
 }
 
 /// Writes the reports of one handle.
-pub(crate) struct Writer {
+pub(crate) struct ReportWriter {
     reporter: Reporter,
-    /// Times are counted from here.
+    /// The origin of all relative times.
     epoch: Instant,
     topics: Accounts,
     groups: Accounts,
 }
 
-/// By name. Whoever began at another time is another client of that name.
+/// The previous counters by client name. A different start time means a new client of the same name.
 type Accounts = HashMap<String, (Instant, ReportBuilder)>;
 
-impl Writer {
+impl ReportWriter {
     pub(crate) fn new(reporter: Reporter) -> Self {
         Self { reporter, epoch: Instant::now(), topics: Accounts::new(), groups: Accounts::new() }
     }
@@ -50,31 +50,36 @@ impl Writer {
         let at_ms = u64::try_from(at_ms).unwrap_or(u64::MAX);
         let heading = |client| ReportHeader { client, reporter: &self.reporter, at_ms };
         let mut reports = Reports::default();
-        // Accounts of those who are gone are dropped with these.
+        // The accounts of closed clients are dropped with `before`.
         let mut before = std::mem::take(&mut self.topics);
-        for of in topics.iter().filter(|of| !is_internal(of.topic.as_str())) {
-            let client = of.topic.as_str();
-            let mut account = take(&mut before, client, (of.began.into_std(), self.epoch));
-            let report = account.1.producer(now, &of.sends, heading(client));
+        for metrics in topics.iter().filter(|metrics| !is_internal(metrics.topic.as_str())) {
+            let client = metrics.topic.as_str();
+            let mut account = take_account(&mut before, client, metrics.began.into_std(), self.epoch);
+            let report = account.1.producer(now, &metrics.sends, heading(client));
             self.topics.insert(client.to_owned(), account);
-            match of.logger {
+            match metrics.logger {
                 StatisticsLogger::Disk => reports.disk.push(report),
                 StatisticsLogger::Message | StatisticsLogger::Other(_) => reports.producers.push(report),
             }
         }
         let mut before = std::mem::take(&mut self.groups);
-        for of in groups.iter().filter(|of| !is_internal(of.group.as_str())) {
-            let client = of.group.as_str();
-            let mut account = take(&mut before, client, (of.began, self.epoch));
-            reports.consumers.push(account.1.consumer(now, &of.totals, heading(client)));
+        for metrics in groups.iter().filter(|metrics| !is_internal(metrics.group.as_str())) {
+            let client = metrics.group.as_str();
+            let mut account = take_account(&mut before, client, metrics.began, self.epoch);
+            reports.consumers.push(account.1.consumer(now, &metrics.totals, heading(client)));
             self.groups.insert(client.to_owned(), account);
         }
         reports
     }
 }
 
-/// The account of a client that began then, or a new one. Times are counted from `epoch`.
-fn take(accounts: &mut Accounts, name: &str, (began, epoch): (Instant, Instant)) -> (Instant, ReportBuilder) {
+/// Takes the account of the client that started at `began`, or creates one.
+fn take_account(
+    accounts: &mut Accounts,
+    name: &str,
+    began: Instant,
+    epoch: Instant,
+) -> (Instant, ReportBuilder) {
     let same = accounts.remove(name).filter(|(since, _)| *since == began);
     same.unwrap_or_else(|| (began, ReportBuilder::new(began.saturating_duration_since(epoch))))
 }

@@ -166,7 +166,7 @@ fn a_gap_that_cannot_be_checked_is_shown_with_its_cause() {
     });
     let producer = open_transaction(&route, Shared::get().a());
     let _migration = route.start("--accept-stranded-producers");
-    route.await_status(|status| status["waitsFor"].to_string().contains("hides what follows"));
+    route.await_status(|status| status["waitsFor"].to_string().contains("hides the later records"));
     await_that("the consumer logs the cause", || warning.is_finished());
     assert!(warning.join().unwrap().unwrap().contains("an open transaction"));
     producer.abort_transaction(TIMEOUT).unwrap();

@@ -1,5 +1,5 @@
-//! Whether a stretch of a log holds any message: offsets alone do not tell, for compaction, aborted transactions and the
-//! marks of transactions leave gaps.
+//! Checks whether an offset range holds a record. Compaction, aborted transactions and transaction markers leave offsets
+//! without one.
 
 use std::{
     ops::Range,
@@ -23,7 +23,7 @@ use crate::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Reads without a group, as a consumer would see it: messages of aborted transactions do not count.
+/// Reads the range with `read_committed`, without joining a group.
 pub(in crate::kafka) fn has_records(
     admin: &KafkaAdmin,
     topic: &TopicName,
@@ -46,7 +46,7 @@ pub(in crate::kafka) fn has_records(
         }
         match reader.poll(left.min(POLL_INTERVAL), |message| message.offset() < to) {
             Some(Ok(is_inside)) => return Ok(is_inside),
-            // At the end of what transactions let be read; one that is open may yet add to what is asked about.
+            // The reader is at the last stable offset. An open transaction may still add records to the range.
             Some(Err(error)) if error.code == ErrorCode::PARTITION_EOF => {
                 return check_no_open_transaction(admin, topic, partition, to, left).map(|()| false);
             }
@@ -72,7 +72,7 @@ fn check_no_open_transaction(
     if stable >= to {
         return Ok(());
     }
-    let reason = format!("an open transaction on {topic}/{partition} at {stable} hides what follows");
+    let reason = format!("an open transaction on {topic}/{partition} at {stable} hides the later records");
     Err(failure(FailureKind::Other, reason))
 }
 
@@ -88,7 +88,7 @@ pub(super) fn open_reader_with(
     topic: &TopicName,
     configure: fn(ClientSettings) -> ClientSettings,
 ) -> Result<Consumer<DefaultClientContext>, OpenError> {
-    // Never joined: the client library wants a name.
+    // librdkafka requires a `group.id`. The reader never joins the group.
     let settings = ClientSettings::admin(&admin.cluster)?.for_group(&format!("zms-remainder-{topic}"));
     let reader: Consumer<_> = configure(settings).open(DefaultClientContext)?;
     if needs_token(&admin.cluster) {

@@ -1,4 +1,4 @@
-//! A cluster as whoever moves a topic sees it.
+//! The broker operations of a migration, as functions of the admin client.
 
 mod copy;
 mod fence_support;
@@ -45,7 +45,7 @@ use crate::{
     },
 };
 
-/// Asks and acts through one client of the cluster.
+/// The migration coordinator's client for one cluster.
 #[derive(Debug)]
 pub(in crate::kafka) struct KafkaMigrationClient {
     pub(in crate::kafka) admin: KafkaAdmin,
@@ -183,7 +183,7 @@ impl MigrationClient for KafkaMigrationClient {
         match action {
             BrokerAction::CreateTopic { partitions, settings, .. } => {
                 let partitions = i32::try_from(*partitions)
-                    .map_err(|_| failure(FailureKind::Other, "no topic has so many partitions"))?;
+                    .map_err(|_| failure(FailureKind::Other, "the partition count is out of range"))?;
                 let settings = settings.clone();
                 ensure_topic(
                     &self.admin,

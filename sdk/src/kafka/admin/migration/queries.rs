@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-/// Settings that a message sent to the target may run into.
+/// The topic settings that must be compared between the source and the target.
 const COMPARED_SETTINGS: [&str; 6] = [
     ConfigFence::LIMIT,
     "min.insync.replicas",
@@ -103,7 +103,7 @@ pub(super) fn group_consumers(
     Ok(GroupMembers { count: names.len(), names })
 }
 
-/// One that is there already is fine, also when it came just now.
+/// Creates a topic unless it exists, or another client creates it concurrently.
 pub(super) fn ensure_topic(
     admin: &KafkaAdmin,
     wanted: &NewTopic,
@@ -117,7 +117,7 @@ pub(super) fn ensure_topic(
     let created = admin.create_topic(wanted, left());
     match created {
         Err(error) if admin.topic(&wanted.topic, left()).is_ok_and(|found| found.is_some()) => {
-            tracing::debug!(topic = %wanted.topic, %error, "somebody else has created the topic");
+            tracing::debug!(topic = %wanted.topic, %error, "another client has created the topic");
             Ok(())
         }
         created => created,

@@ -106,7 +106,7 @@ pub(super) fn set_fence(
     await_leaders(admin, topic, fence, deadline, |view| view.writes(fence) == WriteState::Closed)
 }
 
-/// Undoes [`fence`](Self::fence) in reverse order. Keeps settings that an operator has replaced since.
+/// Undoes [`set_fence`] in reverse order. Keeps settings that an operator has replaced since.
 pub(super) fn remove_fence(
     admin: &KafkaAdmin,
     topic: &TopicName,
@@ -144,7 +144,7 @@ pub(super) fn remove_fence(
     await_leaders(admin, topic, fence, deadline, |view| matches!(view.writes(fence), WriteState::Open { .. }))
 }
 
-/// Checks the rights that [`unfence`](Self::unfence) needs.
+/// Checks the rights that [`remove_fence`] needs.
 pub(super) fn validate_fence_removal(
     admin: &KafkaAdmin,
     topic: &TopicName,
@@ -177,7 +177,7 @@ pub(super) fn close_topic(
     alter_topic(admin, topic, &fence_settings(&config), left(deadline)?)
 }
 
-/// Reopens a topic that was closed by [`close`](Self::close) or by version 0.1.0.
+/// Reopens a topic that was closed by [`close_topic`] or by version 0.1.0.
 pub(super) fn reopen_topic(
     admin: &KafkaAdmin,
     topic: &TopicName,

@@ -1,7 +1,7 @@
-//! Committing positions for a group that nobody is a member of now.
+//! Commits offsets for an empty group by joining it.
 //!
-//! Brokers take a commit from anybody while a group is empty. So a slow one could come when the group works again, and
-//! put it back. A commit by a member of the group's present generation cannot: for this once we are that member.
+//! Brokers accept a commit from any client while a group is empty, so a delayed one could arrive after the consumers have
+//! resumed, and rewind them. A member's commit is fenced by the group's generation.
 
 pub(super) mod standby;
 
@@ -28,9 +28,9 @@ use crate::{
     kafka::{admin::KafkaAdmin, consumer::KafkaConsumer, error::failure, ffi::deadline},
 };
 
-/// Longest text beside a position: what brokers take unless told otherwise.
+/// The brokers' default of `offset.metadata.max.bytes`.
 const MAX_METADATA_BYTES: usize = 4096;
-/// How long a member that vanished without leaving counts as one: the shortest that brokers take unless told otherwise.
+/// The brokers' default of `group.min.session.timeout.ms`, so that a crashed coordinator is evicted soon.
 const SESSION_TIMEOUT_MS: &str = "6000";
 
 /// The offsets at which a group starts on the target cluster.
@@ -43,8 +43,7 @@ pub(super) struct StartOffsets<'a> {
     pub(super) aborted: &'a [String],
 }
 
-/// Joins the group, commits these positions where it has none, a lower one, or one that an aborted move has fixed, and
-/// leaves.
+/// Joins the group, commits and leaves. Only overwrites an offset that is lower or was committed by an aborted migration.
 pub(super) fn commit_as_member(
     admin: &KafkaAdmin,
     topic: &TopicName,
@@ -86,7 +85,7 @@ fn member_spec(admin: &KafkaAdmin, topic: &TopicName, group: &GroupName) -> Cons
     }
 }
 
-/// Waits until all partitions are ours. As long as they are not, the group has other members.
+/// Waits until this member has all partitions, which means that it is alone in the group.
 fn await_assignment(
     member: &mut KafkaConsumer,
     assigned: &AssignmentTracker,
@@ -135,7 +134,7 @@ fn commit(member: &KafkaConsumer, start: &StartOffsets<'_>, deadline: Instant) -
         })
         .collect();
     if Instant::now() >= deadline {
-        return Err(failure(FailureKind::Unreachable, "joining took all the time there was"));
+        return Err(failure(FailureKind::Unreachable, "timed out joining the group"));
     }
     member.commit(&commits)
 }
@@ -145,7 +144,7 @@ fn group_not_empty(group: &GroupName, names: &[String]) -> EngineError {
     failure(FailureKind::Superseded, reason)
 }
 
-/// The partitions that are ours. Nothing is handled, so none flows.
+/// Tracks the assignment and pauses every partition.
 #[derive(Default)]
 struct AssignmentTracker(Mutex<Vec<i32>>);
 
