@@ -28,7 +28,7 @@ impl DeadLetterSink for Arc<DeadLetterSender> {
         let DeadLetter { topic, message } = letter;
         match self.resolver.producer(topic.as_str(), Demand::Detached) {
             Ok(producer) => producer.try_send_with(message, move |sent| {
-                done(sent.map(drop).map_err(|error| send_failed(&error)))
+                done(sent.map(drop).map_err(|error| send_failed(&error)));
             }),
             Err(error) => done(Err(unresolved(topic.as_str(), &error))),
         }
