@@ -1,15 +1,16 @@
-//! Handling by group name.
+//! Consuming messages by group name.
 //!
-//! A [`Subscription`] is a member of its consumer group on the cluster that the group's route names. One thread polls
-//! that cluster and never waits for a handler; workers call the handler. [`Ordering`] says which messages are handled one
-//! by one in order: those of a partition, those of a key, or none. A position is committed only when every message
-//! delivered before it is done, dead-lettered (and that acknowledged) or skipped by policy, so that each message is
-//! handled at least once.
+//! A [`Subscription`] joins its consumer group on the cluster that the group's route names. One thread polls that
+//! cluster and never waits for a handler, while a pool of workers calls the handler. [`Ordering`] selects which
+//! messages are handled sequentially: those of a partition, those of a key, or none.
 //!
-//! When the route names another cluster, the member handles what is left on the old one and then begins on the new
-//! one at its first message that the group has not handled, never handling both at a time.
+//! Delivery is at least once. An offset is committed only when every earlier message is done, skipped by the retry
+//! policy, or acknowledged by the dead-letter topic.
+//!
+//! When the route changes to another cluster, the subscription first drains the old cluster. It then starts on the new
+//! one at the first message that the group has not handled.
 
-/// A log line about one message: where it lies stands in fields of their own.
+/// Logs an event with the coordinates of a delivery as fields.
 macro_rules! log_of {
     ($level:ident, $delivery:expr, $($rest:tt)+) => {{
         let of = $delivery;

@@ -1,4 +1,4 @@
-//! What is said before a subscription begins.
+//! The subscription builder.
 
 use std::{
     future::Future,
@@ -48,7 +48,7 @@ use super::{
 };
 use crate::{engine::Engine, util::timeout::bounded};
 
-/// A subscription in the making: options, then a handler.
+/// Builder for a subscription. Set any options, then start it with one of the `handle` methods.
 #[derive(Debug)]
 pub struct Subscriber {
     pending: Pending,
@@ -56,7 +56,7 @@ pub struct Subscriber {
 }
 
 impl Subscriber {
-    /// Prepares a subscription of `group`. It follows `route`; when its sender is gone, the last route stands.
+    /// Creates a builder for `group` that follows `route`. If the channel closes, the last route stays in effect.
     pub fn new(group: GroupName, engine: Arc<dyn Engine>, route: watch::Receiver<Arc<GroupRoute>>) -> Self {
         Self::pending(Pending::new(async |_| {
             Ok(GroupBinding {
@@ -72,18 +72,18 @@ impl Subscriber {
         }))
     }
 
-    /// Prepares a subscription of a group that has to be resolved first.
+    /// Creates a builder for a group that is resolved when the subscription starts.
     pub(crate) fn pending(pending: Pending) -> Self {
         Self { pending, options: Options::default() }
     }
 
-    /// The same, with the options that are configured: for `group`, or for all subscriptions.
+    /// Like `pending`, with the configured options for `group` or else the configured defaults.
     pub(crate) fn configured(pending: Pending, configured: &Configured, group: Option<&str>) -> Self {
         Self { pending, options: configured.of(group) }
     }
 
-    /// Number of workers, and so of handlers that run at a time. Default: the number of processors. It can be changed
-    /// later: [`Subscription::resize`].
+    /// Sets the number of workers, which is the number of concurrent handler calls. [`Subscription::resize`] changes it
+    /// later. Default: the number of CPUs.
     #[must_use]
     pub fn workers(mut self, workers: usize) -> Self {
         self.options.workers = workers;
@@ -91,28 +91,31 @@ impl Subscriber {
         self
     }
 
-    /// Finds the number of workers out, within these bounds, from how long handlers take: it grows while that costs no
-    /// latency and shrinks when it does, so that handlers do not queue up before what they all use. It begins at the lower
-    /// bound and changes at most some times a second; about one thirty-second of the time half as many work, to measure.
-    /// Takes the place of [`workers`](Self::workers) and of [`Subscription::resize`]. Default: not adaptive.
+    /// Adapts the number of workers to handler latency, within these bounds. Default: off.
     ///
-    /// With [`Ordering::Partition`] no more handlers run than there are partitions, whatever the number of workers.
+    /// The number starts at the lower bound, grows while latency stays flat and shrinks when it rises, so handlers do
+    /// not overload a shared resource. It changes at most a few times per second, and is halved about 1/32 of the time
+    /// to measure a baseline. This replaces [`workers`](Self::workers) and [`Subscription::resize`].
+    ///
+    /// With [`Ordering::Partition`], concurrency never exceeds the number of partitions.
     #[must_use]
     pub fn adaptive(mut self, workers: RangeInclusive<usize>) -> Self {
         self.options.adaptive = Some(workers);
         self
     }
 
-    /// Begins no more messages than so many per second, over all workers of this subscription, retries included; after a
-    /// pause up to `burst` at once. Each member of a group has the limit to itself. Workers that wait for it hold nothing up, a shutdown or a revocation least of all.
-    /// Timers are about a millisecond precise: for a rate of `n` a burst below `n / 100` may not reach it. Default: no limit.
+    /// Limits this subscription to `messages_per_second`, including retries, with bursts of up to `burst`. Default: no
+    /// limit.
+    ///
+    /// Each member of a group has its own limit. Waiting for it never delays a shutdown or a rebalance. Timers have a
+    /// resolution of about 1 ms, so a burst below 1% of the rate may not reach the rate.
     #[must_use]
     pub fn rate_limit(mut self, messages_per_second: u32, burst: u32) -> Self {
         self.options.rate = Some((messages_per_second, burst));
         self
     }
 
-    /// Which messages are handled one at a time and in order. Default [`Ordering::Partition`].
+    /// Sets which messages are handled one at a time, in order. Default: [`Ordering::Partition`].
     #[must_use]
     pub fn ordering(mut self, ordering: Ordering) -> Self {
         self.options.ordering = ordering;
@@ -140,117 +143,120 @@ impl Subscriber {
         self
     }
 
-    /// What happens to messages whose handler fails. Default [`RetryPolicy::new`].
+    /// Sets the retry policy for failed messages. Default: [`RetryPolicy::new`].
     #[must_use]
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.options.retry = policy;
         self
     }
 
-    /// What sends dead letters. Default: the [`Zms`](crate::Zms) handle that the subscription was made with, by topic
-    /// name as for any message; a subscription made without one has none.
+    /// Sets the sink for dead letters. Default: the [`Zms`](crate::Zms) handle that created the subscription, if there
+    /// is one.
     #[must_use]
     pub fn dead_letters(mut self, sender: Arc<dyn DeadLetterSink>) -> Self {
         self.options.dead_letters = Some(sender);
         self
     }
 
-    /// Messages that may be in memory, queued or being handled, divided evenly among the partitions held. A partition
-    /// that has used two thirds of its share is not taken from until it is down to one. What the client library fetches
-    /// ahead for each partition is apart (`queued.max.messages.kbytes`, 4 MiB here, `queued.min.messages`, 10,000, and one
-    /// fetch over either); a partition that is not taken from for two seconds gives it up. Default 50,000.
+    /// Sets how many messages may be queued or running, divided evenly among the assigned partitions. Default: 50,000.
+    ///
+    /// A partition pauses at two thirds of its share and resumes at one third. librdkafka's prefetch for each partition
+    /// comes on top: `queued.max.messages.kbytes` (4 MiB here) or `queued.min.messages` (10,000), plus one fetch. A
+    /// partition that stays paused for two seconds discards its prefetched messages.
     #[must_use]
     pub fn max_buffered_messages(mut self, messages: usize) -> Self {
         self.options.buffer.messages = messages;
         self
     }
 
-    /// As [`max_buffered_messages`](Self::max_buffered_messages), in bytes of keys, payloads and headers. May be
-    /// exceeded by one fetch when messages suddenly get larger. Default 64 MiB.
+    /// Like [`max_buffered_messages`](Self::max_buffered_messages), in bytes of keys, payloads and headers. One fetch
+    /// can exceed it if messages suddenly get larger. Default: 64 MiB.
     #[must_use]
     pub fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.options.buffer.bytes = bytes;
         self
     }
 
-    /// How many messages of a partition may be taken up behind one that is not finished, done ones included, before the
-    /// partition waits for it. What is done there is noted with each commit, so that a crash does not repeat it; the
-    /// note has room for about 23,000 offsets in any mixture. Never more than ten times the partition's share of
-    /// [`max_buffered_messages`](Self::max_buffered_messages); may be exceeded by one fetch. Default 20,000.
+    /// Sets how many messages, done or not, may follow an unfinished one before its partition pauses. Default: 20,000.
+    ///
+    /// Each commit lists the done messages in its metadata, so a crash does not repeat them. The metadata fits about
+    /// 23,000 offsets in the worst case. The limit is capped at ten times the partition's share of
+    /// [`max_buffered_messages`](Self::max_buffered_messages), and one fetch can exceed it.
     #[must_use]
     pub fn max_ahead(mut self, messages: usize) -> Self {
         self.options.ahead = messages;
         self
     }
 
-    /// Time between commits. After a crash, up to this much of what was done is handled again. Default 1 s.
+    /// Sets the time between commits. A crash repeats up to this much work. Default: 1 s.
     #[must_use]
     pub fn commit_interval(mut self, interval: Duration) -> Self {
         self.options.commit_interval = bounded(interval);
         self
     }
 
-    /// How long running handlers are waited for when their partitions are taken away. The group stands still
-    /// meanwhile, and the client is not polled: at most half of `max.poll.interval.ms`. Also limits how long the
-    /// broker is asked where to start. Default 5 s.
+    /// Sets how long a revocation waits for running handlers. Default: 5 s.
+    ///
+    /// The rebalance waits too and the client is not polled, so this must be at most half of `max.poll.interval.ms`. It
+    /// is also the timeout for looking up start offsets.
     #[must_use]
     pub fn drain_limit(mut self, limit: Duration) -> Self {
         self.options.drain_limit = bounded(limit);
         self
     }
 
-    /// When the group has moved to another cluster: how long the group may make no progress on the old one before
-    /// this member moves on all the same, leaving messages there unhandled. Default 60 s.
+    /// Sets how long, after a manual switch, the group may make no progress on the old cluster. This member then
+    /// switches anyway and leaves the remaining messages unhandled. Default: 60 s.
     #[must_use]
     pub fn switch_limit(mut self, limit: Duration) -> Self {
         self.options.departure.stalled = bounded(limit);
         self
     }
 
-    /// When the group has moved to another cluster: how long the old one may fail to answer before this member moves
-    /// on all the same. Default 10 s.
+    /// Sets how long, after a manual switch, the old cluster may be unreachable before this member switches anyway.
+    /// Default: 10 s.
     #[must_use]
     pub fn unreachable_limit(mut self, limit: Duration) -> Self {
         self.options.departure.unreachable = bounded(limit);
         self
     }
 
-    /// `client.id`. Default: the handle's [`instance`](crate::ZmsBuilder::instance).
+    /// Sets `client.id`. Default: the handle's [`instance`](crate::ZmsBuilder::instance).
     #[must_use]
     pub fn client_id(mut self, id: impl Into<String>) -> Self {
         self.options.client_id = id.into();
         self
     }
 
-    /// Sets a property of the client library for this subscription; it wins over the cluster's. One that the library does
-    /// not know, or whose value it does not take, is refused when the subscription begins
-    /// ([`SubscribeError::Option`]); one that does not fit the cluster's settings when the client is opened
-    /// ([`Subscription::ready`], [`Subscription::failures`]).
+    /// Sets a librdkafka property for this subscription, overriding the cluster's.
     ///
-    /// What the SDK sets itself is refused, with what to do in its place: `bootstrap.servers` (also by its other name,
-    /// `metadata.broker.list`), `group.id`, `client.id` (see [`client_id`](Self::client_id)), `enable.auto.commit` (`auto.commit.enable`),
-    /// `enable.auto.offset.store`, `enable.partition.eof`, `auto.offset.reset` (see
-    /// [`consume_from`](Self::consume_from)), `allow.auto.create.topics`, `plugin.library.paths`.
+    /// An unknown name or invalid value fails with [`SubscribeError::Option`] when the subscription starts. A conflict
+    /// with the cluster's settings is reported later, by [`Subscription::ready`] and [`Subscription::failures`].
+    ///
+    /// The properties that the SDK sets itself are rejected: `bootstrap.servers` (`metadata.broker.list`), `group.id`,
+    /// `client.id` (use [`client_id`](Self::client_id)), `enable.auto.commit` (`auto.commit.enable`),
+    /// `enable.auto.offset.store`, `enable.partition.eof`, `auto.offset.reset` (use
+    /// [`consume_from`](Self::consume_from)), `allow.auto.create.topics` and `plugin.library.paths`.
     #[must_use]
     pub fn property(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.options.properties.push((name.into(), value.into()));
         self
     }
 
-    /// Begins, with a handler that is a future. Returns when the group is resolved to a cluster;
-    /// [`Subscription::ready`] waits for an assignment. Dropping the future before it returns begins nothing.
+    /// Starts the subscription with an async handler.
     ///
-    /// Each message is handled by one call at a time until it is done. A handler may be dropped at an await point
-    /// only when the subscription ends with its deadline passed. Panics count as failures. The runtime needs its
-    /// timer enabled.
+    /// Returns once the group is resolved to a cluster; [`Subscription::ready`] waits for an assignment. If the future
+    /// is dropped before that, nothing is started.
     ///
-    /// A handler that blocks its thread (`std::thread::sleep`, a blocking driver, long computing) takes it from the runtime,
-    /// and with all threads taken nothing there goes on: other handlers, timers, the session with the registry. Use
-    /// [`handle_blocking`](Self::handle_blocking) for it.
+    /// A message is passed to one call at a time until it is done. A panic counts as a failure. The handler's future is
+    /// cancelled only when a shutdown reaches its deadline. The runtime must have its timer enabled.
+    ///
+    /// Use [`handle_blocking`](Self::handle_blocking) for a handler that sleeps, does blocking I/O or computes for
+    /// long. Here it would occupy the runtime's threads and stall other handlers, timers and the registry session.
     ///
     /// # Errors
-    /// [`SubscribeError`] when the group cannot be resolved or is subscribed to already, an option does not fit, or no
-    /// thread can be started.
+    /// Fails if the group cannot be resolved or is already subscribed, an option is invalid, or a thread cannot be
+    /// started.
     pub async fn handle<H, F, O>(self, handler: H) -> Result<Subscription, SubscribeError>
     where
         H: Fn(Delivery) -> F + Send + Sync + 'static,
@@ -260,13 +266,13 @@ impl Subscriber {
         let binding = self.pending.resolve(&self.options.mode).await?;
         let runtime = runtime_of(&binding)?;
         let runner = Tasks { runtime, handler: Arc::new(PerMessage(handler)) };
-        begin(binding, self.options, BatchSize::One, Arc::new(runner))
+        start(binding, self.options, BatchSize::One, Arc::new(runner))
     }
 
-    /// Begins, with a handler that blocks; each worker is a thread. Otherwise as [`handle`](Self::handle).
+    /// Like [`handle`](Self::handle), with a blocking handler. Each worker is a thread.
     ///
     /// # Errors
-    /// As [`handle`](Self::handle).
+    /// See [`handle`](Self::handle).
     pub async fn handle_blocking<H, O>(self, handler: H) -> Result<Subscription, SubscribeError>
     where
         H: Fn(Delivery) -> O + Send + Sync + 'static,
@@ -274,19 +280,19 @@ impl Subscriber {
     {
         let binding = self.pending.resolve(&self.options.mode).await?;
         let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerMessage(handler)) };
-        begin(binding, self.options, BatchSize::One, Arc::new(runner))
+        start(binding, self.options, BatchSize::One, Arc::new(runner))
     }
 
-    /// Begins, with a handler that is a future and takes up to `max` messages at once: those of one partition that are
-    /// there, never waiting for more. With [`Ordering::Partition`] they follow one another; with [`Ordering::Key`] they are
-    /// of one key and follow one another; without an order, messages of other batches may lie between.
+    /// Like [`handle`](Self::handle), with an async handler that takes up to `max` messages.
     ///
-    /// Messages whose outcome is done are done, whatever becomes of the others. Those that failed are handled again, in
-    /// order and without the others, as one batch after the longest of their delays; what comes behind them in the order
-    /// waits. Otherwise as [`handle`](Self::handle).
+    /// A batch holds buffered messages of one partition and never waits for more. They are consecutive with
+    /// [`Ordering::Partition`], and consecutive for one key with [`Ordering::Key`].
+    ///
+    /// Each message has its own outcome. The failed ones are retried together, in order, after the longest of their
+    /// delays. Messages ordered after them wait.
     ///
     /// # Errors
-    /// As [`handle`](Self::handle), and when `max` is 0.
+    /// See [`handle`](Self::handle). Also fails if `max` is 0.
     pub async fn handle_batch<H, F, O>(self, max: usize, handler: H) -> Result<Subscription, SubscribeError>
     where
         H: Fn(Batch) -> F + Send + Sync + 'static,
@@ -297,13 +303,13 @@ impl Subscriber {
         let batch_size = batch_size_of(&binding, max)?;
         let runtime = runtime_of(&binding)?;
         let runner = Tasks { runtime, handler: Arc::new(PerBatch(handler)) };
-        begin(binding, self.options, batch_size, Arc::new(runner))
+        start(binding, self.options, batch_size, Arc::new(runner))
     }
 
-    /// As [`handle_batch`](Self::handle_batch), with a handler that blocks; each worker is a thread.
+    /// Like [`handle_batch`](Self::handle_batch), with a blocking handler. Each worker is a thread.
     ///
     /// # Errors
-    /// As [`handle_batch`](Self::handle_batch).
+    /// See [`handle_batch`](Self::handle_batch).
     pub async fn handle_batch_blocking<H, O>(
         self,
         max: usize,
@@ -316,36 +322,37 @@ impl Subscriber {
         let binding = self.pending.resolve(&self.options.mode).await?;
         let batch_size = batch_size_of(&binding, max)?;
         let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerBatch(handler)) };
-        begin(binding, self.options, batch_size, Arc::new(runner))
+        start(binding, self.options, batch_size, Arc::new(runner))
     }
 
-    /// Where a group without offsets on the topic starts. A partition that is added later starts at its beginning.
-    /// Wins over the registry, whose default is the
-    /// oldest message. Whatever is said here, a group whose topic was moved by `zmsctl topic migrate` begins on the new cluster
-    /// where the move began, and one that was put there by hand at the oldest message.
+    /// Sets where a group without committed offsets starts. Overrides the registry, whose default is the earliest
+    /// offset.
+    ///
+    /// It does not apply to a partition that is added later, which starts at its beginning, nor to a new cluster. There
+    /// the group starts at the cutover offsets after a migration, and at the earliest offset after a manual switch.
     #[must_use]
     pub fn consume_from(mut self, from: ConsumeFrom) -> Self {
         self.options.mode.consume_from = Some(from);
         self
     }
 
-    /// A name of this instance of the service that is its own and stays the same when it starts again, such as a
-    /// `StatefulSet`'s pod name. Default none.
+    /// Sets an id for this instance that is unique and survives restarts, such as a `StatefulSet` pod name. Default:
+    /// none.
     ///
-    /// Of a group it is Kafka's `group.instance.id`: an instance that starts again within `session.timeout.ms` gets its
-    /// partitions back without a rebalance. In turn, one that is shut down does not leave the group: its partitions wait
-    /// for it until that timeout has passed. Of two instances with the same id the later one gets the place, and the
-    /// other's subscription ends with [`Fault::Fenced`](crate::consumer::Fault::Fenced).
+    /// For a group member this is Kafka's `group.instance.id`. An instance that restarts within `session.timeout.ms`
+    /// gets its partitions back without a rebalance. It does not leave the group on shutdown, so its partitions stay
+    /// idle until that timeout. If two instances use the same id, the earlier one ends with
+    /// [`Fault::Fenced`](crate::consumer::Fault::Fenced).
     ///
-    /// Of a broadcast group it is the name that its positions are kept under, `<group>.<id>`.
+    /// A broadcast subscription commits its offsets under the group id `<group>.<id>`.
     #[must_use]
     pub fn instance_id(mut self, id: impl Into<String>) -> Self {
         self.options.mode.instance = Some(id.into());
         self
     }
 
-    /// How the group shares its partitions, `partition.assignment.strategy`; the same for all its members. Wins over the
-    /// registry. Not together with `group.protocol=consumer`, where the broker decides.
+    /// Sets `partition.assignment.strategy`, overriding the registry. All members must use the same one. It cannot be
+    /// combined with `group.protocol=consumer`, where the broker assigns partitions.
     ///
     /// By default a consumer uses the assignor of the group's live members. A new group gets
     /// [`AssignmentStrategy::Range`] if its entry is in ZMS's format, and [`AssignmentStrategy::CooperativeSticky`] otherwise.
@@ -354,24 +361,23 @@ impl Subscriber {
         self.property("partition.assignment.strategy", strategy.as_str())
     }
 
-    /// Handles every message of the topic here, as every other instance does, also when the registry does not say that
-    /// the group is a broadcast group. Default: as the registry says, also when it changes.
+    /// Makes this instance handle every message of the topic. By default, the group's current registry entry decides.
     ///
-    /// Such a subscription is no member of the group. New partitions are found within about half a minute and begin
-    /// where [`consume_from`](Self::consume_from) or the registry says. With an [`instance_id`](Self::instance_id)
-    /// positions are kept at the broker under the name `<group>.<instance id>`, for which the instance needs the rights.
-    /// Without one nothing is kept: each start begins where `consume_from` or the registry says.
+    /// A broadcast subscription does not join the group. It discovers new partitions within about 30 seconds. With an
+    /// [`instance_id`](Self::instance_id), it commits offsets under the group id `<group>.<instance id>` and needs the
+    /// ACLs for that. Without one, it stores no offsets and always starts according to
+    /// [`consume_from`](Self::consume_from) or the registry.
     ///
-    /// When the group moves to another cluster, this instance handles the old one to its end, and begins on the new one where
-    /// the move began, or, after a change by hand, at its oldest message.
+    /// When the group changes cluster, the instance first drains the old one. It then starts at the cutover offsets
+    /// after a migration, and at the earliest offset after a manual switch.
     #[must_use]
     pub fn broadcast(mut self) -> Self {
         self.options.mode.broadcast = true;
         self
     }
 
-    /// Handles only messages whose tag is among these; others are passed over, counted as
-    /// [`filtered`](crate::consumer::Counts::filtered) and done. None named, the default: all messages are handled.
+    /// Handles only messages with one of these tags. Others count as [`filtered`](crate::status::Counts::filtered) and
+    /// done. Default: empty, which handles all messages.
     ///
     /// A message's tag is the value of its last header `TAGS`; [`Message::tag`](crate::Message::tag) sets it. A message
     /// without one is not handled.
@@ -381,38 +387,38 @@ impl Subscriber {
         self
     }
 
-    /// Reads partitions of the topic by itself, without the group: see [`Zms::standalone`](crate::Zms::standalone), which
-    /// does not need one in the first place.
+    /// Consumes the group's topic without joining the group. [`Zms::standalone`](crate::Zms::standalone) does the same
+    /// without a registered group.
     #[must_use]
     pub fn standalone(mut self) -> Self {
         self.options.mode.standalone = true;
         self
     }
 
-    /// Of a standalone subscription: the partitions to read. Default all, new ones too.
+    /// Sets the partitions of a standalone subscription. Default: all, including new ones.
     #[must_use]
     pub fn partitions(mut self, partitions: impl IntoIterator<Item = i32>) -> Self {
         self.options.mode.partitions = Some(partitions.into_iter().collect());
         self
     }
 
-    /// Of a standalone subscription: has positions kept at the broker under this name, as if it were a group's. Nobody
-    /// else may use it. Default: nothing is kept.
+    /// Commits a standalone subscription's offsets under this group id, which nothing else may use. Default: offsets
+    /// are not stored.
     #[must_use]
     pub fn positions_as(mut self, name: impl Into<String>) -> Self {
         self.options.mode.positions_as = Some(name.into());
         self
     }
 
-    /// Of a standalone subscription that keeps its positions itself: where to begin on a cluster, as partitions with the
-    /// offset of the next message to handle. Others begin as [`consume_from`](Self::consume_from) says; an offset outside
-    /// the log is its nearest end.
+    /// Sets the start offsets on one cluster, for a standalone subscription that stores its own offsets.
     ///
-    /// Offsets are another matter on each cluster, so keep them with [`Delivery::cluster`](crate::consumer::Delivery::cluster), and
-    /// call this once for each. When none is given for the cluster that the topic lies on but some for another, the topic
-    /// has moved meanwhile. After a planned move the other cluster is read to its end first, and then the new one from where
-    /// the move began there; after a change by hand reading begins at the oldest message, and what was left on the other
-    /// cluster is not read.
+    /// Each pair is a partition and the offset of its next message. An offset outside the log is clamped to it. Other
+    /// partitions follow [`consume_from`](Self::consume_from).
+    ///
+    /// Offsets differ between clusters, so store them with [`Delivery::cluster`] and call this once per cluster. If
+    /// there are offsets only for a cluster that the topic has left, then after a migration the subscription drains
+    /// that cluster and continues at the cutover offsets. After a manual switch it skips that cluster and starts at the
+    /// earliest offset.
     #[must_use]
     pub fn start_at(
         mut self,
@@ -436,35 +442,31 @@ fn thread_name(binding: &GroupBinding) -> String {
 fn batch_size_of(binding: &GroupBinding, max: usize) -> Result<BatchSize, SubscribeError> {
     NonZeroUsize::new(max).map(BatchSize::UpTo).ok_or_else(|| SubscribeError::Option {
         group: binding.group.clone(),
-        reason: "a batch of at most 0 messages; at least 1 is needed".to_owned(),
+        reason: "the maximum batch size is 0; at least 1 is needed".to_owned(),
     })
 }
 
-fn begin(
+fn start(
     binding: GroupBinding,
     options: Options,
     batch_size: BatchSize,
     runner: Arc<dyn Runner>,
 ) -> Result<Subscription, SubscribeError> {
     let GroupBinding { group, engine, route, answering, dead_letters, registry, peers, membership } = binding;
-    let workers =
-        options.check().map_err(|reason| SubscribeError::Option { group: group.clone(), reason })?;
-    engine
-        .check_consumer_properties(&options.properties)
-        .map_err(|reason| SubscribeError::Option { group: group.clone(), reason })?;
+    let invalid = |reason| SubscribeError::Option { group: group.clone(), reason };
+    let workers = options.check().map_err(invalid)?;
+    engine.check_consumer_properties(&options.properties).map_err(invalid)?;
     let first = Arc::clone(&route.borrow());
-    let offset_stores = options.mode.check(&first).and_then(|()| options.mode.offset_stores());
-    let offset_stores =
-        offset_stores.map_err(|reason| SubscribeError::Option { group: group.clone(), reason })?;
+    options.mode.check(&first).map_err(invalid)?;
+    let offset_stores = options.mode.offset_stores().map_err(invalid)?;
     let stats = Arc::new(Stats::default());
-    let sender = options.dead_letters.clone().or(dead_letters);
-    let publisher = DeadLetterPublisher::new(sender, &options.retry, &group, Arc::clone(&stats));
-    if let Err(reason) = publisher.check(&options.retry, &first.topic) {
-        return Err(SubscribeError::Option { group, reason: format!("dead letters: {reason}") });
-    }
-    let refused = |reason| SubscribeError::Option { group: group.clone(), reason };
-    let rate = options.rate().map_err(refused)?;
-    let limiter = HandlerLimiter::new(rate, options.adaptive().map_err(refused)?.as_ref());
+    let sink = options.dead_letters.clone().or(dead_letters);
+    let publisher = DeadLetterPublisher::new(sink, &options.retry, &group, Arc::clone(&stats));
+    publisher
+        .check(&options.retry, &first.topic)
+        .map_err(|reason| invalid(format!("dead letters: {reason}")))?;
+    let limiter =
+        HandlerLimiter::new(options.rate().map_err(invalid)?, options.adaptive().map_err(invalid)?.as_ref());
     let sizer = PoolSizer::new(workers, limiter.is_adaptive(), options.stuck_after);
     let processor = OutcomeProcessor::new(options.retry.clone(), publisher, limiter, Arc::clone(&stats));
     let processor = Arc::new(processor);
@@ -495,8 +497,8 @@ fn begin(
     thread::Builder::new()
         .name(format!("zms-{group}-poll"))
         .spawn(move || {
-            // Whoever learns of the end may subscribe again at once: the place is free by then. Dropped in this order
-            // also when the thread panics.
+            // A caller that sees the subscription end may resubscribe immediately, so the registration must be released
+            // first. The bindings also drop in this order if the thread panics.
             let (mut last, membership) = (last, membership);
             last.running(home.run());
             drop(membership);

@@ -26,8 +26,10 @@ use super::{
     worker::pool_sizer::ResizeError,
 };
 
-/// A running subscription. Dropped without [`shutdown`](Self::shutdown), it ends in the background: running handlers
-/// get some seconds, what is done is committed, and the group is left.
+/// A running subscription.
+///
+/// Dropping it without [`shutdown`](Self::shutdown) ends it in the background: running handlers get a few seconds to
+/// finish, offsets are committed, and the member leaves the group.
 ///
 /// Such a drop is often a mistake, so it logs a warning and shows in [`ZmsHealth::dropped`](crate::ZmsHealth::dropped).
 #[must_use = "dropping a subscription ends it; keep it in a variable for as long as messages should be handled"]
@@ -43,15 +45,16 @@ impl Subscription {
         Self { context, drop_limit, awaited: AtomicBool::new(false) }
     }
 
-    /// Waits until the group has given this member its first partitions. A member beyond the number of partitions gets
-    /// none until another one leaves, and an unreachable cluster is waited for: put a timeout around it if that is too
-    /// long.
+    /// Waits for the first assignment.
     ///
-    /// Dropping the future changes nothing; it may be called again.
+    /// A member beyond the number of partitions gets none until another member leaves, and an unreachable cluster is
+    /// retried forever, so consider a timeout.
+    ///
+    /// This method is cancel safe.
     ///
     /// # Errors
-    /// [`NotReady`] when the client cannot be opened as things are, it shares no assignor with the group's members, or
-    /// the subscription has ended.
+    /// Fails if the client cannot be created with the current settings, if it shares no assignor with the group's
+    /// members, or if the subscription has ended.
     pub async fn ready(&self) -> Result<(), NotReady> {
         self.awaited.store(true, Relaxed);
         let group = || self.context.group.clone();
@@ -67,40 +70,43 @@ impl Subscription {
         }
     }
 
-    /// Waits until the subscription has ended, by order or by itself.
+    /// Waits until the subscription has ended, for any reason.
     ///
-    /// Dropping the future changes nothing; it may be called again.
+    /// This method is cancel safe.
     ///
     /// # Errors
-    /// [`Fault`] when it has ended by itself.
+    /// Returns the [`Fault`] if the subscription ended without being shut down.
     pub async fn ended(&self) -> Result<(), Fault> {
         self.awaited.store(true, Relaxed);
-        // An error would be the end, too.
+        // A closed channel also means that the subscription has ended.
         let _ = self.context.phase.subscribe().wait_for(|phase| matches!(phase, Phase::Closed(_))).await;
         self.context.fault.get().map_or(Ok(()), |fault| Err(fault.clone()))
     }
 
-    /// Ends the subscription: nothing is fetched any more, queued messages are left to the next owner, running
-    /// handlers get until shortly before the deadline, what is done is committed, and the group is left. Returns
-    /// within `deadline`.
+    /// Shuts the subscription down and returns within `deadline`.
     ///
-    /// Dropping the future does not take the order back. Calling it again waits for the same end; of several
-    /// deadlines the earliest holds. Called from within a handler of this subscription it waits for that very handler
-    /// and so returns at its deadline with [`ShutdownError::HandlersRunning`]; spawn a task for it instead.
+    /// Fetching stops, and queued messages are left to the next owner. Running handlers have until shortly before the
+    /// deadline. The subscription then commits its offsets and leaves the group.
+    ///
+    /// Dropping the future does not cancel the shutdown. Further calls wait for the same shutdown, and the earliest
+    /// deadline applies. A handler that awaits this method waits for itself and gets [`ShutdownError::HandlersRunning`]
+    /// at the deadline, so it should spawn a task instead.
     ///
     /// # Errors
-    /// [`ShutdownError`] when handlers or the broker did not end in time.
+    /// Fails if the handlers or the broker did not finish in time.
     pub async fn shutdown(&self, deadline: Duration) -> Result<(), ShutdownError> {
         Ending(Arc::clone(&self.context)).end(deadline).await
     }
 
-    /// Changes the number of workers at once, while messages flow. The order of messages holds. Workers that are too many
-    /// end after their present message; with [`Ordering::Partition`](crate::consumer::Ordering::Partition) a partition moves to its
-    /// new worker when its old one has ended that message or some 64 of them. Nothing waits here, but for the starting of
-    /// threads. The number stands until the subscription ends, also across clusters.
+    /// Changes the number of workers while the subscription runs, without affecting message order.
+    ///
+    /// Surplus workers exit after their current message. With
+    /// [`Ordering::Partition`](crate::consumer::Ordering::Partition), a partition moves to its new worker after the
+    /// current run of about 64 messages. The call blocks only to start threads. The new number also applies after a
+    /// switch to another cluster.
     ///
     /// # Errors
-    /// [`ResizeError`]; the number is what it was.
+    /// See [`ResizeError`]. The number of workers is then unchanged.
     pub fn resize(&self, workers: usize) -> Result<(), ResizeError> {
         let group = || self.context.group.clone();
         let Some(workers) = NonZeroUsize::new(workers) else {
@@ -115,18 +121,18 @@ impl Subscription {
         self.context.sizer.resize(workers).map_err(|source| ResizeError::Thread { group: group(), source })
     }
 
-    /// Whether it works, as a probe wants to know it. As cheap as [`inspect`](Self::inspect).
+    /// Returns the subscription's health. It is as cheap as [`inspect`](Self::inspect).
     pub fn health(&self) -> Health {
         self.context.health()
     }
 
-    /// The failures that last until somebody mends their cause, each once: a client that cannot be opened, one that has
-    /// failed for good and is replaced, brokers that refuse this client, its topic or its group, a topic that stays
-    /// unknown, and the end of the subscription by itself. It goes on trying in all cases but the last, so that nothing
-    /// has to be done here; what repeats is not told again until it has been away for a minute, and what passes is not
-    /// told at all.
+    /// Returns a receiver that reports each persistent failure once.
     ///
-    /// A receiver begins with the first failure of the subscription, or with the last 16 of more.
+    /// [`PersistentFailureKind`](crate::status::PersistentFailureKind) lists the kinds. Unless the subscription has
+    /// ended, it keeps retrying by itself. Transient errors are not reported, and a recurring failure is reported again
+    /// only after a minute without it.
+    ///
+    /// A new receiver starts with the past failures, up to the last 16.
     ///
     /// ```no_run
     /// # async fn tell(subscription: &zms_sdk::Subscription) {
@@ -140,44 +146,46 @@ impl Subscription {
         self.context.health_monitor.failures()
     }
 
-    /// What it is doing now. Cheap enough to ask every second; takes short locks only.
+    /// Returns a snapshot of the subscription. It takes only short locks and is cheap enough to call every second.
     pub fn inspect(&self) -> Inspection {
         self.context.inspect()
     }
 
-    /// Stops fetching, of all partitions held now or later, until [`resume`](Self::resume). Takes effect within some
-    /// 100 ms; what is in memory by then is still handled, [`max_buffered_messages`](crate::consumer::Subscriber::max_buffered_messages)
-    /// at most. The subscription stays in its group, and a pause outlives rebalances and moves to another cluster, which
-    /// wait for it to end.
+    /// Pauses fetching on all current and future partitions until [`resume`](Self::resume).
+    ///
+    /// The pause takes effect within about 100 ms. Messages that are already buffered are still handled, up to
+    /// [`max_buffered_messages`](crate::Subscriber::max_buffered_messages). The subscription stays in its group, and
+    /// the pause survives rebalances. A switch to another cluster waits for it to end.
     pub fn pause(&self) {
         self.context.shared.pauses.lock().all = true;
     }
 
-    /// Takes [`pause`](Self::pause) back. Partitions that were paused by number stay so.
+    /// Undoes [`pause`](Self::pause). Individually paused partitions stay paused.
     pub fn resume(&self) {
         self.context.shared.pauses.lock().all = false;
     }
 
-    /// Stops fetching these partitions, whenever they are held here, until they are resumed by number. Otherwise as
-    /// [`pause`](Self::pause). Numbers of partitions that do not exist do nothing.
+    /// Like [`pause`](Self::pause), for these partitions whenever they are assigned to this subscription. Unknown
+    /// partitions are ignored.
     pub fn pause_partitions(&self, partitions: &[i32]) {
         self.context.shared.pauses.lock().partitions.extend(partitions);
     }
 
-    /// Takes [`pause_partitions`](Self::pause_partitions) back.
+    /// Undoes [`pause_partitions`](Self::pause_partitions).
     pub fn resume_partitions(&self, partitions: &[i32]) {
         self.context.shared.pauses.lock().partitions.retain(|partition| !partitions.contains(partition));
     }
 
-    /// Goes on handling a partition elsewhere, and tells the offset. The new position is committed, also below the one
-    /// before. Messages that wait are not handled; a handler that runs ends as it likes and does not count, and the first
-    /// one from the new position begins after it.
+    /// Seeks an assigned partition and returns the new offset.
     ///
-    /// The partition has to be held by this subscription. Dropping the future does not take the order back.
+    /// The new offset is committed, even if it is lower than before. Queued messages are discarded. A running handler
+    /// finishes before the first message at the new offset starts, and its outcome is ignored.
+    ///
+    /// Dropping the future does not cancel the seek.
     ///
     /// # Errors
-    /// [`SeekError`] when the partition is not held here, the broker does not tell where that is, or the subscription has
-    /// ended. The partition goes on where it was.
+    /// Fails if the partition is not assigned to this subscription, the offset lookup fails, or the subscription has
+    /// ended. The partition's offset is then unchanged.
     pub async fn seek(&self, partition: i32, to: SeekTo) -> Result<i64, SeekError> {
         let closed = || SeekError::Closed { group: self.context.group.clone() };
         let (answer, answered) = tokio::sync::oneshot::channel();

@@ -1,11 +1,11 @@
-//! What is wrong now, and whom it was told.
+//! Tracks a subscription's current error and reports each persistent failure once.
 
 use std::{
     collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant, SystemTime},
 };
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use zms_core::metadata::name::ClusterName;
 
@@ -14,59 +14,53 @@ use crate::{
     engine::{EngineError, FailureKind},
 };
 
-/// Failures that are kept for receivers.
-const KEPT: usize = 16;
-/// A failure that comes back sooner than this has not been away: a client that dies shortly after each opening must not
-/// tell of each.
-const AWAY: Duration = Duration::from_secs(60);
-/// How long a topic may be unknown: brokers tell so for some seconds after its creation.
-const UNKNOWN: Duration = Duration::from_secs(30);
+/// The number of past failures that receivers can still read.
+const MAX_FAILURES: usize = 16;
+/// A failure that recurs within this time is not reported again, so a client that dies after every restart is reported
+/// once.
+const RECOVERY_TIME: Duration = Duration::from_secs(60);
+/// Brokers report a topic as unknown for a few seconds after its creation.
+const UNKNOWN_TOPIC_GRACE: Duration = Duration::from_secs(30);
 
-/// Shared by the poll thread, which reports, and handles, which look.
+/// Written by the poll thread and read by the handle.
 #[derive(Debug)]
 pub(crate) struct HealthMonitor {
-    // Short: a few fields are changed or copied.
-    present: Mutex<Present>,
-    told: watch::Sender<Told>,
+    present: Mutex<ErrorState>,
+    reported: watch::Sender<FailureLog>,
 }
 
-/// What handles are told, as a latest value.
+/// The failures that receivers can read.
 #[derive(Debug, Default)]
-struct Told {
+struct FailureLog {
     failures: VecDeque<Failure>,
-    /// There will be no more.
-    over: bool,
+    /// The subscription has ended.
+    ended: bool,
 }
 
-/// What is wrong now.
+/// The current error state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Present {
-    /// A failure that lasts.
+pub(crate) struct ErrorState {
     pub(crate) failure: Option<Failure>,
-    /// An error that may pass, and when it came first.
+    /// A transient error, and when it first occurred.
     pub(crate) error: Option<(String, SystemTime)>,
     count: u64,
-    /// Failures told since all was last well for some time.
+    /// The failures reported since the last healthy period of [`RECOVERY_TIME`].
     episode: Vec<Failure>,
-    well_since: Option<Instant>,
+    healthy_since: Option<Instant>,
 }
 
 impl Default for HealthMonitor {
     fn default() -> Self {
-        Self { present: Mutex::default(), told: watch::Sender::new(Told::default()) }
+        Self { present: Mutex::default(), reported: watch::Sender::new(FailureLog::default()) }
     }
 }
 
 impl HealthMonitor {
-    fn lock(&self) -> MutexGuard<'_, Present> {
-        self.present.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn present(&self) -> ErrorState {
+        self.present.lock().clone()
     }
 
-    pub(crate) fn present(&self) -> Present {
-        self.lock().clone()
-    }
-
-    /// Nothing works, for this reason.
+    /// Records a persistent failure.
     pub(crate) fn fail(
         &self,
         kind: PersistentFailureKind,
@@ -74,64 +68,78 @@ impl HealthMonitor {
         reason: &str,
         now: Instant,
     ) {
-        let news = self.lock().fail((kind, cluster, reason), now);
-        let Some(failure) = news else { return };
-        self.told.send_modify(|told| {
-            told.failures.push_back(failure);
-            if told.failures.len() > KEPT {
-                told.failures.pop_front();
+        let new_failure = self.present.lock().fail(kind, cluster, reason, now);
+        let Some(failure) = new_failure else { return };
+        self.reported.send_modify(|reported| {
+            reported.failures.push_back(failure);
+            if reported.failures.len() > MAX_FAILURES {
+                reported.failures.pop_front();
             }
         });
     }
 
-    /// The client that is open reports this now, since then; `None`: it works.
+    /// Records the client's current error and its start time, or `None` if the client works.
     pub(crate) fn watch(&self, cluster: &ClusterName, error: Option<(&EngineError, Instant)>, now: Instant) {
-        let Some((error, since)) = error else { return self.lock().recover(now) };
-        match lasting(error.kind, now.saturating_duration_since(since)) {
+        let Some((error, since)) = error else { return self.present.lock().recover(now) };
+        match persistent_kind(error.kind, now.saturating_duration_since(since)) {
             Some(kind) => self.fail(kind, cluster, &error.reason, now),
-            None => self.lock().trouble(&error.reason),
+            None => self.present.lock().set_transient(&error.reason),
         }
     }
 
-    /// There will be no more news.
+    /// Tells receivers that the subscription has ended.
     pub(crate) fn end(&self) {
-        self.told.send_modify(|told| told.over = true);
+        self.reported.send_modify(|reported| reported.ended = true);
     }
 
     pub(crate) fn failures(&self) -> Failures {
-        Failures { told: self.told.subscribe(), next: 0 }
+        Failures { reported: self.reported.subscribe(), next: 0 }
     }
 }
 
-fn lasting(kind: FailureKind, lasts: Duration) -> Option<PersistentFailureKind> {
+fn persistent_kind(kind: FailureKind, duration: Duration) -> Option<PersistentFailureKind> {
     match kind {
         FailureKind::Denied => Some(PersistentFailureKind::Denied),
         FailureKind::Unsuited => Some(PersistentFailureKind::Unsuited),
         FailureKind::Undecodable => Some(PersistentFailureKind::Undecodable),
-        FailureKind::UnknownTopic if lasts >= UNKNOWN => Some(PersistentFailureKind::UnknownTopic),
+        FailureKind::UnknownTopic if duration >= UNKNOWN_TOPIC_GRACE => {
+            Some(PersistentFailureKind::UnknownTopic)
+        }
         _ => None,
     }
 }
 
-impl Present {
-    /// Takes a failure in; the failure, when it is to be told.
-    fn fail(&mut self, what: (PersistentFailureKind, &ClusterName, &str), now: Instant) -> Option<Failure> {
-        if self.failure.as_ref().is_some_and(|present| is_same(present, what)) {
+impl ErrorState {
+    /// Records a failure. Returns it if it must be reported.
+    fn fail(
+        &mut self,
+        kind: PersistentFailureKind,
+        cluster: &ClusterName,
+        reason: &str,
+        now: Instant,
+    ) -> Option<Failure> {
+        let is_same = |known: &Failure| {
+            known.kind == kind && known.cluster == *cluster && is_same_reason(&known.reason, reason)
+        };
+        if self.failure.as_ref().is_some_and(is_same) {
             return None;
         }
-        if self.well_since.take().is_some_and(|since| now.saturating_duration_since(since) >= AWAY) {
+        if self
+            .healthy_since
+            .take()
+            .is_some_and(|since| now.saturating_duration_since(since) >= RECOVERY_TIME)
+        {
             self.episode.clear();
         }
         self.error = None;
-        if let Some(known) = self.episode.iter().find(|known| is_same(known, what)) {
+        if let Some(known) = self.episode.iter().find(|known| is_same(known)) {
             self.failure = Some(known.clone());
             return None;
         }
         self.count += 1;
-        let (kind, cluster, reason) = what;
         let (cluster, reason) = (cluster.clone(), reason.to_owned());
         let failure = Failure { number: self.count, kind, cluster, reason, since: SystemTime::now() };
-        if self.episode.len() == KEPT {
+        if self.episode.len() == MAX_FAILURES {
             self.episode.remove(0);
         }
         self.episode.push(failure.clone());
@@ -139,7 +147,7 @@ impl Present {
         Some(failure)
     }
 
-    fn trouble(&mut self, reason: &str) {
+    fn set_transient(&mut self, reason: &str) {
         self.failure = None;
         match &mut self.error {
             Some((present, _)) if present == reason => {}
@@ -151,41 +159,41 @@ impl Present {
     fn recover(&mut self, now: Instant) {
         self.failure = None;
         self.error = None;
-        self.well_since.get_or_insert(now);
+        self.healthy_since.get_or_insert(now);
     }
 }
 
-/// Numbers aside: ports, broker numbers and times in a client's words differ from one report to the next.
-fn is_same(known: &Failure, (kind, cluster, reason): (PersistentFailureKind, &ClusterName, &str)) -> bool {
-    let words = |text: &'_ str| text.chars().filter(|c| !c.is_ascii_digit()).collect::<String>();
-    known.kind == kind
-        && known.cluster == *cluster
-        && (known.reason == reason || words(&known.reason) == words(reason))
+/// Ignores digits, because ports, broker ids and durations vary between reports of the same error.
+fn is_same_reason(a: &str, b: &str) -> bool {
+    let is_text = |c: &char| !c.is_ascii_digit();
+    a == b || a.chars().filter(is_text).eq(b.chars().filter(is_text))
 }
 
-/// The lasting failures of a subscription, one after the other: see
-/// [`Subscription::failures`](crate::consumer::Subscription::failures).
+/// A receiver of persistent failures. See [`Subscription::failures`](crate::Subscription::failures).
 #[derive(Debug)]
 pub struct Failures {
-    told: watch::Receiver<Told>,
+    reported: watch::Receiver<FailureLog>,
     next: u64,
 }
 
 impl Failures {
-    /// Waits for the next failure; `None` when the subscription has ended and there is none left.
+    /// Waits for the next failure. Returns `None` once the subscription has ended and all failures are read.
     ///
-    /// Dropping the future loses nothing: what it did not return is returned by the next call.
+    /// This method is cancel safe.
     pub async fn next(&mut self) -> Option<Failure> {
         loop {
-            let (news, over) = {
-                let told = self.told.borrow_and_update();
-                (told.failures.iter().find(|failure| failure.number >= self.next).cloned(), told.over)
+            let (new_failure, ended) = {
+                let reported = self.reported.borrow_and_update();
+                (
+                    reported.failures.iter().find(|failure| failure.number >= self.next).cloned(),
+                    reported.ended,
+                )
             };
-            if let Some(failure) = news {
+            if let Some(failure) = new_failure {
                 self.next = failure.number + 1;
                 return Some(failure);
             }
-            if over || self.told.changed().await.is_err() {
+            if ended || self.reported.changed().await.is_err() {
                 return None;
             }
         }
@@ -202,74 +210,69 @@ mod tests {
         ClusterName::new("a").unwrap()
     }
 
-    fn told(failures: &mut Failures) -> Vec<String> {
+    fn reported(failures: &mut Failures) -> Vec<String> {
         std::iter::from_fn(|| failures.next().now_or_never().flatten())
             .map(|failure| failure.reason)
             .collect()
     }
 
     #[test]
-    fn what_repeats_is_told_once_until_it_changes_or_was_away_for_long() {
-        let health_monitor = HealthMonitor::default();
-        let mut failures = health_monitor.failures();
+    fn a_recurring_failure_is_reported_once_until_a_full_recovery() {
+        let monitor = HealthMonitor::default();
+        let mut failures = monitor.failures();
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let fail = |reason: &str, seconds| {
-            health_monitor.fail(PersistentFailureKind::Fatal, &cluster(), reason, at(seconds));
+            monitor.fail(PersistentFailureKind::Fatal, &cluster(), reason, at(seconds));
         };
         fail("broken (after 5ms)", 0);
         fail("broken (after 17ms)", 1);
-        assert_eq!(told(&mut failures), ["broken (after 5ms)"]);
+        assert_eq!(reported(&mut failures), ["broken (after 5ms)"]);
         fail("otherwise broken", 2);
         fail("broken (after 5ms)", 3);
-        assert_eq!(told(&mut failures), ["otherwise broken"], "two that take turns are two");
-        health_monitor.watch(&cluster(), None, at(4));
-        assert_eq!(health_monitor.present().failure, None);
+        assert_eq!(reported(&mut failures), ["otherwise broken"], "two that take turns are two");
+        monitor.watch(&cluster(), None, at(4));
+        assert_eq!(monitor.present().failure, None);
         fail("broken (after 5ms)", 10);
-        assert_eq!(health_monitor.present().failure.unwrap().number, 1, "back too soon to be another one");
-        health_monitor.watch(&cluster(), None, at(11));
+        assert_eq!(monitor.present().failure.unwrap().number, 1, "back too soon to be another one");
+        monitor.watch(&cluster(), None, at(11));
         fail("broken (after 5ms)", 80);
-        assert_eq!(told(&mut failures), ["broken (after 5ms)"]);
-        assert_eq!(health_monitor.present().failure.unwrap().number, 3);
+        assert_eq!(reported(&mut failures), ["broken (after 5ms)"]);
+        assert_eq!(monitor.present().failure.unwrap().number, 3);
     }
 
     #[test]
-    fn what_may_pass_is_trouble_and_what_stays_a_failure() {
-        let health_monitor = HealthMonitor::default();
-        let mut failures = health_monitor.failures();
+    fn transient_errors_are_not_reported_as_failures() {
+        let monitor = HealthMonitor::default();
+        let mut failures = monitor.failures();
         let start = Instant::now();
         let report = |kind, seconds| {
             let error = EngineError { kind, reason: format!("{kind:?}") };
             let now = start + Duration::from_secs(seconds);
-            health_monitor.watch(&cluster(), Some((&error, start)), now);
-            let present = health_monitor.present();
+            monitor.watch(&cluster(), Some((&error, start)), now);
+            let present = monitor.present();
             (present.failure.map(|failure| failure.kind), present.error.map(|(reason, _)| reason))
         };
         assert_eq!(report(FailureKind::Unreachable, 0), (None, Some("Unreachable".to_owned())));
         assert_eq!(report(FailureKind::UnknownTopic, 5), (None, Some("UnknownTopic".to_owned())));
         assert_eq!(report(FailureKind::UnknownTopic, 31), (Some(PersistentFailureKind::UnknownTopic), None));
         assert_eq!(report(FailureKind::Denied, 32), (Some(PersistentFailureKind::Denied), None));
-        assert_eq!(told(&mut failures), ["UnknownTopic", "Denied"]);
-        health_monitor.watch(&cluster(), None, start);
-        assert_eq!((health_monitor.present().failure, health_monitor.present().error), (None, None));
+        assert_eq!(reported(&mut failures), ["UnknownTopic", "Denied"]);
+        monitor.watch(&cluster(), None, start);
+        assert_eq!((monitor.present().failure, monitor.present().error), (None, None));
     }
 
     #[test]
-    fn a_slow_receiver_misses_the_oldest_and_sees_by_the_number_how_many() {
-        let health_monitor = HealthMonitor::default();
+    fn a_slow_receiver_misses_the_oldest_failures() {
+        let monitor = HealthMonitor::default();
         for letter in ('a'..).take(20) {
-            health_monitor.fail(
-                PersistentFailureKind::Refused,
-                &cluster(),
-                &letter.to_string(),
-                Instant::now(),
-            );
+            monitor.fail(PersistentFailureKind::Refused, &cluster(), &letter.to_string(), Instant::now());
         }
-        health_monitor.end();
-        let mut late = health_monitor.failures();
+        monitor.end();
+        let mut late = monitor.failures();
         let first = late.next().now_or_never().unwrap().unwrap();
         assert_eq!((first.number, first.reason.as_str()), (5, "e"));
-        assert_eq!(told(&mut late).len(), KEPT - 1);
+        assert_eq!(reported(&mut late).len(), MAX_FAILURES - 1);
         assert_eq!(late.next().now_or_never(), Some(None), "it is over");
     }
 }

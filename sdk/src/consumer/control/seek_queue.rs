@@ -1,48 +1,46 @@
-//! What an application may order while a subscription runs: pause, resume, seek.
+//! Seek requests from the handle to the poll thread.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use zms_core::metadata::name::GroupName;
 
-/// Seeks that wait for the poll thread; more wait with their callers.
-const WAITING: usize = 16;
+/// Callers wait once this many seeks are queued.
+const CAPACITY: usize = 16;
 
-/// Where to go on handling a partition.
+/// The target of a [`seek`](crate::Subscription::seek).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SeekTo {
-    /// The oldest message still there.
+    /// The log start offset.
     Earliest,
-    /// The end: only messages sent from now on.
+    /// The log end offset, so that only new messages are handled.
     Latest,
-    /// This offset; outside the log it is the log's nearest end.
+    /// This offset, clamped to the log.
     Offset(i64),
-    /// The first message whose timestamp, in milliseconds since the Unix epoch, is not before this; the end where there
-    /// is none.
+    /// The first message at or after this time, in milliseconds since the Unix epoch, or the log end if there is none.
     Timestamp(i64),
 }
 
-/// Why a partition goes on where it was.
+/// Error from [`Subscription::seek`](crate::Subscription::seek). The partition's offset is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SeekError {
-    /// The partition is not held here. Ask the subscription that holds it, or wait until this one does.
-    #[error("group {group} does not hold partition {partition} here")]
+    /// The partition is not assigned to this subscription.
+    #[error("group {group}: partition {partition} is not assigned to this subscription")]
     NotHeld {
         /// The group.
         group: GroupName,
         /// The partition.
         partition: i32,
     },
-    /// The broker did not tell where that is. Trying again is useful.
-    #[error("group {group}, partition {partition}: the broker did not tell where to go on: {reason}")]
+    /// The offset lookup failed. The seek can be retried.
+    #[error("group {group}, partition {partition}: cannot seek: offset lookup failed: {reason}")]
     NoAnswer {
         /// The group.
         group: GroupName,
         /// The partition.
         partition: i32,
-        /// What the client reports.
+        /// The client's error.
         reason: String,
     },
     /// The subscription has ended.
@@ -53,7 +51,7 @@ pub enum SeekError {
     },
 }
 
-/// A seek that waits for the poll thread. Dropped, its caller learns that the subscription has ended.
+/// A queued seek. Dropping it tells the caller that the subscription has ended.
 #[derive(Debug)]
 pub(crate) struct SeekRequest {
     pub(crate) partition: i32,
@@ -62,37 +60,36 @@ pub(crate) struct SeekRequest {
 }
 
 impl SeekRequest {
-    /// Nothing is held now.
+    /// Rejects the seek because no partition is assigned.
     pub(crate) fn refuse(self, group: &GroupName) {
-        let refusal = SeekError::NotHeld { group: group.clone(), partition: self.partition };
-        // Whoever gave the order may have gone.
-        let _ = self.answer.send(Err(refusal));
+        let error = SeekError::NotHeld { group: group.clone(), partition: self.partition };
+        // The caller may have dropped its future.
+        let _ = self.answer.send(Err(error));
     }
 }
 
-/// Orders on their way to the poll thread.
 #[derive(Debug)]
 pub(crate) struct SeekQueue {
     pub(crate) sender: mpsc::Sender<SeekRequest>,
-    // Taken from by the poll thread alone.
+    // Only the poll thread receives.
     receiver: Mutex<mpsc::Receiver<SeekRequest>>,
 }
 
 impl Default for SeekQueue {
     fn default() -> Self {
-        let (sender, receiver) = mpsc::channel(WAITING);
+        let (sender, receiver) = mpsc::channel(CAPACITY);
         Self { sender, receiver: Mutex::new(receiver) }
     }
 }
 
 impl SeekQueue {
     pub(crate) fn next(&self) -> Option<SeekRequest> {
-        self.receiver.lock().unwrap_or_else(PoisonError::into_inner).try_recv().ok()
+        self.receiver.lock().try_recv().ok()
     }
 
-    /// None is taken any more; those that wait are dropped.
+    /// Rejects new seeks and drops the queued ones.
     pub(crate) fn close(&self) {
-        let mut receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut receiver = self.receiver.lock();
         receiver.close();
         while receiver.try_recv().is_ok() {}
     }

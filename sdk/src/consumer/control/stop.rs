@@ -1,60 +1,53 @@
-//! The order to end, given once and only made stricter after.
+//! The signal that stops a subscription.
 
-use std::{
-    sync::{Condvar, Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
 
 use crate::util::timeout::bounded;
 
-/// A latch with a deadline.
+/// A latch with a deadline. Later requests can only bring the deadline forward.
 #[derive(Debug, Default)]
 pub(crate) struct StopSignal {
     deadline: Mutex<Option<StopDeadline>>,
-    given: Condvar,
+    requested: Condvar,
 }
 
-/// When an ending must be over.
+/// The deadlines of a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StopDeadline {
-    /// Everything.
+    /// The deadline for the whole shutdown.
     pub(crate) end: Instant,
-    /// Handlers: what is left after it is for the last commit and for leaving the group.
+    /// The deadline for handlers. The remaining time is for the final commit and for leaving the group.
     pub(crate) handlers: Instant,
 }
 
 impl StopDeadline {
-    /// Of an ending that begins now.
-    pub(crate) fn after(limit: Duration) -> Self {
-        let limit = bounded(limit);
-        let reserve = (limit / 4).min(Duration::from_secs(2));
+    /// Returns the deadlines of a shutdown that starts now.
+    pub(crate) fn after(timeout: Duration) -> Self {
+        let timeout = bounded(timeout);
+        let reserve = (timeout / 4).min(Duration::from_secs(2));
         let now = Instant::now();
-        Self { end: now + limit, handlers: now + limit.saturating_sub(reserve) }
+        Self { end: now + timeout, handlers: now + timeout.saturating_sub(reserve) }
     }
 }
 
 impl StopSignal {
-    fn lock(&self) -> MutexGuard<'_, Option<StopDeadline>> {
-        self.deadline.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Gives the order. Of several deadlines the earliest holds.
+    /// Requests a stop. The earliest deadline applies.
     pub(crate) fn request(&self, deadline: StopDeadline) {
-        let mut given = self.lock();
-        *given = Some(given.map_or(deadline, |earlier| earlier.min(deadline)));
-        self.given.notify_all();
+        let mut requested = self.deadline.lock();
+        *requested = Some(requested.map_or(deadline, |earlier| earlier.min(deadline)));
+        self.requested.notify_all();
     }
 
-    /// The deadline, once the order is given.
+    /// Returns the deadline if a stop has been requested.
     pub(crate) fn deadline(&self) -> Option<StopDeadline> {
-        *self.lock()
+        *self.deadline.lock()
     }
 
-    /// Waits for the order, at most for `limit`.
-    pub(crate) fn wait(&self, limit: Duration) {
-        let given = self.lock();
-        // A wake-up without cause only ends the wait early.
-        drop(self.given.wait_timeout_while(given, limit, |given| given.is_none()));
+    /// Waits for up to `timeout` for a stop request.
+    pub(crate) fn wait(&self, timeout: Duration) {
+        self.requested.wait_while_for(&mut self.deadline.lock(), |deadline| deadline.is_none(), timeout);
     }
 }
 

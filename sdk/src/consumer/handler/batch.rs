@@ -1,4 +1,4 @@
-//! Messages handled by one call.
+//! The argument and the result of a batch handler.
 
 use std::{fmt::Display, slice, vec};
 
@@ -8,23 +8,23 @@ use super::{
     outcome::{IntoOutcome, Outcome},
 };
 
-/// Messages given to a batch handler: at least one, all of one partition, in the order of their offsets.
+/// The messages passed to a batch handler: at least one, all from one partition, in offset order.
 #[derive(Debug, Clone)]
 pub struct Batch(pub(crate) Vec<Delivery>);
 
 impl Batch {
-    /// Number of messages.
-    #[expect(clippy::len_without_is_empty, reason = "it never is")]
+    /// Returns the number of messages.
+    #[expect(clippy::len_without_is_empty, reason = "a batch is never empty")]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// The messages, in order.
+    /// Returns the messages in offset order.
     pub fn iter(&self) -> slice::Iter<'_, Delivery> {
         self.0.iter()
     }
 
-    /// The messages, in order.
+    /// Returns the messages in offset order.
     pub fn as_slice(&self) -> &[Delivery] {
         &self.0
     }
@@ -48,11 +48,13 @@ impl<'a> IntoIterator for &'a Batch {
     }
 }
 
-/// What batch handlers may return: one outcome for all messages, which is anything that is [`IntoOutcome`], or one for
-/// each, in their order: `Vec<Outcome>`, or a result of it whose error fails all. Messages that have no outcome, because
-/// there are fewer than messages, are handled again; outcomes without a message mean nothing.
+/// A return type for batch handlers.
+///
+/// Any [`IntoOutcome`] type gives one outcome for the whole batch. A `Vec<Outcome>` gives one per message, in order,
+/// and may be wrapped in a `Result` whose error fails them all. Messages without an outcome are retried, and surplus
+/// outcomes are ignored.
 pub trait IntoOutcomes {
-    /// The outcomes.
+    /// Converts the value into outcomes.
     fn into_outcomes(self) -> Outcomes;
 
     /// Like `into_outcomes`, but also follows `source()`, which takes a downcast and therefore `'static`.
@@ -69,27 +71,28 @@ pub trait IntoOutcomes {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Outcomes {
-    /// One for all, and in words why it is a failure.
+    /// One outcome for all messages and, for a failure, its reason.
     Same(Outcome, Option<String>),
-    /// One for each.
+    /// One outcome per message.
     Each(Vec<Outcome>),
 }
 
 impl Outcomes {
-    /// What it says about a message.
+    /// Returns the outcome of the message at `index`.
     pub(crate) fn of(&self, index: usize) -> (Outcome, Option<String>) {
         match self {
             Self::Same(outcome, reason) => (outcome.clone(), reason.clone()),
             Self::Each(outcomes) => match outcomes.get(index) {
                 Some(outcome) => (outcome.clone(), None),
-                None => (Outcome::Retry, Some("the batch handler gave no outcome for it".to_owned())),
+                None => (
+                    Outcome::Retry,
+                    Some("the batch handler returned no outcome for this message".to_owned()),
+                ),
             },
         }
     }
-}
 
-impl Outcomes {
-    /// That of the first message that is not done; done if all are.
+    /// Returns the first outcome that is not `Done`, or `Done` if there is none.
     pub(crate) fn worst(&self) -> (Outcome, Option<String>) {
         match self {
             Self::Same(outcome, reason) => (outcome.clone(), reason.clone()),
@@ -143,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_outcome_stands_for_all_and_a_list_for_each() {
+    fn one_outcome_applies_to_all_messages_and_a_list_to_each() {
         assert_eq!(().into_outcomes().of(7), (Outcome::Done, None));
         let failed = Err::<(), _>("no stock").into_outcomes();
         assert_eq!(failed.of(3), (Outcome::Retry, Some("no stock".to_owned())));

@@ -1,4 +1,4 @@
-//! What becomes of messages that are given up: a letter to a topic that people look at.
+//! Dead letters and the sink that publishes them.
 
 use bytes::Bytes;
 use zms_core::metadata::name::TopicName;
@@ -6,29 +6,30 @@ use zms_core::metadata::name::TopicName;
 use super::delivery::Delivery;
 use crate::message::{Header, Message};
 
-/// Sends dead letters. Subscriptions of a [`Zms`](crate::Zms) handle send them through the handle itself;
-/// [`Subscriber::dead_letters`](crate::consumer::Subscriber::dead_letters) puts another sender in its place, in tests for instance.
+/// Publishes dead letters. By default a subscription uses its [`Zms`](crate::Zms) handle.
+/// [`Subscriber::dead_letters`](crate::Subscriber::dead_letters) sets another sink, for example in tests.
 pub trait DeadLetterSink: Send + Sync {
-    /// Sends a letter and calls back with the result, exactly once, on any thread, possibly before it returns. Must not
-    /// block. `Ok` means that the letter is as safe as a message can be: its original is given up for good then.
+    /// Publishes `letter` without blocking, and calls `done` exactly once with the result, on any thread and possibly
+    /// before returning. `Ok` must mean that the dead letter is durable, because the original's offset is then
+    /// committed.
     fn bury(&self, letter: DeadLetter, done: DeadLetterCallback);
 }
 
-/// Learns how the sending of a letter ended. Dropped uncalled, it takes that for a failure. Must not be kept for ever: the
-/// message waits for it.
+/// Receives the result of publishing a dead letter. Dropping it counts as a failure. The original message stays blocked
+/// until the callback is called or dropped.
 pub type DeadLetterCallback = Box<dyn FnOnce(Result<(), DeadLetterError>) + Send>;
 
-/// A message that is given up, on its way to a dead-letter topic.
+/// A failed message on its way to a dead-letter topic.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct DeadLetter {
-    /// The topic to send it to.
+    /// The dead-letter topic.
     pub topic: TopicName,
-    /// Key, payload and headers of the original, and headers that tell what happened.
+    /// The original key, payload and headers, plus headers that describe the failure.
     pub message: Message,
 }
 
-/// Why a letter was not sent, or not known to be. It is sent again, which may duplicate it.
+/// Error for a dead letter that was not acknowledged. The SDK publishes it again, which may create a duplicate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct DeadLetterError {
@@ -36,37 +37,37 @@ pub struct DeadLetterError {
 }
 
 impl DeadLetterError {
-    /// With the reason in words, and what to do about it: they are what the subscription shows and logs.
+    /// Creates an error. `reason` appears in logs and inspections, so it should give the cause and the fix.
     pub fn new(reason: impl Into<String>) -> Self {
         Self { reason: reason.into() }
     }
 }
 
-/// What the names of a letter's own headers begin with. `docs/compatibility.md` lists them.
+/// The prefix of the headers that the SDK adds to a dead letter.
 const PREFIX: &str = "__zms.dlq.";
-/// Bytes of the error kept in a letter.
-const ERROR_LIMIT: usize = 1024;
+/// The maximum size of the `error` header.
+const MAX_ERROR_LEN: usize = 1024;
 
 impl DeadLetter {
-    /// The letter about a delivery. Its own headers of an earlier burial are replaced, so that a message that is replayed and
-    /// fails again does not grow; all others are kept in order.
+    /// Builds the dead letter for a delivery. Earlier dead-letter headers are replaced, so a replayed message that
+    /// fails again does not grow. All other headers keep their order.
     ///
-    /// The partition is left to the key. The timestamp is that of the sending: with the original one a topic with limited
-    /// retention would drop the letter about an old message at once.
+    /// The key selects the partition. The original timestamp is not kept, because retention could then delete the dead
+    /// letter of an old message immediately.
     pub(crate) fn new(topic: TopicName, delivery: &Delivery, error: &str) -> Self {
-        let (mut headers, times) = foreign_headers(delivery);
-        headers.extend(own_headers(delivery, error, times.saturating_add(1)));
+        let (mut headers, times) = application_headers(delivery);
+        headers.extend(failure_headers(delivery, error, times.saturating_add(1)));
         let (payload, key) = (delivery.payload_bytes(), delivery.key_bytes());
         Self { topic, message: Message { payload, key, headers, ..Message::default() } }
     }
 }
 
-/// The headers that are not a letter's, and how often the message was buried before.
-fn foreign_headers(delivery: &Delivery) -> (Vec<Header>, u64) {
+/// Returns the application's headers, and how often the message was dead-lettered before.
+fn application_headers(delivery: &Delivery) -> (Vec<Header>, u64) {
     let (mut kept, mut times) = (Vec::new(), 0);
     for header in delivery.headers() {
         match header.name.strip_prefix(PREFIX) {
-            Some("times") => times = header.value.map_or(0, number),
+            Some("times") => times = header.value.map_or(0, parse_count),
             Some(_) => {}
             None => kept.push(header.into()),
         }
@@ -74,9 +75,9 @@ fn foreign_headers(delivery: &Delivery) -> (Vec<Header>, u64) {
     (kept, times)
 }
 
-fn own_headers(delivery: &Delivery, error: &str, times: u64) -> impl Iterator<Item = Header> {
+fn failure_headers(delivery: &Delivery, error: &str, times: u64) -> impl Iterator<Item = Header> {
     let timestamp = delivery.timestamp_ms().map(|ms| ms.to_string());
-    let told = [
+    let values = [
         ("cluster", Some(delivery.cluster().to_string())),
         ("topic", Some(delivery.topic().to_string())),
         ("partition", Some(delivery.partition().to_string())),
@@ -84,20 +85,20 @@ fn own_headers(delivery: &Delivery, error: &str, times: u64) -> impl Iterator<It
         ("timestamp", timestamp),
         ("group", Some(delivery.group().to_string())),
         ("attempts", Some(delivery.attempt().to_string())),
-        ("error", Some(bounded(error).to_owned())),
+        ("error", Some(truncate(error).to_owned())),
         ("times", Some(times.to_string())),
     ];
-    told.into_iter().filter_map(|(name, value)| {
+    values.into_iter().filter_map(|(name, value)| {
         Some(Header { name: format!("{PREFIX}{name}"), value: Some(Bytes::from(value?)) })
     })
 }
 
-fn number(text: &[u8]) -> u64 {
+fn parse_count(text: &[u8]) -> u64 {
     std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
-fn bounded(text: &str) -> &str {
-    let end = (0..=ERROR_LIMIT.min(text.len())).rev().find(|&end| text.is_char_boundary(end));
+fn truncate(text: &str) -> &str {
+    let end = (0..=MAX_ERROR_LEN.min(text.len())).rev().find(|&end| text.is_char_boundary(end));
     &text[..end.unwrap_or(0)]
 }
 
@@ -143,16 +144,16 @@ mod tests {
     }
 
     #[test]
-    fn the_original_is_kept_and_told_where_it_was() {
+    fn a_dead_letter_has_the_original_message_and_its_coordinates() {
         let original = Message::new("paid").key("o-1").header("b", "1").null_header("a").header("b", "2");
-        let buried = letter(&original.clone().timestamp_ms(77), "no such customer");
-        assert_eq!((&buried.key, &buried.payload), (&original.key, &original.payload));
-        assert_eq!(buried.headers[..3], original.headers[..]);
-        assert_eq!((buried.partition, buried.timestamp_ms), (None, None));
-        let told =
+        let dead_letter = letter(&original.clone().timestamp_ms(77), "no such customer");
+        assert_eq!((&dead_letter.key, &dead_letter.payload), (&original.key, &original.payload));
+        assert_eq!(dead_letter.headers[..3], original.headers[..]);
+        assert_eq!((dead_letter.partition, dead_letter.timestamp_ms), (None, None));
+        let values =
             ["cluster", "topic", "partition", "offset", "timestamp", "group", "attempts", "error", "times"]
-                .map(|name| own(&buried, name).unwrap());
-        assert_eq!(told, ["a", "orders", "3", "42", "77", "billing", "5", "no such customer", "1"]);
+                .map(|name| own(&dead_letter, name).unwrap());
+        assert_eq!(values, ["a", "orders", "3", "42", "77", "billing", "5", "no such customer", "1"]);
     }
 
     #[test]
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_replayed_and_buried_again_does_not_grow() {
+    fn a_replayed_message_that_fails_again_does_not_grow() {
         let mut message = Message::new("paid").header("mine", "kept");
         for times in 1..=9 {
             message = letter(&message, &format!("error {times}"));
@@ -179,6 +180,6 @@ mod tests {
     #[test]
     fn long_errors_are_cut_between_characters() {
         let cut = own(&letter(&Message::new("paid"), &"€".repeat(5000)), "error").unwrap();
-        assert_eq!(cut, "€".repeat(ERROR_LIMIT / 3));
+        assert_eq!(cut, "€".repeat(MAX_ERROR_LEN / 3));
     }
 }

@@ -1,4 +1,4 @@
-//! A message as a handler sees it.
+//! The message that a handler receives.
 
 use std::{fmt, sync::Arc};
 
@@ -7,22 +7,21 @@ use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
 
 use crate::{engine::Records, message::headers::Headers};
 
-/// A message given to a handler. Clones are cheap and share it.
+/// A message passed to a handler. Cloning is cheap and does not copy the data.
 ///
-/// A clone kept after the handler has returned keeps the message in memory, outside the subscription's buffer limits, and
-/// up to 64 KiB of neighbouring messages with it. Copy out what is to be kept for long: [`payload_bytes`] and
-/// [`key_bytes`] do.
+/// A clone that outlives the handler call keeps the message and up to 64 KiB of its neighbours in memory, outside the
+/// subscription's buffer limits. To keep data for long, copy it with [`payload_bytes`] or [`key_bytes`].
 ///
 /// [`payload_bytes`]: Self::payload_bytes
 /// [`key_bytes`]: Self::key_bytes
 #[derive(Clone)]
 pub struct Delivery {
-    parcel: RecordBatch,
+    batch: RecordBatch,
     index: usize,
     attempt: u32,
 }
 
-/// Messages of one partition that follow one another, in one piece of memory. Clones share it.
+/// Consecutive messages of one partition in one shared allocation.
 #[derive(Clone)]
 pub(crate) struct RecordBatch(Arc<Contents>);
 
@@ -31,7 +30,7 @@ struct Contents {
     records: Records,
 }
 
-/// Where deliveries of one membership come from.
+/// The group, cluster and topic that a client consumes.
 #[derive(Debug)]
 pub(crate) struct Origin {
     pub(crate) group: GroupName,
@@ -56,89 +55,89 @@ impl RecordBatch {
         self.0.records.key(index)
     }
 
-    /// One of its messages as its handler sees it.
     pub(crate) fn delivery(&self, index: usize, attempt: u32) -> Delivery {
-        Delivery { parcel: self.clone(), index, attempt }
+        Delivery { batch: self.clone(), index, attempt }
     }
 }
 
 impl Delivery {
     fn records(&self) -> &Records {
-        &self.parcel.0.records
+        &self.batch.0.records
     }
 
     fn origin(&self) -> &Origin {
-        &self.parcel.0.origin
+        &self.batch.0.origin
     }
 
-    /// The consumer group.
+    /// Returns the consumer group.
     pub fn group(&self) -> &GroupName {
         &self.origin().group
     }
 
-    /// The cluster that it lies on.
+    /// Returns the cluster that the message was fetched from.
     pub fn cluster(&self) -> &ClusterName {
         &self.origin().cluster
     }
 
-    /// Its topic.
+    /// Returns the topic.
     pub fn topic(&self) -> &TopicName {
         &self.origin().topic
     }
 
-    /// Its partition.
+    /// Returns the partition.
     pub fn partition(&self) -> i32 {
         self.records().partition()
     }
 
-    /// Its offset.
+    /// Returns the offset.
     pub fn offset(&self) -> i64 {
         self.records().offset(self.index)
     }
 
-    /// Its key.
+    /// Returns the key.
     pub fn key(&self) -> Option<&[u8]> {
         self.records().key(self.index)
     }
 
-    /// Its key, to keep: a copy that holds nothing else of the message in memory.
+    /// Returns a copy of the key that does not keep the message in memory.
     pub fn key_bytes(&self) -> Option<Bytes> {
         self.records().key_bytes(self.index)
     }
 
-    /// Its payload; `None` is a tombstone.
+    /// Returns the payload, or `None` for a tombstone.
     pub fn payload(&self) -> Option<&[u8]> {
         self.records().payload(self.index)
     }
 
-    /// Its payload, to keep: a copy, or for a large one a share of the memory it lies in, with little else in it.
+    /// Returns the payload for long-term use. A small payload is copied; a large one shares its buffer, which holds
+    /// little else.
     pub fn payload_bytes(&self) -> Option<Bytes> {
         self.records().payload_bytes(self.index)
     }
 
-    /// Its headers, in order.
+    /// Returns the headers in order.
     pub fn headers(&self) -> Headers<'_> {
         self.records().get(self.index).headers
     }
 
-    /// The value of the last header of this name; `None` also when that header has no value.
+    /// Returns the value of the last header with this name, or `None` if there is no such header or its value is null.
     pub fn header(&self, name: &str) -> Option<&[u8]> {
         self.headers().last(name)?.value
     }
 
-    /// Its timestamp in milliseconds since the Unix epoch, where the broker has one.
+    /// Returns the timestamp in milliseconds since the Unix epoch, if the record has one.
     pub fn timestamp_ms(&self) -> Option<i64> {
         self.records().get(self.index).timestamp_ms
     }
 
-    /// Which attempt this is in this assignment, counted from 1.
+    /// Returns the attempt number. It starts at 1, and restarts when the partition is reassigned.
     pub fn attempt(&self) -> u32 {
         self.attempt
     }
 }
 
 impl fmt::Debug for Delivery {
-    /// Key, payload and header values are left out: they are the service's data.
+    /// Omits the key, payload and headers, which may be confidential.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Delivery")
             .field("group", self.group())

@@ -1,31 +1,29 @@
-//! How a handler ends.
+//! The result of a handler call.
 
 use std::{fmt::Display, time::Duration};
 
 use super::error_chain;
 
-/// What a handler says about its message.
+/// The result of handling a message.
 ///
-/// Handlers ported from ZMS may return [`ZmsAnswer`](crate::consumer::ZmsAnswer) in its place; its table says what each answer
-/// means here.
+/// Handlers ported from ZMS's Java client can return a [`ZmsAnswer`](crate::consumer::ZmsAnswer) instead.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Outcome {
-    /// Handled: its position may be committed.
+    /// The message is handled, and its offset can be committed.
     Done,
-    /// Failed: handle it again after the retry policy's back-off.
+    /// Retry the message after the retry policy's backoff.
     Retry,
-    /// Failed: handle it again after this delay. It counts as an attempt like any failure, so that the policy's
-    /// attempts bound also a handler that only ever asks for a delay.
+    /// Retry the message after this delay. This counts as a failed attempt, so the policy's attempt limit applies.
     ///
-    /// No worker waits meanwhile, and only messages that must not overtake this one wait with it. Until it is done the
-    /// partition's position stands still, and what is delivered behind it counts against the partition's share of
-    /// the buffer: when that is full the partition stops. A delay of an hour on a busy partition is
-    /// a stop of most of an hour. After a restart or a rebalance the message comes back at once, at attempt 1.
+    /// The delay occupies no worker and blocks only the messages ordered after this one. However, the partition's
+    /// committed offset cannot advance, and later messages fill its share of the buffer until fetching pauses. A
+    /// one-hour delay on a busy partition therefore stops it for most of that hour. After a restart or a rebalance, the
+    /// message is redelivered immediately as attempt 1.
     RetryAfter(Duration),
-    /// Failed for good: no further attempt is of use. The message goes to the group's dead-letter topic with this
-    /// reason, whatever attempts are left and whatever [`RetryPolicy::then`](crate::consumer::RetryPolicy::then) says; its
-    /// position moves when the dead letter is acknowledged. The reason is kept up to 1 KiB.
+    /// Send the message to the group's dead-letter topic with this reason, regardless of the remaining attempts and of
+    /// [`RetryPolicy::then`](crate::RetryPolicy::then). Its offset can be committed once the dead letter is
+    /// acknowledged. The reason is truncated to 1 KiB.
     DeadLetter(String),
 }
 
@@ -36,15 +34,15 @@ impl Outcome {
     }
 }
 
-/// What handlers may return: an [`Outcome`], a [`ZmsAnswer`](crate::consumer::ZmsAnswer), nothing (done), or a result of one of
-/// these, whose error means [`Outcome::Retry`].
+/// A return type for handlers: [`Outcome`], [`ZmsAnswer`](crate::consumer::ZmsAnswer), `()` for done, or a `Result` of
+/// one of these, whose error means [`Outcome::Retry`].
 ///
 /// Logs, [`Inspection`](crate::consumer::Inspection) and dead letters show the error with its causes, as in `decoding order: expected
 /// value`. That works for errors that print their causes with `{:#}`, such as `anyhow::Error`, and for the `source()` chain
 /// of `Box<dyn Error>` (also `Send`, or `Send + Sync`), `Arc<dyn Error + Send + Sync>` and `std::io::Error`. Any other type
 /// shows only its own message: return it boxed to include its sources.
 pub trait IntoOutcome {
-    /// The outcome, and in words why it is a failure.
+    /// Returns the outcome and, for a failure, its reason.
     fn into_outcome(self) -> (Outcome, Option<String>);
 
     /// Like `into_outcome`, but also follows `source()`, which takes a downcast and therefore `'static`.

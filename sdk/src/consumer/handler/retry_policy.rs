@@ -1,4 +1,4 @@
-//! What happens to a message whose handler fails.
+//! The retry policy for failed messages.
 
 use std::time::Duration;
 
@@ -9,8 +9,9 @@ use zms_core::{
 
 use super::outcome::Outcome;
 
-/// How often and how soon a failed message is handled again, and what then. While a message waits, nothing that its
-/// ordering puts behind it overtakes it; everything else goes on.
+/// How often and how soon a failed message is retried, and what happens after the last attempt.
+///
+/// While a message waits for a retry, the messages ordered after it wait too. All others continue.
 ///
 /// ```
 /// use std::time::Duration;
@@ -29,36 +30,35 @@ pub struct RetryPolicy {
     dead_letter_topic: Option<String>,
 }
 
-/// What happens after the last attempt.
+/// The action for a message that has failed its last attempt.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Exhausted {
-    /// Keep trying at the longest delay. The position does not move; the message is counted, logged once and shown by
-    /// [`Subscription::inspect`](crate::consumer::Subscription::inspect).
+    /// Keep retrying with backoff. The committed offset does not advance. The message is counted, logged once and shown
+    /// by [`Subscription::inspect`](crate::Subscription::inspect).
     #[default]
     Block,
-    /// Go on as if it were done: counted and logged. The message is not handled again.
+    /// Count and log the message, and treat it as done.
     Skip,
-    /// Send it to the group's dead-letter topic, and go on once that is acknowledged. While it cannot be sent, the
-    /// message blocks as with [`Block`](Self::Block), but its handler is not called again: only the sending is repeated.
-    /// See [`RetryPolicy::dead_letter_topic`].
+    /// Send the message to the [dead-letter topic](RetryPolicy::dead_letter_topic) and continue once that is
+    /// acknowledged. If sending fails, the message blocks as with [`Block`](Self::Block), but only the send is retried,
+    /// not the handler.
     DeadLetter,
 }
 
-/// What the names of dead-letter topics begin with, unless another name is chosen.
+/// The prefix of default dead-letter topic names.
 pub(crate) const DEAD_LETTER_PREFIX: &str = "dlq.";
 
-/// Longer delays than this are cut, so that adding one to a clock cannot overflow.
+/// Delays are capped so that adding one to an `Instant` cannot overflow.
 const MAX_DELAY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// What to do after a run of a handler.
+/// The policy's decision after a handler call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RetryDecision {
     Done,
     Skip,
-    /// Send it to the dead-letter topic.
     DeadLetter,
-    /// Run it again after the delay; `blocks` is true at the one run that used up the attempts.
+    /// `blocks` is set only for the call that exhausts the attempts.
     Retry {
         delay: Duration,
         blocks: bool,
@@ -72,7 +72,7 @@ impl Default for RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// Five attempts, 100 ms to 30 s apart, then [`Exhausted::Block`].
+    /// Creates the default policy: five attempts, 100 ms to 30 s apart, then [`Exhausted::Block`].
     pub const fn new() -> Self {
         Self {
             attempts: 5,
@@ -82,38 +82,39 @@ impl RetryPolicy {
         }
     }
 
-    /// Attempts in all, the first one included. Default 5; 0 is taken as 1.
+    /// Sets the total number of attempts, including the first. 0 counts as 1. Default: 5.
     #[must_use]
     pub const fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts;
         self
     }
 
-    /// Delay after the first failure, doubling up to `max`; up to half of each is random. Default 100 ms to 30 s.
+    /// Sets the delay after the first failure, which doubles up to `max`. Jitter shortens each delay by up to half.
+    /// Default: 100 ms to 30 s.
     #[must_use]
     pub const fn backoff(mut self, initial: Duration, max: Duration) -> Self {
         self.backoff = Backoff::new(initial, max);
         self
     }
 
-    /// What happens after the last attempt. Default [`Exhausted::Block`].
+    /// Sets the action after the last attempt. Default: [`Exhausted::Block`].
     #[must_use]
     pub const fn then(mut self, exhausted: Exhausted) -> Self {
         self.exhausted = exhausted;
         self
     }
 
-    /// The topic that dead letters go to, which must be registered like any topic. Default: `dlq.` and the group's name.
-    /// One that several groups share is fine; each letter names its group. A group that itself reads a dead-letter
-    /// topic (its own target, or one that begins with `dlq.`) must name another topic here: letters about letters
-    /// would go from topic to topic for ever.
+    /// Sets the dead-letter topic, which must be registered like any other. Default: `dlq.<group>`.
+    ///
+    /// Groups can share a topic, because each dead letter names its group. To prevent loops, a group that consumes a
+    /// dead-letter topic (its own, or any that starts with `dlq.`) must set a different one here.
     #[must_use]
     pub fn dead_letter_topic(mut self, topic: impl Into<String>) -> Self {
         self.dead_letter_topic = Some(topic.into());
         self
     }
 
-    /// Where the dead letters of `group` go, and whether that was said or is the default.
+    /// Returns the dead-letter topic of `group`, and whether it was set explicitly.
     pub(crate) fn dead_letter_topic_for(&self, group: &GroupName) -> Result<(TopicName, bool), NameError> {
         match &self.dead_letter_topic {
             Some(topic) => Ok((TopicName::new(topic)?, true)),
@@ -121,17 +122,17 @@ impl RetryPolicy {
         }
     }
 
-    /// Whether messages may be buried without their handler asking for it.
+    /// Returns `true` if the policy mentions dead letters, so that the subscription must be able to send them.
     pub(crate) fn uses_dead_letters(&self) -> bool {
         self.exhausted == Exhausted::DeadLetter || self.dead_letter_topic.is_some()
     }
 
-    /// The wait before a dead letter is sent again that has failed to go out `failures` times.
+    /// Returns the delay before a dead letter is published again.
     pub(crate) fn dead_letter_delay(&self, failures: u32, random: u64) -> Duration {
         self.backoff.delay(failures, random).min(MAX_DELAY)
     }
 
-    /// Judges the `attempt`-th run, counted from 1. `random` spreads the delay.
+    /// Decides what follows attempt number `attempt`, counted from 1. `random` provides the jitter.
     pub(crate) fn decide(&self, attempt: u32, outcome: &Outcome, random: u64) -> RetryDecision {
         let requested = match outcome {
             Outcome::Done => return RetryDecision::Done,
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blocked_message_is_tried_for_ever_at_the_longest_delay() {
+    fn a_blocked_message_is_retried_forever_at_the_maximum_delay() {
         assert_eq!(POLICY.decide(1, &Outcome::Retry, 0), retry(5, false));
         assert_eq!(POLICY.decide(2, &Outcome::Retry, 0), retry(10, true));
         assert_eq!(POLICY.decide(1000, &Outcome::Retry, 0), retry(20, false));
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_buried_after_the_last_attempt_or_when_its_handler_says_so() {
+    fn a_message_is_dead_lettered_after_the_last_attempt_or_on_request() {
         let policy = POLICY.then(Exhausted::DeadLetter);
         assert_eq!(policy.decide(1, &Outcome::Retry, 0), retry(5, false));
         assert_eq!(policy.decide(2, &Outcome::Retry, 0), RetryDecision::DeadLetter);
@@ -202,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delay_asked_for_is_kept() {
+    fn a_requested_delay_is_used_and_capped() {
         assert_eq!(
             POLICY.decide(1, &Outcome::RetryAfter(Duration::from_secs(7)), u64::MAX),
             retry(7000, false)

@@ -1,4 +1,4 @@
-//! The answers of ZMS's Java handlers, for handlers that are ported.
+//! The return values of ZMS's Java handlers, for ported code.
 
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -6,20 +6,20 @@ use super::outcome::{IntoOutcome, Outcome};
 
 macro_rules! answers {
     ($($(#[$doc:meta])* $variant:ident = $name:literal => $outcome:expr;)*) => {
-        /// What a handler of ZMS's Java client answers, under the names that it has there. A ported handler may return it
-        /// as it is, alone or in a `Result`; each answer stands for one [`Outcome`]:
+        /// A return value of a handler in ZMS's Java client. A ported handler can return it directly or in a `Result`.
+        /// Each value maps to an [`Outcome`]:
         ///
         /// | ZMS | here |
         /// |---|---|
         /// | `SUCCEED` | [`Outcome::Done`] |
-        /// | `RETRY`, `FAILURE` | [`Outcome::Retry`]: again after the back-off of the [`RetryPolicy`](crate::consumer::RetryPolicy) |
+        /// | `RETRY`, `FAILURE` | [`Outcome::Retry`]: retry after the backoff of the [`RetryPolicy`](crate::consumer::RetryPolicy) |
         /// | `RETRY_1S`, `5S`, `10S`, `30S` | [`Outcome::RetryAfter`] that many seconds |
         /// | `RETRY_1M` to `RETRY_10M`, `20M`, `30M` | [`Outcome::RetryAfter`] that many minutes |
         /// | `RETRY_1H`, `RETRY_2H` | [`Outcome::RetryAfter`] one or two hours |
         ///
-        /// Every answer but `SUCCEED` is a failure and counts as an attempt, and the retry policy says what comes after
-        /// the last one. ZMS's client for Kafka took any answer for `SUCCEED`, so that a handler that never
-        /// succeeded went unnoticed there: here its message comes back.
+        /// Every value except `SUCCEED` counts as a failed attempt under the retry policy. ZMS's Kafka client treated
+        /// all of them as `SUCCEED`, so a handler that always failed went unnoticed there. This SDK retries its
+        /// messages.
         ///
         /// ```
         /// use zms_sdk::consumer::{Delivery, Outcome, ZmsAnswer};
@@ -37,10 +37,10 @@ macro_rules! answers {
         }
 
         impl ZmsAnswer {
-            /// All of them.
+            /// All values.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)*];
 
-            /// Its name in ZMS.
+            /// Returns the name in ZMS's Java client.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $name,)* }
             }
@@ -61,47 +61,47 @@ const fn minutes(minutes: u64) -> Outcome {
 }
 
 answers! {
-    /// Handled.
+    /// The message is handled.
     Succeed = "SUCCEED" => Outcome::Done;
-    /// Failed. ZMS treats it as `RETRY`.
+    /// The same as `RETRY`.
     Failure = "FAILURE" => Outcome::Retry;
-    /// Failed; again after the usual back-off.
+    /// Retry after the retry policy's backoff.
     Retry = "RETRY" => Outcome::Retry;
-    /// Again after 1 second.
+    /// Retry after 1 second.
     Retry1S = "RETRY_1S" => seconds(1);
-    /// Again after 5 seconds.
+    /// Retry after 5 seconds.
     Retry5S = "RETRY_5S" => seconds(5);
-    /// Again after 10 seconds.
+    /// Retry after 10 seconds.
     Retry10S = "RETRY_10S" => seconds(10);
-    /// Again after 30 seconds.
+    /// Retry after 30 seconds.
     Retry30S = "RETRY_30S" => seconds(30);
-    /// Again after 1 minute.
+    /// Retry after 1 minute.
     Retry1M = "RETRY_1M" => minutes(1);
-    /// Again after 2 minutes.
+    /// Retry after 2 minutes.
     Retry2M = "RETRY_2M" => minutes(2);
-    /// Again after 3 minutes.
+    /// Retry after 3 minutes.
     Retry3M = "RETRY_3M" => minutes(3);
-    /// Again after 4 minutes.
+    /// Retry after 4 minutes.
     Retry4M = "RETRY_4M" => minutes(4);
-    /// Again after 5 minutes.
+    /// Retry after 5 minutes.
     Retry5M = "RETRY_5M" => minutes(5);
-    /// Again after 6 minutes.
+    /// Retry after 6 minutes.
     Retry6M = "RETRY_6M" => minutes(6);
-    /// Again after 7 minutes.
+    /// Retry after 7 minutes.
     Retry7M = "RETRY_7M" => minutes(7);
-    /// Again after 8 minutes.
+    /// Retry after 8 minutes.
     Retry8M = "RETRY_8M" => minutes(8);
-    /// Again after 9 minutes.
+    /// Retry after 9 minutes.
     Retry9M = "RETRY_9M" => minutes(9);
-    /// Again after 10 minutes.
+    /// Retry after 10 minutes.
     Retry10M = "RETRY_10M" => minutes(10);
-    /// Again after 20 minutes.
+    /// Retry after 20 minutes.
     Retry20M = "RETRY_20M" => minutes(20);
-    /// Again after 30 minutes.
+    /// Retry after 30 minutes.
     Retry30M = "RETRY_30M" => minutes(30);
-    /// Again after 1 hour.
+    /// Retry after 1 hour.
     Retry1H = "RETRY_1H" => minutes(60);
-    /// Again after 2 hours.
+    /// Retry after 2 hours.
     Retry2H = "RETRY_2H" => minutes(120);
 }
 
@@ -124,15 +124,15 @@ impl fmt::Display for ZmsAnswer {
     }
 }
 
-/// The text is none of ZMS's answers.
+/// Error for a string that is not the name of a [`ZmsAnswer`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no answer of ZMS; known are SUCCEED, FAILURE, RETRY and RETRY_<delay>, such as RETRY_10S")]
+#[error("{0:?} is not a ZMS answer; expected SUCCEED, FAILURE, RETRY or RETRY_<delay>, such as RETRY_10S")]
 pub struct UnknownAnswer(String);
 
 impl FromStr for ZmsAnswer {
     type Err = UnknownAnswer;
 
-    /// Reads ZMS's name, in any case.
+    /// Parses a name, ignoring case.
     fn from_str(name: &str) -> Result<Self, UnknownAnswer> {
         let found = Self::ALL.iter().find(|answer| answer.as_str().eq_ignore_ascii_case(name));
         found.copied().ok_or_else(|| UnknownAnswer(name.chars().take(40).collect()))
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_read_in_any_case_and_strangers_refused() {
+    fn parsing_ignores_case_and_rejects_unknown_names() {
         for &answer in ZmsAnswer::ALL {
             assert_eq!(answer.as_str().parse(), Ok(answer));
             assert_eq!(answer.as_str().to_lowercase().parse(), Ok(answer));
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_say_what_was_answered() {
+    fn the_failure_reason_names_the_answer() {
         assert_eq!(ZmsAnswer::Succeed.into_outcome(), (Outcome::Done, None));
         let (_, reason) = Ok::<_, String>(ZmsAnswer::Retry5S).into_outcome();
         assert_eq!(reason.as_deref(), Some("the handler answered RETRY_5S"));

@@ -1,4 +1,4 @@
-//! Closing clients without waiting for them longer than wanted.
+//! Closes clients in the background.
 
 use std::{
     thread,
@@ -10,51 +10,51 @@ use tracing::warn;
 
 use crate::engine::ConsumerClient;
 
-/// Clients that are being closed, each on a thread of its own: with its cluster down a client takes many seconds.
+/// Clients that are closing. Each has its own thread, because closing takes many seconds if the cluster is down.
 #[derive(Default)]
 pub(crate) struct ClosingClients(Vec<Receiver<()>>);
 
 impl ClosingClients {
-    /// How many may be closing at a time before a new client has to wait.
-    const MOST: usize = 4;
+    /// No new client is created while this many are closing.
+    const MAX_CLOSING: usize = 4;
 
-    /// Closes a client, and waits for it at most until `patience` ends. It goes on closing after that.
-    pub(crate) fn close(&mut self, client: Box<dyn ConsumerClient>, patience: Instant) {
+    /// Closes a client and waits for it until `deadline`. Closing then continues in the background.
+    pub(crate) fn close(&mut self, client: Box<dyn ConsumerClient>, deadline: Instant) {
         let (closed, ended) = bounded::<()>(1);
         let spawned = thread::Builder::new().name("zms-closing".to_owned()).spawn(move || {
             client.close();
             drop(closed);
         });
         if let Err(error) = spawned {
-            warn!(%error, "no thread to close a consumer client; it was dropped instead");
+            warn!(%error, "cannot start a thread to close a consumer client; dropped it instead");
         }
-        // The end of the channel is the news; nothing is ever sent.
-        let _ = ended.recv_deadline(patience);
+        // Nothing is ever sent. The channel disconnects when the client has closed.
+        let _ = ended.recv_deadline(deadline);
         self.0.push(ended);
         self.has_capacity();
     }
 
-    /// Waits for these clients, too.
+    /// Adds the clients of `others`.
     pub(crate) fn take_over(&mut self, others: Self) {
         self.0.extend(others.0);
     }
 
-    /// Whether another client may be opened.
+    /// Returns `true` if another client may be created.
     pub(crate) fn has_capacity(&mut self) -> bool {
         self.0.retain(|ended| ended.try_recv() == Err(TryRecvError::Empty));
-        self.0.len() < Self::MOST
+        self.0.len() < Self::MAX_CLOSING
     }
 
-    /// Waits for all clients at most until `patience` ends; whether all are closed.
-    pub(crate) fn finish(mut self, patience: Instant) -> bool {
+    /// Waits for all clients until `deadline`. Returns `true` if they have all closed.
+    pub(crate) fn finish(mut self, deadline: Instant) -> bool {
         for ended in &self.0 {
-            let _ = ended.recv_deadline(patience);
+            let _ = ended.recv_deadline(deadline);
         }
         self.has_capacity();
         self.0.is_empty()
     }
 }
 
-/// How long to wait before the successor of a client on the same cluster joins: two members of one process would
-/// share the partitions until the first is gone.
+/// How long a replacement client waits for its predecessor to close before it joins. Until the old member has left, the
+/// two would share the partitions.
 pub(crate) const REJOIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -153,13 +153,10 @@ impl Connecting {
         let listener = Arc::clone(&assigned);
         let client: Result<Box<dyn ConsumerClient>, _> = match mode {
             Mode::Member => engine.open_consumer(&spec, listener),
-            Mode::ManualAssign(alone) => ManualAssignConsumer::open(
-                &**engine,
-                &spec,
-                listener,
-                (alone.partitions, offset_store.clone()),
-            )
-            .map(|client| Box::new(client) as _),
+            Mode::ManualAssign(alone) => {
+                ManualAssignConsumer::open(&**engine, &spec, listener, alone.partitions, offset_store.clone())
+                    .map(|client| Box::new(client) as _)
+            }
         };
         let client = client.map_err(|error| error.to_string())?;
         let spec = ConsumerSpec { membership: Membership::Alone, ..spec };

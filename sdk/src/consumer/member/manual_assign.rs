@@ -1,4 +1,4 @@
-//! A client that is no member of a group: it takes its partitions itself.
+//! A client that assigns partitions to itself instead of joining a group.
 
 use std::{
     collections::BTreeSet,
@@ -10,7 +10,7 @@ use zms_core::metadata::name::TopicName;
 
 use crate::{
     consumer::{
-        options::offset_store::{InMemoryOffsetStore, Kept, KeptListener},
+        options::offset_store::{InMemoryOffsetStore, StoreControl, StoreListener},
         partition::timer::Timer,
     },
     engine::{
@@ -19,61 +19,66 @@ use crate::{
     },
 };
 
-/// Between two looks for partitions that are new. Clients learn of them in about as long from librdkafka's metadata.
-const LOOK: Duration = Duration::from_secs(30);
-/// Limit on such a look; the client is not polled meanwhile.
-const LOOK_LIMIT: Duration = Duration::from_secs(2);
+/// How often to check for new partitions. librdkafka refreshes its metadata about as often.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
+/// The client is not polled during a check.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Takes what is wanted as soon as the cluster has it, and is otherwise the client within.
+/// Wraps a client and assigns it the wanted partitions as soon as they exist.
 pub(crate) struct ManualAssignConsumer {
     client: Box<dyn ConsumerClient>,
     offset_store: Option<Arc<InMemoryOffsetStore>>,
     topic: TopicName,
-    /// `None`: all that there are.
+    /// `None` means all partitions.
     wanted: Option<BTreeSet<i32>>,
-    taken: BTreeSet<i32>,
-    looks: Timer,
-    /// A commit to the ledger is still to be answered.
-    kept: bool,
+    assigned: BTreeSet<i32>,
+    discovery: Timer,
+    /// A commit to the in-memory store has not been reported by `poll_commit` yet.
+    has_unreported_commit: bool,
 }
 
 impl ManualAssignConsumer {
-    /// Opens the client. Positions are kept in `ledger`; without one, at the broker.
+    /// Creates the client. Offsets are committed to `offset_store` if there is one, and otherwise to the broker.
     pub(crate) fn open(
         engine: &dyn Engine,
         spec: &ConsumerSpec,
         listener: Arc<dyn AssignmentListener>,
-        (wanted, offset_store): (Option<BTreeSet<i32>>, Option<Arc<InMemoryOffsetStore>>),
+        wanted: Option<BTreeSet<i32>>,
+        offset_store: Option<Arc<InMemoryOffsetStore>>,
     ) -> Result<Self, OpenError> {
-        let listener = Arc::new(KeptListener { listener, offset_store: offset_store.clone() });
+        let listener = Arc::new(StoreListener { listener, offset_store: offset_store.clone() });
         let client = engine.open_consumer(spec, listener)?;
-        let looks = Timer::new(Instant::now());
-        let (topic, taken) = (spec.topic.clone(), BTreeSet::new());
-        Ok(Self { client, offset_store, topic, wanted, taken, looks, kept: false })
+        let discovery = Timer::new(Instant::now());
+        let (topic, assigned) = (spec.topic.clone(), BTreeSet::new());
+        Ok(Self { client, offset_store, topic, wanted, assigned, discovery, has_unreported_commit: false })
     }
 
-    /// Takes what is wanted and not taken yet, when it is time to look.
-    fn take_up(&mut self) -> Result<(), EngineError> {
-        if !self.looks.is_due(Instant::now()) {
+    /// Assigns new partitions if a check is due.
+    fn discover_partitions(&mut self) -> Result<(), EngineError> {
+        if !self.discovery.is_due(Instant::now()) {
             return Ok(());
         }
-        let taken = self.client.partitions(LOOK_LIMIT).and_then(|partitions| self.take(partitions));
-        match &taken {
-            Ok(()) => self.looks.succeed(Instant::now() + LOOK),
-            Err(_) => self.looks.fail(Instant::now()),
+        let assigned =
+            self.client.partitions(DISCOVERY_TIMEOUT).and_then(|partitions| self.assign_new(partitions));
+        match &assigned {
+            Ok(()) => self.discovery.succeed(Instant::now() + DISCOVERY_INTERVAL),
+            Err(_) => self.discovery.fail(Instant::now()),
         }
-        taken
+        assigned
     }
 
-    fn take(&mut self, partitions: i32) -> Result<(), EngineError> {
-        let there = 0..partitions;
-        let all = || there.clone().collect();
+    fn assign_new(&mut self, partitions: i32) -> Result<(), EngineError> {
+        let existing = 0..partitions;
+        let all = || existing.clone().collect();
         let wanted: BTreeSet<i32> = self.wanted.clone().unwrap_or_else(all);
-        let new: Vec<i32> =
-            wanted.difference(&self.taken).copied().filter(|partition| there.contains(partition)).collect();
+        let new: Vec<i32> = wanted
+            .difference(&self.assigned)
+            .copied()
+            .filter(|partition| existing.contains(partition))
+            .collect();
         if !new.is_empty() {
             self.client.assign(&new)?;
-            self.taken.extend(new);
+            self.assigned.extend(new);
         }
         match wanted.last() {
             Some(last) if *last < partitions => Ok(()),
@@ -90,25 +95,25 @@ impl ManualAssignConsumer {
 }
 
 impl Controlled for ManualAssignConsumer {
-    type Control<'a> = Kept<'a>;
+    type Control<'a> = StoreControl<'a>;
 
-    fn control(&self) -> Kept<'_> {
-        Kept { control: &*self.client, offset_store: self.offset_store.as_deref() }
+    fn control(&self) -> StoreControl<'_> {
+        StoreControl { control: &*self.client, offset_store: self.offset_store.as_deref() }
     }
 }
 
 impl ConsumerClient for ManualAssignConsumer {
-    fn poll(&mut self, limit: Duration, max: usize, into: &mut Vec<Records>) -> Result<(), EngineError> {
-        let taken = self.take_up();
-        // What is held flows, whatever became of the look.
-        self.client.poll(limit, max, into)?;
-        taken
+    fn poll(&mut self, timeout: Duration, max: usize, into: &mut Vec<Records>) -> Result<(), EngineError> {
+        let assigned = self.discover_partitions();
+        // Assigned partitions are fetched even if the check failed.
+        self.client.poll(timeout, max, into)?;
+        assigned
     }
 
-    fn begin_commit(&mut self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
-        let Some(offset_store) = &self.offset_store else { return self.client.begin_commit(positions) };
-        offset_store.keep(positions.iter().cloned());
-        self.kept = true;
+    fn begin_commit(&mut self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
+        let Some(offset_store) = &self.offset_store else { return self.client.begin_commit(offsets) };
+        offset_store.commit(offsets.iter().cloned());
+        self.has_unreported_commit = true;
         Ok(())
     }
 
@@ -116,19 +121,19 @@ impl ConsumerClient for ManualAssignConsumer {
         if self.offset_store.is_none() {
             return self.client.poll_commit();
         }
-        std::mem::take(&mut self.kept).then_some(Ok(()))
+        std::mem::take(&mut self.has_unreported_commit).then_some(Ok(()))
     }
 
     fn assign(&mut self, partitions: &[i32]) -> Result<(), EngineError> {
         self.client.assign(partitions)
     }
 
-    fn partitions(&self, limit: Duration) -> Result<i32, EngineError> {
-        self.client.partitions(limit)
+    fn partitions(&self, timeout: Duration) -> Result<i32, EngineError> {
+        self.client.partitions(timeout)
     }
 
     fn refresh_partitions(&mut self, _timeout: Duration) -> Result<(), EngineError> {
-        self.looks.not_later_than(Instant::now());
+        self.discovery.not_later_than(Instant::now());
         Ok(())
     }
 
@@ -160,11 +165,11 @@ mod tests {
     use super::*;
     use crate::engine::{ConsumerControl, LogRange, Start};
 
-    /// A cluster whose topic has this many partitions, and what was taken of it.
+    /// A topic's partition count, and the calls to `assign`.
     #[derive(Default)]
     struct Stub {
         partitions: i32,
-        taken: Vec<Vec<i32>>,
+        assigned: Vec<Vec<i32>>,
         refusals: usize,
     }
 
@@ -211,7 +216,7 @@ mod tests {
                 stub.refusals -= 1;
                 return Err(EngineError { kind: FailureKind::Other, reason: "refused".to_owned() });
             }
-            stub.taken.push(partitions.to_vec());
+            stub.assigned.push(partitions.to_vec());
             Ok(())
         }
         fn partitions(&self, _: Duration) -> Result<i32, EngineError> {
@@ -220,66 +225,66 @@ mod tests {
         fn close(self: Box<Self>) {}
     }
 
-    fn alone(partitions: i32, wanted: Option<&[i32]>) -> (ManualAssignConsumer, Arc<Mutex<Stub>>) {
+    fn consumer(partitions: i32, wanted: Option<&[i32]>) -> (ManualAssignConsumer, Arc<Mutex<Stub>>) {
         let stub = Arc::new(Mutex::new(Stub { partitions, ..Stub::default() }));
-        let alone = ManualAssignConsumer {
+        let consumer = ManualAssignConsumer {
             client: Box::new(Client(Arc::clone(&stub))),
             offset_store: Some(Arc::default()),
             topic: TopicName::new("orders").unwrap(),
             wanted: wanted.map(|wanted| wanted.iter().copied().collect()),
-            taken: BTreeSet::new(),
-            looks: Timer::new(Instant::now()),
-            kept: false,
+            assigned: BTreeSet::new(),
+            discovery: Timer::new(Instant::now()),
+            has_unreported_commit: false,
         };
-        (alone, stub)
+        (consumer, stub)
     }
 
-    /// Polls when it is time to look.
-    fn look(alone: &mut ManualAssignConsumer) -> Result<(), EngineError> {
-        alone.looks = Timer::new(Instant::now());
-        alone.poll(Duration::ZERO, 1, &mut Vec::new())
+    /// Polls with a check due.
+    fn discover(consumer: &mut ManualAssignConsumer) -> Result<(), EngineError> {
+        consumer.discovery = Timer::new(Instant::now());
+        consumer.poll(Duration::ZERO, 1, &mut Vec::new())
     }
 
     #[test]
-    fn new_partitions_are_taken_beside_those_that_are_held() {
-        let (mut alone, stub) = alone(2, None);
-        look(&mut alone).unwrap();
-        look(&mut alone).unwrap();
+    fn new_partitions_are_added_to_the_assignment() {
+        let (mut consumer, stub) = consumer(2, None);
+        discover(&mut consumer).unwrap();
+        discover(&mut consumer).unwrap();
         stub.lock().unwrap().partitions = 4;
-        assert!(alone.poll(Duration::ZERO, 1, &mut Vec::new()).is_ok(), "it is not time to look");
-        assert_eq!(stub.lock().unwrap().taken, [[0, 1]]);
-        look(&mut alone).unwrap();
-        assert_eq!(stub.lock().unwrap().taken, [[0, 1], [2, 3]]);
+        assert!(consumer.poll(Duration::ZERO, 1, &mut Vec::new()).is_ok(), "no check is due");
+        assert_eq!(stub.lock().unwrap().assigned, [[0, 1]]);
+        discover(&mut consumer).unwrap();
+        assert_eq!(stub.lock().unwrap().assigned, [[0, 1], [2, 3]]);
     }
 
     #[test]
-    fn what_is_refused_is_taken_the_next_time() {
-        let (mut alone, stub) = alone(1, None);
+    fn a_failed_assignment_is_retried() {
+        let (mut consumer, stub) = consumer(1, None);
         stub.lock().unwrap().refusals = 1;
-        assert!(look(&mut alone).is_err());
-        look(&mut alone).unwrap();
-        assert_eq!(stub.lock().unwrap().taken, [[0]]);
+        assert!(discover(&mut consumer).is_err());
+        discover(&mut consumer).unwrap();
+        assert_eq!(stub.lock().unwrap().assigned, [[0]]);
     }
 
     #[test]
-    fn only_what_is_wanted_is_taken_and_what_is_missing_named() {
-        let (mut alone, stub) = alone(0, Some(&[1, 5]));
-        assert!(look(&mut alone).unwrap_err().reason.contains("does not exist"));
+    fn only_wanted_partitions_are_assigned_and_missing_ones_are_reported() {
+        let (mut consumer, stub) = consumer(0, Some(&[1, 5]));
+        assert!(discover(&mut consumer).unwrap_err().reason.contains("does not exist"));
         stub.lock().unwrap().partitions = 3;
-        assert!(look(&mut alone).unwrap_err().reason.contains("no partition 5"));
+        assert!(discover(&mut consumer).unwrap_err().reason.contains("no partition 5"));
         stub.lock().unwrap().partitions = 6;
-        look(&mut alone).unwrap();
-        assert_eq!(stub.lock().unwrap().taken, [[1], [5]]);
+        discover(&mut consumer).unwrap();
+        assert_eq!(stub.lock().unwrap().assigned, [[1], [5]]);
     }
 
     #[test]
-    fn commits_to_the_ledger_are_answered_once_and_found_again() {
-        let (mut alone, _) = alone(1, None);
-        assert!(alone.poll_commit().is_none());
-        let position = CommittedOffset { partition: 0, offset: 7, metadata: String::new() };
-        alone.begin_commit(std::slice::from_ref(&position)).unwrap();
-        assert!(matches!(alone.poll_commit(), Some(Ok(()))));
-        assert!(alone.poll_commit().is_none());
-        assert_eq!(alone.committed(&[0, 1], Duration::ZERO).unwrap(), [position]);
+    fn in_memory_commits_are_acknowledged_once_and_can_be_read_back() {
+        let (mut consumer, _) = consumer(1, None);
+        assert!(consumer.poll_commit().is_none());
+        let offset = CommittedOffset { partition: 0, offset: 7, metadata: String::new() };
+        consumer.begin_commit(std::slice::from_ref(&offset)).unwrap();
+        assert!(matches!(consumer.poll_commit(), Some(Ok(()))));
+        assert!(consumer.poll_commit().is_none());
+        assert_eq!(consumer.committed(&[0, 1], Duration::ZERO).unwrap(), [offset]);
     }
 }

@@ -41,9 +41,15 @@ pub(crate) struct LookupClientFactory {
 
 impl LookupClientFactory {
     fn open(&self) -> Result<ManualAssignConsumer, EngineError> {
-        let nothing = (Some(BTreeSet::new()), self.offset_store.clone());
-        ManualAssignConsumer::open(&*self.engine, &self.spec, Arc::new(NoopListener), nothing)
-            .map_err(|error| EngineError { kind: FailureKind::Other, reason: error.to_string() })
+        let no_partitions = Some(BTreeSet::new());
+        ManualAssignConsumer::open(
+            &*self.engine,
+            &self.spec,
+            Arc::new(NoopListener),
+            no_partitions,
+            self.offset_store.clone(),
+        )
+        .map_err(|error| EngineError { kind: FailureKind::Other, reason: error.to_string() })
     }
 }
 

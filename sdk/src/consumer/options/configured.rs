@@ -1,4 +1,4 @@
-//! Subscriptions' settings as files and the environment name them.
+//! Reads subscription settings from the configuration file and the environment.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -16,7 +16,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const BILLION: u64 = 1_000_000_000;
 
-/// What subscriptions begin with: all of them, and those of some groups.
+/// The configured defaults for all subscriptions, and the overrides for individual groups.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Configured {
     all: Options,
@@ -24,7 +24,7 @@ pub(crate) struct Configured {
 }
 
 impl Configured {
-    /// Takes the sections `consumer` and `group.NAME`.
+    /// Reads the sections `consumer` and `group.NAME`.
     pub(crate) fn read(source: &mut ConfigSource<'_>, engine: &dyn Engine) -> Self {
         let mut configured = Self::default();
         source.fill(&["consumer"], KEYS, &mut configured.all);
@@ -39,7 +39,7 @@ impl Configured {
         configured
     }
 
-    /// Of the settings that there are.
+    /// Returns the names of all settings.
     #[cfg(test)]
     pub(crate) fn names() -> impl Iterator<Item = &'static str> {
         KEYS.iter().map(|key| key.name)
@@ -58,10 +58,10 @@ fn finish(source: &mut ConfigSource<'_>, section: &[&str], options: &mut Options
     }
 }
 
-/// The setters of [`Subscriber`](crate::consumer::Subscriber) and [`RetryPolicy`](crate::consumer::RetryPolicy) document them.
+/// Documented on the setters of [`Subscriber`](crate::Subscriber) and [`RetryPolicy`](crate::RetryPolicy).
 const KEYS: &[Key<Options>] = &[
     Key::count("workers", 1..=10_000, |options, workers| Options {
-        workers: wide(workers),
+        workers: to_usize(workers),
         explicit_workers: true,
         ..options
     }),
@@ -77,14 +77,14 @@ const KEYS: &[Key<Options>] = &[
     Key::flag("work_stealing", |options, work_stealing| Options { work_stealing, ..options }),
     Key::time("stuck_after", MILLISECOND..=DAY, |options, stuck_after| Options { stuck_after, ..options }),
     Key::count("max_buffered_messages", 1..=BILLION, |mut options, messages| {
-        options.buffer.messages = wide(messages);
+        options.buffer.messages = to_usize(messages);
         options
     }),
     Key::size("max_buffered_bytes", 1 << 10..=1 << 40, |mut options, bytes| {
         options.buffer.bytes = bytes;
         options
     }),
-    Key::count("max_ahead", 1..=BILLION, |options, ahead| Options { ahead: wide(ahead), ..options }),
+    Key::count("max_ahead", 1..=BILLION, |options, ahead| Options { ahead: to_usize(ahead), ..options }),
     Key::time("commit_interval", MILLISECOND..=HOUR, |options, commit_interval| Options {
         commit_interval,
         ..options
@@ -117,6 +117,6 @@ const KEYS: &[Key<Options>] = &[
     }),
 ];
 
-fn wide(number: u64) -> usize {
+fn to_usize(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }

@@ -1,4 +1,4 @@
-//! What a subscription can be told.
+//! Subscription settings. No other part of the consumer names librdkafka properties.
 
 pub(crate) mod configured;
 pub(crate) mod mode;
@@ -23,24 +23,24 @@ use super::handler::{dead_letter::DeadLetterSink, retry_policy::RetryPolicy};
 /// librdkafka's default of `max.poll.interval.ms`.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
 
-/// What the SDK sets for every client, by both names where the library knows two, and what to do in its place. A value that
-/// had no effect would be believed to have one.
+/// The properties that the SDK sets itself, including aliases, with advice. They are rejected rather than silently
+/// ignored.
 const RESERVED: &[(&str, &str)] = &[
     ("allow.auto.create.topics", "topics are created by operators, never by a reader"),
-    ("auto.commit.enable", POSITIONS),
+    ("auto.commit.enable", COMMITS_ARE_MANAGED),
     ("auto.offset.reset", "use consume_from, or the group's consumeFrom in the registry"),
     ("bootstrap.servers", "the registry says where the cluster is"),
     ("client.id", "use client_id"),
-    ("enable.auto.commit", POSITIONS),
-    ("enable.auto.offset.store", POSITIONS),
-    ("enable.partition.eof", "it follows the ends of logs by other means"),
-    ("group.id", "the group is what is subscribed to"),
+    ("enable.auto.commit", COMMITS_ARE_MANAGED),
+    ("enable.auto.offset.store", COMMITS_ARE_MANAGED),
+    ("enable.partition.eof", "it tracks log end offsets by other means"),
+    ("group.id", "pass the group to subscribe"),
     ("metadata.broker.list", "the registry says where the cluster is"),
     ("plugin.library.paths", "it loads code"),
 ];
-const POSITIONS: &str = "positions follow what is done, never what was fetched";
+const COMMITS_ARE_MANAGED: &str = "offsets are committed when messages are done, not when they are fetched";
 
-/// All options; the setters with their documentation are on [`Subscriber`](crate::consumer::Subscriber).
+/// A subscription's settings. They are documented on [`Subscriber`](crate::Subscriber).
 #[derive(Clone)]
 pub(crate) struct Options {
     pub(crate) workers: usize,
@@ -49,12 +49,12 @@ pub(crate) struct Options {
     pub(crate) ordering: Ordering,
     pub(crate) work_stealing: bool,
     pub(crate) stuck_after: Duration,
-    /// In place of `workers`, when set.
+    /// Overrides `workers`.
     pub(crate) adaptive: Option<RangeInclusive<usize>>,
-    /// Messages per second, and how many at once.
+    /// Messages per second, and the burst size.
     pub(crate) rate: Option<(u32, u32)>,
     pub(crate) retry: RetryPolicy,
-    /// In place of the handle's.
+    /// Overrides the handle's dead-letter sink.
     pub(crate) dead_letters: Option<Arc<dyn DeadLetterSink>>,
     pub(crate) buffer: Load,
     pub(crate) ahead: usize,
@@ -67,7 +67,7 @@ pub(crate) struct Options {
     pub(crate) properties: Vec<(String, String)>,
 }
 
-/// The limits that a member keeps.
+/// The settings that the poll loop needs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MemberLimits {
     pub(crate) buffer: Load,
@@ -76,17 +76,17 @@ pub(crate) struct MemberLimits {
     pub(crate) commit_interval: Duration,
 }
 
-/// When a departure stops waiting for the old cluster.
+/// When a manual switch stops waiting for the old cluster to drain.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DrainTimeouts {
-    /// Without progress of the group.
+    /// How long the group may make no progress.
     pub(crate) stalled: Duration,
-    /// Without an answer of the cluster.
+    /// How long the cluster may be unreachable.
     pub(crate) unreachable: Duration,
 }
 
 impl fmt::Debug for Options {
-    /// Values of properties are left out: an application may have set a password.
+    /// Omits property values, which may include passwords.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = self.properties.iter().map(|(name, _)| name).collect();
         f.debug_struct("Options")
@@ -138,7 +138,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The number of workers, when all options fit.
+    /// Validates the options and returns the initial number of workers.
     pub(crate) fn check(&self) -> Result<NonZeroUsize, String> {
         let Some(workers) = NonZeroUsize::new(self.workers) else {
             return Err("workers is 0; at least 1 is needed".to_owned());
@@ -150,7 +150,7 @@ impl Options {
             return Err("max_ahead must be at least 1".to_owned());
         }
         if self.commit_interval.is_zero() {
-            return Err("commit_interval is 0; choose at least some milliseconds".to_owned());
+            return Err("commit_interval is 0; set at least a few milliseconds".to_owned());
         }
         if self.stuck_after.is_zero() {
             return Err(
@@ -163,8 +163,8 @@ impl Options {
         let interval = max_poll_interval(&self.properties);
         if self.drain_limit.saturating_mul(2) > interval {
             return Err(format!(
-                "drain_limit {:?} must be at most half of max.poll.interval.ms ({interval:?}): while handlers are \
-                 waited for the client is not polled, and the group would expel this member",
+                "drain_limit {:?} must be at most half of max.poll.interval.ms ({interval:?}): the client is not \
+                 polled while it waits for handlers, so the group would evict it",
                 self.drain_limit
             ));
         }
@@ -173,29 +173,29 @@ impl Options {
         Ok(adaptive.map_or(workers, |workers| *workers.start()))
     }
 
-    /// The first property that is not the application's to set, and why.
+    /// Returns the first reserved property that is set, with its advice.
     fn reserved(&self) -> Option<&'static (&'static str, &'static str)> {
         self.properties.iter().find_map(|(set, _)| RESERVED.iter().find(|(name, _)| name == set))
     }
 
-    /// The bounds of the number of workers, where it is found out.
+    /// Returns the bounds for adaptive concurrency, if it is enabled.
     pub(crate) fn adaptive(&self) -> Result<Option<RangeInclusive<NonZeroUsize>>, String> {
         let Some(bounds) = &self.adaptive else { return Ok(None) };
         match (NonZeroUsize::new(*bounds.start()), NonZeroUsize::new(*bounds.end())) {
             (Some(min), Some(max)) if min <= max => Ok(Some(min..=max)),
-            _ => {
-                Err(format!("adaptive {bounds:?} workers; at least 1 is needed, and the first is the least"))
-            }
+            _ => Err(format!(
+                "adaptive {bounds:?} workers; the range must be ascending and start at 1 or more"
+            )),
         }
     }
 
-    /// The rate limit.
+    /// Returns the rate limit, if there is one.
     pub(crate) fn rate(&self) -> Result<Option<Rate>, String> {
         let Some((messages, burst)) = self.rate else { return Ok(None) };
         match (NonZeroU32::new(messages), NonZeroU32::new(burst)) {
             (Some(messages), Some(burst)) => Ok(Some(Rate::per_second(messages).burst(burst))),
             _ => Err(format!(
-                "rate_limit of {messages} messages per second, {burst} at once; at least 1 of each is needed"
+                "rate_limit of {messages} messages per second with a burst of {burst}; both must be at least 1"
             )),
         }
     }
@@ -210,7 +210,7 @@ impl Options {
     }
 }
 
-/// How long a client with these properties may go without a poll until its group expels it.
+/// Returns the effective `max.poll.interval.ms`.
 pub(crate) fn max_poll_interval(properties: &[(String, String)]) -> Duration {
     let set = properties.iter().rev().find(|(name, _)| name == "max.poll.interval.ms");
     set.and_then(|(_, value)| value.parse().ok()).map_or(MAX_POLL_INTERVAL, Duration::from_millis)
@@ -227,17 +227,17 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_fit() {
+    fn the_defaults_are_valid() {
         assert!(Options::default().check().is_ok());
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_the_numbers() {
+    fn invalid_options_are_rejected_by_name() {
         assert!(refused(|o| o.workers = 0).contains("workers"));
         assert!(refused(|o| o.rate = Some((0, 1))).contains("rate_limit"));
         assert!(refused(|o| o.rate = Some((1, 0))).contains("rate_limit"));
         assert!(refused(|o| o.adaptive = Some(0..=1)).contains("adaptive"));
-        #[expect(clippy::reversed_empty_ranges, reason = "that is what is refused")]
+        #[expect(clippy::reversed_empty_ranges, reason = "the test is that this is rejected")]
         let reversed = Some(3..=2);
         assert!(refused(|o| o.adaptive = reversed).contains("adaptive"));
         assert!(refused(|o| o.buffer.bytes = 0).contains("max_buffered_bytes"));

@@ -1,4 +1,4 @@
-//! How a subscription comes by its partitions, and where its positions are kept.
+//! Subscription modes: group member, broadcast or standalone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,43 +13,42 @@ use zms_core::{
 use super::{offset_store::OffsetStores, tags::Tags};
 use crate::engine::{CommittedOffset, Membership};
 
-/// What a subscription was told about it; the setters with their documentation are on
-/// [`Subscriber`](crate::consumer::Subscriber).
+/// The options that select the mode. They are documented on [`Subscriber`](crate::Subscriber).
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ModeOptions {
     pub(crate) broadcast: bool,
     pub(crate) standalone: bool,
-    /// Of a standalone subscription; `None`: all that there are.
+    /// Standalone only. `None` means all partitions.
     pub(crate) partitions: Option<BTreeSet<i32>>,
-    /// Of a standalone subscription: the name under which positions are kept at the broker.
+    /// Standalone only: the group id under which offsets are committed.
     pub(crate) positions_as: Option<String>,
-    /// Of a standalone subscription, by cluster.
+    /// Standalone only: start offsets by cluster and partition.
     pub(crate) start_at: BTreeMap<String, BTreeMap<i32, i64>>,
     pub(crate) instance: Option<String>,
-    /// Wins over the registry.
+    /// Overrides the registry.
     pub(crate) consume_from: Option<ConsumeFrom>,
     pub(crate) tags: Option<Tags>,
 }
 
-/// How it is done on one cluster.
+/// How a client gets its partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// As a member of the group.
+    /// The group's coordinator assigns them.
     Member,
-    /// By itself.
+    /// The client assigns them itself.
     ManualAssign(ManualAssign),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ManualAssign {
-    /// `None`: all that there are.
+    /// `None` means all partitions.
     pub(crate) partitions: Option<BTreeSet<i32>>,
-    /// The name under which positions are kept at the broker; `None`: they are kept in this process.
+    /// The group id under which offsets are committed. `None` keeps them in memory.
     pub(crate) positions: Option<GroupName>,
 }
 
 impl Mode {
-    /// As the options and the group's present route say.
+    /// Derives the mode from the options and the group's current route.
     pub(crate) fn of(options: &ModeOptions, route: &GroupRoute) -> Result<Self, String> {
         if options.standalone {
             let positions = options.positions_as.as_ref().map(GroupName::new).transpose();
@@ -72,7 +71,7 @@ impl Mode {
         }
     }
 
-    /// The name under which positions are committed. Without one the client still needs one to be opened with.
+    /// Returns the client's group id. A client needs one even if it never commits.
     pub(crate) fn group<'a>(&'a self, route: &'a GroupRoute) -> &'a GroupName {
         match self {
             Self::ManualAssign(ManualAssign { positions: Some(positions), .. }) => positions,
@@ -88,12 +87,12 @@ fn broadcast(options: &ModeOptions, group: &GroupName) -> Result<ManualAssign, S
 }
 
 impl ModeOptions {
-    /// Whether it takes its partitions by itself, whatever the registry says of its group.
+    /// Returns `true` if the options require manual assignment, regardless of the registry.
     pub(crate) fn is_manual_assign(&self) -> bool {
         self.standalone || self.broadcast
     }
 
-    /// Whether all options fit one another.
+    /// Checks that the options are consistent.
     pub(crate) fn check(&self, route: &GroupRoute) -> Result<(), String> {
         Mode::of(self, route)?;
         let for_standalone = [
@@ -104,7 +103,7 @@ impl ModeOptions {
         let set = for_standalone.into_iter().find(|(_, set)| *set && !self.standalone);
         if let Some((option, _)) = set {
             return Err(format!(
-                "{option} is for standalone subscriptions; a group's members are told by the group"
+                "{option} is for standalone subscriptions; the group manages its members' partitions and offsets"
             ));
         }
         if self.standalone && self.broadcast {
@@ -112,7 +111,7 @@ impl ModeOptions {
         }
         if self.positions_as.is_some() && !self.start_at.is_empty() {
             return Err(
-                "start_at and positions_as exclude one another: positions are kept here or at the broker"
+                "start_at and positions_as exclude each other: offsets are stored by either the application or the broker"
                     .to_owned(),
             );
         }
@@ -123,33 +122,33 @@ impl ModeOptions {
         }
     }
 
-    /// Ledgers that begin with the positions given.
+    /// Creates the in-memory offset stores, seeded from `start_at`.
     pub(crate) fn offset_stores(&self) -> Result<OffsetStores, String> {
         let offset_stores = OffsetStores::default();
         for (cluster, offsets) in &self.start_at {
             let cluster = ClusterName::new(cluster).map_err(|error| format!("start_at: {error}"))?;
             let position =
                 |(&partition, &offset)| CommittedOffset { partition, offset, metadata: String::new() };
-            offset_stores.of(&cluster).keep(offsets.iter().map(position));
+            offset_stores.of(&cluster).commit(offsets.iter().map(position));
         }
         Ok(offset_stores)
     }
 
-    /// The application has positions, but none on this cluster: its topic has moved here meanwhile.
+    /// Returns `true` if `start_at` names only other clusters, which means that the topic has migrated since.
     pub(crate) fn has_offsets_only_elsewhere(&self, cluster: &ClusterName) -> bool {
         !self.start_at.is_empty() && !self.start_at.contains_key(cluster.as_str())
     }
 }
 
-/// How a group shares its partitions among its members.
+/// The partition assignor of a consumer group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AssignmentStrategy {
-    /// Members keep what they have; only what moves stands still during a rebalance.
+    /// `cooperative-sticky`: a rebalance pauses only the partitions that change owner.
     CooperativeSticky,
-    /// Each member gets a range of numbers. All partitions of the group stand still during a rebalance.
+    /// `range`: each member gets consecutive partitions. A rebalance pauses all partitions.
     Range,
-    /// Partitions are dealt out in turn. All partitions of the group stand still during a rebalance.
+    /// `roundrobin`: partitions are assigned to the members in turn. A rebalance pauses all partitions.
     RoundRobin,
 }
 
@@ -168,29 +167,29 @@ mod tests {
     use super::*;
     use crate::consumer::cutover::itinerary::tests::route;
 
-    fn told(change: impl FnOnce(&mut ModeOptions)) -> ModeOptions {
+    fn options_with(change: impl FnOnce(&mut ModeOptions)) -> ModeOptions {
         let mut options = ModeOptions::default();
         change(&mut options);
         options
     }
 
     #[test]
-    fn the_registry_or_the_service_may_say_broadcast() {
+    fn the_registry_or_the_application_can_select_broadcast() {
         let mut route = GroupRoute::clone(&route("a", None, "h:1"));
         assert_eq!(Mode::of(&ModeOptions::default(), &route), Ok(Mode::Member));
         let broadcast = |positions| Mode::ManualAssign(ManualAssign { partitions: None, positions });
-        assert_eq!(Mode::of(&told(|o| o.broadcast = true), &route), Ok(broadcast(None)));
+        assert_eq!(Mode::of(&options_with(|o| o.broadcast = true), &route), Ok(broadcast(None)));
         route.broadcast = true;
         assert_eq!(Mode::of(&ModeOptions::default(), &route), Ok(broadcast(None)));
-        let named = told(|o| o.instance = Some("pod-1".to_owned()));
+        let named = options_with(|o| o.instance = Some("pod-1".to_owned()));
         let kept = GroupName::new("billing.pod-1").unwrap();
         assert_eq!(Mode::of(&named, &route), Ok(broadcast(Some(kept))));
     }
 
     #[test]
-    fn what_does_not_fit_is_refused() {
+    fn conflicting_options_are_rejected() {
         let route = route("a", None, "h:1");
-        let refused = |change: fn(&mut ModeOptions)| told(change).check(&route).unwrap_err();
+        let refused = |change: fn(&mut ModeOptions)| options_with(change).check(&route).unwrap_err();
         assert!(refused(|o| o.partitions = Some([0].into())).contains("standalone"));
         assert!(refused(|o| (o.standalone, o.broadcast) = (true, true)).contains("broadcast"));
         assert!(refused(|o| (o.standalone, o.partitions) = (true, Some([].into()))).contains("empty"));

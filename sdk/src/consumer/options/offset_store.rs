@@ -1,19 +1,19 @@
-//! Positions that are kept in this process and nowhere else.
+//! In-memory offset storage for subscriptions that do not commit to the broker.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use zms_core::metadata::name::ClusterName;
 
 use crate::engine::{
     AssignmentListener, CommittedOffset, ConsumerControl, EngineError, LogRange, Start, TopicMetadata,
 };
 
-/// The positions of one cluster. They outlive its clients, so that one that is replaced goes on where the last one was.
+/// The offsets for one cluster. The store outlives clients, so a replacement client resumes where the last one stopped.
 #[derive(Debug, Default)]
 pub(crate) struct InMemoryOffsetStore(Mutex<BTreeMap<i32, CommittedOffset>>);
 
-/// The ledgers of a subscription. A topic's offsets are another matter on each cluster.
+/// A subscription's offset stores, one per cluster because offsets differ between clusters.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetStores(Mutex<BTreeMap<ClusterName, Arc<InMemoryOffsetStore>>>);
 
@@ -30,28 +30,23 @@ impl OffsetStores {
 }
 
 impl InMemoryOffsetStore {
-    pub(crate) fn keep(&self, positions: impl IntoIterator<Item = CommittedOffset>) {
-        self.lock().extend(positions.into_iter().map(|position| (position.partition, position)));
+    pub(crate) fn commit(&self, offsets: impl IntoIterator<Item = CommittedOffset>) {
+        self.0.lock().extend(offsets.into_iter().map(|offset| (offset.partition, offset)));
     }
 
-    fn known(&self, partitions: &[i32]) -> Vec<CommittedOffset> {
-        let kept = self.lock();
-        partitions.iter().filter_map(|partition| kept.get(partition).cloned()).collect()
-    }
-
-    // Short: positions are copied in and out.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<i32, CommittedOffset>> {
-        self.0.lock()
+    fn committed(&self, partitions: &[i32]) -> Vec<CommittedOffset> {
+        let stored = self.0.lock();
+        partitions.iter().filter_map(|partition| stored.get(partition).cloned()).collect()
     }
 }
 
-/// A control that keeps positions in a ledger, if there is one; all else it passes on.
-pub(crate) struct Kept<'a> {
+/// Redirects commits and committed offset lookups to the in-memory store, if there is one.
+pub(crate) struct StoreControl<'a> {
     pub(crate) control: &'a dyn ConsumerControl,
     pub(crate) offset_store: Option<&'a InMemoryOffsetStore>,
 }
 
-impl ConsumerControl for Kept<'_> {
+impl ConsumerControl for StoreControl<'_> {
     fn pause(&self, partitions: &[i32]) {
         self.control.pause(partitions);
     }
@@ -60,29 +55,29 @@ impl ConsumerControl for Kept<'_> {
         self.control.resume(partitions);
     }
 
-    fn seek(&self, partition: i32, start: Start, limit: Duration) -> Result<(), EngineError> {
-        self.control.seek(partition, start, limit)
+    fn seek(&self, partition: i32, start: Start, timeout: Duration) -> Result<(), EngineError> {
+        self.control.seek(partition, start, timeout)
     }
 
-    fn commit(&self, positions: &[CommittedOffset]) -> Result<(), EngineError> {
+    fn commit(&self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
         match self.offset_store {
             Some(offset_store) => {
-                offset_store.keep(positions.iter().cloned());
+                offset_store.commit(offsets.iter().cloned());
                 Ok(())
             }
-            None => self.control.commit(positions),
+            None => self.control.commit(offsets),
         }
     }
 
-    fn committed(&self, partitions: &[i32], limit: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
+    fn committed(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
         match self.offset_store {
-            Some(offset_store) => Ok(offset_store.known(partitions)),
-            None => self.control.committed(partitions, limit),
+            Some(offset_store) => Ok(offset_store.committed(partitions)),
+            None => self.control.committed(partitions, timeout),
         }
     }
 
-    fn log_ranges(&self, partitions: &[i32], limit: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
-        self.control.log_ranges(partitions, limit)
+    fn log_ranges(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
+        self.control.log_ranges(partitions, timeout)
     }
 
     fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
@@ -93,26 +88,27 @@ impl ConsumerControl for Kept<'_> {
         &self,
         partitions: &[i32],
         timestamp_ms: i64,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
-        self.control.offsets_for_times(partitions, timestamp_ms, limit)
+        self.control.offsets_for_times(partitions, timestamp_ms, timeout)
     }
 }
 
-/// Lets a listener see such a control.
-pub(crate) struct KeptListener {
+/// Gives a listener a [`StoreControl`] in place of the client's own control.
+pub(crate) struct StoreListener {
     pub(crate) listener: Arc<dyn AssignmentListener>,
     pub(crate) offset_store: Option<Arc<InMemoryOffsetStore>>,
 }
 
-impl AssignmentListener for KeptListener {
+impl AssignmentListener for StoreListener {
     fn assigned(&self, control: &dyn ConsumerControl, partitions: &[i32]) -> Vec<(i32, Start)> {
-        self.listener.assigned(&Kept { control, offset_store: self.offset_store.as_deref() }, partitions)
+        self.listener
+            .assigned(&StoreControl { control, offset_store: self.offset_store.as_deref() }, partitions)
     }
 
     fn revoked(&self, control: &dyn ConsumerControl, partitions: &[i32], lost: bool) {
         self.listener.revoked(
-            &Kept { control, offset_store: self.offset_store.as_deref() },
+            &StoreControl { control, offset_store: self.offset_store.as_deref() },
             partitions,
             lost,
         );

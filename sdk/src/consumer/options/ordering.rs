@@ -1,24 +1,24 @@
-//! Which messages keep their order.
+//! The ordering guarantee of a subscription.
 
-/// Which messages are handled one at a time and in the order of their offsets. The order holds across retries, changes of
-/// the number of workers, rebalances and replaced clients; what may be handled at the same time is handled by whichever
-/// number of workers there is.
+/// Selects which messages are handled one at a time, in offset order. The order holds across retries, resizes,
+/// rebalances and client replacements.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Ordering {
-    /// Those of a partition. A partition belongs to worker `partition % workers`, which handles about 64 of its messages
-    /// and then goes on to its next partition; more workers than partitions are of no use. A partition whose message waits
-    /// for a retry does not hold up the others of its worker, but a slow handler call does, unless
-    /// [`work_stealing`](crate::Subscriber::work_stealing) is on.
+    /// Messages of a partition are handled in order.
+    ///
+    /// A partition belongs to worker `partition % workers`, which handles about 64 messages before it turns to its next
+    /// partition. Workers beyond the number of partitions stay idle. A retry delay does not block the worker's other
+    /// partitions, but a slow handler call does, unless [`work_stealing`](crate::Subscriber::work_stealing) is on.
     #[default]
     Partition,
-    /// Those of a partition that have the same key, on any worker: no two keys hold each other up while a worker is
-    /// free, and a message that waits for a retry holds up its key alone. Messages without a key have no order among
-    /// themselves; an empty key is a key. Two keys share an order once in about 2^64 pairs.
+    /// Messages with the same partition and key are handled in order, on any worker.
     ///
-    /// Offsets behind an unfinished one are handled, but the position to commit stays before it; see
-    /// [`Inspection`](crate::consumer::Inspection).
+    /// A slow key or a retry delay does not block other keys. Messages without a key are unordered, but an empty key
+    /// counts as a key. Keys are compared by a 64-bit hash, and two that collide share one order.
+    ///
+    /// Messages after an unfinished one are handled, but the committed offset stays below it.
     Key,
-    /// None. Each message is handled on its own, by any worker.
+    /// Each message is handled independently, on any worker.
     Unordered,
 }

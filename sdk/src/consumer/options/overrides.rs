@@ -1,4 +1,4 @@
-//! What the registry sets for a group's consumers.
+//! Validates a group's consumer settings from the registry and converts them to librdkafka properties.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use zms_core::{
     routing::route::GroupRoute,
 };
 
-/// The SDK's own names of durations in a group's node, and the properties that they stand for.
+/// The duration settings of a group's entry, and the properties that they set.
 const DURATIONS: [(&str, &str); 2] =
     [("maxPollInterval", "max.poll.interval.ms"), ("sessionTimeout", "session.timeout.ms")];
 
@@ -17,13 +17,13 @@ const DURATIONS: [(&str, &str); 2] =
 /// that the registry may not set, as consumers do.
 ///
 /// # Errors
-/// Which setting cannot be read, and what is accepted.
+/// Describes the invalid setting and the accepted values.
 pub fn check_overrides(group: &BTreeMap<String, String>) -> Result<(), String> {
     check_values(group)?;
     check_session(&properties(group, &[])?)
 }
 
-/// As [`check_overrides`], and also against the properties of the group's cluster.
+/// Like [`check_overrides`], but also checks the settings against the properties of the group's cluster.
 ///
 /// # Errors
 /// The setting that librdkafka would refuse, and what it expects.
@@ -45,7 +45,7 @@ pub(crate) fn usable(
     (settings, refused)
 }
 
-/// One line about refused settings; `None` when there are none.
+/// Describes the refused settings in one line, if there are any.
 pub(crate) fn describe_refused(refused: &[Dropped]) -> Option<String> {
     let reasons: Vec<&str> = refused.iter().map(|it| it.reason.as_str()).collect();
     (!reasons.is_empty()).then(|| reasons.join("; "))
@@ -73,8 +73,8 @@ fn check_values(group: &BTreeMap<String, String>) -> Result<(), String> {
     Ok(())
 }
 
-/// librdkafka opens no consumer whose session outlasts the longest time between two polls. With the group protocol
-/// `consumer`, where sessions and assignment are the broker's, it takes no word about them.
+/// librdkafka rejects a session timeout above the poll interval. With `group.protocol=consumer` it also rejects any
+/// session or assignor setting, because the broker controls those.
 fn check_session(properties: &[(String, String)]) -> Result<(), String> {
     let set =
         |name: &str| properties.iter().rfind(|(known, _)| known == name).map(|(_, value)| value.as_str());
@@ -84,24 +84,24 @@ fn check_session(properties: &[(String, String)]) -> Result<(), String> {
         return match brokers.into_iter().find(|name| set(name).is_some()) {
             None => Ok(()),
             Some(name) => {
-                Err(format!("{name} cannot be set beside group.protocol=consumer: the broker decides on it"))
+                Err(format!("{name} cannot be set with group.protocol=consumer: the broker controls it"))
             }
         };
     }
     match (millis("session.timeout.ms", 45_000), millis("max.poll.interval.ms", 300_000)) {
         (Some(session), Some(poll)) if session > poll => Err(format!(
-            "the session must not outlast the longest time between polls: session.timeout.ms is {session} ms, \
+            "the session timeout must not exceed the poll interval: session.timeout.ms is {session} ms, \
              max.poll.interval.ms is {poll} ms"
         )),
         _ => Ok(()),
     }
 }
 
-/// Properties to open a client with: those of the group's that the registry may set, then the subscription's own, which
-/// win.
+/// Returns a client's properties: the group's permitted settings, followed by the subscription's own, which override
+/// them.
 ///
-/// A session shorter than librdkafka's default heartbeat (3 s) needs a shorter heartbeat too: Kafka's advice is a
-/// third of it.
+/// A session timeout also sets the heartbeat interval to a third of it, as Kafka recommends. Otherwise a short session
+/// could expire between librdkafka's default 3 s heartbeats.
 pub(crate) fn properties(
     group: &BTreeMap<String, String>,
     own: &[(String, String)],
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_registry_may_not_set_is_passed_over() {
+    fn settings_that_the_registry_may_not_set_are_ignored() {
         let group = map(&[
             ("plugin.library.paths", "evil.so"),
             ("fetch.min.bytes", "7"),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_is_what_no_consumer_can_be_created_with() {
+    fn validation_agrees_with_librdkafka() {
         let cases = [
             ("sessionTimeout=6s", true),
             ("sessionTimeout=2h", false),
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn the_subscriptions_own_come_last_and_win() {
+    fn the_subscriptions_properties_override_the_groups() {
         let own = [("fetch.min.bytes".to_owned(), "1".to_owned())];
         let both = properties(&map(&[("fetch.min.bytes", "7")]), &own).unwrap();
         assert_eq!(shown(&both), "fetch.min.bytes=7 fetch.min.bytes=1");

@@ -1,22 +1,22 @@
-//! Which messages a subscription wants, by tag.
+//! Filters messages by tag.
 
 use std::collections::BTreeSet;
 
 use crate::message::{TAG_HEADER, headers::Headers};
 
-/// The tags wanted; never none.
+/// A non-empty set of accepted tags.
 #[derive(Debug, Clone)]
 pub(crate) struct Tags(BTreeSet<Box<[u8]>>);
 
 impl Tags {
-    /// `None` when all messages are wanted.
+    /// Returns `None` if `tags` is empty, which means no filter.
     pub(crate) fn new(tags: impl IntoIterator<Item = impl Into<String>>) -> Option<Self> {
         let tags: BTreeSet<_> =
             tags.into_iter().map(|tag| tag.into().into_bytes().into_boxed_slice()).collect();
         (!tags.is_empty()).then_some(Self(tags))
     }
 
-    /// Whether a message with these headers is wanted. A message without a tag is not.
+    /// Returns `true` if the message's tag is accepted. A message without a tag is not.
     pub(crate) fn admit(&self, headers: Headers<'_>) -> bool {
         let tag = headers.last(TAG_HEADER).and_then(|header| header.value);
         tag.is_some_and(|tag| self.0.contains(tag))

@@ -1,7 +1,8 @@
-//! What a subscription counts.
+//! A subscription's counters.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use crossbeam_utils::CachePadded;
 use zms_core::{
     consumer::backpressure::Load,
     stats::{histogram::Histogram, statistics::Totals},
@@ -15,13 +16,13 @@ macro_rules! counters {
         #[derive(Debug, Default)]
         pub(crate) struct Stats {
             $(pub(crate) $name: Counter,)*
-            /// A part of those handled.
+            /// The part of `handled` that workers count.
             pub(crate) handled_by: ByWorker,
-            /// How long calls of the handler took, in microseconds.
+            /// Handler latency in microseconds.
             pub(crate) times: Histogram,
         }
 
-        /// Counts since the subscription began.
+        /// Counters since the subscription started.
         #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
         #[serde(rename_all = "camelCase")]
         #[non_exhaustive]
@@ -40,43 +41,43 @@ macro_rules! counters {
 }
 
 counters! {
-    /// Messages over: done, skipped or dead-lettered.
+    /// Messages that are done, skipped or dead-lettered.
     handled,
-    /// Messages passed over because the subscription does not want their tag.
+    /// Messages dropped by the tag filter.
     filtered,
-    /// Runs of a handler that failed, panics included.
+    /// Failed attempts, including panics.
     failures,
-    /// Runs after the first of a message.
+    /// Attempts after a message's first.
     retries,
-    /// Runs that panicked.
+    /// Handler calls that panicked.
     panics,
-    /// Messages that used up their attempts and are tried on; each counted once.
+    /// Messages that exhausted their attempts and continued to be retried. Each is counted once.
     blocked,
-    /// Messages given up by [`Exhausted::Skip`](crate::consumer::Exhausted::Skip).
+    /// Messages skipped under [`Exhausted::Skip`](crate::consumer::Exhausted::Skip).
     skipped,
     /// Dead letters that were acknowledged.
     dead_lettered,
-    /// Attempts to send a dead letter that failed; each is repeated, and its message waits.
+    /// Failed attempts to send a dead letter. Each is retried while its message stays blocked.
     dead_letter_failures,
-    /// Handlers that ended after their assignment did; their messages are handled again by the next owner.
+    /// Messages that finished after their partition was revoked. The next owner handles them again.
     late_completions,
-    /// Messages dropped unhandled because their assignment ended; they are delivered again to the next owner.
+    /// Fetched messages that were discarded because their assignment ended. The next owner handles them.
     dropped,
-    /// Messages not handled again: the commit that a partition began from named them as done.
+    /// Messages skipped because the commit metadata listed them as done.
     already_done,
-    /// Commits that the broker took.
+    /// Successful commits.
     commits,
-    /// Commits that failed; the newest positions are committed again later.
+    /// Failed commits. The next commit carries the latest offsets.
     commit_failures,
-    /// Times that partitions were given to this member.
+    /// Times that partitions were assigned to this member.
     assignments,
-    /// Times that partitions were taken from this member.
+    /// Times that partitions were revoked from this member.
     revocations,
-    /// Times that partitions were lost: taken without a chance to commit.
+    /// Times that partitions were lost, which leaves no chance to commit.
     losses,
-    /// Revocations at which handlers were still running at the drain limit.
+    /// Times that handlers were still running when `drain_limit` expired.
     drain_timeouts,
-    /// Logs that started over below what was read.
+    /// Times that a partition was rewound because its log was truncated or replaced.
     rewinds,
     /// Times that a partition's offset was reset: it was outside the log, or the topic was recreated.
     offset_resets,
@@ -92,18 +93,18 @@ counters! {
     passed_over_seek,
     /// Errors that a client reported while polling.
     poll_errors,
-    /// Openings of a client that failed.
+    /// Failed attempts to create a client.
     open_failures,
     /// Clients replaced on the same cluster.
     rebuilds,
-    /// Moves to another cluster.
+    /// Switches to another cluster.
     switches,
-    /// Moves that left messages on the old cluster unhandled.
+    /// Switches that left unhandled messages on the old cluster.
     forced_switches,
 }
 
 impl Stats {
-    /// As statistics tell it: given up is not succeeded.
+    /// Returns the totals for ZMS's statistics, where skipped and dead-lettered messages are not successes.
     pub(crate) fn totals(&self) -> Totals {
         let Counts { handled, skipped, dead_lettered, failures, .. } = self.snapshot();
         let succeeded = handled.saturating_sub(skipped + dead_lettered);
@@ -111,26 +112,21 @@ impl Stats {
     }
 }
 
-/// A number that many workers count at once, each for itself: one memory cell for all would be what they wait for.
+/// A counter that is sharded by worker, so that workers do not contend for one cache line.
 #[derive(Debug, Default)]
-pub(crate) struct ByWorker([Padded; 16]);
-
-/// Alone on its cache line, and on the one that is fetched with it.
-#[derive(Debug, Default)]
-#[repr(align(128))]
-struct Padded(Counter);
+pub(crate) struct ByWorker([CachePadded<Counter>; 16]);
 
 impl ByWorker {
-    pub(crate) fn one(&self, worker: usize) {
-        self.0[worker % self.0.len()].0.increment();
+    pub(crate) fn increment(&self, worker: usize) {
+        self.0[worker % self.0.len()].increment();
     }
 
     fn value(&self) -> u64 {
-        self.0.iter().map(|part| part.0.value()).sum()
+        self.0.iter().map(|part| part.value()).sum()
     }
 }
 
-/// Messages of the subscription in memory: queued, running or waiting for a retry, of all assignments present and past.
+/// The messages in memory: queued, running or waiting for a retry, including those of ended assignments.
 #[derive(Debug, Default)]
 pub(crate) struct Gauge {
     messages: AtomicUsize,

@@ -1,4 +1,4 @@
-//! Why a subscription could not begin or did not end as asked.
+//! Errors from starting, running and shutting down a subscription.
 
 use std::{io, time::Duration};
 
@@ -6,62 +6,61 @@ use zms_core::metadata::name::{GroupName, NameError};
 
 use crate::routing::ResolveError;
 
-/// Why a subscription could not begin.
+/// Error from starting a subscription.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum SubscribeError {
-    /// The name is not one.
+    /// The group or topic name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// The group does not lead to a cluster. Register it, or restore the registry.
+    /// The group cannot be resolved to a cluster. Register it, or restore the registry.
     #[error(transparent)]
     Unresolved(#[from] ResolveError),
-    /// This handle subscribes to the group already. More workers on that subscription do what a second one would;
-    /// or shut it down first.
+    /// This handle already subscribes to the group. Add workers to that subscription, or shut it down first.
     #[error(
-        "group {group} is subscribed to already by this handle (or that subscription is still ending); use more workers, or await its shutdown first"
+        "group {group} already has a subscription on this handle (possibly one that is still closing); use more workers, or await its shutdown first"
     )]
     AlreadySubscribed {
         /// The group.
         group: GroupName,
     },
-    /// An option is out of range, or two do not fit one another.
+    /// An option is out of range, or two options conflict.
     #[error("group {group}: {reason}")]
     Option {
         /// The group.
         group: GroupName,
-        /// Which option, its value, and what is allowed.
+        /// The option, its value, and the allowed values.
         reason: String,
     },
-    /// A handler that is a future needs a Tokio runtime, and none runs here.
+    /// An async handler was given outside a Tokio runtime.
     #[error("group {group}: subscribe from within a Tokio runtime")]
     NoRuntime {
         /// The group.
         group: GroupName,
     },
     /// A thread could not be started.
-    #[error("group {group}: no thread for the subscription: {source}")]
+    #[error("group {group}: cannot start a thread for the subscription: {source}")]
     Thread {
         /// The group.
         group: GroupName,
-        /// The operating system's answer.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
 crate::util::error::debug_as_display!(SubscribeError);
 
-/// Why a subscription is not ready.
+/// Error from [`Subscription::ready`](crate::Subscription::ready).
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotReady {
-    /// The client cannot be opened as things are. The subscription goes on trying; waiting again is useful once the
-    /// cause is mended.
+    /// The client cannot be created with the current settings. The subscription keeps retrying, so `ready` can succeed
+    /// once the cause is fixed.
     #[error("group {group} cannot join: {reason}")]
     Refused {
         /// The group.
         group: GroupName,
-        /// Why, with the cluster.
+        /// The cause, including the cluster's name.
         reason: String,
     },
     /// The subscription has ended.
@@ -70,33 +69,30 @@ pub enum NotReady {
         /// The group.
         group: GroupName,
     },
-    /// The subscription has ended by itself.
+    /// The subscription ended with a fault.
     #[error(transparent)]
     Failed(#[from] Fault),
 }
 
 crate::util::error::debug_as_display!(NotReady);
 
-/// Why a subscription ended by itself.
+/// The reason why a subscription ended without being shut down.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fault {
-    /// Another member has joined with the same instance id, and this one is out. Joining again would throw that one out in
-    /// turn, so this subscription ends. Give each instance an id of its own; while one instance takes the place of
-    /// another, this is how the earlier one ends.
-    #[error(
-        "group {group}: another member has joined as instance {instance}, and took this one's place: {reason}"
-    )]
+    /// Another member joined with the same instance id and fenced this one. Rejoining would fence the other in turn, so
+    /// the subscription ends. This is expected when an instance is replaced. Otherwise, give each instance its own id.
+    #[error("group {group}: fenced by another member with instance id {instance}: {reason}")]
     Fenced {
         /// The group.
         group: GroupName,
         /// The instance id.
         instance: String,
-        /// What the client reports.
+        /// The client's error.
         reason: String,
     },
-    /// The subscription's own thread has panicked; its messages are left to the group's other members. A defect of the SDK or
-    /// of its client library: please report it, with the panic's words from the log.
+    /// The poll thread panicked, and the group's other members take over its partitions. This is a bug in the SDK or
+    /// its client library. Please report it with the panic message from the log.
     #[error("group {group}: the subscription's thread panicked")]
     Panicked {
         /// The group.
@@ -104,26 +100,26 @@ pub enum Fault {
     },
 }
 
-/// Why a shutdown was not clean. The subscription has ended all the same, or goes on ending in the background.
+/// Error from an unclean shutdown. The subscription has still ended, or is closing in the background.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShutdownError {
-    /// Handlers did not end in time; their messages are not committed and will be handled again.
+    /// Handlers did not finish in time. Their messages are not committed and will be handled again.
     #[error(
-        "group {group}: {running} handlers still ran at the deadline; their messages will be handled again"
+        "group {group}: {running} handlers were still running at the deadline; their messages will be handled again"
     )]
     HandlersRunning {
         /// The group.
         group: GroupName,
-        /// How many.
+        /// The number of handlers still running.
         running: usize,
     },
-    /// The broker did not answer in time to commit and leave; this goes on in the background.
-    #[error("group {group}: not closed within {limit:?}; closing goes on in the background")]
+    /// The final commit or leaving the group timed out, and continues in the background.
+    #[error("group {group}: not closed within {limit:?}; closing continues in the background")]
     Unfinished {
         /// The group.
         group: GroupName,
-        /// The deadline given.
+        /// The shutdown timeout.
         limit: Duration,
     },
 }

@@ -1,4 +1,4 @@
-//! Whether a subscription works, for probes and for whoever has to be told.
+//! Subscription health, for probes and alerts.
 
 use std::time::SystemTime;
 
@@ -8,95 +8,94 @@ use zms_core::metadata::name::ClusterName;
 use super::error::Fault;
 use crate::util::serialize;
 
-/// Whether a subscription works.
+/// The health of a subscription.
 ///
 /// As JSON: `{"status":"degraded","causes":[{"cause":"broker","reason":"…","sinceMs":1700000000000}]}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "status", rename_all = "camelCase", rename_all_fields = "camelCase")]
 #[non_exhaustive]
 pub enum Health {
-    /// It has not had its first assignment yet. `causes` tells what it waits for beside the group, such as a cluster
-    /// that does not answer.
+    /// The subscription has not received its first assignment.
     Starting {
-        /// What is in the way, if anything.
+        /// Any problems that delay it, such as an unreachable cluster.
         causes: Vec<Cause>,
     },
-    /// All is well, also while the application or the registry has it paused.
+    /// The subscription works. This includes being paused by the application or suspended in the registry.
     Healthy,
-    /// It works on, but not with everything.
+    /// The subscription works only in part.
     Degraded {
-        /// Why; at least one.
+        /// At least one cause.
         causes: Vec<Cause>,
     },
-    /// It does not work, and will not until somebody mends the cause; it goes on trying, ever more slowly.
+    /// The subscription cannot work until the cause is fixed. It keeps retrying with backoff.
     Failed {
-        /// Why.
+        /// The cause.
         failure: Failure,
     },
-    /// It is being shut down, or has ended.
+    /// The subscription is shutting down or has ended.
     Stopped {
-        /// Why, if it has ended by itself.
+        /// The fault that ended it, if any.
         #[serde(serialize_with = "serialize::some_text")]
         fault: Option<Fault>,
     },
 }
 
 impl Health {
-    /// For a readiness probe: it handles messages, or would if there were any.
+    /// Returns `true` if the subscription can handle messages. Use it for a readiness probe.
     pub fn is_ready(&self) -> bool {
         matches!(self, Self::Healthy | Self::Degraded { .. })
     }
 
-    /// For a liveness probe. Only a subscription that has ended by itself is not alive; a restart mends nothing of the
-    /// rest, and one that failed opens its client anew, as a restart would.
+    /// Returns `false` only if the subscription ended with a fault. Use it for a liveness probe: in every other state
+    /// the subscription already recreates its client, so a restart would not help.
     pub fn is_alive(&self) -> bool {
         !matches!(self, Self::Stopped { fault: Some(_) })
     }
 }
 
-/// Why a subscription works only in part.
+/// A reason why a subscription is degraded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "cause", rename_all = "camelCase", rename_all_fields = "camelCase")]
 #[non_exhaustive]
 pub enum Cause {
-    /// The client reports errors that may pass: brokers that do not answer, a topic that is not there.
+    /// The client reports errors that may be transient, such as unreachable brokers or a missing topic.
     Broker {
-        /// The last one, in words.
+        /// The latest error.
         reason: String,
-        /// When the first of them came; as JSON `sinceMs`, since the Unix epoch.
+        /// The time of the first error. In JSON, `sinceMs` since the Unix epoch.
         #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
         since: SystemTime,
     },
-    /// Partitions in which a message has used up its attempts, or its dead letter is not taken; what is behind it in order
-    /// waits. [`Inspection`](crate::consumer::Inspection) shows the messages.
+    /// A message has exhausted its attempts or cannot be dead-lettered, and blocks the messages ordered after it.
+    /// [`Inspection`](crate::status::Inspection) shows which.
     Blocked {
-        /// Their numbers, in order.
+        /// The affected partitions, in ascending order.
         partitions: Vec<i32>,
     },
-    /// The topic moves, and the other cluster of the move does not let this subscription do its part. Messages flow; the move
-    /// waits.
+    /// The subscription's client on the other cluster of a migration is failing. Messages are still handled, but the
+    /// migration waits.
     Move {
         /// The other cluster.
         #[serde(serialize_with = "serialize::text")]
         cluster: ClusterName,
-        /// What the client there reports.
+        /// The error of the client on that cluster.
         reason: String,
     },
-    /// It holds no assignment now: its client is being opened anew, or the group is forming.
+    /// The subscription has no assignment, because its client is being recreated or the group is rebalancing.
     Joining {
-        /// Since when.
+        /// When this started.
         #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
         since: SystemTime,
     },
-    /// The registry is away. Messages flow; changes of the route are not seen.
+    /// The registry is unreachable. Messages are still handled, but route changes go unnoticed.
     RegistryAway {
-        /// Since when.
+        /// When this started.
         #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
         since: SystemTime,
     },
-    /// The thread that polls has not come round for long: a call to the client does not return.
+    /// The poll thread is stuck in a call to the client.
     Stalled {
-        /// When it was last seen.
+        /// When it last finished a poll.
         #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
         since: SystemTime,
     },
@@ -121,43 +120,42 @@ pub enum Cause {
     },
 }
 
-/// A failure that lasts until somebody mends its cause.
+/// A failure that persists until its cause is fixed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Failure {
-    /// Counts the failures of the subscription, from 1; a gap between two that were received was too fast for the
-    /// receiver.
+    /// The failure's sequence number, starting at 1. A gap means that the receiver fell behind.
     pub number: u64,
-    /// What kind.
+    /// The kind of failure.
     pub kind: PersistentFailureKind,
     /// The cluster.
     #[serde(serialize_with = "serialize::text")]
     pub cluster: ClusterName,
-    /// What the client reports.
+    /// The client's error.
     pub reason: String,
-    /// When it came first; as JSON `sinceMs`, since the Unix epoch.
+    /// When it first occurred. In JSON, `sinceMs` since the Unix epoch.
     #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
     pub since: SystemTime,
 }
 
-/// What kind of failure lasts.
+/// The kind of a persistent [`Failure`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub enum PersistentFailureKind {
-    /// No client can be opened: a property is refused, a secret cannot be read, or the cluster is another one than the
-    /// registry states. It is tried again with growing pauses.
+    /// The client cannot be created: a property is rejected, a secret cannot be read, or the cluster id differs from
+    /// the registry's. Retried with backoff.
     Refused,
-    /// The brokers do not know this client, or do not allow it the topic or the group. It goes on asking.
+    /// Authentication failed, or access to the topic or the group is denied. The client keeps retrying.
     Denied,
-    /// The brokers do not take the client as it is set. It goes on asking.
+    /// The brokers reject the client's configuration. The client keeps retrying.
     Unsuited,
-    /// The topic does not exist on its cluster, for half a minute already. It goes on looking.
+    /// The topic has been missing from its cluster for 30 seconds. The client keeps retrying.
     UnknownTopic,
-    /// The client had failed for good and was replaced; repeated, with growing pauses.
+    /// The client hit a fatal error and was replaced. Repeated replacements back off.
     Fatal,
-    /// The subscription has ended by itself.
+    /// The subscription ended with a [`Fault`].
     Ended,
     /// A batch is corrupt, or this build lacks its compression codec. Its partition stops there; the others continue.
     Undecodable,

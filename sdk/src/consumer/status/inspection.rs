@@ -1,4 +1,4 @@
-//! What a subscription shows of itself: the answer to "why is it stuck".
+//! A detailed snapshot of a subscription, for finding out why it is stuck.
 
 use std::time::Duration;
 
@@ -8,98 +8,98 @@ use zms_core::metadata::name::{ClusterName, TopicName};
 use super::counts::Counts;
 use crate::util::serialize;
 
-/// What a subscription is doing.
+/// The lifecycle state of a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub enum State {
-    /// No client is open: the first one is being opened, or the last attempt failed and is repeated.
+    /// No client exists yet, or creating one failed and is being retried.
     Opening,
-    /// A client is open and waits for its first partitions.
+    /// The client is waiting for its first assignment.
     Joining,
-    /// Member of the group with an assignment.
+    /// The subscription has an assignment.
     Running,
-    /// The group has moved to another cluster; what is left on the old one is handled first.
+    /// The group's route names another cluster, and the old one is being drained.
     Switching,
-    /// Being shut down.
+    /// The subscription is shutting down.
     Stopping,
-    /// Ended.
+    /// The subscription has ended.
     Closed,
 }
 
-/// A subscription at one moment.
+/// A snapshot of a subscription.
 ///
-/// It can be serialised, for an HTTP route for example. Names are those of the fields in `camelCase` and stay; fields may be
-/// added. Times have their unit in their name.
+/// It can be serialized, for example for an HTTP endpoint. Keys are the field names in `camelCase` and are stable,
+/// although new ones may be added. The keys of times include their unit.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Inspection {
-    /// What it is doing.
+    /// The lifecycle state.
     pub state: State,
-    /// The cluster that is handled now.
+    /// The cluster being consumed.
     #[serde(serialize_with = "serialize::text")]
     pub cluster: ClusterName,
-    /// The cluster that the group's route names; another one while switching.
+    /// The cluster in the group's route. It differs from `cluster` during a switch.
     #[serde(serialize_with = "serialize::text")]
     pub route: ClusterName,
-    /// The topic that is handled now.
+    /// The topic being consumed.
     #[serde(serialize_with = "serialize::text")]
     pub topic: TopicName,
     /// The present failure of opening or polling, in words; `None` when all is well.
     pub failure: Option<String>,
-    /// Messages in memory: queued, running, waiting for a retry, or done and held by neighbours that are not: memory is
-    /// freed some 64 messages at a time.
+    /// Messages in memory: queued, running or waiting for a retry. Memory is freed about 64 messages at a time, so this
+    /// includes done messages whose neighbours are unfinished.
     pub buffered_messages: usize,
-    /// Their bytes.
+    /// The size of the buffered messages.
     pub buffered_bytes: usize,
-    /// Counts since the subscription began.
+    /// Counters since the subscription started.
     pub counts: Counts,
-    /// Partitions held, in order.
+    /// The assigned partitions, in ascending order.
     pub partitions: Vec<PartitionView>,
-    /// The move of the topic that is under way, if one is.
+    /// The topic's migration, if one is running.
     pub moving: Option<MigrationView>,
 }
 
-/// A planned move of the topic, as a subscription sees it.
+/// A running migration as one subscription sees it.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct MigrationView {
-    /// Its id in the registry.
+    /// The migration's id.
     pub id: String,
-    /// How far it is, such as `prepare` or `drain`.
+    /// The phase, such as `prepare` or `drain`.
     pub phase: String,
-    /// The cluster that the topic leaves.
+    /// The source cluster.
     #[serde(serialize_with = "serialize::text")]
     pub from: ClusterName,
-    /// The cluster that it goes to.
+    /// The target cluster.
     #[serde(serialize_with = "serialize::text")]
     pub to: ClusterName,
-    /// What the move waits for here.
+    /// What this subscription must do before the migration can continue.
     pub waits_for: MigrationWait,
-    /// The other cluster that the subscription is on for the move; [`Inspection::partitions`] are those of
+    /// The subscription's client on the migration's other cluster. [`Inspection::partitions`] covers only
     /// [`Inspection::cluster`].
     pub beside: Option<SecondaryView>,
 }
 
-/// What a move waits for in one subscription.
+/// The step of one subscription that a migration is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "camelCase")]
 #[non_exhaustive]
 pub enum MigrationWait {
-    /// Nothing. If the move does not go on, it is for others.
+    /// The migration is not waiting for this subscription.
     Nothing,
-    /// The cluster that the topic goes to is to be joined.
+    /// The subscription must join the group on the target cluster.
     Target,
-    /// Messages on the cluster that is left are to be handled.
+    /// The subscription must drain the cluster that the topic is leaving.
     Messages {
-        /// The partitions that have some.
+        /// The partitions that are not drained yet.
         partitions: Vec<DrainLag>,
     },
 }
 
-/// The second cluster of a subscription whose topic moves.
+/// A subscription's second client during a migration.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -109,39 +109,39 @@ pub struct SecondaryView {
     pub cluster: ClusterName,
     /// The present failure of opening or polling, in words.
     pub failure: Option<String>,
-    /// Partitions held there, in order.
+    /// The partitions assigned on that cluster, in ascending order.
     pub partitions: Vec<PartitionView>,
 }
 
-/// One partition held.
+/// An assigned partition.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct PartitionView {
-    /// Its number.
+    /// The partition number.
     pub partition: i32,
-    /// The offset of the next message to handle; `None` while it is not known where to start.
+    /// The committable offset: every message below it is done. `None` until the start offset is known.
     pub position: Option<i64>,
-    /// The position last committed.
+    /// The committed offset.
     pub committed: Option<i64>,
-    /// The end of the log, as the last fetch found it: that of a paused partition may be old.
+    /// The log end offset as of the last fetch. It can be stale for a paused partition.
     pub log_end: Option<i64>,
-    /// Messages delivered from the position on: queued, running, waiting for a retry, or done behind one that is not.
+    /// Messages fetched from `position` on: queued, running, waiting for a retry, or done after an unfinished one.
     pub queued_messages: usize,
-    /// Bytes of those not done.
+    /// The size of the unfinished messages.
     pub queued_bytes: usize,
-    /// Messages that have used up their attempts and are tried on, or whose dead letter is not taken.
+    /// Messages that have exhausted their attempts and are still being retried, or that cannot be dead-lettered.
     pub blocked_messages: usize,
-    /// Why it is not fetched now.
+    /// Why fetching is paused, if it is.
     pub paused: Option<PauseReason>,
-    /// The message that holds the position.
+    /// The message that keeps `position` from advancing.
     pub oldest: Option<OldestView>,
-    /// The last failure, while its message is not done.
+    /// The latest failure, until its message is done.
     pub trouble: Option<FailingRecord>,
 }
 
 impl PartitionView {
-    /// How many offsets lie between the position and the end of the log, as far as both are known.
+    /// Returns the distance from `position` to the log end offset, if both are known.
     pub fn lag(&self) -> Option<u64> {
         u64::try_from(self.log_end?.saturating_sub(self.position?).max(0)).ok()
     }
@@ -152,71 +152,70 @@ impl PartitionView {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct OldestView {
-    /// Its offset.
+    /// The message's offset.
     pub offset: i64,
-    /// How long ago it was fetched; as JSON `ageMs`, in milliseconds.
+    /// The time since it was fetched. In JSON, `ageMs` in milliseconds.
     #[serde(rename = "ageMs", serialize_with = "serialize::millis")]
     pub age: Duration,
-    /// Which attempt at it runs, or failed last; `None` when there was none.
+    /// The attempt that is running or failed last, if there was one.
     pub attempt: Option<u32>,
-    /// Where messages are ordered by key: the hash of its partition and key, while it runs. The same in one subscription
-    /// on one cluster for the same key, another one in each process. As JSON a text of 16 hexadecimal digits.
+    /// With key ordering, the hash of the partition and key while the message is running. It is stable only within one
+    /// subscription and cluster. In JSON, a string of 16 hexadecimal digits.
     #[serde(serialize_with = "serialize::some_hash")]
     pub key_hash: Option<u64>,
-    /// The worker that handles it, counted from 0; `None` while it waits.
+    /// The index of the worker that is handling it, or `None` while it waits.
     pub worker: Option<usize>,
 }
 
-/// Why a partition is not fetched.
+/// The reason why a partition is paused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub enum PauseReason {
-    /// The broker has not told yet where to start.
+    /// The start offset is not known yet, or a seek is pending.
     Starting,
-    /// The subscription ends or leaves the cluster.
+    /// The subscription is shutting down or leaving the cluster.
     Leaving,
-    /// The topic moves to this cluster. The member has joined it ahead, and begins there when the group has handled the
-    /// other one.
+    /// This is the target cluster of a migration. The member has joined early, and starts once the group has drained
+    /// the source.
     Ahead,
     /// The registry has suspended the group.
     Suspended,
-    /// The application has paused it.
+    /// The application has paused the partition.
     Requested,
     /// The subscription's buffer is full.
     BufferFull,
     /// The partition has used its share of the buffer.
     ShareFull,
-    /// Too many messages were taken up behind one that is not finished, most of them done: see
-    /// [`PartitionView::oldest`].
+    /// Too many messages, most of them done, follow an unfinished one. See [`PartitionView::oldest`].
     FarAhead,
 }
 
-/// A partition whose position a move waits for.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+/// A partition that a migration is waiting to see drained.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct DrainLag {
-    /// Its number.
+    /// The partition number.
     pub partition: i32,
-    /// The offset of the next message to handle.
+    /// The committable offset.
     pub position: i64,
-    /// The position that it has to get to.
+    /// The cutover offset that it must reach.
     pub mark: i64,
-    /// Whether anything of it is in memory.
+    /// Whether any of its messages are unfinished.
     #[serde(skip)]
     pub(crate) has_in_flight: bool,
 }
 
-/// The message that holds the partition up, as its last run ended.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+/// A message whose last attempt failed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct FailingRecord {
-    /// Its offset.
+    /// The message's offset.
     pub offset: i64,
-    /// Failed attempts so far.
+    /// The number of failed attempts.
     pub attempts: u32,
-    /// Why the last one failed.
+    /// The reason for the last failure.
     pub reason: String,
 }

@@ -125,7 +125,7 @@ impl OutcomeProcessor {
 
     fn complete(&self, message: QueuedMessage<'_>, guard: &RunGuard, worker: usize) {
         match guard.complete(message.offset()) {
-            Completed::Counted => self.stats.handled_by.one(worker),
+            Completed::Counted => self.stats.handled_by.increment(worker),
             Completed::Late | Completed::Unknown => {
                 self.stats.late_completions.increment();
                 if let Some(not_logged) = self.late.pass() {
