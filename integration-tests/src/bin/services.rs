@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 
 use clap::{Parser, Subcommand};
-use zms_integration_tests::services::local::{self, Running};
+use zms_integration_tests::services::local::{self, LocalServices};
 use zms_integration_tests::services::{Availability, availability};
 
 /// Runs `ZooKeeper` and the Kafka clusters `a` and `b`, on loopback only.
@@ -50,39 +50,39 @@ fn main() -> ExitCode {
 }
 
 fn up(brokers: u8, docker: bool) -> Result<(), String> {
-    if let Some(mut running) = Running::recorded() {
-        if is_up(&running) {
+    if let Some(mut services) = LocalServices::recorded() {
+        if is_up(&services) {
             eprintln!("already running; `./dev services down` stops the servers");
         } else {
-            restart(&mut running)?;
+            restart(&mut services)?;
             eprintln!(
                 "restarted; `./dev services down` stops the servers and deletes their data. For your shell:"
             );
         }
-        println!("{}", running.exports());
+        println!("{}", services.exports());
         return Ok(());
     }
-    let running = if docker || availability() != Availability::Ready {
+    let services = if docker || availability() != Availability::Ready {
         docker_up(brokers)?
     } else {
         eprintln!("starting ZooKeeper and two Kafka clusters (the first time fetches them)…");
         local::up(brokers.into()).map_err(|error| error.to_string())?
     };
     eprintln!("started; `./dev services down` stops the servers and deletes their data. For your shell:");
-    println!("{}", running.exports());
+    println!("{}", services.exports());
     Ok(())
 }
 
 /// Restarts the servers that have exited, with their data. Only `down` deletes data.
-fn restart(running: &mut Running) -> Result<(), String> {
-    if running.processes.is_empty() {
+fn restart(services: &mut LocalServices) -> Result<(), String> {
+    if services.processes.is_empty() {
         eprintln!("restarting the stopped containers with docker compose…");
         return compose(&["up", "--detach", "--wait"]).map(drop);
     }
-    let exited = running.processes.iter().filter(|process| !process.is_ours());
+    let exited = services.processes.iter().filter(|process| !process.is_ours());
     let exited = exited.map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ");
     eprintln!("restarting with existing data: {exited}…");
-    local::restart_exited(running).map_err(|error| {
+    local::restart_exited(services).map_err(|error| {
         format!(
             "{error}\ncannot restart {exited}; all data is kept. To start from scratch, run `./dev services down`, \
              which deletes it"
@@ -91,48 +91,48 @@ fn restart(running: &mut Running) -> Result<(), String> {
 }
 
 fn down() -> Result<(), String> {
-    let Some(running) = Running::recorded() else {
+    let Some(services) = LocalServices::recorded() else {
         eprintln!("nothing was started");
         return Ok(());
     };
-    stop(&running)?;
+    stop(&services)?;
     eprintln!("down");
     Ok(())
 }
 
 fn status() -> ExitCode {
-    let Some(running) = Running::recorded() else {
+    let Some(services) = LocalServices::recorded() else {
         eprintln!("down");
         return ExitCode::FAILURE;
     };
-    for process in &running.processes {
+    for process in &services.processes {
         let state = if process.is_ours() { "up" } else { "exited" };
         println!("{:<12} {state:<6} pid {}", process.name, process.pid);
     }
-    if running.processes.is_empty() {
+    if services.processes.is_empty() {
         println!("running in docker; see `docker compose ps`");
     } else {
         println!("logs and data: {}", local::directory().display());
     }
-    println!("{}", running.exports());
-    if is_up(&running) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    println!("{}", services.exports());
+    if is_up(&services) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn is_up(running: &Running) -> bool {
-    if running.processes.is_empty() {
+fn is_up(services: &LocalServices) -> bool {
+    if services.processes.is_empty() {
         return compose(&["ps", "--status", "running", "-q"]).is_ok_and(|output| !output.trim().is_empty());
     }
-    running.processes.iter().all(local::Process::is_ours)
+    services.processes.iter().all(local::Process::is_ours)
 }
 
-fn stop(running: &Running) -> Result<(), String> {
-    if running.processes.is_empty() {
+fn stop(services: &LocalServices) -> Result<(), String> {
+    if services.processes.is_empty() {
         compose(&["down", "--volumes"])?;
     }
-    local::down(running).map_err(|error| error.to_string())
+    local::down(services).map_err(|error| error.to_string())
 }
 
-fn docker_up(brokers: u8) -> Result<Running, String> {
+fn docker_up(brokers: u8) -> Result<LocalServices, String> {
     if !is_docker_running() {
         let missing = match availability() {
             Availability::Missing(tool) => format!("`{tool}` is not on the PATH, and "),
@@ -146,10 +146,10 @@ fn docker_up(brokers: u8) -> Result<Running, String> {
         return Err("docker runs one broker per cluster: omit --brokers".into());
     }
     eprintln!("starting ZooKeeper and two Kafka clusters with docker compose…");
-    let running = Running::in_docker();
-    running.record().map_err(|error| error.to_string())?;
+    let services = LocalServices::in_docker();
+    services.record().map_err(|error| error.to_string())?;
     compose(&["up", "--detach", "--wait"])?;
-    Ok(running)
+    Ok(services)
 }
 
 fn is_docker_running() -> bool {

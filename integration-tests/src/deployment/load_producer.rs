@@ -139,7 +139,7 @@ fn record_result(
     guarantees: &Guarantees,
     stats: &Mutex<SendStats>,
 ) {
-    let outcome = match result {
+    match result {
         Ok(receipt) => {
             let cluster = receipt.cluster.to_string();
             // The broker returns no offset for a duplicate.
@@ -147,17 +147,12 @@ fn record_result(
             let at = Position { cluster: cluster.clone(), partition: receipt.partition, offset };
             // Update the checkers before the statistics: a test waits on the statistics and then reads the checkers.
             guarantees.acknowledged(&Record { stream, number, at });
-            Ok(cluster)
-        }
-        Err(error) => Err(error),
-    };
-    let mut sent = stats.lock();
-    match outcome {
-        Ok(cluster) => {
+            let mut sent = stats.lock();
             *sent.by_cluster.entry(cluster).or_default() += 1;
             sent.longest = sent.longest.max(sent_at.elapsed());
         }
         Err(error) => {
+            let mut sent = stats.lock();
             sent.longest_failure = sent.longest_failure.max(sent_at.elapsed());
             sent.unknown += u64::from(matches!(error, SendError::Unknown { .. }));
             sent.failed.push(error.to_string());

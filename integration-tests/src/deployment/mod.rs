@@ -17,7 +17,8 @@ use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
 use zms_sdk::spi::{SessionState, SharedRegistry};
 use zms_sdk::{ClusterName, GroupName, TopicName, Zms, ZmsBuilder};
 
-use crate::services::{KafkaCluster, Shared, ZooKeeperServer};
+use crate::proxy::Proxy;
+use crate::services::{KafkaCluster, Shared, ZooKeeperServer, require_services};
 use crate::wait::eventually;
 
 pub use handler_stats::HandlerStats;
@@ -81,6 +82,17 @@ impl Deployment {
     pub async fn shared() -> Self {
         let shared = tokio::task::spawn_blocking(Shared::get).await.expect("the shared servers start");
         Self::on(shared.zookeeper(), &[("a", shared.a()), ("b", shared.b())]).await
+    }
+
+    /// Like [`shared`](Self::shared), but returns `None` if real servers cannot run. See [`require_services`].
+    pub async fn try_shared() -> Option<Self> {
+        if require_services() { Some(Self::shared().await) } else { None }
+    }
+
+    /// Returns the connect string of the same registry through a proxy in front of its server.
+    pub fn connect_string_via(&self, proxy: &Proxy) -> String {
+        let chroot = self.connect.rsplit('/').next().unwrap_or_default();
+        format!("{}/{chroot}", proxy.address())
     }
 
     /// Returns the registry's connect string, including the chroot.

@@ -2,7 +2,7 @@
 //! asks for the verdict at the end.
 //!
 //! ```
-//! use zms_integration_tests::guarantees::{Guarantees, Check, Position, Record, Stream};
+//! use zms_integration_tests::guarantees::{Check, Guarantees, Position, Record, Stream};
 //!
 //! let guarantees = Guarantees::of_group("billing", Check::ALWAYS);
 //! let stream = Stream { producer: "p".into(), key: "k".into() };

@@ -22,6 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 const WARM_UP_MESSAGES: u64 = 300;
 const RATE: u64 = 200;
 const HANDLER_TIME: Duration = Duration::from_millis(1);
+const RESUME: Role = Role::Coordinate(MigrationTask::Resume);
 
 /// The result of a chaos run.
 #[derive(Debug)]
@@ -90,10 +91,10 @@ impl ChaosRun {
         let (shared, zookeeper) = tokio::task::spawn_blocking(servers).await.expect("the servers start");
         let deployment = Deployment::on(&zookeeper, &[("a", shared.a()), ("b", shared.b())]).await;
         let workload = ProcessWorkload::new(program, &deployment, 8, 1).await;
-        let handle = Role::Consume { group: workload.groups()[0].to_string(), handler_time: HANDLER_TIME };
+        let consume = Role::Consume { group: workload.groups()[0].to_string(), handler_time: HANDLER_TIME };
 
-        let steady_member = workload.start("steady-member", handle.clone()).await;
-        let member = Victim::start(&zookeeper, &deployment, &workload, "member", handle).await;
+        let steady_member = workload.start("steady-member", consume.clone()).await;
+        let member = Victim::start(&zookeeper, &deployment, &workload, "member", consume).await;
         let mut steady_producers = Vec::new();
         for name in ["steady-producer-1", "steady-producer-2"] {
             steady_producers.push(workload.start(name, Role::Produce { rate: RATE }).await);
@@ -135,14 +136,8 @@ impl ChaosRun {
                 let mut process = victim.process.lock().await;
                 process.kill();
                 sleep(scheduled.duration).await;
-                *process = self
-                    .workload
-                    .start_with_registry(
-                        &victim.connect,
-                        &format!("next-{target:?}"),
-                        self.replacement_role(target),
-                    )
-                    .await;
+                let (name, role) = (format!("next-{target:?}"), self.replacement_role(target));
+                *process = self.workload.start_with_registry(&victim.connect, &name, role).await;
             }
             Fault::Disconnect(target) => {
                 let proxy = &self.victim(target).proxy;
@@ -150,10 +145,7 @@ impl ChaosRun {
                 // A second coordinator resumes the migration, so two are running when the first one reconnects.
                 let rival = async {
                     if target == FaultTarget::Coordinator {
-                        wait_for_exit(
-                            self.workload.start("rival", Role::Coordinate(MigrationTask::Resume)).await,
-                        )
-                        .await;
+                        wait_for_exit(self.workload.start("rival", RESUME).await).await;
                     }
                 };
                 let recovery = async {
@@ -180,7 +172,7 @@ impl ChaosRun {
                 Role::Consume { group: self.workload.groups()[0].to_string(), handler_time: HANDLER_TIME }
             }
             FaultTarget::Coordinator if self.plan.aborts => Role::Coordinate(MigrationTask::Abort),
-            FaultTarget::Coordinator => Role::Coordinate(MigrationTask::Resume),
+            FaultTarget::Coordinator => RESUME,
         }
     }
 
@@ -196,34 +188,24 @@ impl ChaosRun {
                 process = self.coordinator.process.lock().await;
             }
             let record = self.workload.record().await;
-            match record.filter(|record| record.phase != Phase::Idle) {
-                None => break,
-                // The abort came too late.
-                Some(_) => {
-                    *process = self
-                        .workload
-                        .start(&format!("resume-{number}"), Role::Coordinate(MigrationTask::Resume))
-                        .await;
-                }
+            if record.is_none_or(|record| record.phase == Phase::Idle) {
+                break;
             }
+            // The abort came too late.
+            *process = self.workload.start(&format!("resume-{number}"), RESUME).await;
         }
         self.workload.record().await.and_then(|record| record.past.last().map(|past| past.outcome))
     }
 
     async fn finish(self, outcome: Option<PastOutcome>) -> ChaosReport {
-        let guarantees: &[Check] = match (&self.plan.mode, self.plan.faults.iter().any(ScheduledFault::kills))
-        {
-            (Mode::Strict, _) | (_, true) => CHECKS,
-            _ => &CHECKS[1..],
-        };
+        let keeps_order =
+            self.plan.mode == Mode::Strict || self.plan.faults.iter().any(ScheduledFault::kills);
+        let checks = if keeps_order { CHECKS } else { &CHECKS[1..] };
         let mut producers = self.steady_producers;
         producers.push(self.producer.process.into_inner());
         let members = vec![self.steady_member, self.member.process.into_inner()];
-        ChaosReport {
-            plan: self.plan,
-            outcome,
-            report: finish(self.workload, producers, members, guarantees).await,
-        }
+        let report = finish(self.workload, producers, members, checks).await;
+        ChaosReport { plan: self.plan, outcome, report }
     }
 }
 
@@ -241,8 +223,7 @@ impl Victim {
         role: Role,
     ) -> Self {
         let proxy = Proxy::start(zookeeper.port()).expect("a port is free");
-        let (_, chroot) = deployment.connect_string().split_once('/').expect("a deployment has a chroot");
-        let connect = format!("{}/{chroot}", proxy.address());
+        let connect = deployment.connect_string_via(&proxy);
         Self { process: Mutex::new(workload.start_with_registry(&connect, name, role).await), proxy, connect }
     }
 }

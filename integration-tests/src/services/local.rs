@@ -21,7 +21,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The running servers, as recorded in `target/services/state.json`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Running {
+pub struct LocalServices {
     /// `ZooKeeper`'s connect string.
     pub zookeeper: String,
     /// Name and bootstrap addresses of each Kafka cluster.
@@ -39,7 +39,7 @@ pub struct Process {
     pub pid: u32,
 }
 
-impl Running {
+impl LocalServices {
     /// Returns the servers that were started and not yet stopped. Their processes may have exited.
     pub fn recorded() -> Option<Self> {
         let state: Value = serde_json::from_slice(&fs::read(state_file()).ok()?).ok()?;
@@ -135,7 +135,7 @@ impl Process {
 ///
 /// # Errors
 /// When a server fails to start.
-pub fn up(brokers: usize) -> Result<Running, ServiceError> {
+pub fn up(brokers: usize) -> Result<LocalServices, ServiceError> {
     clear()?;
     let at = |name: &str| -> Result<PathBuf, ServiceError> {
         let path = directory().join(name);
@@ -150,22 +150,22 @@ pub fn up(brokers: usize) -> Result<Running, ServiceError> {
         })
         .collect::<Result<Vec<_>, ServiceError>>()?;
 
-    let mut running = Running {
+    let mut services = LocalServices {
         zookeeper: zookeeper.connect_string(),
         clusters: clusters.iter().map(|(name, cluster)| ((*name).to_owned(), cluster.bootstrap())).collect(),
         processes: Vec::new(),
     };
     let mut add =
-        |name: String, pid: Option<u32>| running.processes.extend(pid.map(|pid| Process { name, pid }));
+        |name: String, pid: Option<u32>| services.processes.extend(pid.map(|pid| Process { name, pid }));
     add("zookeeper".into(), zookeeper.pid());
     for (name, cluster) in &clusters {
         cluster.brokers().iter().for_each(|broker| add(format!("{name}-{}", broker.id()), broker.pid()));
     }
     // Record the servers before detaching them, so that none runs unrecorded.
-    running.record()?;
+    services.record()?;
     zookeeper.detach();
     clusters.iter().flat_map(|(_, cluster)| cluster.brokers()).for_each(Broker::detach);
-    Ok(running)
+    Ok(services)
 }
 
 /// Restarts the recorded processes that have exited, with their ports and data, and updates the state file. No data is
@@ -173,11 +173,11 @@ pub fn up(brokers: usize) -> Result<Running, ServiceError> {
 ///
 /// # Errors
 /// When a server fails to start, for example because its port is taken. The others may have started.
-pub fn restart_exited(running: &mut Running) -> Result<(), ServiceError> {
-    let zookeeper = running.zookeeper.clone();
+pub fn restart_exited(services: &mut LocalServices) -> Result<(), ServiceError> {
+    let zookeeper = services.zookeeper.clone();
     // Start them in parallel, because the brokers of a cluster wait for one another.
     let outcomes: Vec<_> = std::thread::scope(|scope| {
-        let exited = running.processes.iter_mut().filter(|process| !process.is_ours());
+        let exited = services.processes.iter_mut().filter(|process| !process.is_ours());
         let zookeeper = &zookeeper;
         let restarts: Vec<_> = exited
             .map(|process| scope.spawn(move || process.restart_detached(&directory(), zookeeper)))
@@ -185,7 +185,7 @@ pub fn restart_exited(running: &mut Running) -> Result<(), ServiceError> {
         let joined = restarts.into_iter().map(std::thread::ScopedJoinHandle::join);
         joined.map(|outcome| outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
     });
-    running.record()?;
+    services.record()?;
     outcomes.into_iter().collect()
 }
 
@@ -193,9 +193,9 @@ pub fn restart_exited(running: &mut Running) -> Result<(), ServiceError> {
 ///
 /// # Errors
 /// When the data cannot be removed.
-pub fn down(running: &Running) -> Result<(), ServiceError> {
+pub fn down(services: &LocalServices) -> Result<(), ServiceError> {
     std::thread::scope(|scope| {
-        for process in &running.processes {
+        for process in &services.processes {
             scope.spawn(|| process.stop());
         }
     });
@@ -265,16 +265,16 @@ mod tests {
 
         let mut process = Process { name: "zookeeper".to_owned(), pid: 0 };
         process.restart_detached(directory.path(), &zookeeper).expect("a start");
-        let mut running = KillOnDrop(process);
-        assert!(command_line(running.0.pid).expect("a process").contains(&own.display().to_string()));
+        let mut services = KillOnDrop(process);
+        assert!(command_line(services.0.pid).expect("a process").contains(&own.display().to_string()));
         assert!(std::net::TcpStream::connect(&zookeeper).is_ok());
 
         let taken =
-            running.0.clone().restart_detached(directory.path(), &zookeeper).expect_err("its port is taken");
+            services.0.clone().restart_detached(directory.path(), &zookeeper).expect_err("its port is taken");
         assert!(taken.to_string().contains("another program listens"), "{taken}");
-        running.0.name = "what-else".to_owned();
+        services.0.name = "what-else".to_owned();
         let unknown =
-            running.0.restart_detached(directory.path(), &zookeeper).expect_err("the server is unknown");
+            services.0.restart_detached(directory.path(), &zookeeper).expect_err("the server is unknown");
         assert!(unknown.to_string().contains("how it was started"), "{unknown}");
         assert!(data.join("marker").exists(), "a failed restart keeps the data");
     }

@@ -11,10 +11,7 @@ use zms_sdk::producer::ProducerOptions;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_member_causes_redelivery_of_uncommitted_messages_only() {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let guarantees = [Check::NoLoss, Check::AtLeastOnce, Check::NoCopies, Check::NoCommittedRedelivery];
     let workload = Workload::start_unwatched(&deployment, 8, &guarantees).await;
     let program = Path::new(env!("CARGO_BIN_EXE_member"));

@@ -4,7 +4,6 @@ use std::sync::{Arc, Mutex};
 
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Workload};
 use zms_integration_tests::guarantees::Check;
-use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::{Delivery, Header, Message, Outcome};
 
@@ -12,10 +11,7 @@ use crate::timestamps::YESTERDAY_MS;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn message_arrives_unchanged_at_the_offset_in_its_receipt() {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let topic = deployment.topic("parts", 8).await;
     let group = deployment.group(&topic).await;
     let zms = deployment.open("service").await;
@@ -61,10 +57,7 @@ async fn message_arrives_unchanged_at_the_offset_in_its_receipt() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restart_causes_no_loss_or_redelivery() {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let workload = Workload::start(&deployment, 8, Check::CLEAN).await;
     let sending = deployment.open("producer").await;
     let producer = workload.producer("steady", &sending).await;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use zms_integration_tests::deployment::Deployment;
-use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::consumer::Ordering;
 
@@ -28,10 +27,7 @@ async fn key_ordered_group_follows_a_switch_and_its_reversal() {
 }
 
 async fn switch_through(clusters: &[&str], ordering: Ordering) {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let mut traffic = Traffic::start(&deployment, ordering).await;
     for &cluster in clusters {
         deployment.set_topic_cluster(traffic.workload.topic(), cluster).await;

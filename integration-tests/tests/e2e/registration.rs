@@ -6,7 +6,7 @@ use zms_core::migration::registration::RegistrationName;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Workload};
 use zms_integration_tests::guarantees::Check;
 use zms_integration_tests::proxy::Proxy;
-use zms_integration_tests::services::{Shared, require_services};
+use zms_integration_tests::services::Shared;
 use zms_integration_tests::wait::TIMEOUT;
 use zms_sdk::admin::LiveClient;
 use zms_sdk::registry::ZooKeeperOptions;
@@ -14,14 +14,10 @@ use zms_sdk::spi::SessionState;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_is_listed_while_it_runs_and_again_after_session_expiry() {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let workload = Workload::start(&deployment, 4, Check::CLEAN).await;
     let proxy = Proxy::start(Shared::get().zookeeper().port()).unwrap();
-    let (_, chroot) = deployment.connect_string().split_once('/').unwrap();
-    let options = ZooKeeperOptions::new(format!("{}/{chroot}", proxy.address()));
+    let options = ZooKeeperOptions::new(deployment.connect_string_via(&proxy));
     let options = options.session_timeout(Duration::from_secs(2));
     let builder = deployment.builder("billing").addresses(["10.1.1.1"]).zookeeper_with(options);
     let zms = builder.connect().await.unwrap();

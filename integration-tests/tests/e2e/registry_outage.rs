@@ -33,8 +33,7 @@ impl ProxiedDeployment {
 
     /// Returns a builder that connects through the proxy.
     fn builder(&self, instance: &str) -> ZmsBuilder {
-        let (_, chroot) = self.deployment.connect_string().split_once('/').unwrap();
-        self.deployment.builder(instance).zookeeper(format!("{}/{chroot}", self.proxy.address()))
+        self.deployment.builder(instance).zookeeper(self.deployment.connect_string_via(&self.proxy))
     }
 
     async fn open(&self, instance: &str) -> Zms {

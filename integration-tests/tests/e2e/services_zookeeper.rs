@@ -82,7 +82,7 @@ fn servers_die_with_a_killed_test_process() {
 }
 
 #[test]
-fn a_cut_proxy_closes_and_refuses_and_a_restored_one_passes_on_the_same_port() {
+fn cut_proxy_refuses_connections_until_it_is_restored_on_the_same_port() {
     let proxy = Proxy::start(echo_server()).unwrap();
     let mut before = connect(&proxy);
     assert_eq!(echo(&mut before), b"ping");

@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::join_all;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
-use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::{Delivery, Message, Subscription};
 
@@ -14,10 +13,7 @@ const MESSAGES: i64 = 200;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_workers_run_with_stealing_and_only_the_mapped_ones_without() {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     tokio::join!(check_concurrency(&deployment, false), check_concurrency(&deployment, true));
 }
 

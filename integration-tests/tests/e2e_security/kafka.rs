@@ -8,6 +8,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use tempfile::TempDir;
 use zms_integration_tests::{
     services::{KafkaCluster, ZooKeeperServer, require_services},
@@ -117,18 +118,7 @@ fn unsigned_token(subject: &str, end: SystemTime) -> String {
     let seconds = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap().as_secs();
     let claims =
         format!(r#"{{"sub":"{subject}","iat":{},"exp":{}}}"#, seconds(SystemTime::now()), seconds(end));
-    format!("{}.{}.", base64(br#"{"alg":"none"}"#), base64(claims.as_bytes()))
-}
-
-/// Encodes as URL-safe base64 without padding.
-fn base64(bytes: &[u8]) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let letters = |chunk: &[u8]| {
-        let bits = (0..3).fold(0, |bits, at| bits << 8 | usize::from(chunk.get(at).copied().unwrap_or(0)));
-        let all = [18, 12, 6, 0].map(|shift| char::from(LETTERS[bits >> shift & 63]));
-        all.into_iter().take(chunk.len() + 1).collect::<String>()
-    };
-    bytes.chunks(3).map(letters).collect()
+    format!("{}.{}.", URL_SAFE_NO_PAD.encode(br#"{"alg":"none"}"#), URL_SAFE_NO_PAD.encode(claims))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -201,7 +191,7 @@ async fn credentials_rotate_at_runtime_and_are_never_shown() {
     );
     shown += &logs::text();
     assert!(shown.contains("credentials changed"), "the output includes the log");
-    let start_of_tokens = base64(br#"{"alg":"none"}"#);
+    let start_of_tokens = URL_SAFE_NO_PAD.encode(br#"{"alg":"none"}"#);
     logs::assert_without(&shown, &[SECRET, &start_of_tokens]);
 }
 

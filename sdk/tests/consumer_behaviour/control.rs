@@ -193,7 +193,7 @@ async fn invalid_seek_fails_and_changes_nothing() {
     let refused = sub.seek(0, SeekTo::Timestamp(1)).await;
     assert!(matches!(refused, Err(SeekError::NoAnswer { partition: 0, .. })), "{refused:?}");
     cluster.fill(0, 5);
-    until("it goes on where it was", || cluster.committed(0) == Some(10)).await;
+    until("handling continues at the same offset", || cluster.committed(0) == Some(10)).await;
     assert_eq!(script.started(0), (0..10).collect::<Vec<_>>());
     sub.shutdown(TIMEOUT).await.unwrap();
     let refused = sub.seek(0, SeekTo::Earliest).await;

@@ -235,7 +235,7 @@ async fn health_is_starting_before_the_first_assignment_and_stopped_after_shutdo
     until("health names the cause", || broker_reason(&sub).is_some()).await;
     assert!(!sub.health().is_ready() && sub.health().is_alive());
     cluster.push_event(0, Event::Assign(vec![0]));
-    until("it has begun", || sub.health().is_ready()).await;
+    until("the subscription has started", || sub.health().is_ready()).await;
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(sub.health(), Health::Stopped { fault: None });
     assert!(sub.health().is_alive() && !sub.health().is_ready());

@@ -70,7 +70,7 @@ async fn a_member_waits_for_the_partitions_of_others() {
     .await;
     // Long enough for the idle member to probe the group's offsets several times.
     tokio::time::sleep(Duration::from_secs(2)).await;
-    assert!(new.state().members.is_empty(), "nobody is on the new cluster yet");
+    assert!(new.state().members.is_empty(), "no member has joined the new cluster");
     (0..2).for_each(|p| two.release(p, 7));
     until("the new cluster is handled", || (0..2).all(|p| new.committed(p) == Some(5))).await;
     first.shutdown(TIMEOUT).await.unwrap();
@@ -275,7 +275,7 @@ async fn a_reverted_switch_to_an_unreachable_cluster_is_reported_and_the_member_
     fixture.switch_to("b");
     tokio::task::yield_now().await;
     fixture.switch_to("a");
-    until("b is given up", || counts(&sub).forced_switches == 1).await;
+    until("b is abandoned", || counts(&sub).forced_switches == 1).await;
     a.fill(0, 5);
     until("a is handled", || a.committed(0) == Some(5)).await;
     sub.shutdown(TIMEOUT).await.unwrap();

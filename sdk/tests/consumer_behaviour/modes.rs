@@ -145,7 +145,7 @@ async fn broadcast_group_keeps_its_offsets_across_a_rebuild_and_a_switch() {
     old.push_event(0, Event::Fail(failure(FailureKind::Fatal)));
     until("the client is replaced", || old.state().members.len() == 2).await;
     (0..2).for_each(|p| old.fill(p, 5));
-    until("it goes on where the last one was", || counts(&sub).handled == 15).await;
+    until("the new client resumes at the same offsets", || counts(&sub).handled == 15).await;
     assert_eq!(script.started(0), (0..10).collect::<Vec<_>>());
 
     script.hold(1, 7);
@@ -170,7 +170,7 @@ async fn running_group_becomes_broadcast_and_keeps_its_offsets() {
         fixture.change(|route| route.consume_from = from);
         let script = ScriptedHandler::new();
         let sub = script.subscribe(fixture.subscriber());
-        until("it has begun", || (0..2).all(|p| cluster.committed(p) == Some(0))).await;
+        until("the subscription has started", || (0..2).all(|p| cluster.committed(p) == Some(0))).await;
         cluster.fill(0, 3);
         until("all is handled", || cluster.committed(0) == Some(3)).await;
         fixture.change(|route| route.suspended = true);

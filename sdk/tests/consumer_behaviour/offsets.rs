@@ -144,7 +144,7 @@ async fn failed_start_offset_lookup_is_retried() {
     cluster.state().leaderless.insert(0);
     let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
-    until("the other partition goes on", || cluster.committed(1) == Some(5)).await;
+    until("the other partition continues", || cluster.committed(1) == Some(5)).await;
     assert_eq!(script.started(0), Vec::<i64>::new(), "nothing is handled from a guessed start");
     assert_eq!(partition(&sub, 0).position, None);
     cluster.state().leaderless.clear();

@@ -104,7 +104,7 @@ async fn call_that_completes_within_the_drain_timeout_is_committed() {
 }
 
 #[tokio::test]
-async fn other_partitions_go_on_while_one_is_drained() {
+async fn other_partitions_continue_while_one_is_drained() {
     let (fixture, cluster) = Fixture::new(2);
     let cluster = cluster.manual_assignment();
     (0..2).for_each(|p| cluster.fill(p, 5));
@@ -220,7 +220,7 @@ async fn uncommitted_start_at_latest_skips_nothing_on_reassignment() {
     // A rebalance starts while the start offset is being committed.
     cluster.state().commit_errors.push_back(failure(FailureKind::Superseded));
     cluster.push_event(0, Event::Assign(vec![1]));
-    until("the commit was refused", || cluster.state().commit_errors.is_empty()).await;
+    until("the commit was rejected", || cluster.state().commit_errors.is_empty()).await;
     cluster.push_event(0, Event::Lose(vec![1]));
     until("it is lost", || counts(&sub).losses == 1).await;
     cluster.fill(1, 5);

@@ -90,10 +90,10 @@ async fn partition_changes_worker_after_its_running_message() {
     until("one is being handled", || script.started(3).len() == 11).await;
     sub.resize(1).unwrap();
     (0..3).for_each(|p| cluster.fill(p, 300));
-    until("the others go on", || (0..3).all(|p| cluster.committed(p) == Some(600))).await;
+    until("the others continue", || (0..3).all(|p| cluster.committed(p) == Some(600))).await;
     assert_eq!(script.started(3).len(), 11);
     script.release(3, 10);
-    until("it goes on where it belongs now", || cluster.committed(3) == Some(300)).await;
+    until("the partition continues on its new worker", || cluster.committed(3) == Some(300)).await;
     assert_eq!(script.overlaps(), 0);
     assert_eq!(script.started(3), (0..300).collect::<Vec<_>>());
     sub.shutdown(TIMEOUT).await.unwrap();
@@ -122,7 +122,7 @@ async fn surplus_workers_exit_after_their_current_message() {
     until("more is there than is handled", || sub.inspect().buffered_messages > 50).await;
     go.add_permits(8);
     until("the first are done", || counts(&sub).handled == 8).await;
-    until("two go on", || running.load(SeqCst) == 2).await;
+    until("two workers continue", || running.load(SeqCst) == 2).await;
     most.store(0, SeqCst);
     go.add_permits(100);
     until("all is done", || cluster.committed(0) == Some(108)).await;

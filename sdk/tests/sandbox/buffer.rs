@@ -221,7 +221,7 @@ async fn sixty_four_tasks_share_a_mebibyte_and_every_result_is_accounted_for() {
         })
     };
     for task in tasks {
-        within("a sender", task).await.unwrap();
+        within("a sending task", task).await.unwrap();
     }
     until("every result", || results.load(SeqCst) == 64 * EACH).await;
     resizing.abort();

@@ -91,7 +91,7 @@ async fn poisoned_message_is_dead_lettered_and_the_partition_continues() {
     zms.send("orders", Message::tombstone("o-8").header("poison", "")).await.unwrap();
     zms.send("orders", Message::new("fine too")).await.unwrap();
 
-    until("the partition goes on", || counts(&billing).handled >= 4).await;
+    until("the partition continues", || counts(&billing).handled >= 4).await;
     until("both letters are there", || letters.lock().unwrap().len() >= 2).await;
     let letters = letters.lock().unwrap().clone();
     let (_, payload, headers) = letters.iter().find(|letter| letter.0.as_deref() == Some("o-7")).unwrap();

@@ -70,7 +70,7 @@ async fn lazy_topic_is_watched_from_its_first_message() {
     assert_eq!((unused.cluster(), zms.status().topics), (None, WATCHED + 5));
 
     zms.close(Duration::from_secs(30)).await.unwrap();
-    let late = within("a refusal", unused.send(Message::new("late"))).await;
+    let late = within("an error", unused.send(Message::new("late"))).await;
     assert!(matches!(late, Err(SendError::Closed { .. })), "{late:?}");
 }
 

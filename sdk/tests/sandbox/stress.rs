@@ -201,7 +201,7 @@ async fn stress(buffer: usize, run: Duration, seed: u64, close_in_the_middle: bo
         assert!(started.elapsed() < TIMEOUT, "{:?}", started.elapsed());
     }
     for sender in senders {
-        tokio::time::timeout(TIMEOUT, sender).await.expect("a sender hangs").unwrap();
+        tokio::time::timeout(TIMEOUT, sender).await.expect("a sending task hangs").unwrap();
     }
     tokio::time::timeout(TIMEOUT, chaos).await.expect("the chaos hangs").unwrap();
     counts.closing.store(1, SeqCst);

@@ -1,7 +1,6 @@
 //! A coordinator can stop in any phase, and several can run at once.
 
 use zms_integration_tests::deployment::Deployment;
-use zms_integration_tests::services::require_services;
 use zms_sdk::consumer::Ordering;
 use zms_sdk::migration::{MigrationOptions, MigrationOutcome, Phase, SafetyOverrides};
 
@@ -13,10 +12,7 @@ const PHASES: [Phase; 4] = [Phase::Prepare, Phase::Fence, Phase::Drain, Phase::C
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: ./dev test full"]
 async fn two_coordinators_resume_a_migration_that_stopped_in_any_phase() {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let mut traffic = Traffic::start(&deployment, Ordering::Key).await;
     let topic = traffic.workload.topic();
     for (index, to) in ["b", "a", "b", "a"].into_iter().enumerate() {

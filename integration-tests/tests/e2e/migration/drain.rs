@@ -4,15 +4,11 @@ use std::time::Duration;
 
 use zms_integration_tests::deployment::{Deployment, SendStats};
 use zms_integration_tests::migration::drain;
-use zms_integration_tests::services::require_services;
 use zms_sdk::migration::CoordinatorConfig;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_migrates_all_topics_without_affecting_clients() {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let second = Duration::from_secs(1);
     let settings = CoordinatorConfig { lag: second, linger: second, ..CoordinatorConfig::default() };
     let report = drain(&deployment, 16, 4, settings).await;

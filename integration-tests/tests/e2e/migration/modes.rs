@@ -1,7 +1,6 @@
 //! Strict and fast migrations and their reversal under load.
 
 use zms_integration_tests::deployment::Deployment;
-use zms_integration_tests::services::require_services;
 use zms_sdk::consumer::Ordering;
 use zms_sdk::migration::{MigrationOptions, MigrationOutcome, Mode};
 
@@ -19,10 +18,7 @@ async fn fast_migration_does_not_affect_clients() {
 }
 
 async fn round_trip(mode: Mode) {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let mut traffic = Traffic::start(&deployment, Ordering::Key).await;
     for to in ["b", "a"] {
         let (migrator, topic) = (migrator(&deployment), traffic.workload.topic());

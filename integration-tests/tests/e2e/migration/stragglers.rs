@@ -12,7 +12,6 @@ use rdkafka::{
 use tokio::sync::{Semaphore, SemaphorePermit};
 use zms_integration_tests::{
     deployment::{CLOSE_TIMEOUT, Deployment},
-    services::require_services,
     wait::eventually,
 };
 use zms_sdk::{
@@ -24,10 +23,7 @@ use super::support::{cluster, migrator, run_to_end};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_writes_to_the_source_are_handled_and_reported() {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let topic = deployment.topic("late", 2).await;
     let group = deployment.group(&topic).await;
     let zms = deployment.open("member").await;

@@ -1,17 +1,13 @@
 //! Dead letters of messages near the size limit, with the default limits of the SDK and the broker.
 
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
-use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::producer::ProducerOptions;
 use zms_sdk::{Delivery, Message, Outcome, RetryPolicy, SendError};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_letter_has_room_for_its_headers() {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+async fn dead_letter_of_a_maximum_size_message_fits_with_its_headers() {
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let (topic, dead_letters) = (deployment.topic("large", 1).await, deployment.topic("dlq", 1).await);
     let group = deployment.group(&topic).await;
     let zms = deployment.open("service").await;

@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
-use zms_integration_tests::services::{Shared, require_services};
+use zms_integration_tests::services::Shared;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::admin::Format;
 use zms_sdk::{Message, TopicName};
@@ -16,10 +16,7 @@ fn entry(bootstrap: &str, properties: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bad_cluster_entry_is_reported_and_sends_continue() {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let [(home, a), (_, b)] = deployment.clusters() else { panic!("two clusters are shared") };
     let topic = TopicName::new(Shared::unique("edited")).unwrap();
     tokio::task::block_in_place(|| a.create_topic(topic.as_str(), 1)).unwrap();

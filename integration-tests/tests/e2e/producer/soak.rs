@@ -111,7 +111,7 @@ async fn every_send_is_accounted_for_through_broker_pauses_and_restarts() {
     }
 }
 
-/// Sends bursts until told to stop.
+/// Sends bursts until it is stopped.
 async fn send(zms: Zms, topic: TopicName, key: String, results: Arc<SendResults>, stop: Arc<AtomicBool>) {
     let mut number = 0;
     while !stop.load(Ordering::SeqCst) {

@@ -4,7 +4,6 @@ use std::path::Path;
 
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, PartitionCommit, RemoteMember, Workload};
 use zms_integration_tests::guarantees::Check;
-use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::consumer::Ordering;
 
@@ -13,10 +12,7 @@ const ENOUGH: usize = 100;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_listed_as_done_are_not_redelivered_after_a_kill() {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let guarantees =
         [Check::NoLoss, Check::AtLeastOnce, Check::KeyOrder, Check::NoCopies, Check::NoCommittedRedelivery];
     let workload = Workload::start_unwatched(&deployment, 8, &guarantees).await;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Workload};
 use zms_integration_tests::guarantees::{Check, Record};
-use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::admin::{GroupMeta, Safety};
 use zms_sdk::consumer::Ordering;
@@ -18,10 +17,7 @@ fn uneven(record: &Record) -> Duration {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resize_and_suspend_cause_no_loss_duplicates_or_reordering() {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let workload = Workload::start(&deployment, 4, Check::CLEAN_BY_KEY).await.with_handler_time(uneven);
     let (one, two) = (deployment.open("member-1").await, deployment.open("member-2").await);
     let mut members = Vec::new();

@@ -6,7 +6,6 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Workload};
 use zms_integration_tests::guarantees::Check;
-use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::consumer::Ordering;
 use zms_sdk::{Subscriber, Zms};
@@ -16,10 +15,7 @@ const ROUNDS: u64 = 3;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: ./dev test full"]
 async fn repeated_rebalances_cause_no_loss_duplicates_or_reordering() {
-    if !require_services() {
-        return;
-    }
-    let deployment = Deployment::shared().await;
+    let Some(deployment) = Deployment::try_shared().await else { return };
     let until = Instant::now() + soak_time();
     // Two groups on two topics, on the same handles.
     let by_partition = Workload::start(&deployment, 8, Check::CLEAN).await;

@@ -34,7 +34,7 @@ async fn members_drain_the_old_cluster_and_start_the_new_one_at_its_beginning() 
     until("one message is stuck", || a.committed().get(&3) == Some(&60)).await;
     sender.send_replace(latest(&b));
     until("the rest of the old cluster is done", || (0..3).all(|p| a.committed()[&p] == 100)).await;
-    assert_eq!(b.committed().len(), 0, "nobody is on the new cluster");
+    assert_eq!(b.committed().len(), 0, "no member has joined the new cluster");
     handler.release_all();
     until_committed(&b, 4, 40).await;
     until_committed(&a, 4, 100).await;

@@ -109,7 +109,7 @@ impl Load {
     async fn until_progress(&self) {
         let before = self.acknowledged.each_ref().map(|count| count.load(Ordering::SeqCst));
         for (count, before) in self.acknowledged.iter().zip(before) {
-            until("sends go on", || async { count.load(Ordering::SeqCst) > before + 4 }).await;
+            until("sends continue", || async { count.load(Ordering::SeqCst) > before + 4 }).await;
         }
     }
 

@@ -47,7 +47,7 @@ impl Traffic {
     /// Waits until more sends have completed.
     pub(crate) async fn until_progress(&self) {
         let before = self.sent.load(SeqCst);
-        until("sends go on", || async { self.sent.load(SeqCst) > before + 20 * KEYS as u64 }).await;
+        until("sends continue", || async { self.sent.load(SeqCst) > before + 20 * KEYS as u64 }).await;
     }
 
     /// Stops sending, and returns the number of messages of each key.
