@@ -48,7 +48,8 @@ const FIRST_GROUP_ATTEMPT: Duration = Duration::from_secs(3);
 /// The admin client of one cluster.
 pub(super) struct KafkaAdmin {
     cluster: ClusterSpec,
-    native: Native,
+    /// Taken by the destructor, to be destroyed on another thread.
+    native: Option<AdminClient>,
     monitor: ConnectionMonitor,
     /// Opened for the first group request.
     group_client: Mutex<Option<GroupClient>>,
@@ -69,7 +70,7 @@ impl KafkaAdmin {
         let token_source = needs_token(cluster).then(|| tokens.of(&cluster.name));
         Ok(Self {
             cluster: cluster.clone(),
-            native: Native(Some(native)),
+            native: Some(native),
             monitor: settings.monitor(),
             group_client: Mutex::default(),
             token_source,
@@ -139,8 +140,12 @@ impl KafkaAdmin {
         Ok(group_client)
     }
 
+    fn native(&self) -> &AdminClient {
+        self.native.as_ref().expect("taken only by the destructor")
+    }
+
     pub(super) fn client(&self) -> &Client {
-        let client = self.native.get().client();
+        let client = self.native().client();
         if let Some(token_source) = &self.token_source {
             token_source.provide(client);
         }
@@ -154,7 +159,7 @@ impl KafkaAdmin {
         timeout: Duration,
         send: impl FnOnce(&Client, Duration) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
-        let poll = || self.native.get().errors().for_each(|error| drop(self.monitor.record(&error)));
+        let poll = || self.native().errors().for_each(|error| drop(self.monitor.record(&error)));
         let client = self.client();
         let result = self.monitor.await_handshake(client, timeout, poll).and_then(|left| send(client, left));
         poll();
@@ -378,18 +383,9 @@ fn described(response: Result<Vec<ConfigEntry>, ErrorCode>) -> Result<BTreeMap<S
     Ok(entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect())
 }
 
-/// The librdkafka client, in an `Option` so that it can be destroyed on another thread.
-struct Native(Option<AdminClient>);
-
-impl Native {
-    fn get(&self) -> &AdminClient {
-        self.0.as_ref().expect("taken only by the destructor")
-    }
-}
-
 impl Drop for KafkaAdmin {
     fn drop(&mut self) {
-        let native = self.native.0.take();
+        let native = self.native.take();
         let group_client = self.group_client.get_mut().take();
         drop_in_background((native, group_client));
     }

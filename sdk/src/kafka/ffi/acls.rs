@@ -11,9 +11,9 @@ use sys::{
 use zms_core::migration::{Acl, AclGrant, AclOperation};
 
 use super::{
-    ErrorCode,
-    groups::text,
-    request::{Options, Queue, RESPONSE_GRACE},
+    code::ErrorCode,
+    raw::text,
+    request::{Options, Queue},
     sys,
 };
 
@@ -62,7 +62,7 @@ fn matching_acls<C: ClientContext>(
     }
     // SAFETY: all are alive; the call copies the filter and the options, and answers with an event on `queue`.
     unsafe { sys::rd_kafka_DescribeAcls(client.native_ptr(), filter.0, options.0, queue.0) };
-    let event = queue.response(timeout.saturating_add(RESPONSE_GRACE))?;
+    let event = queue.response(timeout)?;
     let mut count = 0;
     // SAFETY: the event is alive; the result is null when it is of another kind, and lives with it, as its ACLs do. Their
     // array is null when there are none.
@@ -132,7 +132,7 @@ impl ClusterRight {
         options.include_authorized_operations();
         // SAFETY: all are alive; the call copies the options, and answers with an event on `queue`.
         unsafe { sys::rd_kafka_DescribeCluster(client.native_ptr(), options.0, queue.0) };
-        let event = queue.response(timeout.saturating_add(RESPONSE_GRACE))?;
+        let event = queue.response(timeout)?;
         let mut count = 0;
         // SAFETY: as in `topic_acls`; the array is null when the brokers are too old to tell.
         let operations = unsafe {

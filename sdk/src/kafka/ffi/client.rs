@@ -10,7 +10,7 @@ use rdkafka::{
     types::RDKafkaType,
 };
 
-use super::{ClientError, ErrorCode, groups::text, request::Queue, sys, timeout::milliseconds};
+use super::{code::ErrorCode, event::ClientError, raw::text, request::Queue, sys, timeout::milliseconds};
 
 /// A client for admin requests.
 pub(in crate::kafka) struct AdminClient {

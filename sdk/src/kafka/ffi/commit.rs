@@ -11,9 +11,10 @@ use rdkafka::{
 };
 
 use super::{
-    ErrorCode,
+    code::ErrorCode,
     list::{ListEntry, raw_entries},
-    request::{Queue, succeeded},
+    raw::succeeded,
+    request::Queue,
     sys,
 };
 

@@ -1,18 +1,14 @@
 //! Describes the configuration of topics and brokers, and alters that of a topic.
 
-use std::{
-    ffi::{CStr, CString},
-    ptr, slice,
-    time::Duration,
-};
+use std::{ffi::CString, ptr, time::Duration};
 
 use rdkafka::client::{Client, ClientContext};
 
 use super::{
-    ErrorCode,
+    code::ErrorCode,
     event::Event,
-    groups::{first, text},
-    request::{Options, Queue, RESPONSE_GRACE, succeeded},
+    raw::{first, succeeded, text},
+    request::{Options, Queue},
     sys,
 };
 
@@ -60,7 +56,7 @@ impl PendingConfigs {
     /// Waits for the response.
     pub(in crate::kafka) fn response(self) -> Result<Vec<ConfigEntry>, ErrorCode> {
         const TOPIC: i32 = sys::rd_kafka_ConfigSource_t::RD_KAFKA_CONFIG_SOURCE_DYNAMIC_TOPIC_CONFIG as i32;
-        let event = self.queue.response(self.timeout.saturating_add(RESPONSE_GRACE))?;
+        let event = self.queue.response(self.timeout)?;
         // SAFETY: the result, its resource and that resource's `count` entries live as long as the event.
         unsafe {
             let result = sys::rd_kafka_event_DescribeConfigs_result(event.0);
@@ -133,31 +129,23 @@ fn alter<C: ClientContext>(
             queue.0,
         );
     }
-    outcome(&queue.response(timeout.saturating_add(RESPONSE_GRACE))?)
+    alter_result(&queue.response(timeout)?)
 }
 
 /// Returns the result of the request's only resource.
-fn outcome(event: &Event) -> Result<(), ErrorCode> {
-    // SAFETY: the event is alive; the result is null when it is of another kind.
-    let result = unsafe { sys::rd_kafka_event_IncrementalAlterConfigs_result(event.0) };
-    if result.is_null() {
-        return Err(ErrorCode::FAIL);
-    }
-    let mut count = 0;
-    // SAFETY: the result lives with its event, and has `count` resources.
-    let changed = unsafe {
-        let resources = sys::rd_kafka_IncrementalAlterConfigs_result_resources(result, &raw mut count);
-        if resources.is_null() { &[] } else { slice::from_raw_parts(resources, count) }
-    };
-    let Some(resource) = changed.first() else { return Err(ErrorCode::FAIL) };
-    // SAFETY: the resource lives with its event; so does the error text, which is null without an error.
+fn alter_result(event: &Event) -> Result<(), ErrorCode> {
+    // SAFETY: the event is alive. Its result, which is null for another event type, the resource and the error text live as long.
     let (code, text) = unsafe {
-        let text = sys::rd_kafka_ConfigResource_error_string(*resource);
-        let text = if text.is_null() { None } else { Some(CStr::from_ptr(text).to_string_lossy()) };
-        (sys::rd_kafka_ConfigResource_error(*resource), text)
+        let result = sys::rd_kafka_event_IncrementalAlterConfigs_result(event.0);
+        let resource = first(result.is_null(), |count| {
+            sys::rd_kafka_IncrementalAlterConfigs_result_resources(result, count)
+        })?;
+        (
+            sys::rd_kafka_ConfigResource_error(resource),
+            text(sys::rd_kafka_ConfigResource_error_string(resource)),
+        )
     };
-    succeeded(code)
-        .inspect_err(|code| tracing::debug!(%code, text = ?text, "cannot alter the topic configuration"))
+    succeeded(code).inspect_err(|code| tracing::debug!(%code, text, "cannot alter the topic configuration"))
 }
 
 struct ConfigResource(*mut sys::rd_kafka_ConfigResource_t);

@@ -12,13 +12,14 @@ use rdkafka::{
 };
 
 use super::{
-    ClientError, ErrorCode, ListEntry, MessageRef,
     client::create,
+    code::ErrorCode,
     commit::CommitQueue,
-    entries,
-    event::Event,
-    groups::{error, text},
-    request::{Queue, succeeded},
+    event::{ClientError, Event},
+    list::{ListEntry, entries},
+    raw::{error, succeeded, text},
+    record::MessageRef,
+    request::Queue,
     sys,
     timeout::milliseconds,
     topic_handles::topic_handle,

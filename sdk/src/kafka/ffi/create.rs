@@ -5,9 +5,10 @@ use std::{ffi::CString, time::Duration};
 use rdkafka::client::{Client, ClientContext};
 
 use super::{
-    ClientError, ErrorCode,
-    groups::{first, text},
-    request::{Options, Queue, RESPONSE_GRACE, succeeded},
+    code::ErrorCode,
+    event::ClientError,
+    raw::{first, succeeded, text},
+    request::{Options, Queue},
     sys,
 };
 use crate::engine::NewTopic;
@@ -26,7 +27,7 @@ pub(in crate::kafka) fn create_topic<C: ClientContext>(
     options.set_validate_only(validate_only)?;
     // SAFETY: all four are alive; the call copies the topic and the options and answers with an event on `queue`.
     unsafe { sys::rd_kafka_CreateTopics(client.native_ptr(), &raw mut topic.0, 1, options.0, queue.0) };
-    let event = queue.response(timeout.saturating_add(RESPONSE_GRACE))?;
+    let event = queue.response(timeout)?;
     // SAFETY: the result, its topic and the error text live as long as the event.
     unsafe {
         let result = sys::rd_kafka_event_CreateTopics_result(event.0);

@@ -7,7 +7,12 @@ use rdkafka::{
     config::RDKafkaLogLevel,
 };
 
-use super::{ErrorCode, groups::text, request::succeeded, set_token, sys};
+use super::{
+    code::ErrorCode,
+    raw::{succeeded, text},
+    sys,
+    token::set_token,
+};
 
 /// An error code with librdkafka's or the broker's description, which may be empty.
 #[derive(Debug, Clone)]

@@ -16,9 +16,9 @@ use sys::{
 };
 
 use super::{
-    ErrorCode,
-    groups::{error, first},
-    request::{Options, Queue, RESPONSE_GRACE},
+    code::ErrorCode,
+    raw::{error, first},
+    request::{Options, Queue},
     sys,
 };
 
@@ -46,7 +46,7 @@ impl FenceAcl {
         let options = Options::new(client, RD_KAFKA_ADMIN_OP_CREATEACLS, timeout);
         // SAFETY: all four are alive; the call copies the binding and the options and responds with an event on `queue`.
         unsafe { sys::rd_kafka_CreateAcls(client.native_ptr(), &raw mut binding.0, 1, options.0, queue.0) };
-        let event = queue.response(timeout.saturating_add(RESPONSE_GRACE))?;
+        let event = queue.response(timeout)?;
         // SAFETY: the result and its entries live as long as the event.
         unsafe {
             let result = sys::rd_kafka_event_CreateAcls_result(event.0);
@@ -68,7 +68,7 @@ impl FenceAcl {
         let options = Options::new(client, RD_KAFKA_ADMIN_OP_DELETEACLS, timeout);
         // SAFETY: all four are alive; the call copies the filter and the options and responds with an event on `queue`.
         unsafe { sys::rd_kafka_DeleteAcls(client.native_ptr(), &raw mut filter.0, 1, options.0, queue.0) };
-        let event = queue.response(timeout.saturating_add(RESPONSE_GRACE))?;
+        let event = queue.response(timeout)?;
         // SAFETY: the result and its entries live as long as the event.
         unsafe {
             let result = sys::rd_kafka_event_DeleteAcls_result(event.0);
@@ -92,7 +92,7 @@ impl FenceAcl {
         options.set_broker(broker)?;
         // SAFETY: all four are alive; the call copies the filter and the options and responds with an event on `queue`.
         unsafe { sys::rd_kafka_DescribeAcls(client.native_ptr(), filter.0, options.0, queue.0) };
-        let event = queue.response(timeout.saturating_add(RESPONSE_GRACE))?;
+        let event = queue.response(timeout)?;
         let mut count = 0;
         // SAFETY: the result lives as long as the event.
         unsafe {

@@ -11,9 +11,9 @@ use rdkafka::{
 };
 
 use super::{
-    ErrorCode,
-    groups::{error, first},
+    code::ErrorCode,
     list::{ListEntry, raw_entries},
+    raw::{error, first},
     request::{Options, Queue},
     sys,
 };

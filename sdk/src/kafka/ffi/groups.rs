@@ -1,16 +1,13 @@
 //! Describes any consumer group, not only the client's own.
 
-use std::{
-    ffi::{CStr, CString, c_char},
-    slice,
-    time::Duration,
-};
+use std::{ffi::CString, time::Duration};
 
 use rdkafka::client::{Client, ClientContext};
 
 use super::{
-    ErrorCode,
+    code::ErrorCode,
     list::elements,
+    raw::{error, first, text},
     request::{Options, Queue},
     sys,
 };
@@ -112,44 +109,4 @@ unsafe fn members(
         };
         (0..sys::rd_kafka_ConsumerGroupDescription_member_count(group)).map(member).collect()
     }
-}
-
-/// Returns the result for the only group, topic or resource of a request.
-///
-/// # Safety
-/// `groups` must return null, or an array of the length that it stores.
-pub(super) unsafe fn first<T>(
-    is_missing: bool,
-    groups: impl FnOnce(*mut usize) -> *mut *const T,
-) -> Result<*const T, ErrorCode> {
-    if is_missing {
-        return Err(ErrorCode::FAIL);
-    }
-    let mut count = 0;
-    let groups = groups(&raw mut count);
-    if groups.is_null() {
-        return Err(ErrorCode::FAIL);
-    }
-    // SAFETY: by contract.
-    unsafe { slice::from_raw_parts(groups, count) }.first().copied().ok_or(ErrorCode::FAIL)
-}
-
-/// # Safety
-/// `error` must be null or live.
-pub(super) unsafe fn error(error: *const sys::rd_kafka_error_t) -> Result<(), ErrorCode> {
-    if error.is_null() {
-        return Ok(());
-    }
-    // SAFETY: it is live.
-    super::request::succeeded(unsafe { sys::rd_kafka_error_code(error) })
-}
-
-/// # Safety
-/// `text` must be null or a live C string.
-pub(super) unsafe fn text(text: *const c_char) -> String {
-    if text.is_null() {
-        return String::new();
-    }
-    // SAFETY: it is live.
-    unsafe { CStr::from_ptr(text) }.to_string_lossy().into_owned()
 }

@@ -1,16 +1,17 @@
 //! Lists a cluster's groups, with their members and offsets on every topic.
 
-use std::{collections::BTreeSet, ptr, slice, time::Duration};
+use std::{collections::BTreeSet, ptr, time::Duration};
 
 use rdkafka::client::{Client, ClientContext};
 use zms_core::consumer::commit_metadata::CommitMetadata;
 
 use super::{
-    ErrorCode,
+    code::ErrorCode,
     group_offsets::with_offsets,
-    groups::{error, text, with_description},
+    groups::with_description,
     list::{elements, entry},
-    request::{Options, Queue, RESPONSE_GRACE, succeeded},
+    raw::{array, error, succeeded, text},
+    request::{Options, Queue},
     sys,
 };
 use crate::engine::inspect::{BrokerGroup, BrokerMember, Committer, GroupOffset};
@@ -25,7 +26,7 @@ pub(in crate::kafka) fn group_names<C: ClientContext>(
         Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_LISTCONSUMERGROUPS, timeout);
     // SAFETY: all arguments are alive, and the call copies the options.
     unsafe { sys::rd_kafka_ListConsumerGroups(client.native_ptr(), options.0, queue.0) };
-    let event = queue.response(timeout.saturating_add(RESPONSE_GRACE))?;
+    let event = queue.response(timeout)?;
     // SAFETY: the result and its arrays live as long as the event.
     unsafe {
         let result = sys::rd_kafka_event_ListConsumerGroups_result(event.0);
@@ -110,18 +111,4 @@ unsafe fn add_offsets(
         }
     }
     Ok(())
-}
-
-/// Copies an array that librdkafka returns with its length.
-///
-/// # Safety
-/// `get` must return null, or an array of the length that it stores.
-pub(super) unsafe fn array<T: Copy>(get: impl FnOnce(*mut usize) -> *const T) -> Vec<T> {
-    let mut count = 0;
-    let start = get(&raw mut count);
-    if start.is_null() || count == 0 {
-        return Vec::new();
-    }
-    // SAFETY: by contract.
-    unsafe { slice::from_raw_parts(start, count) }.to_vec()
 }

@@ -1,6 +1,6 @@
 //! Reads partition lists, and sends `ListOffsets` requests.
 
-use std::{ffi::CString, slice, time::Duration};
+use std::{ffi::CString, time::Duration};
 
 use rdkafka::{
     Offset, TopicPartitionList,
@@ -8,11 +8,10 @@ use rdkafka::{
 };
 
 use super::{
-    ErrorCode,
-    groups::text,
+    code::ErrorCode,
     main_thread::with_main_thread_paused,
-    record::bytes_at,
-    request::{Options, Queue, RESPONSE_GRACE},
+    raw::{array, bytes_at, pointers, text},
+    request::{Options, Queue},
     sys,
 };
 
@@ -48,11 +47,6 @@ pub(super) unsafe fn elements(
 ) -> impl Iterator<Item = *const sys::rd_kafka_topic_partition_t> {
     // SAFETY: null or live by contract.
     unsafe { list.as_ref() }.into_iter().flat_map(|list| pointers(list.elems, list.cnt))
-}
-
-/// A pointer to each element of a C array.
-pub(super) fn pointers<T>(start: *const T, count: i32) -> impl Iterator<Item = *const T> {
-    (0..usize::try_from(count).unwrap_or(0)).map(move |index| start.wrapping_add(index))
 }
 
 /// # Safety
@@ -169,32 +163,17 @@ impl LogEnds {
 
     /// Like [`Self::response`], with the topic of each partition.
     pub(in crate::kafka) fn by_topic(self) -> Result<Vec<(String, ListEntry)>, ErrorCode> {
-        let event = self.queue.response(self.timeout.saturating_add(RESPONSE_GRACE))?;
-        // SAFETY: the event is alive.
-        Ok(unsafe { listed(event.0) })
+        let event = self.queue.response(self.timeout)?;
+        // SAFETY: the event is alive. Its result, which is null for another event type, the infos and their partitions live as long.
+        unsafe {
+            let result = sys::rd_kafka_event_ListOffsets_result(event.0);
+            if result.is_null() {
+                return Ok(Vec::new());
+            }
+            let infos = array(|count| sys::rd_kafka_ListOffsets_result_infos(result, count).cast_const());
+            let partitions =
+                infos.into_iter().map(|info| sys::rd_kafka_ListOffsetsResultInfo_topic_partition(info));
+            Ok(partitions.map(|element| (text((*element).topic), entry(element))).collect())
+        }
     }
-}
-
-/// # Safety
-/// `event` must be live.
-unsafe fn listed(event: *mut sys::rd_kafka_event_t) -> Vec<(String, ListEntry)> {
-    // SAFETY: the event is live; the result is null when it is of another kind.
-    let result = unsafe { sys::rd_kafka_event_ListOffsets_result(event) };
-    if result.is_null() {
-        return Vec::new();
-    }
-    let mut count = 0;
-    // SAFETY: the result is live with its event.
-    let infos = unsafe { sys::rd_kafka_ListOffsets_result_infos(result, &raw mut count) };
-    if infos.is_null() {
-        return Vec::new();
-    }
-    // SAFETY: the array has `count` live infos, and the partition of each lives with it.
-    unsafe { slice::from_raw_parts(infos, count) }
-        .iter()
-        .map(|info| unsafe {
-            let element = sys::rd_kafka_ListOffsetsResultInfo_topic_partition(*info);
-            (text((*element).topic), entry(element))
-        })
-        .collect()
 }

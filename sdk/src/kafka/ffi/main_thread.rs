@@ -6,7 +6,7 @@ use parking_lot::{Condvar, Mutex};
 use rdkafka::client::{Client, ClientContext};
 
 use super::{
-    ErrorCode,
+    code::ErrorCode,
     queue::{Wake, WatchedQueue},
     request::Options,
     sys,

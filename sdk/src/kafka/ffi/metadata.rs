@@ -9,7 +9,10 @@ use std::{
 use rdkafka::client::{Client, ClientContext};
 
 use super::{
-    ErrorCode, groups::text, list::pointers, request::succeeded, sys, timeout::milliseconds,
+    code::ErrorCode,
+    raw::{pointers, succeeded, text},
+    sys,
+    timeout::milliseconds,
     topic_handles::topic_handle,
 };
 

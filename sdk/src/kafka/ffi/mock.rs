@@ -4,7 +4,7 @@ use std::ffi::{CStr, CString, c_int};
 
 use rdkafka::producer::{BaseProducer, DefaultProducerContext, Producer};
 
-use super::{ErrorCode, request::succeeded as done, sys};
+use super::{code::ErrorCode, raw::succeeded as done, sys};
 
 /// A handle to a mock cluster. That of the `rdkafka` crate is not `Sync` and cannot set group timing.
 pub(crate) struct MockHandle {

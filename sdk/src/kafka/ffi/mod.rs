@@ -24,6 +24,7 @@ mod metadata;
 mod mock;
 mod produce;
 mod queue;
+mod raw;
 mod record;
 mod request;
 mod sys;

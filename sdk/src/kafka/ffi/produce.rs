@@ -22,8 +22,8 @@ use rdkafka::{
 use zms_core::metadata::name::TopicName;
 
 use super::{
-    ErrorCode,
     client::create,
+    code::ErrorCode,
     event::{ClientError, Event},
     record::{MessageRef, Persistence},
     request::Queue,

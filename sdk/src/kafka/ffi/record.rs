@@ -1,15 +1,10 @@
 //! Reads the fields and headers of librdkafka's messages.
 
-use std::{
-    ffi::{CStr, c_void},
-    marker::PhantomData,
-    ptr, slice,
-    time::Duration,
-};
+use std::{ffi::CStr, marker::PhantomData, ptr, time::Duration};
 
 use rdkafka::client::{Client, ClientContext};
 
-use super::{ErrorCode, sys, timeout::milliseconds};
+use super::{code::ErrorCode, raw::bytes_at, sys, timeout::milliseconds};
 
 /// Whether a record was written, according to its delivery report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,13 +106,6 @@ impl<'a> MessageRef<'a> {
             }
         }
     }
-}
-
-/// # Safety
-/// `start` must be null or the start of `length` bytes that live for `'a` unchanged.
-pub(super) unsafe fn bytes_at<'a>(start: *const c_void, length: usize) -> Option<&'a [u8]> {
-    // SAFETY: by contract.
-    (!start.is_null()).then(|| unsafe { slice::from_raw_parts(start.cast(), length) })
 }
 
 /// # Safety

@@ -8,23 +8,17 @@ use std::{
 use rdkafka::client::{Client, ClientContext};
 
 use super::{
-    ErrorCode,
+    code::ErrorCode,
     event::Event,
+    raw::succeeded,
     sys,
     timeout::{deadline, milliseconds},
 };
 
 /// Extra time for librdkafka to report a request's timeout itself.
-pub(super) const RESPONSE_GRACE: Duration = Duration::from_secs(1);
+const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 /// The longest timeout that librdkafka accepts for an admin request.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
-
-pub(super) fn succeeded(result: ErrorCode) -> Result<(), ErrorCode> {
-    match result {
-        ErrorCode::NO_ERROR => Ok(()),
-        code => Err(code),
-    }
-}
 
 /// A reference to a queue: the reply queue of one call, or a client's event queue.
 pub(super) struct Queue(pub(super) *mut sys::rd_kafka_queue_t);
@@ -53,14 +47,14 @@ impl Queue {
         (!event.is_null()).then(|| Event(event))
     }
 
-    /// Waits for the response.
+    /// Waits for the response to a request whose [`Options`] have this timeout.
     pub(super) fn response(&self, timeout: Duration) -> Result<Event, ErrorCode> {
-        self.event(timeout).ok_or(ErrorCode::OPERATION_TIMED_OUT)?.checked()
+        self.event(timeout.saturating_add(RESPONSE_GRACE)).ok_or(ErrorCode::OPERATION_TIMED_OUT)?.checked()
     }
 
     /// Waits for the response to a request with [`Options::for_coordinator`].
     pub(super) fn coordinator_response(&self, timeout: Duration) -> Result<Event, ErrorCode> {
-        self.response(timeout.min(MAX_TIMEOUT / 4))
+        self.event(timeout.min(MAX_TIMEOUT / 4)).ok_or(ErrorCode::OPERATION_TIMED_OUT)?.checked()
     }
 
     /// Waits for an event, or returns `None` after the timeout.

@@ -7,7 +7,7 @@ use std::ffi::{c_char, c_int, c_void};
 
 pub(super) use rdkafka_sys::bindings::*;
 
-use super::ErrorCode;
+use super::code::ErrorCode;
 
 unsafe extern "C" {
     pub(super) fn rd_kafka_AdminOptions_set_broker(

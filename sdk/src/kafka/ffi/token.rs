@@ -4,7 +4,7 @@ use std::{error::Error, ffi::CString, ptr};
 
 use rdkafka::client::{Client, ClientContext, OAuthToken};
 
-use super::sys;
+use super::{raw::succeeded, sys};
 
 /// Sets a token, or a failure that the client reports as an authentication error. A client with another SASL mechanism
 /// ignores both.
@@ -36,5 +36,5 @@ fn set<C: ClientContext>(client: &Client<C>, token: OAuthToken) -> Result<(), St
             0,
         )
     };
-    super::request::succeeded(code).map_err(|code| format!("librdkafka rejected the token: {code}"))
+    succeeded(code).map_err(|code| format!("librdkafka rejected the token: {code}"))
 }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use rdkafka::client::{Client, ClientContext};
 use zms_core::metadata::name::TopicName;
 
-use super::{ErrorCode, sys};
+use super::{code::ErrorCode, sys};
 
 /// The handles of one client. Must be dropped before it.
 #[derive(Default)]

@@ -6,12 +6,11 @@ use rdkafka::client::{Client, ClientContext};
 use zms_core::consumer::commit_metadata::TopicId;
 
 use super::{
-    ErrorCode,
+    code::ErrorCode,
     event::Event,
-    groups::{error, first},
-    inventory::array,
     metadata::topic_overview,
-    request::{Options, Queue, RESPONSE_GRACE},
+    raw::{array, error, first},
+    request::{Options, Queue},
     sys,
 };
 
@@ -46,7 +45,7 @@ pub(in crate::kafka) fn may_write<C: ClientContext>(
     let options = options(client, broker, timeout)?;
     options.include_authorized_operations();
     let queue = describe(client, topic, &options)?;
-    let event = queue.response(timeout.saturating_add(RESPONSE_GRACE))?;
+    let event = queue.response(timeout)?;
     let topic = description(&event)?;
     // SAFETY: the array lives as long as the event, and librdkafka fills it only with operations that it knows.
     let allowed =

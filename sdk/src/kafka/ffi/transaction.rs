@@ -15,10 +15,12 @@ use rdkafka::{
 };
 
 use super::{
-    ClientError, ErrorCode, MessageRef,
     client::create,
-    groups::text,
-    request::{Queue, succeeded},
+    code::ErrorCode,
+    event::ClientError,
+    raw::{succeeded, text},
+    record::MessageRef,
+    request::Queue,
     sys::{self, rd_kafka_vtype_t as Tag},
     timeout::milliseconds,
     topic_handles::{Handle, topic_handle},

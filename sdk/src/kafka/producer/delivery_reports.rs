@@ -117,7 +117,7 @@ impl DeliveryReportHandler {
             }
             self.free_slots.push(slot);
         }
-        self.slots.take_back(&mut self.free_slots);
+        self.slots.recycle(&mut self.free_slots);
         self.catch_panic(|handler| handler.batch.settle());
         self.counters.outstanding.fetch_sub(count, Ordering::SeqCst);
     }

@@ -271,9 +271,9 @@ impl ProducerClient for KafkaProducer {
     }
 
     fn hurry(&self, timeout: Duration) {
-        if let Some(kept) = self.native.load_full() {
-            self.staging.flush(&kept);
-            ffi::flush_slice(kept.client(), timeout);
+        if let Some(native) = self.native.load_full() {
+            self.staging.flush(&native);
+            ffi::flush_slice(native.client(), timeout);
         }
     }
 

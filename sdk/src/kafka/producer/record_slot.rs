@@ -149,7 +149,7 @@ impl RecordSlots {
     }
 
     /// Returns cleared slots to the pool.
-    pub(super) fn take_back(&self, empty: &mut Vec<Arc<RecordSlot>>) {
+    pub(super) fn recycle(&self, empty: &mut Vec<Arc<RecordSlot>>) {
         self.pool.recycle(empty);
     }
 
@@ -257,7 +257,7 @@ mod tests {
             assert_eq!(recalled.iter().map(|(message, _)| message).collect::<Vec<_>>(), [&message]);
             let (take_message, ticket) = slot.take_message();
             assert_eq!((take_message, ticket.is_none()), (message, true), "it was taken back");
-            slots.take_back(&mut vec![slot]);
+            slots.recycle(&mut vec![slot]);
         }
         assert_eq!(slots.all.lock().len(), FRONT, "the same are used again and again");
         slots.shrink();

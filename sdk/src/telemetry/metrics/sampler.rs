@@ -87,13 +87,13 @@ impl Round<'_> {
         self.sampler.gauges.insert(key, self.sampler.rounds);
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "nobody counts that far")]
+    #[expect(clippy::cast_precision_loss, reason = "counts stay far below 2^53")]
     pub(super) fn gauge_count(&mut self, metric: &Metric, labels: Labels<'_>, value: usize) {
         self.gauge(metric, labels, value as f64);
     }
 
     /// Publishes, in seconds, the new values of a cumulative histogram of microseconds.
-    #[expect(clippy::cast_precision_loss, reason = "times are less precise than that")]
+    #[expect(clippy::cast_precision_loss, reason = "the histogram is less precise than an f64")]
     pub(super) fn times(&mut self, metric: &Metric, labels: Labels<'_>, counted: HistogramSnapshot) {
         let histogram = self.recorder.register_histogram(&key(metric, labels), &METADATA);
         let series = self.series(metric, labels);

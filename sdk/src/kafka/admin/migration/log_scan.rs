@@ -34,10 +34,10 @@ pub(in crate::kafka) fn has_records(
     let deadline = deadline(timeout);
     let Range { start: from, end: to } = offsets;
     let reader = open_reader(admin, topic).map_err(|error| failure(FailureKind::Other, error.to_string()))?;
-    let mut place = TopicPartitionList::new();
-    let placed = place.add_partition_offset(topic.as_str(), partition, Offset::Offset(from));
-    placed.map_err(|error| from_kafka_error(&error))?;
-    reader.assign(&place).map_err(from_code)?;
+    let mut assignment = TopicPartitionList::new();
+    let added = assignment.add_partition_offset(topic.as_str(), partition, Offset::Offset(from));
+    added.map_err(|error| from_kafka_error(&error))?;
+    reader.assign(&assignment).map_err(from_code)?;
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {

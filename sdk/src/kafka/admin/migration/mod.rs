@@ -68,10 +68,10 @@ impl MigrationClient for KafkaMigrationClient {
     fn answer(
         &self,
         topic: &TopicName,
-        fact: &BrokerQuery,
+        query: &BrokerQuery,
         timeout: Duration,
     ) -> Result<BrokerResponse, EngineError> {
-        match fact {
+        match query {
             BrokerQuery::Identity { .. } => self.admin.cluster_id(timeout).map(BrokerResponse::Identity),
             BrokerQuery::Topic { .. } => topic_facts(&self.admin, topic, timeout).map(BrokerResponse::Topic),
             BrokerQuery::Access { .. } => self.admin.access(topic, timeout).map(BrokerResponse::Access),

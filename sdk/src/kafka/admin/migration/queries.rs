@@ -60,21 +60,21 @@ pub(super) fn committed_offsets(
     timeout: Duration,
 ) -> Result<Vec<Option<Commit>>, EngineError> {
     let info = admin.existing_topic(topic, timeout)?;
-    let mut asked = TopicPartitionList::new();
-    asked.add_partition_range(topic.as_str(), 0, info.partitions - 1);
+    let mut list = TopicPartitionList::new();
+    list.add_partition_range(topic.as_str(), 0, info.partitions - 1);
     let found = admin.group_request(timeout, |client, left| {
-        ffi::fetch_group_offsets(client, group.as_str(), &asked, left).map_err(from_code)
+        ffi::fetch_group_offsets(client, group.as_str(), &list, left).map_err(from_code)
     });
     let mut commits = vec![None; partition_count(&info)];
     for entry in found? {
         if entry.error != ErrorCode::NO_ERROR {
             return Err(from_code(entry.error));
         }
-        let place = usize::try_from(entry.partition).ok().and_then(|at| commits.get_mut(at));
-        if let Some(place) = place.filter(|_| entry.offset >= 0) {
+        let commit = usize::try_from(entry.partition).ok().and_then(|at| commits.get_mut(at));
+        if let Some(commit) = commit.filter(|_| entry.offset >= 0) {
             let tag =
                 CommitMetadata::decode(entry.offset, &entry.metadata).and_then(|progress| progress.start);
-            *place = Some(Commit { offset: entry.offset, tag });
+            *commit = Some(Commit { offset: entry.offset, tag });
         }
     }
     Ok(commits)
@@ -106,18 +106,18 @@ pub(super) fn group_consumers(
 /// Creates a topic unless it exists, or another client creates it concurrently.
 pub(super) fn ensure_topic(
     admin: &KafkaAdmin,
-    wanted: &NewTopic,
+    new_topic: &NewTopic,
     timeout: Duration,
 ) -> Result<(), EngineError> {
     let deadline = deadline(timeout);
     let left = || deadline.saturating_duration_since(std::time::Instant::now());
-    if admin.topic(&wanted.topic, left())?.is_some() {
+    if admin.topic(&new_topic.topic, left())?.is_some() {
         return Ok(());
     }
-    let created = admin.create_topic(wanted, left());
+    let created = admin.create_topic(new_topic, left());
     match created {
-        Err(error) if admin.topic(&wanted.topic, left()).is_ok_and(|found| found.is_some()) => {
-            tracing::debug!(topic = %wanted.topic, %error, "another client has created the topic");
+        Err(error) if admin.topic(&new_topic.topic, left()).is_ok_and(|found| found.is_some()) => {
+            tracing::debug!(topic = %new_topic.topic, %error, "another client has created the topic");
             Ok(())
         }
         created => created,
