@@ -1,4 +1,4 @@
-//! What becomes of an answer that cannot be written.
+//! The exit code when stdout cannot be written.
 #![cfg(target_os = "linux")]
 
 use std::{
@@ -21,7 +21,7 @@ fn a_full_disk_is_a_failure() {
 }
 
 #[test]
-fn a_reader_that_went_away_is_none() {
+fn a_closed_pipe_is_not_a_failure() {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     let ended = completions(writer.into());

@@ -1,11 +1,11 @@
-//! Moves between clusters that check who uses a topic.
+//! Clusters with an authorizer.
 
 use zms_integration_tests::services::{KafkaCluster, Shared, require_services_and_jdk};
 
-use crate::{doctor::assert_found, operator::Operator};
+use crate::support::{Operator, assert_found};
 
 #[test]
-fn a_topic_that_may_not_be_described_does_not_keep_the_doctor_from_the_others() {
+fn doctor_continues_after_a_topic_that_it_cannot_describe() {
     if !require_services_and_jdk() {
         return;
     }
@@ -23,7 +23,7 @@ fn a_topic_that_may_not_be_described_does_not_keep_the_doctor_from_the_others() 
         operator.done(&["topic", "add", topic, "--cluster", "shy"]);
     }
 
-    let report = operator.run(&["doctor", "-o", "json"]).expect(20).json(&["doctor"]);
+    let report = operator.run(&["doctor", "-o", "json"]).expect(20).json();
     assert_found(&report, "note", "cluster shy", "cannot read its broker configs");
     assert_found(&report, "warning", "topic 1-denied", "cannot be described on cluster shy");
     assert_found(&report, "warning", "topic 2-untold", "cannot read its config on cluster shy");
@@ -31,7 +31,7 @@ fn a_topic_that_may_not_be_described_does_not_keep_the_doctor_from_the_others() 
 }
 
 #[test]
-fn who_may_use_a_topic_here_and_not_there_is_named_before_it_moves() {
+fn preflight_names_principals_that_lose_access_on_the_target() {
     if !require_services_and_jdk() {
         return;
     }
@@ -70,7 +70,7 @@ fn who_may_use_a_topic_here_and_not_there_is_named_before_it_moves() {
     operator.done(&["topic", "create", &free, "--cluster", "open", "--partitions", "1", "--register"]);
     assert!(plan(&free, "new").contains("but new enforces ACLs"));
 
-    // Who may not ask is told so, and nothing speaks against the move.
+    // An operator who cannot read the ACLs gets a warning, which does not block the migration.
     operator.add_cluster_as("ops", "shy", new);
     let shy = operator.run(&["topic", "migrate", &topic, "--to", "shy", "--plan"]).expect(0);
     assert!(shy.stdout.contains("cannot read the topic's ACLs on cluster shy: "), "{shy:?}");

@@ -8,10 +8,7 @@ use rdkafka::{
 };
 use zms_integration_tests::services::{Shared, require_services};
 
-use crate::{
-    doctor::{assert_found, write},
-    operator::{Operator, end},
-};
+use crate::support::{Operator, assert_found, end};
 
 #[test]
 fn a_wrong_password_is_a_failed_authentication_in_every_command() {
@@ -46,7 +43,7 @@ fn a_wrong_password_is_a_failed_authentication_in_every_command() {
 }
 
 #[test]
-fn settings_that_librdkafka_refuses_are_not_written_and_are_found() {
+fn invalid_librdkafka_settings_are_refused_and_reported() {
     if !require_services() {
         return;
     }
@@ -68,8 +65,8 @@ fn settings_that_librdkafka_refuses_are_not_written_and_are_found() {
     let cluster = format!(
         "brokerType=KAFKA\nbootAddr={bootstrap}\nproperties.security.protocol=TLS\nproperties.socket.timeout.ms=1"
     );
-    write(&operator, &[("/zms/consumergroup/small", group), ("/zms/cluster/c", &cluster)]);
-    let report = operator.run(&["doctor", "-o", "json"]).expect(20).json(&["doctor"]);
+    operator.create_nodes(&[("/zms/consumergroup/small", group), ("/zms/cluster/c", &cluster)]);
+    let report = operator.run(&["doctor", "-o", "json"]).expect(20).json();
     assert_found(&report, "error", "group small", "fetch.max.bytes");
     assert_found(&report, "error", "cluster c", "security.protocol");
     assert_found(&report, "warning", "cluster c", "socket.timeout.ms");
@@ -77,7 +74,7 @@ fn settings_that_librdkafka_refuses_are_not_written_and_are_found() {
 
 #[test]
 #[cfg_attr(feature = "oidc", ignore = "needs a build without the feature oidc")]
-fn a_feature_that_only_this_build_lacks_is_named_and_is_no_error() {
+fn a_feature_missing_from_zmsctl_is_only_a_warning() {
     if !require_services() {
         return;
     }

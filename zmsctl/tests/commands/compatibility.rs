@@ -18,7 +18,7 @@ use std::{
 use serde_json::{Value, json};
 use zms_integration_tests::services::{Shared, require_services};
 
-use crate::operator::{Ended, Operator, end, interrupt};
+use crate::support::{Exited, Operator, end, interrupt};
 
 #[test]
 fn registry_commands_keep_their_exit_codes_and_json_keys() {
@@ -55,7 +55,7 @@ fn replay(transcript: &str) {
             continue;
         }
         if let Some(path) = step["znode"].as_str() {
-            crate::doctor::write(&operator, &[(path, step["data"].as_str().unwrap())]);
+            operator.create_nodes(&[(path, step["data"].as_str().unwrap())]);
             continue;
         }
         let ended = if let Some(command) = step.get("poll") {
@@ -76,7 +76,7 @@ fn arguments(command: &Value) -> Vec<&str> {
     ["--output", "json"].into_iter().chain(command.as_str().unwrap().split(' ')).collect()
 }
 
-fn poll(operator: &Operator, arguments: &[&str], step: &Value) -> Ended {
+fn poll(operator: &Operator, arguments: &[&str], step: &Value) -> Exited {
     let deadline = Instant::now() + Duration::from_secs(90);
     loop {
         let ended = operator.run(arguments);
@@ -87,7 +87,7 @@ fn poll(operator: &Operator, arguments: &[&str], step: &Value) -> Ended {
     }
 }
 
-fn differences(step: &Value, ended: &Ended) -> Vec<String> {
+fn differences(step: &Value, ended: &Exited) -> Vec<String> {
     let stdout: Vec<Value> =
         serde_json::Deserializer::from_str(&ended.stdout).into_iter().map(Result::unwrap).collect();
     // Unlike stdout, stderr also carries text for people.

@@ -1,45 +1,8 @@
 //! `doctor`.
 
-use serde_json::Value;
 use zms_integration_tests::services::{Shared, require_services};
-use zms_sdk::{
-    registry::{ZooKeeper, ZooKeeperOptions},
-    spi::Registry,
-};
 
-use crate::operator::Operator;
-
-/// Writes nodes as others write them: without any check.
-pub(crate) fn write(operator: &Operator, nodes: &[(&str, &str)]) {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    runtime.block_on(async {
-        let registry = ZooKeeper::connect(ZooKeeperOptions::new(&operator.registry)).await.unwrap();
-        for (path, data) in nodes {
-            registry.create(path, data.to_string().into()).await.unwrap();
-        }
-        registry.close().await;
-    });
-}
-
-/// Whether there is a finding of this severity about this subject with these words.
-#[track_caller]
-pub(crate) fn assert_found(report: &Value, severity: &str, subject: &str, words: &str) {
-    let findings = report["findings"].as_array().unwrap();
-    let is_it = |finding: &&Value| {
-        finding["severity"] == severity
-            && finding["subject"] == subject
-            && finding["found"].as_str().unwrap().contains(words)
-    };
-    assert!(
-        findings.iter().any(|finding| is_it(&finding)),
-        "no {severity} of {subject} with {words:?}: {report:#}"
-    );
-    for finding in findings {
-        for field in ["meaning", "action"] {
-            assert_ne!(finding[field], "", "{finding}");
-        }
-    }
-}
+use crate::support::{Operator, assert_found};
 
 #[test]
 fn misspelled_keys_and_encodings_are_named() {
@@ -48,15 +11,12 @@ fn misspelled_keys_and_encodings_are_named() {
     }
     let operator = Operator::new();
     let misspelled = r#"{"schema":1,"topic":"t","cluster":"a","suspended":true,"consume_from":"latest"}"#;
-    write(
-        &operator,
-        &[
-            ("/zms/consumergroup/g", misspelled),
-            ("/zms/topic/t", "\u{feff}clusterName=a"),
-            ("/zms/cluster/a", "{\0}\0"),
-        ],
-    );
-    let report = operator.run(&["doctor", "-o", "json"]).expect(20).json(&[]);
+    operator.create_nodes(&[
+        ("/zms/consumergroup/g", misspelled),
+        ("/zms/topic/t", "\u{feff}clusterName=a"),
+        ("/zms/cluster/a", "{\0}\0"),
+    ]);
+    let report = operator.run(&["doctor", "-o", "json"]).expect(20).json();
     assert_found(&report, "warning", "group g", r#""suspended"; did you mean "suspend"?"#);
     assert_found(&report, "warning", "group g", r#""consume_from"; did you mean "consumeFrom"?"#);
     assert_found(&report, "warning", "topic t", "byte order mark");
@@ -64,7 +24,7 @@ fn misspelled_keys_and_encodings_are_named() {
 }
 
 #[test]
-fn a_sound_estate_has_no_error_and_no_warning() {
+fn a_healthy_deployment_has_no_errors_or_warnings() {
     if !require_services() {
         return;
     }
@@ -80,31 +40,28 @@ fn a_sound_estate_has_no_error_and_no_warning() {
 }
 
 #[test]
-fn settings_that_no_client_can_be_opened_with_are_errors() {
+fn invalid_client_settings_are_errors() {
     if !require_services() {
         return;
     }
     let operator = Operator::with_clusters();
-    write(
-        &operator,
-        &[
-            (
-                "/zms/cluster/small",
-                r#"{"schema":1,"bootstrap":"127.0.0.1:9","properties":{"message.max.bytes":"200000"}}"#,
-            ),
-            (
-                "/zms/cluster/large",
-                r#"{"schema":1,"bootstrap":"127.0.0.1:9","properties":{"message.max.bytes":"99000000"}}"#,
-            ),
-            ("/zms/topic/slow", r#"{"schema":1,"cluster":"a","producer":{"linger":"40s"}}"#),
-            ("/zms/topic/batches", r#"{"schema":1,"cluster":"small","producer":{"batchSize":"500000"}}"#),
-            (
-                "/zms/consumergroup/soon",
-                r#"{"schema":1,"cluster":"a","topic":"slow","consumer":{"sessionTimeout":"soon"}}"#,
-            ),
-        ],
-    );
-    let report = operator.run(&["doctor", "--wait", "15s", "-o", "json"]).expect(20).json(&["doctor"]);
+    operator.create_nodes(&[
+        (
+            "/zms/cluster/small",
+            r#"{"schema":1,"bootstrap":"127.0.0.1:9","properties":{"message.max.bytes":"200000"}}"#,
+        ),
+        (
+            "/zms/cluster/large",
+            r#"{"schema":1,"bootstrap":"127.0.0.1:9","properties":{"message.max.bytes":"99000000"}}"#,
+        ),
+        ("/zms/topic/slow", r#"{"schema":1,"cluster":"a","producer":{"linger":"40s"}}"#),
+        ("/zms/topic/batches", r#"{"schema":1,"cluster":"small","producer":{"batchSize":"500000"}}"#),
+        (
+            "/zms/consumergroup/soon",
+            r#"{"schema":1,"cluster":"a","topic":"slow","consumer":{"sessionTimeout":"soon"}}"#,
+        ),
+    ]);
+    let report = operator.run(&["doctor", "--wait", "15s", "-o", "json"]).expect(20).json();
     for (severity, subject, words) in [
         ("error", "topic slow", "linger.ms is 40000 ms"),
         ("error", "topic batches", "on cluster small: a full batch could not be sent"),
@@ -116,7 +73,7 @@ fn settings_that_no_client_can_be_opened_with_are_errors() {
 }
 
 #[test]
-fn what_brokers_take_is_compared_with_what_producers_send() {
+fn broker_limits_are_compared_with_producer_settings() {
     if !require_services() {
         return;
     }
@@ -141,7 +98,7 @@ fn what_brokers_take_is_compared_with_what_producers_send() {
 }
 
 #[test]
-fn another_cluster_at_the_address_comes_before_all_that_would_be_said_of_its_topics() {
+fn a_cluster_id_mismatch_suppresses_topic_findings() {
     if !require_services() {
         return;
     }
@@ -149,13 +106,13 @@ fn another_cluster_at_the_address_comes_before_all_that_would_be_said_of_its_top
     let bootstrap = Shared::get().a().bootstrap();
     operator.done(&["cluster", "add", "other", "--bootstrap", &bootstrap, "--kafka-id", "other"]);
     operator.done(&["topic", "add", "missing", "--cluster", "other"]);
-    let report = operator.run(&["doctor", "-o", "json"]).expect(20).json(&["doctor"]);
+    let report = operator.run(&["doctor", "-o", "json"]).expect(20).json();
     assert_eq!(report["findings"][0]["subject"], "cluster other", "{report:#}");
     assert_found(&report, "error", "cluster other", "the registry has clusterId other");
-    assert_eq!(report["errors"], 1, "nobody is sent to create topics there: {report:#}");
+    assert_eq!(report["errors"], 1, "the topics of the wrong cluster are not reported: {report:#}");
 
     operator.done(&["cluster", "set", "other", "--kafka-id", ""]);
-    let report = operator.run(&["doctor", "-o", "json"]).expect(20).json(&["doctor"]);
+    let report = operator.run(&["doctor", "-o", "json"]).expect(20).json();
     assert_found(&report, "note", "cluster other", "has no Kafka cluster id");
     let note =
         report["findings"].as_array().unwrap().iter().find(|finding| finding["severity"] == "note").unwrap();
@@ -165,7 +122,7 @@ fn another_cluster_at_the_address_comes_before_all_that_would_be_said_of_its_top
 }
 
 #[test]
-fn everything_that_is_wrong_is_found_at_once() {
+fn all_problems_are_reported_in_one_run() {
     if !require_services() {
         return;
     }
@@ -194,9 +151,7 @@ fn everything_that_is_wrong_is_found_at_once() {
         "other",
     ]);
     let java = format!("/zms/topic/{busy}/10.0.0.1||java-pod||2.1||2024-05-01T10:00:00||7");
-    write(
-        &operator,
-        &[
+    operator.create_nodes(&[
             (
                 "/zms/cluster/plain",
                 r#"{"schema":1,"bootstrap":"127.0.0.1:9","properties":{"sasl.password":"hunter2","client.id":"x"}}"#,
@@ -212,7 +167,7 @@ fn everything_that_is_wrong_is_found_at_once() {
         ],
     );
     let ended = operator.run(&["doctor", "--wait", "15s", "-o", "json"]).expect(20);
-    let report = ended.json(&["doctor"]);
+    let report = ended.json();
     for (severity, subject, words) in [
         ("error", "cluster dead1", "did not respond within 15s"),
         ("error", "cluster dead2", "did not respond within 15s"),
@@ -236,17 +191,17 @@ fn everything_that_is_wrong_is_found_at_once() {
         assert_found(&report, severity, subject, words);
     }
     assert!(!format!("{ended:?}").contains("hunter2"), "a secret is never shown");
-    assert!(!ended.stdout.contains("java-pod"), "nothing is wrong with it");
+    assert!(!ended.stdout.contains("java-pod"), "a Java registration is not a problem");
 
     let one = operator.json(&["doctor", "--topic", &small, "-o", "json"]);
     assert_eq!(one["checked"], serde_json::json!({ "clusters": 1, "topics": 1, "groups": 0 }));
-    assert_eq!(one["errors"], 0, "what is wrong elsewhere is no matter of this topic");
-    let cluster = operator.run(&["doctor", "--cluster", "b", "-o", "json"]).expect(20).json(&["doctor"]);
+    assert_eq!(one["errors"], 0, "problems of other topics are out of scope");
+    let cluster = operator.run(&["doctor", "--cluster", "b", "-o", "json"]).expect(20).json();
     assert_found(&cluster, "error", "group stray", "but the topic is on a");
 }
 
 #[test]
-fn a_registry_that_does_not_answer_or_is_empty_is_a_finding_too() {
+fn an_empty_or_unreachable_registry_is_a_finding() {
     if !require_services() {
         return;
     }
@@ -256,6 +211,6 @@ fn a_registry_that_does_not_answer_or_is_empty_is_a_finding_too() {
     operator.run(&["doctor", "--topic", "nowhere"]).expect(3);
     operator.run(&["doctor", "--cluster", "nowhere"]).expect(3);
     let silent = Operator { registry: "127.0.0.1:9".to_owned() };
-    let report = silent.run(&["doctor", "--wait", "1s", "-o", "json"]).expect(6).json(&["doctor"]);
+    let report = silent.run(&["doctor", "--wait", "1s", "-o", "json"]).expect(6).json();
     assert_found(&report, "error", "registry", "unavailable");
 }

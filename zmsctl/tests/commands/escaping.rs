@@ -2,16 +2,13 @@
 
 use zms_integration_tests::services::{Shared, require_services};
 
-use crate::{
-    doctor::write,
-    operator::{Operator, end},
-};
+use crate::support::{Operator, end};
 
 /// Sets the terminal's title and clears its screen, in the notation of JSON and TOML.
 const CONTROLS: &str = r"marker\u001b]0;title\u0007\u009b2J";
 
 #[test]
-fn answers_errors_and_logs_have_no_control_characters() {
+fn results_errors_and_logs_have_no_control_characters() {
     if !require_services() {
         return;
     }
@@ -22,10 +19,11 @@ fn answers_errors_and_logs_have_no_control_characters() {
     );
     let topic = format!(r#"{{"schema":1,"cluster":"a","producer":{{"{CONTROLS}":"1"}}}}"#);
     let group = r#"{"schema":1,"cluster":"a","topic":"t"}"#;
-    write(
-        &operator,
-        &[("/zms/cluster/a", &cluster), ("/zms/topic/t", &topic), ("/zms/consumergroup/g", group)],
-    );
+    operator.create_nodes(&[
+        ("/zms/cluster/a", &cluster),
+        ("/zms/topic/t", &topic),
+        ("/zms/consumergroup/g", group),
+    ]);
     let file = format!("{}/{}.toml", env!("CARGO_TARGET_TMPDIR"), Shared::unique("escaping"));
     std::fs::write(&file, format!("\"{CONTROLS}\" = 1\n")).unwrap();
 

@@ -3,7 +3,7 @@
 use zms_core::metadata::name::MAX_GROUP_LENGTH;
 use zms_integration_tests::services::{Shared, require_services};
 
-use crate::operator::{Operator, end};
+use crate::support::{Operator, end};
 
 #[test]
 fn groups_with_spaces_or_long_names_consume_and_migrate() {

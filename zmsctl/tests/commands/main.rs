@@ -1,6 +1,6 @@
-//! The commands, run as an operator runs them, against a real `ZooKeeper` and real Kafka.
+//! Runs `zmsctl` against real `ZooKeeper` and Kafka servers.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod access;
 mod client_errors;
@@ -12,9 +12,9 @@ mod java_zms;
 mod messages;
 mod migration;
 mod migration_safety;
-mod operator;
 mod readme;
 mod secured;
+mod support;
 mod top_and_watch;
 mod topics;
 mod unread;

@@ -7,10 +7,10 @@ use std::{
 
 use zms_integration_tests::{services::require_services, wait::await_that};
 
-use crate::operator::{Operator, end, interrupt, messages_of};
+use crate::support::{Operator, end, interrupt, messages_of};
 
 #[test]
-fn messages_come_out_as_they_went_in() {
+fn consume_prints_the_messages_that_produce_sent() {
     if !require_services() {
         return;
     }
@@ -72,7 +72,7 @@ fn byte_order_marks_and_blank_lines_are_sent_only_on_request() {
 }
 
 #[test]
-fn what_was_printed_is_committed_and_nothing_else() {
+fn consume_commits_only_printed_messages() {
     if !require_services() {
         return;
     }
@@ -81,7 +81,7 @@ fn what_was_printed_is_committed_and_nothing_else() {
     operator.feed(&["produce", &name], "1\n2\n3\n4\n5\n").expect(0);
     assert_eq!(operator.done(&["consume", &name, "--max", "2"]), "a/0@0\t(null)\t1\na/0@1\t(null)\t2\n");
 
-    // Ended by Ctrl-C after it printed the rest.
+    // Interrupted after it has printed the rest.
     let mut child = operator.spawn(&["consume", &name]);
     let mut rest = [0; "a/0@2\t(null)\t3\n".len() * 3];
     child.stdout.as_mut().unwrap().read_exact(&mut rest).unwrap();
@@ -92,7 +92,7 @@ fn what_was_printed_is_committed_and_nothing_else() {
 }
 
 #[test]
-fn a_reader_that_goes_away_ends_it_without_a_panic() {
+fn a_closed_or_full_stdout_causes_no_panic() {
     if !require_services() {
         return;
     }
@@ -116,7 +116,7 @@ fn a_reader_that_goes_away_ends_it_without_a_panic() {
 }
 
 #[test]
-fn a_message_that_cannot_be_sent_ends_it_with_what_was_sent_before() {
+fn produce_stops_at_the_first_failure() {
     if !require_services() {
         return;
     }
@@ -132,7 +132,7 @@ fn a_message_that_cannot_be_sent_ends_it_with_what_was_sent_before() {
 }
 
 #[test]
-fn the_message_that_failed_is_named_with_what_is_stored_before_and_behind_it() {
+fn produce_counts_the_messages_stored_before_and_after_a_failure() {
     if !require_services() {
         return;
     }
@@ -144,14 +144,14 @@ fn the_message_that_failed_is_named_with_what_is_stored_before_and_behind_it() {
     let stored = ended.stdout.lines().count();
     assert_eq!(messages_of(&name), i64::try_from(stored).unwrap());
     let (behind, last) = (stored - 4, stored + 1);
-    let told = format!(
+    let expected = format!(
         "message 5 was not acknowledged, 4 before it and {behind} after it were; nothing after message {last} was sent: "
     );
-    assert!(ended.stderr.contains(&told), "{told}: {}", ended.stderr);
+    assert!(ended.stderr.contains(&expected), "{expected}: {}", ended.stderr);
 }
 
 #[test]
-fn who_stops_it_before_the_end_of_its_input_is_told_that_the_rest_was_not_sent() {
+fn an_interrupted_produce_reports_unsent_input() {
     if !require_services() {
         return;
     }
@@ -168,7 +168,7 @@ fn who_stops_it_before_the_end_of_its_input_is_told_that_the_rest_was_not_sent()
 }
 
 #[test]
-fn bad_input_is_refused_before_anything_is_done() {
+fn invalid_arguments_send_nothing() {
     if !require_services() {
         return;
     }
@@ -198,7 +198,7 @@ fn bad_input_is_refused_before_anything_is_done() {
 }
 
 #[test]
-fn a_cluster_that_does_not_answer_is_told_apart_from_silence() {
+fn consume_distinguishes_an_unreachable_cluster_from_an_idle_topic() {
     if !require_services() {
         return;
     }
@@ -207,7 +207,7 @@ fn a_cluster_that_does_not_answer_is_told_apart_from_silence() {
     operator.done(&["topic", "add", "t", "--cluster", "dead"]);
     operator.done(&["group", "add", "g", "--topic", "t"]);
     operator.run(&["consume", "g", "--timeout", "3s", "--wait", "5s"]).expect(8);
-    // Members show among the connected clients while they are there.
+    // A consumer is listed as a client while it runs.
     let child = operator.spawn(&["consume", "g"]);
     await_that("the member is registered", || {
         operator.json(&["clients", "--group", "g", "-o", "json"])[0]["instance"] == "zmsctl"

@@ -13,29 +13,20 @@ use zms_integration_tests::{
     services::{Shared, require_services},
     wait::await_that,
 };
-use zms_sdk::{
-    registry::{ZooKeeper, ZooKeeperOptions},
-    spi::Registry,
-};
+use zms_sdk::spi::Registry;
 
-use crate::{
-    doctor::{assert_found, write},
-    operator::{Operator, end, interrupt},
-};
-
-/// One broker has no follower that could lag, and nobody here writes late.
-const QUICK: [&str; 4] = ["--replica-lag", "1s", "--linger", "1s"];
+use crate::support::{Operator, QUICK_ARGS, assert_found, block_on, end, interrupt};
 
 impl Operator {
     fn migrate(&self, topic: &str, more: &[&str]) -> Child {
-        self.spawn(&[&["topic", "migrate", topic, "--to", "b"], &QUICK[..], more].concat())
+        self.spawn(&[&["topic", "migrate", topic, "--to", "b"], &QUICK_ARGS[..], more].concat())
     }
 
     fn status(&self, topic: &str) -> Value {
         self.json(&["migrate", "status", topic, "-o", "json"])
     }
 
-    /// Waits until the topic's move waits for something in a phase.
+    /// Waits until the topic's migration is blocked in `phase`.
     fn await_phase(&self, topic: &str, phase: &str) -> Value {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
@@ -53,7 +44,7 @@ impl Operator {
 }
 
 #[test]
-fn a_plan_says_what_speaks_against_a_move_and_what_to_do() {
+fn a_plan_lists_blockers_and_remedies() {
     if !require_services() {
         return;
     }
@@ -69,12 +60,12 @@ fn a_plan_says_what_speaks_against_a_move_and_what_to_do() {
     assert_eq!(operator.status(&name)["phase"], "idle");
 
     operator.done(&["topic", "create", &name, "--cluster", "b", "--partitions", "2"]);
-    let forced = plan(0, &["--mode", "forced", "-o", "json"]).json(&[]);
+    let forced = plan(0, &["--mode", "forced", "-o", "json"]).json();
     let phases: Vec<_> = forced["steps"].as_array().unwrap().iter().map(|step| &step["phase"]).collect();
     assert_eq!(phases, ["init", "prepare", "closing"]);
 
     operator.done(&["topic", "set", &name, "--gate-addresses", "10.0.0.1", "--gate-cluster", "b"]);
-    let refused = plan(5, &["-o", "json"]).json(&[]);
+    let refused = plan(5, &["-o", "json"]).json();
     assert_eq!(refused["canBegin"], false);
     assert_eq!(refused["refusals"][0]["remedy"], format!("zmsctl topic set {name} --no-gate"));
     assert!(refused["refusals"][1]["reason"].as_str().unwrap().contains("2 partitions on b and 3 on a"));
@@ -88,7 +79,7 @@ fn a_plan_says_what_speaks_against_a_move_and_what_to_do() {
 }
 
 #[test]
-fn a_topic_moves_and_its_group_goes_on_where_it_was() {
+fn a_group_continues_on_the_target_after_a_migration() {
     if !require_services() {
         return;
     }
@@ -97,7 +88,7 @@ fn a_topic_moves_and_its_group_goes_on_where_it_was() {
     operator.feed(&["produce", &name], "one\ntwo\n").expect(0);
     operator.done(&["consume", &name, "--max", "2"]);
     let moved = end(operator.migrate(&name, &["-o", "json"])).expect(0);
-    let report = moved.json(&[]);
+    let report = moved.json();
     assert_eq!((&report["ending"]["moved"], &report["stragglers"]), (&"b".into(), &0.into()));
     assert_eq!(report["followed"][0]["group"], name);
     let phases = moved.stderr.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -122,18 +113,18 @@ fn outline(history: &Value) -> Vec<String> {
 }
 
 #[test]
-fn a_move_that_was_left_is_seen_through_by_another_command() {
+fn another_command_completes_an_interrupted_migration() {
     if !require_services() {
         return;
     }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     operator.feed(&["produce", &name], "nobody handles this\n").expect(0);
-    let watching = operator.migrate(&name, &[]);
+    let coordinator = operator.migrate(&name, &[]);
     let status = operator.await_phase(&name, "drain");
     assert_eq!(status["groups"][0]["behind"], 1, "{status}");
-    interrupt(&watching);
-    let stopped = end(watching).expect(30);
+    interrupt(&coordinator);
+    let stopped = end(coordinator).expect(30);
     assert!(stopped.stderr.contains(&format!("zmsctl migrate resume {name}")), "{stopped:?}");
 
     let plans = operator.json(&["cluster", "drain", "a", "--to", "b", "--plan", "-o", "json"]);
@@ -143,7 +134,7 @@ fn a_move_that_was_left_is_seen_through_by_another_command() {
     let late = operator.run(&["migrate", "abort", &name]).expect(5);
     assert!(late.stderr.contains("can no longer be aborted"), "{late:?}");
     operator.run(&["migrate", "skip-group", &name, "misspelt"]).expect(3);
-    let skip = [&["migrate", "skip-group", &name, &name, "-o", "json"], &QUICK[..]].concat();
+    let skip = [&["migrate", "skip-group", &name, &name, "-o", "json"], &QUICK_ARGS[..]].concat();
     assert_eq!(operator.json(&skip)["skipped"], serde_json::json!([name]));
     assert_eq!(operator.cluster_of("group", &name), "b");
     assert_eq!(operator.json(&["migrate", "status", "-o", "json"]), serde_json::json!([]));
@@ -172,7 +163,7 @@ fn the_same_command_resumes_an_interrupted_migration() {
         &format!("topic {name}"),
         "unfinished migration in phase drain, started ",
     );
-    let plan = end(operator.migrate(&name, &["--plan", "-o", "json"])).expect(0).json(&[]);
+    let plan = end(operator.migrate(&name, &["--plan", "-o", "json"])).expect(0).json();
     assert_eq!((&plan["from"], &plan["resumes"]), (&"a".into(), &"drain".into()), "{plan}");
     for different in [
         operator.migrate(&name, &["--mode", "forced"]),
@@ -190,76 +181,72 @@ fn the_same_command_resumes_an_interrupted_migration() {
 }
 
 #[test]
-fn who_stops_a_move_before_it_has_begun_is_told_that_nothing_has_changed() {
+fn an_interrupt_before_the_start_reports_that_nothing_changed() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let operator = Operator { registry: silent.local_addr().unwrap().to_string() };
     for command in [&["topic", "migrate", "orders", "--to", "b"][..], &["migrate", "resume", "orders"]] {
-        let watching = operator.spawn(command);
+        let coordinator = operator.spawn(command);
         let _registry = silent.accept().unwrap();
-        interrupt(&watching);
-        let stopped = end(watching).expect(30);
+        interrupt(&coordinator);
+        let stopped = end(coordinator).expect(30);
         assert!(stopped.stderr.contains("nothing has changed"), "{stopped:?}");
         assert!(stopped.stderr.contains("zmsctl migrate status orders"), "{stopped:?}");
     }
 }
 
 #[test]
-fn a_cluster_whose_topics_are_still_being_listed_is_not_taken_for_an_empty_one() {
+fn a_drain_interrupted_while_listing_topics_fails() {
     if !require_services() {
         return;
     }
     let operator = Operator::with_clusters();
     let topic = r#"{"schema":1,"cluster":"a"}"#;
-    // The last is the first in the list, and that no topic can have its name is said then.
+    // The invalid name sorts first, so its warning shows that the listing has started.
     let nodes = (1..1_000).map(|number| format!("/zms/topic/{number:04}"));
     let nodes: Vec<_> = nodes.chain(["/zms/topic/0 is no name".to_owned()]).collect();
-    write(&operator, &nodes.iter().map(|node| (node.as_str(), topic)).collect::<Vec<_>>());
+    operator.create_nodes(&nodes.iter().map(|node| (node.as_str(), topic)).collect::<Vec<_>>());
     let (server, chroot) = operator.registry.split_once('/').unwrap();
     let proxy = Proxy::start(server.rsplit_once(':').unwrap().1.parse().unwrap()).unwrap();
     let distant = Operator { registry: format!("{}/{chroot}", proxy.address()) };
 
     let mut command = distant.command(&["cluster", "drain", "a", "--to", "b", "--wait", "5s"]);
     let mut drain = command.env("RUST_LOG", "warn").spawn().unwrap();
-    let mut said = BufReader::new(drain.stderr.take().unwrap()).lines().map(Result::unwrap);
-    assert!(said.any(|line| line.contains("it is passed over")));
+    let mut logged = BufReader::new(drain.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(logged.any(|line| line.contains("it is passed over")));
     proxy.hang().unwrap();
     interrupt(&drain);
-    assert!(said.any(|line| line.contains("starting no more migrations")));
+    assert!(logged.any(|line| line.contains("starting no more migrations")));
     interrupt(&drain);
     end(drain).expect(32);
 }
 
 #[test]
-fn a_client_that_keeps_a_move_waiting_is_named_and_the_move_can_be_aborted() {
+fn status_names_a_blocking_client_and_the_migration_can_be_aborted() {
     if !require_services() {
         return;
     }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let silent = runtime.block_on(async {
-        let registry = ZooKeeper::connect(ZooKeeperOptions::new(&operator.registry)).await.unwrap();
-        let node = format!("/zms/topic/{name}/10.0.0.1||silent||1||now||1");
-        registry.register(&node, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
-        registry
-    });
-    let watching = operator.migrate(&name, &[]);
+    let silent = operator.connect();
+    let node = format!("/zms/topic/{name}/10.0.0.1||silent||1||now||1");
+    block_on(silent.register(&node, r#"{"proto":1,"role":"producer"}"#.into())).unwrap();
+    let coordinator = operator.migrate(&name, &[]);
     operator.await_phase(&name, "prepare");
     let status = operator.done(&["migrate", "status", &name]);
     assert!(status.contains("clients  0 of 1 are ready") && status.contains("||silent||"), "{status}");
     assert!(status.contains(&format!("rollback: zmsctl migrate abort {name}")), "{status}");
 
-    let aborted = operator.run(&[&["migrate", "abort", &name], &QUICK[..]].concat()).expect(0);
+    let aborted = operator.run(&[&["migrate", "abort", &name], &QUICK_ARGS[..]].concat()).expect(0);
     assert!(aborted.stdout.contains("was not migrated"), "{aborted:?}");
-    end(watching).expect(31);
+    end(coordinator).expect(31);
     let history = operator.json(&["migrate", "history", &name, "-o", "json"]);
     assert_eq!(outline(&history), ["a to b: aborted"]);
     assert_eq!(operator.cluster_of("topic", &name), "a");
-    runtime.block_on(silent.close());
+    block_on(silent.close());
 }
 
 #[test]
-fn a_cluster_is_emptied_as_far_as_its_topics_can_go() {
+fn a_drain_migrates_the_topics_that_are_not_blocked() {
     if !require_services() {
         return;
     }
@@ -270,11 +257,11 @@ fn a_cluster_is_emptied_as_far_as_its_topics_can_go() {
     }
     operator.done(&["topic", "create", &stuck, "--cluster", "b", "--partitions", "1"]);
     let drain = ["cluster", "drain", "a", "--to", "b", "-o", "json"];
-    let plans = operator.run(&[&drain[..], &["--plan"]].concat()).expect(5).json(&drain);
+    let plans = operator.run(&[&drain[..], &["--plan"]].concat()).expect(5).json();
     assert_eq!((&plans[0]["canBegin"], &plans[1]["canBegin"]), (&true.into(), &false.into()), "{plans}");
 
-    let ended = operator.run(&[&drain[..], &QUICK[..], &["--concurrency", "1"]].concat()).expect(32);
-    let report = ended.json(&drain);
+    let ended = operator.run(&[&drain[..], &QUICK_ARGS[..], &["--concurrency", "1"]].concat()).expect(32);
+    let report = ended.json();
     assert_eq!(report["moved"], 1, "{report}");
     assert!(report["topics"][1]["state"]["failed"].as_str().unwrap().contains("partitions"), "{report}");
     assert_eq!(
@@ -284,7 +271,6 @@ fn a_cluster_is_emptied_as_far_as_its_topics_can_go() {
 
     operator.done(&["topic", "remove", &stuck]);
     operator.run(&drain).expect(32);
-    let empty =
-        operator.run(&[&drain[..], &["--accept-unregistered-topics"]].concat()).expect(0).json(&drain);
+    let empty = operator.run(&[&drain[..], &["--accept-unregistered-topics"]].concat()).expect(0).json();
     assert_eq!(empty["topics"], serde_json::json!([]));
 }

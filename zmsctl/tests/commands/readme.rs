@@ -1,4 +1,4 @@
-//! What the README says to paste.
+//! Runs the README's commands.
 
 use std::process::Stdio;
 
@@ -7,7 +7,7 @@ use zms_integration_tests::{
     services::{KafkaCluster, Shared, require_services},
 };
 
-use crate::operator::{Ended, Operator, end};
+use crate::support::{Exited, Operator, end};
 
 /// An operator's shell, with the variables that `./dev services up` sets.
 pub(crate) struct Shell<'a> {
@@ -24,18 +24,22 @@ impl Shell<'_> {
         let script = |command| all.iter().find(|script| script.contains(command)).expect(command);
         let (prepare, migrate) = (script("zmsctl cluster add"), script("zmsctl topic migrate"));
         let prepared = self.paste(prepare).expect(0);
-        assert_eq!(said(&prepared, "verdict"), "clean", "{prepared:?}");
+        assert_eq!(report_field(&prepared, "verdict"), "clean", "{prepared:?}");
         assert!(
             !prepared.stderr.contains("warning") && !prepared.stderr.contains("statistic"),
             "{prepared:?}"
         );
         let moved = self.paste(migrate).expect(0);
-        assert_eq!((said(&moved, "verdict"), said(&moved, "clusters")), ("clean", "a,b"), "{moved:?}");
+        assert_eq!(
+            (report_field(&moved, "verdict"), report_field(&moved, "clusters")),
+            ("clean", "a,b"),
+            "{moved:?}"
+        );
         assert_eq!(self.operator.json(&["topic", "show", "smoke", "-o", "json"])["cluster"], "b");
     }
 
-    /// Runs a script's commands; servers and services are the test's own affair.
-    pub(crate) fn paste(&self, script: &str) -> Ended {
+    /// Runs a script, without the lines that start servers and services.
+    pub(crate) fn paste(&self, script: &str) -> Exited {
         let others = ["./dev ", "eval ", "cargo "];
         let lines = self
             .prelude
@@ -50,13 +54,13 @@ impl Shell<'_> {
     }
 }
 
-/// What `zmsctl verify` says of something.
-fn said<'a>(ended: &'a Ended, name: &str) -> &'a str {
+/// Returns a field of the report of `zmsctl verify`.
+fn report_field<'a>(ended: &'a Exited, name: &str) -> &'a str {
     ended.stdout.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim()
 }
 
 #[test]
-fn every_line_can_be_pasted() {
+fn the_readme_commands_work() {
     if !require_services() {
         return;
     }

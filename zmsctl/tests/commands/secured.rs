@@ -1,11 +1,11 @@
-//! A registry that asks who its clients are.
+//! A registry that requires authentication.
 
 use zms_integration_tests::services::{ZooKeeperServer, require_services};
 
-use crate::operator::Operator;
+use crate::support::Operator;
 
 #[test]
-fn servers_that_demand_an_identity_get_it() {
+fn sasl_credentials_are_sent_and_errors_name_the_cause() {
     if !require_services() {
         return;
     }
@@ -15,11 +15,11 @@ fn servers_that_demand_an_identity_get_it() {
     operator.done(&[&["cluster", "add", "a", "--bootstrap", "a1:9092"], &right[..]].concat());
     assert!(operator.done(&[&["cluster", "list"], &right[..]].concat()).contains("a1:9092"));
 
-    let nameless = operator.run(&["cluster", "list"]).expect(5);
-    assert!(nameless.stderr.contains("requires authentication"), "{nameless:?}");
-    let mistaken = operator.run(&["cluster", "list", "--zk-sasl", "ops:hunter3"]).expect(5);
-    assert!(mistaken.stderr.contains("\"ops\" or its password is wrong"), "{mistaken:?}");
-    assert!(!format!("{mistaken:?}").contains("hunter3"));
+    let anonymous = operator.run(&["cluster", "list"]).expect(5);
+    assert!(anonymous.stderr.contains("requires authentication"), "{anonymous:?}");
+    let wrong_password = operator.run(&["cluster", "list", "--zk-sasl", "ops:hunter3"]).expect(5);
+    assert!(wrong_password.stderr.contains("\"ops\" or its password is wrong"), "{wrong_password:?}");
+    assert!(!format!("{wrong_password:?}").contains("hunter3"));
 }
 
 #[cfg(not(feature = "zookeeper-tls"))]

@@ -9,7 +9,7 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-use crate::operator::{Operator, end, interrupt};
+use crate::support::{Operator, end, interrupt};
 
 pub(crate) fn add_statistics_topics(operator: &Operator) {
     for topic in ["statistic_topic_producerinfo", "statistic_topic_consumerinfo"] {
@@ -19,7 +19,7 @@ pub(crate) fn add_statistics_topics(operator: &Operator) {
     }
 }
 
-/// An operator whose registry has the statistics topics, with a report of a service in Java about `name`.
+/// Registers the statistics topics, and sends the reports of a Java service for `name`.
 fn observed(name: &str) -> Operator {
     let operator = Operator::with_clusters();
     add_statistics_topics(&operator);
@@ -42,7 +42,7 @@ pub(crate) fn row<'a>(rows: &'a Value, column: &str, name: &str) -> &'a Value {
 }
 
 #[test]
-fn top_shows_what_services_report_and_how_far_groups_are() {
+fn top_and_watch_use_client_statistics_and_lag() {
     if !require_services() {
         return;
     }
@@ -61,7 +61,7 @@ fn top_shows_what_services_report_and_how_far_groups_are() {
     let group = row(&seen["groups"], "group", &name);
     assert_eq!((&group["failures"], &group["lag"], &group["instances"]), (&0.5.into(), &3.into(), &2.into()));
 
-    // No terminal: once.
+    // Without a terminal, the tables are printed once.
     let table = operator.done(&["top", "--window", "100ms", &name]);
     assert!(table.starts_with("TOPIC") && table.contains("\nGROUP") && table.contains("LAG"), "{table}");
 
@@ -84,7 +84,7 @@ fn top_shows_what_services_report_and_how_far_groups_are() {
     assert_eq!(
         row(&seen["groups"], "group", &name)["lag"],
         Value::Null,
-        "its instances have positions of their own"
+        "each instance keeps its own offsets"
     );
     let refused = operator.run(&["watch", "--rule", &format!("lag({name}) > 2")]).expect(5);
     assert!(refused.stderr.contains("is a broadcast group"), "{refused:?}");
@@ -110,7 +110,7 @@ fn top_without_statistics_counts_instances_and_takes_rates_from_offsets() {
 }
 
 #[test]
-fn what_cannot_be_read_is_not_known() {
+fn unreadable_statistics_leave_a_rule_undecided() {
     if !require_services() {
         return;
     }
@@ -126,7 +126,7 @@ fn what_cannot_be_read_is_not_known() {
 }
 
 #[test]
-fn top_does_not_know_lag_while_the_registry_is_away() {
+fn top_shows_no_lag_during_a_registry_outage() {
     if !require_services() {
         return;
     }
@@ -156,17 +156,17 @@ fn top_does_not_know_lag_while_the_registry_is_away() {
 }
 
 #[test]
-fn watch_runs_a_command_when_a_rule_holds_and_when_it_is_over() {
+fn watch_runs_the_command_when_a_rule_fires_and_resolves() {
     if !require_services() {
         return;
     }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     operator.feed(&["produce", &name], "one\n").expect(0);
-    let said = std::env::temp_dir().join(&name);
+    let logged = std::env::temp_dir().join(&name);
     let command = format!(
         "echo \"$ZMS_ALERT_STATE $ZMS_ALERT_NAME $ZMS_ALERT_VALUE\" >> '{}'; echo heard; exit 3",
-        said.display()
+        logged.display()
     );
     let rule = format!("lag({name}) > 0");
     let watch =
@@ -174,7 +174,7 @@ fn watch_runs_a_command_when_a_rule_holds_and_when_it_is_over() {
     let wait_for = |lines: usize| {
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
         loop {
-            let text = std::fs::read_to_string(&said).unwrap_or_default();
+            let text = std::fs::read_to_string(&logged).unwrap_or_default();
             if text.lines().count() == lines {
                 return text;
             }
@@ -187,14 +187,14 @@ fn watch_runs_a_command_when_a_rule_holds_and_when_it_is_over() {
     assert_eq!(wait_for(2), format!("firing {name} 1\nresolved {name} 0\n"));
     interrupt(&watch);
     let ended = end(watch).expect(0);
-    std::fs::remove_file(&said).unwrap();
+    std::fs::remove_file(&logged).unwrap();
     let states: Vec<_> = ended.json_lines().iter().map(|line| line["state"].clone()).collect();
     assert_eq!(states, ["firing", "resolved"]);
     assert!(ended.stderr.contains("heard") && ended.stderr.contains("exit status: 3"), "{ended:?}");
 }
 
 #[test]
-fn a_rule_that_cannot_be_read_is_shown_with_its_place() {
+fn a_rule_syntax_error_shows_its_position() {
     let operator = Operator { registry: "127.0.0.1:9".to_owned() };
     let refused = operator.run(&["watch", "--rule", "lag(billing) > many for 2m"]).expect(2);
     assert!(refused.stderr.contains("\n                 ^ expected a number"), "{refused:?}");

@@ -2,8 +2,9 @@
 
 use zms_integration_tests::services::{Shared, require_services};
 
-use crate::operator::{Operator, cluster_a, end, interrupt};
 use zms_sdk::TopicName;
+
+use crate::support::{Operator, cluster_a, end, interrupt};
 
 #[test]
 fn a_topic_is_created_on_the_cluster_and_registered_once() {
@@ -25,7 +26,7 @@ fn a_topic_is_created_on_the_cluster_and_registered_once() {
 
     let again = operator.run(&create).expect(4);
     assert!(again.stderr.contains("already exists on cluster a, with 3 partitions"), "{again:?}");
-    // Where it is to move: created there, registered as before.
+    // Creating it on a migration's target leaves its entry unchanged.
     let elsewhere = ["topic", "create", &name, "--cluster", "b", "--partitions", "3"];
     operator.run(&[&elsewhere[..], &["--register"]].concat()).expect(5);
     let created = operator.json(&[&elsewhere[..], &["-o", "json"]].concat());
@@ -56,7 +57,7 @@ fn a_topic_that_cannot_be_created_is_refused_with_the_reason() {
 }
 
 #[test]
-fn a_cluster_is_added_with_the_id_that_it_states() {
+fn cluster_add_records_the_cluster_id() {
     if !require_services() {
         return;
     }
@@ -68,10 +69,10 @@ fn a_cluster_is_added_with_the_id_that_it_states() {
             .expect(0)
     };
     let id_of = |name: &str| operator.json(&["cluster", "show", name, "-o", "json"])["clusterId"].clone();
-    assert_eq!(add("asked", &[]).json(&[])["clusterId"], *id);
+    assert_eq!(add("asked", &[]).json()["clusterId"], *id);
     assert_eq!(id_of("asked"), *id);
-    assert_eq!(add("given", &["--kafka-id", "other"]).json(&[])["clusterId"], "other");
-    assert!(add("unasked", &["--no-kafka-id"]).json(&[])["clusterId"].is_null());
+    assert_eq!(add("given", &["--kafka-id", "other"]).json()["clusterId"], "other");
+    assert!(add("unasked", &["--no-kafka-id"]).json()["clusterId"].is_null());
     let silent =
         operator.run(&["cluster", "add", "silent", "--bootstrap", "127.0.0.1:9", "--wait", "5s"]).expect(0);
     assert!(
@@ -82,7 +83,7 @@ fn a_cluster_is_added_with_the_id_that_it_states() {
 }
 
 #[test]
-fn what_is_next_after_a_move_by_hand_is_said_beside_the_answer() {
+fn a_manual_switch_prints_the_next_steps() {
     if !require_services() {
         return;
     }
@@ -94,7 +95,7 @@ fn what_is_next_after_a_move_by_hand_is_said_beside_the_answer() {
     }
     let moved =
         operator.run(&["topic", "set", "orders", "--cluster", "b", "--force", "-o", "json"]).expect(0);
-    assert_eq!(moved.json(&[])["cluster"], "b");
+    assert_eq!(moved.json()["cluster"], "b");
     for group in ["audit", "billing"] {
         let next = format!("group {group} still reads from a; next: zmsctl group set {group} --cluster b");
         assert!(moved.stderr.contains(&next), "{moved:?}");
@@ -120,7 +121,7 @@ fn many_topics_are_changed_by_one_command() {
         operator.done(&line.split(' ').collect::<Vec<_>>());
     }
     let set = ["topic", "set", "orders", "nowhere", "refunds", "--cluster", "b", "-o", "json"];
-    let rows = operator.run(&set).expect(5).json(&[]);
+    let rows = operator.run(&set).expect(5).json();
     assert!(rows[0]["problem"].as_str().unwrap().contains("in use by group billing"), "{rows}");
     assert!(rows[1]["problem"].as_str().unwrap().contains("not in the registry"), "{rows}");
     assert_eq!((&rows[2]["name"], &rows[2]["cluster"]), (&"refunds".into(), &"b".into()));
@@ -146,7 +147,7 @@ fn a_credential_is_used_and_never_shown() {
 }
 
 #[test]
-fn the_lag_of_a_group_is_told_by_partition() {
+fn group_lag_is_shown_by_partition() {
     if !require_services() {
         return;
     }
@@ -179,7 +180,7 @@ fn the_lag_of_a_group_is_told_by_partition() {
 }
 
 #[test]
-fn a_groups_positions_are_reset_while_nobody_is_in_it() {
+fn offsets_are_reset_only_while_the_group_is_empty() {
     if !require_services() {
         return;
     }
@@ -225,7 +226,7 @@ fn a_groups_positions_are_reset_while_nobody_is_in_it() {
 }
 
 #[test]
-fn nodes_belong_to_the_identity_that_wrote_them_and_others_read_and_register() {
+fn znodes_are_writable_only_by_their_creator_by_default() {
     if !require_services() {
         return;
     }
@@ -246,11 +247,11 @@ fn nodes_belong_to_the_identity_that_wrote_them_and_others_read_and_register() {
     operator.run(&["cluster", "show", "hidden"]).expect(5);
     known(&change("hidden")).expect(0);
     known(&change("guarded")).expect(0);
-    // One that is not this identity's to change stands in no other's way.
+    // A topic that this identity cannot change does not affect the others.
     known(&["topic", "add", "theirs", "--cluster", "shared"]).expect(0);
     operator.done(&["topic", "add", "ours", "--cluster", "shared"]);
     let set = ["topic", "set", "theirs", "ours", "--producer", "linger=20ms", "-o", "json"];
-    let rows = operator.run(&set).expect(5).json(&[]);
+    let rows = operator.run(&set).expect(5).json();
     assert!(rows[0]["problem"].as_str().unwrap().contains("/zms/topic/theirs"), "{rows}");
     assert_eq!(rows[1]["producer"]["linger"], "20ms");
     let wrong = operator.run(&["cluster", "list", "--acl", "everybody"]).expect(2);

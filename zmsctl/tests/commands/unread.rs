@@ -7,13 +7,10 @@ use std::{
 
 use zms_integration_tests::services::require_services;
 
-use crate::{
-    doctor::write,
-    operator::{Ended, Operator, end, interrupt},
-};
+use crate::support::{Exited, Operator, assert_contains, end, interrupt};
 
 #[track_caller]
-fn run(operator: &Operator, line: &str) -> Ended {
+fn run(operator: &Operator, line: &str) -> Exited {
     operator.run(&line.split_whitespace().collect::<Vec<_>>()).expect(0)
 }
 
@@ -42,11 +39,6 @@ fn advice(stderr: &str) -> (Vec<&str>, &str) {
     let mut commands: Vec<_> = line.split('`').filter_map(|part| part.strip_prefix("zmsctl ")).collect();
     let skip = commands.pop().unwrap();
     (commands, skip)
-}
-
-#[track_caller]
-fn assert_contains(text: &str, expected: &str) {
-    assert!(text.contains(expected), "no {expected:?} in {text}");
 }
 
 #[track_caller]
@@ -173,13 +165,13 @@ fn source_of_a_running_migration_is_not_reported() {
     // A second registry, in which the topic and the group are already on b.
     let operator = Operator::with_clusters();
     let group = format!(r#"{{"schema":1,"topic":"{name}","cluster":"b"}}"#);
-    write(
-        &operator,
-        &[(&format!("/zms/topic/{name}"), "clusterName=b"), (&format!("/zms/consumergroup/{name}"), &group)],
-    );
+    operator.create_nodes(&[
+        (&format!("/zms/topic/{name}"), "clusterName=b"),
+        (&format!("/zms/consumergroup/{name}"), &group),
+    ]);
     assert_contains(&run(&operator, "doctor").stdout, "has 1 unread record");
     let record =
         r#"{"schema":1,"id":"m1","phase":"closing","mode":"ordered","from":"a","to":"b","tail":"a"}"#;
-    write(&operator, &[(&format!("/zms/migration/{name}"), record)]);
+    operator.create_nodes(&[(&format!("/zms/migration/{name}"), record)]);
     assert_nothing_unread(&operator);
 }

@@ -10,17 +10,15 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-use crate::operator::{Operator, end, interrupt, messages_of};
+use crate::support::{Operator, block_on, end, interrupt, messages_of};
 
-/// Deletes all messages that a topic on cluster a holds.
+/// Deletes all messages of a single-partition topic on cluster a.
 fn delete_messages(topic: &str) {
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", Shared::get().a().bootstrap());
-    let client: AdminClient<DefaultClientContext> = config.create().unwrap();
+    let client: AdminClient<DefaultClientContext> =
+        ClientConfig::new().set("bootstrap.servers", Shared::get().a().bootstrap()).create().unwrap();
     let mut all = TopicPartitionList::new();
     all.add_partition_offset(topic, 0, Offset::End).unwrap();
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let deleted = runtime.block_on(client.delete_records(&all, &AdminOptions::new())).unwrap();
+    let deleted = block_on(client.delete_records(&all, &AdminOptions::new())).unwrap();
     deleted.elements().iter().for_each(|partition| partition.error().unwrap());
 }
 
@@ -91,7 +89,7 @@ fn runs_that_skip_nothing_need_no_force_and_name_the_other_groups() {
     };
     operator.done(&["produce", &name, "zms 0 verify-4711-1714564800000"]);
     let after_another_run = verify(&name);
-    assert_eq!(after_another_run.json(&[])["foreign"], 1);
+    assert_eq!(after_another_run.json()["foreign"], 1);
     assert!(!after_another_run.stderr.contains("warning"), "{after_another_run:?}");
 
     operator.done(&["produce", &name, "an order"]);
@@ -124,7 +122,7 @@ fn messages_that_are_deleted_before_they_are_handled_are_lost() {
     delete_messages(&name);
     operator.done(&["group", "set", &name, "--suspend", "false"]);
     let ended = end(child).expect(10);
-    let report = ended.json(&verify);
+    let report = ended.json();
     let number = |field: &str| report[field].as_i64().unwrap();
     assert_eq!(report["verdict"], "loss", "{report}");
     assert!(number("lost") > 0 && number("lost") + number("handled") == count, "{report}");
@@ -133,7 +131,7 @@ fn messages_that_are_deleted_before_they_are_handled_are_lost() {
 }
 
 #[test]
-fn messages_that_are_merely_late_are_unfinished_and_not_lost() {
+fn late_messages_are_unfinished_and_not_lost() {
     if !require_services() {
         return;
     }
@@ -142,7 +140,7 @@ fn messages_that_are_merely_late_are_unfinished_and_not_lost() {
     operator.done(&["group", "set", &name, "--suspend"]);
     let verify = ["verify", "--topic", &name, "--group", &name, "--count", "5", "-o", "json"];
     let late = [&verify[..], &["--timeout", "20s"]].concat();
-    let report = operator.run(&late).expect(14).json(&late);
+    let report = operator.run(&late).expect(14).json();
     assert_eq!(
         (&report["verdict"], &report["unfinished"], &report["lost"]),
         (&"unfinished".into(), &5.into(), &0.into())
@@ -155,7 +153,7 @@ fn messages_that_are_merely_late_are_unfinished_and_not_lost() {
 }
 
 #[test]
-fn a_run_that_is_interrupted_is_unfinished_though_all_that_was_sent_is_handled() {
+fn an_interrupted_run_is_unfinished() {
     if !require_services() {
         return;
     }
@@ -167,7 +165,7 @@ fn a_run_that_is_interrupted_is_unfinished_though_all_that_was_sent_is_handled()
     await_that("some are sent", || messages_of(&name) >= 2);
     interrupt(&child);
     let ended = end(child).expect(14);
-    let report = ended.json(&verify);
+    let report = ended.json();
     assert_eq!((&report["verdict"], &report["lost"]), (&"unfinished".into(), &0.into()), "{report}");
     assert!(
         ended.stderr.contains("interrupted; ") && ended.stderr.contains(" of 1000 messages sent"),
@@ -176,7 +174,7 @@ fn a_run_that_is_interrupted_is_unfinished_though_all_that_was_sent_is_handled()
 }
 
 #[test]
-fn what_cannot_be_verified_is_refused() {
+fn unsuitable_groups_and_arguments_are_refused() {
     if !require_services() {
         return;
     }

@@ -17,7 +17,7 @@ use zms_integration_tests::{
 };
 use zms_sdk::{Delivery, Message, Outcome, Receipt, SendError, Subscription, Zms};
 
-use crate::operator::{Operator, end_within};
+use crate::support::{Operator, end_within};
 
 /// Messages per second of each of the two producers.
 const RATE: u32 = 500;

@@ -9,15 +9,11 @@ use zms_integration_tests::{
     services::{KafkaCluster, Shared, require_services_and_jdk},
     wait::await_that,
 };
-use zms_sdk::{
-    Delivery, Message, Outcome, Subscription, Zms,
-    registry::{ZooKeeper, ZooKeeperOptions},
-    spi::Registry,
-};
+use zms_sdk::{Delivery, Message, Outcome, Subscription, Zms, registry::ZooKeeperOptions, spi::Registry};
 
-use crate::{doctor::assert_found, migration_safety::route::Route, operator::end};
+use crate::support::{Deployment, assert_found, end};
 
-/// A producer and a consumer of the route's topic.
+/// A producer and a consumer of the fixture's topic.
 struct Service {
     zms: Zms,
     subscription: Subscription,
@@ -26,10 +22,10 @@ struct Service {
 }
 
 impl Service {
-    fn start(route: &Route) -> Self {
-        let (runtime, topic) = (Runtime::new().unwrap(), route.topic.clone());
+    fn start(fixture: &Deployment<'_>) -> Self {
+        let (runtime, topic) = (Runtime::new().unwrap(), fixture.topic.clone());
         let (zms, subscription) = runtime.block_on(async {
-            let builder = Zms::builder().zookeeper_with(ZooKeeperOptions::new(&route.operator.registry));
+            let builder = Zms::builder().zookeeper_with(ZooKeeperOptions::new(&fixture.operator.registry));
             let zms = builder.without_snapshot().connect().await.unwrap();
             let subscription =
                 zms.subscribe(&topic).handle(|_: Delivery| async { Outcome::Done }).await.unwrap();
@@ -62,13 +58,13 @@ impl Drop for Service {
     }
 }
 
-/// Returns the properties with which a new user may use the route's topic and group on the SASL cluster.
-fn credentials(route: &Route) -> Vec<String> {
+/// Returns the properties with which a new user may use the fixture's topic and group on the SASL cluster.
+fn credentials(fixture: &Deployment<'_>) -> Vec<String> {
     let user = Shared::unique_user();
     for resource in ["topic", "group"] {
-        Shared::authorized().acls().add(&format!("allow {user} All {resource} {}", route.topic));
+        Shared::authorized().acls().add(&format!("allow {user} All {resource} {}", fixture.topic));
     }
-    let password = Path::new(env!("CARGO_TARGET_TMPDIR")).join(&route.topic);
+    let password = Path::new(env!("CARGO_TARGET_TMPDIR")).join(&fixture.topic);
     std::fs::write(&password, KafkaCluster::PASSWORD).unwrap();
     vec![
         "security.protocol=SASL_PLAINTEXT".to_owned(),
@@ -79,9 +75,9 @@ fn credentials(route: &Route) -> Vec<String> {
 }
 
 /// Appends `lines` to a node without a backup, as version 0.1.0 does, and returns its data.
-fn append(route: &Route, path: &str, lines: &str) -> String {
-    let path = path.replace("$T", &route.topic);
-    anonymously(route, async |registry| {
+fn append(fixture: &Deployment<'_>, path: &str, lines: &str) -> String {
+    let path = fixture.expand(path);
+    fixture.operator.with_registry(async |registry| {
         let node = registry.read(&path).await.unwrap().unwrap();
         let data = format!("{}{lines}", str::from_utf8(&node.data).unwrap());
         if !lines.is_empty() {
@@ -91,49 +87,39 @@ fn append(route: &Route, path: &str, lines: &str) -> String {
     })
 }
 
-fn stored(route: &Route, path: &str) -> String {
-    append(route, path, "")
-}
-
-/// Runs `action` on a connection without an identity.
-fn anonymously<T>(route: &Route, action: impl AsyncFnOnce(&ZooKeeper) -> T) -> T {
-    Runtime::new().unwrap().block_on(async {
-        let registry = ZooKeeper::connect(ZooKeeperOptions::new(&route.operator.registry)).await.unwrap();
-        let result = action(&registry).await;
-        registry.close().await;
-        result
-    })
+fn stored(fixture: &Deployment<'_>, path: &str) -> String {
+    append(fixture, path, "")
 }
 
 /// Deletes an entry and leaves its backup, as the console does.
-fn delete(route: &Route, path: &str) {
-    anonymously(route, async |registry| {
+fn delete(fixture: &Deployment<'_>, path: &str) {
+    fixture.operator.with_registry(async |registry| {
         let version = registry.read(path).await.unwrap().unwrap().version;
         registry.delete(path, version).await.unwrap();
     });
 }
 
-fn create(route: &Route, path: &str, data: &'static str) {
-    let path = path.replace("$T", &route.topic);
-    anonymously(route, async |registry| registry.create(&path, data.into()).await.unwrap());
+fn create(fixture: &Deployment<'_>, path: &str, data: &'static str) {
+    let path = fixture.expand(path);
+    fixture.operator.with_registry(async |registry| registry.create(&path, data.into()).await.unwrap());
 }
 
 #[track_caller]
-fn assert_private(route: &Route, path: &str) {
-    let error = anonymously(route, async |registry| registry.read(path).await).unwrap_err();
+fn assert_private(fixture: &Deployment<'_>, path: &str) {
+    let error = fixture.operator.with_registry(async |registry| registry.read(path).await).unwrap_err();
     assert!(error.to_string().contains("no permission"), "{error}");
 }
 
-fn doctor(route: &Route) -> Value {
-    route.run("doctor -o json").json(&[])
+fn doctor(fixture: &Deployment<'_>) -> Value {
+    fixture.run("doctor -o json").json()
 }
 
 /// Runs the command that `doctor` recommends for the finding that contains `words`.
-fn follow_advice(route: &Route, report: &Value, words: &str) {
+fn follow_advice(fixture: &Deployment<'_>, report: &Value, words: &str) {
     let mut findings = report["findings"].as_array().unwrap().iter();
     let finding = findings.find(|it| it["found"].as_str().unwrap().contains(words)).unwrap();
     let command = finding["action"].as_str().unwrap().split('`').nth(1).unwrap();
-    route.done(command.strip_prefix("zmsctl ").unwrap());
+    fixture.done(command.strip_prefix("zmsctl ").unwrap());
 }
 
 #[test]
@@ -142,32 +128,32 @@ fn clients_of_a_sasl_cluster_do_not_notice_a_rewrite() {
         return;
     }
     for format in ["properties", "json"] {
-        let (route, bootstrap) = (Route::empty(), Shared::authorized().bootstrap());
-        let properties = credentials(&route).join(" --property ");
-        route.done(&format!(
+        let (fixture, bootstrap) = (Deployment::empty(), Shared::authorized().bootstrap());
+        let properties = credentials(&fixture).join(" --property ");
+        fixture.done(&format!(
             "cluster add a --format {format} --bootstrap {bootstrap} --property {properties}"
         ));
-        route.create(Shared::authorized(), "--cluster a --register");
-        route.done("topic set $T --producer linger=7ms");
-        route.done("group add $T --topic $T --consumer session.timeout.ms=20000");
-        let service = Service::start(&route);
+        fixture.create(Shared::authorized(), "--cluster a --register");
+        fixture.done("topic set $T --producer linger=7ms");
+        fixture.done("group add $T --topic $T --consumer session.timeout.ms=20000");
+        let service = Service::start(&fixture);
 
-        let console = ZmsConsole::new(&route.operator.registry);
+        let console = ZmsConsole::new(&fixture.operator.registry);
         console.save_cluster("a", &bootstrap);
-        console.save_topic(&route.topic, "a");
-        console.save_group(&route.topic, &route.topic, "a");
-        assert!(!stored(&route, "/zms/cluster/a").contains("SASL"));
+        console.save_topic(&fixture.topic, "a");
+        console.save_group(&fixture.topic, &fixture.topic, "a");
+        assert!(!stored(&fixture, "/zms/cluster/a").contains("SASL"));
         service.assert_undisturbed();
-        let mut produce = route.operator.command(&["produce", &route.topic, "m"]);
+        let mut produce = fixture.operator.command(&["produce", &fixture.topic, "m"]);
         let log = end(produce.env("RUST_LOG", "zms_sdk=debug").spawn().unwrap()).expect(0).stderr;
         assert!(log.contains("properties.sasl.password") && !log.contains("${file:"), "{log}");
 
-        let report = doctor(&route);
+        let report = doctor(&fixture);
         assert_found(&report, "error", "cluster a", "erased clusterId, properties.sasl.mechanism");
-        assert_found(&report, "warning", &format!("topic {}", route.topic), "erased producer.linger");
-        follow_advice(&route, &report, "erased consumer.session.timeout.ms");
-        assert!(stored(&route, "/zms/cluster/a").contains("properties.security.protocol=SASL_PLAINTEXT"));
-        assert_eq!(route.done("settings sync -o json").trim(), "[]");
+        assert_found(&report, "warning", &format!("topic {}", fixture.topic), "erased producer.linger");
+        follow_advice(&fixture, &report, "erased consumer.session.timeout.ms");
+        assert!(stored(&fixture, "/zms/cluster/a").contains("properties.security.protocol=SASL_PLAINTEXT"));
+        assert_eq!(fixture.done("settings sync -o json").trim(), "[]");
         service.assert_undisturbed();
     }
 }
@@ -177,26 +163,26 @@ fn a_cluster_without_a_backup_is_reported_and_not_downgraded() {
     if !require_services_and_jdk() {
         return;
     }
-    let (route, bootstrap) = (Route::empty(), Shared::authorized().bootstrap());
-    let console = ZmsConsole::new(&route.operator.registry);
-    let lines = format!("\nproperties.{}", credentials(&route).join("\nproperties."));
+    let (fixture, bootstrap) = (Deployment::empty(), Shared::authorized().bootstrap());
+    let console = ZmsConsole::new(&fixture.operator.registry);
+    let lines = format!("\nproperties.{}", credentials(&fixture).join("\nproperties."));
     console.save_cluster("a", &bootstrap);
-    append(&route, "/zms/cluster/a", &lines);
-    route.create(Shared::authorized(), "--cluster a --register");
-    route.done("group add $T --topic $T");
-    let service = Service::start(&route);
+    append(&fixture, "/zms/cluster/a", &lines);
+    fixture.create(Shared::authorized(), "--cluster a --register");
+    fixture.done("group add $T --topic $T");
+    let service = Service::start(&fixture);
 
     console.save_cluster("a", &bootstrap);
     await_that("health reports the loss", || service.zms.health().refused_downgrades.len() == 1);
     service.assert_undisturbed();
-    append(&route, "/zms/cluster/a", &lines);
+    append(&fixture, "/zms/cluster/a", &lines);
     await_that("health has recovered", || service.zms.health().refused_downgrades.is_empty());
 
-    let report = doctor(&route);
+    let report = doctor(&fixture);
     assert_found(&report, "warning", "cluster a", "has no backup");
-    follow_advice(&route, &report, "has no backup");
+    follow_advice(&fixture, &report, "has no backup");
     console.save_cluster("a", &bootstrap);
-    route.produce("m\n");
+    fixture.produce("m\n");
     service.assert_undisturbed();
 }
 
@@ -205,29 +191,29 @@ fn a_migration_writes_erased_settings_back() {
     if !require_services_and_jdk() {
         return;
     }
-    let route = Route::empty();
-    let console = ZmsConsole::new(&route.operator.registry);
+    let fixture = Deployment::empty();
+    let console = ZmsConsole::new(&fixture.operator.registry);
     for (name, cluster) in [("a", Shared::get().a()), ("b", Shared::get().b())] {
-        route.done(&format!("cluster add {name} --format properties --bootstrap {}", cluster.bootstrap()));
+        fixture.done(&format!("cluster add {name} --format properties --bootstrap {}", cluster.bootstrap()));
     }
-    route.create(Shared::get().a(), "--cluster a --register");
-    route.done("topic set $T --producer linger=7ms");
-    route.done("group add $T --topic $T --consumer session.timeout.ms=20000");
-    let service = Service::start(&route);
-    console.move_topic(&route.topic, "a");
-    console.move_group(&route.topic, "a");
-    route.migrate("").expect(0);
-    assert!(stored(&route, "/zms/topic/$T").contains("producer.linger=7ms"));
-    assert!(stored(&route, "/zms/consumergroup/$T").contains("consumer.session.timeout.ms=20000"));
+    fixture.create(Shared::get().a(), "--cluster a --register");
+    fixture.done("topic set $T --producer linger=7ms");
+    fixture.done("group add $T --topic $T --consumer session.timeout.ms=20000");
+    let service = Service::start(&fixture);
+    console.move_topic(&fixture.topic, "a");
+    console.move_group(&fixture.topic, "a");
+    fixture.migrate("").expect(0);
+    assert!(stored(&fixture, "/zms/topic/$T").contains("producer.linger=7ms"));
+    assert!(stored(&fixture, "/zms/consumergroup/$T").contains("consumer.session.timeout.ms=20000"));
 
     let revocations = || service.subscription.inspect().counts.revocations;
     await_that("the consumer has left the source", || revocations() > 0);
 
     // The runbook: the console repeats the move to update its database.
     service.round_trip();
-    console.move_topic(&route.topic, "b");
-    console.move_group(&route.topic, "b");
-    assert_eq!(route.done("settings sync").matches("restored").count(), 2);
+    console.move_topic(&fixture.topic, "b");
+    console.move_group(&fixture.topic, "b");
+    assert_eq!(fixture.done("settings sync").matches("restored").count(), 2);
     service.round_trip();
     assert_eq!(revocations(), 1);
 }
@@ -237,13 +223,13 @@ fn the_cluster_id_still_rejects_other_brokers() {
     if !require_services_and_jdk() {
         return;
     }
-    let route = Route::empty();
-    route.done(&format!("cluster add a --format properties --bootstrap {}", Shared::get().a().bootstrap()));
-    ZmsConsole::new(&route.operator.registry).save_cluster("a", &Shared::get().b().bootstrap());
-    let report = doctor(&route);
+    let fixture = Deployment::empty();
+    fixture.done(&format!("cluster add a --format properties --bootstrap {}", Shared::get().a().bootstrap()));
+    ZmsConsole::new(&fixture.operator.registry).save_cluster("a", &Shared::get().b().bootstrap());
+    let report = doctor(&fixture);
     assert_found(&report, "error", "cluster a", "but the registry has clusterId");
-    follow_advice(&route, &report, "but the registry has clusterId");
-    assert_eq!(doctor(&route)["errors"], 0);
+    follow_advice(&fixture, &report, "but the registry has clusterId");
+    assert_eq!(doctor(&fixture)["errors"], 0);
 }
 
 #[test]
@@ -252,22 +238,22 @@ fn a_backup_has_the_acl_of_its_entry_and_an_edit_needs_no_right_on_it() {
         return;
     }
     let (add, ops) = ("--bootstrap 127.0.0.1:1 --no-kafka-id", "--zk-auth ops:password");
-    let route = Route::empty();
-    route.done(&format!("cluster add open {add}"));
-    route.done(&format!("cluster set open --kafka-id one {ops}"));
-    route.done("cluster set open --kafka-id two");
-    assert!(stored(&route, "/zms/settings/cluster/open").contains("two"));
+    let fixture = Deployment::empty();
+    fixture.done(&format!("cluster add open {add}"));
+    fixture.done(&format!("cluster set open --kafka-id one {ops}"));
+    fixture.done("cluster set open --kafka-id two");
+    assert!(stored(&fixture, "/zms/settings/cluster/open").contains("two"));
 
-    route.done(&format!("cluster add private {add} {ops} --acl auth::cdrwa"));
-    route.done(&format!("cluster set private --kafka-id one {ops} --acl open"));
-    assert_private(&route, "/zms/settings/cluster/private");
+    fixture.done(&format!("cluster add private {add} {ops} --acl auth::cdrwa"));
+    fixture.done(&format!("cluster set private --kafka-id one {ops} --acl open"));
+    assert_private(&fixture, "/zms/settings/cluster/private");
 
     // Other identities may edit this entry, but not create nodes.
-    let route = Route::empty();
-    route.done(&format!("cluster add a {add} {ops} --acl auth::cdrwa,world:anyone:rw"));
-    assert!(route.run("cluster set a --kafka-id one").expect(0).stderr.contains("zmsctl settings sync"));
-    route.run("settings sync").expect(5);
-    assert!(route.done(&format!("settings sync {ops}")).contains("saved"));
+    let fixture = Deployment::empty();
+    fixture.done(&format!("cluster add a {add} {ops} --acl auth::cdrwa,world:anyone:rw"));
+    assert!(fixture.run("cluster set a --kafka-id one").expect(0).stderr.contains("zmsctl settings sync"));
+    fixture.run("settings sync").expect(5);
+    assert!(fixture.done(&format!("settings sync {ops}")).contains("saved"));
 }
 
 #[test]
@@ -275,30 +261,30 @@ fn settings_are_not_copied_to_a_less_protected_backup() {
     if !require_services_and_jdk() {
         return;
     }
-    let (route, ops) = (Route::empty(), "--zk-auth ops:password");
+    let (fixture, ops) = (Deployment::empty(), "--zk-auth ops:password");
     let add = |name: &str, options: &str| {
-        route
+        fixture
             .run(&format!("cluster add {name} --bootstrap {} {options}", Shared::get().a().bootstrap()))
             .expect(0)
     };
     let strict = format!("{ops} --acl auth::cdrwa");
     add("again", "--kafka-id one");
-    delete(&route, "/zms/cluster/again");
+    delete(&fixture, "/zms/cluster/again");
     add("again", &format!("--kafka-id two {strict}"));
-    assert_private(&route, "/zms/settings/cluster/again");
+    assert_private(&fixture, "/zms/settings/cluster/again");
 
     add("edited", &format!("--no-kafka-id {strict}"));
-    create(&route, "/zms/settings/cluster/edited", "");
-    route.done(&format!("cluster set edited --kafka-id two {ops}"));
-    assert_private(&route, "/zms/settings/cluster/edited");
-    assert_eq!(route.done(&format!("settings sync -o json {ops}")).trim(), "[]");
+    create(&fixture, "/zms/settings/cluster/edited", "");
+    fixture.done(&format!("cluster set edited --kafka-id two {ops}"));
+    assert_private(&fixture, "/zms/settings/cluster/edited");
+    assert_eq!(fixture.done(&format!("settings sync -o json {ops}")).trim(), "[]");
 
     // No identity may change the ACL of this backup.
     add("fixed", "--kafka-id one --acl world:anyone:rw");
-    delete(&route, "/zms/cluster/fixed");
+    delete(&fixture, "/zms/cluster/fixed");
     assert!(add("fixed", &format!("--kafka-id two {strict}")).stderr.contains("or its ACL"));
-    route.run(&format!("settings sync {ops}")).expect(5);
-    assert!(!stored(&route, "/zms/settings/cluster/fixed").contains("two"));
+    fixture.run(&format!("settings sync {ops}")).expect(5);
+    assert!(!stored(&fixture, "/zms/settings/cluster/fixed").contains("two"));
 }
 
 #[test]
@@ -306,16 +292,16 @@ fn a_secured_cluster_that_the_console_adds_again_gets_no_plaintext_connection() 
     if !require_services_and_jdk() {
         return;
     }
-    let (route, broker) = (Route::empty(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (fixture, broker) = (Deployment::empty(), TcpListener::bind("127.0.0.1:0").unwrap());
     broker.set_nonblocking(true).unwrap();
     let bootstrap = broker.local_addr().unwrap().to_string();
-    route.done(&format!(
+    fixture.done(&format!(
         "cluster add a --bootstrap {bootstrap} --no-kafka-id --property security.protocol=SSL"
     ));
-    route.done("topic add $T --cluster a");
-    route.done("group add $T --topic $T");
-    delete(&route, "/zms/cluster/a");
-    ZmsConsole::new(&route.operator.registry).save_cluster("a", &bootstrap);
+    fixture.done("topic add $T --cluster a");
+    fixture.done("group add $T --topic $T");
+    delete(&fixture, "/zms/cluster/a");
+    ZmsConsole::new(&fixture.operator.registry).save_cluster("a", &bootstrap);
 
     let remedy = "cluster set a --property security.protocol=PLAINTEXT";
     for command in [
@@ -324,22 +310,22 @@ fn a_secured_cluster_that_the_console_adds_again_gets_no_plaintext_connection() 
         "group lag $T",
         "group reset-offsets $T --to earliest",
     ] {
-        let error = route.run(command).expect(5).stderr;
+        let error = fixture.run(command).expect(5).stderr;
         assert!(error.contains(remedy), "{command}: {error}");
     }
     for command in ["doctor", "top --once", "watch --once --every 1s --rule lag($T)>0", "produce $T m"] {
-        let ended = route.run(command);
+        let ended = fixture.run(command);
         let output = ended.stdout + &ended.stderr;
         assert!(output.contains("replaces a secured cluster"), "{command}: {output}");
     }
     for command in ["cluster show a", "cluster list"] {
-        assert!(route.done(command).contains(&bootstrap));
+        assert!(fixture.done(command).contains(&bootstrap));
     }
     assert_eq!(broker.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
 
-    route.done(remedy);
-    route.done(&format!("cluster set a --bootstrap {}", Shared::get().a().bootstrap()));
-    route.create(Shared::get().a(), "");
+    fixture.done(remedy);
+    fixture.done(&format!("cluster set a --bootstrap {}", Shared::get().a().bootstrap()));
+    fixture.create(Shared::get().a(), "");
 }
 
 #[test]
@@ -350,21 +336,21 @@ fn a_migration_does_not_activate_a_backup_that_is_newer_than_its_entry() {
     for backup in
         [r#"{"schema":1,"producer":{"linger":"7ms"},"consumer":{"session.timeout.ms":"20000"}}"#, "{"]
     {
-        let route = Route::empty();
+        let fixture = Deployment::empty();
         for (name, cluster) in [("a", Shared::get().a()), ("b", Shared::get().b())] {
-            route
+            fixture
                 .done(&format!("cluster add {name} --format properties --bootstrap {}", cluster.bootstrap()));
         }
-        route.create(Shared::get().a(), "--cluster a");
-        let console = ZmsConsole::new(&route.operator.registry);
-        console.save_topic(&route.topic, "a");
-        console.save_group(&route.topic, &route.topic, "a");
-        create(&route, "/zms/settings/topic/$T", backup);
-        create(&route, "/zms/settings/consumergroup/$T", backup);
-        let _service = Service::start(&route);
-        route.migrate("").expect(0);
-        assert!(!route.done("topic show $T").contains("linger"));
-        assert!(!route.done("group show $T").contains("session.timeout.ms"));
+        fixture.create(Shared::get().a(), "--cluster a");
+        let console = ZmsConsole::new(&fixture.operator.registry);
+        console.save_topic(&fixture.topic, "a");
+        console.save_group(&fixture.topic, &fixture.topic, "a");
+        create(&fixture, "/zms/settings/topic/$T", backup);
+        create(&fixture, "/zms/settings/consumergroup/$T", backup);
+        let _service = Service::start(&fixture);
+        fixture.migrate("").expect(0);
+        assert!(!fixture.done("topic show $T").contains("linger"));
+        assert!(!fixture.done("group show $T").contains("session.timeout.ms"));
     }
 }
 
@@ -373,14 +359,14 @@ fn a_refused_entry_format_creates_no_kafka_topic() {
     if !require_services_and_jdk() {
         return;
     }
-    let (route, cluster) = (Route::empty(), Shared::get().a());
-    ZmsConsole::new(&route.operator.registry).save_cluster("java", &cluster.bootstrap());
-    route.done(&format!("cluster add a --format json --bootstrap {}", cluster.bootstrap()));
+    let (fixture, cluster) = (Deployment::empty(), Shared::get().a());
+    ZmsConsole::new(&fixture.operator.registry).save_cluster("java", &cluster.bootstrap());
+    fixture.done(&format!("cluster add a --format json --bootstrap {}", cluster.bootstrap()));
     let options = "--cluster a --register --format properties";
-    let error = route.run(&format!("topic create $T --partitions 2 {options}")).expect(5).stderr;
-    route.done(error.split('`').nth(1).unwrap().strip_prefix("zmsctl ").unwrap());
+    let error = fixture.run(&format!("topic create $T --partitions 2 {options}")).expect(5).stderr;
+    fixture.done(error.split('`').nth(1).unwrap().strip_prefix("zmsctl ").unwrap());
     // This fails if the topic exists.
-    route.create(cluster, options);
+    fixture.create(cluster, options);
 }
 
 #[test]
@@ -388,9 +374,9 @@ fn sync_needs_a_cluster_and_erased_plaintext_is_only_a_warning() {
     if !require_services_and_jdk() {
         return;
     }
-    let (route, bootstrap) = (Route::empty(), Shared::get().a().bootstrap());
-    route.run("settings sync").expect(3);
-    route.done(&format!("cluster add a --bootstrap {bootstrap} --property security.protocol=PLAINTEXT"));
-    ZmsConsole::new(&route.operator.registry).save_cluster("a", &bootstrap);
-    assert!(route.done("doctor").contains("the ZMS console erased"));
+    let (fixture, bootstrap) = (Deployment::empty(), Shared::get().a().bootstrap());
+    fixture.run("settings sync").expect(3);
+    fixture.done(&format!("cluster add a --bootstrap {bootstrap} --property security.protocol=PLAINTEXT"));
+    ZmsConsole::new(&fixture.operator.registry).save_cluster("a", &bootstrap);
+    assert!(fixture.done("doctor").contains("the ZMS console erased"));
 }

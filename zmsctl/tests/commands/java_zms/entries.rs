@@ -6,15 +6,9 @@ use zms_integration_tests::{
     services::{Shared, require_services_and_jdk},
     wait::await_that,
 };
-use zms_sdk::{
-    registry::{ZooKeeper, ZooKeeperOptions},
-    spi::{Registry, Right},
-};
+use zms_sdk::spi::{Registry, Right};
 
-use crate::{
-    doctor::assert_found,
-    operator::{Ended, Operator},
-};
+use crate::support::{Exited, Operator, assert_found};
 
 const AS_OPS: &str = "export ZMS_ZK_AUTH=ops:secret;";
 
@@ -36,34 +30,21 @@ impl JavaClients {
     }
 }
 
-fn with_registry<T>(operator: &Operator, call: impl AsyncFnOnce(&ZooKeeper) -> T) -> T {
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let registry = ZooKeeper::connect(ZooKeeperOptions::new(&operator.registry)).await.unwrap();
-        let result = call(&registry).await;
-        registry.close().await;
-        result
-    })
-}
-
-fn create(operator: &Operator, path: &str, data: &str) {
-    with_registry(operator, async |registry| registry.create(path, data.to_owned().into()).await.unwrap());
-}
-
 fn data(operator: &Operator, path: &str) -> String {
-    let node = with_registry(operator, async |registry| registry.read(path).await.unwrap().unwrap());
+    let node = operator.with_registry(async |registry| registry.read(path).await.unwrap().unwrap());
     String::from_utf8(node.data.to_vec()).unwrap()
 }
 
 /// Returns the remedies of a plan's results with this name and status.
-fn remedies(plan: &Ended, name: &str, status: &str) -> Vec<String> {
-    let plan = plan.json(&["--plan"]);
+fn remedies(plan: &Exited, name: &str, status: &str) -> Vec<String> {
+    let plan = plan.json();
     let checks =
         plan["checks"].as_array().unwrap().iter().filter(|it| it["name"] == name && it["status"] == status);
     checks.map(|check| check["remedy"].as_str().unwrap().to_owned()).collect()
 }
 
 fn doctor(operator: &Operator, code: i32) -> Value {
-    operator.run(&["doctor", "-o", "json"]).expect(code).json(&["doctor"])
+    operator.run(&["doctor", "-o", "json"]).expect(code).json()
 }
 
 #[test]
@@ -72,7 +53,7 @@ fn java_uses_default_entries_and_is_never_routed_to_a_json_cluster() {
         return;
     }
     let operator = Operator::new();
-    create(&operator, "/zms", "");
+    operator.create_nodes(&[("/zms", "")]);
     let console = ZmsConsole::new(&operator.registry);
     console.save_cluster("a", &Shared::get().a().bootstrap());
     let name = operator.topic_and_group("1");
@@ -81,7 +62,7 @@ fn java_uses_default_entries_and_is_never_routed_to_a_json_cluster() {
 
     // The console finds every key, and unrelated edits restart no client.
     let group = format!("/zms/consumergroup/{name}");
-    let members = || with_registry(&operator, async |registry| registry.children(&group).await.unwrap());
+    let members = || operator.with_registry(async |registry| registry.children(&group).await.unwrap());
     let (written, registered) = (data(&operator, &group), members());
     console.move_group(&name, "a");
     assert_eq!(data(&operator, &group), written);
@@ -102,7 +83,7 @@ fn java_uses_default_entries_and_is_never_routed_to_a_json_cluster() {
         "topic migrate $N --to b --legacy --mode forced",
         "cluster drain a --to b --legacy",
     ] {
-        let Ended { code, stdout, stderr } = operator.paste(&format!("N={name}; zmsctl {line}"));
+        let Exited { code, stdout, stderr } = operator.paste(&format!("N={name}; zmsctl {line}"));
         let output = stdout + &stderr;
         assert!(code != 0 && output.contains("cannot use cluster b"), "{line}: {output}");
     }
@@ -133,11 +114,10 @@ fn released_mixed_formats_without_java_only_cause_warnings() {
     }
     let operator = Operator::new();
     operator.done(&["cluster", "add", "b", "--bootstrap", &Shared::get().b().bootstrap()]);
-    create(
-        &operator,
+    operator.create_nodes(&[(
         "/zms/cluster/a",
         &format!("brokerType=kafka\nbootAddr={}", Shared::get().a().bootstrap()),
-    );
+    )]);
     let name = operator.topic_and_group("1");
     let plan = ["topic", "migrate", &name, "--to", "b", "--plan", "-o", "json"];
     assert_eq!(remedies(&operator.run(&plan).expect(0), "java-format", "warn").len(), 1);
@@ -164,7 +144,7 @@ fn null_values_are_read_and_invalid_values_can_be_replaced() {
     ]);
     let topic = operator.topic_and_group("1");
     let released = format!("bindingTopic={topic}\nclusterName=a\ntype=consumergroup\nconsumeFrom=earliest");
-    create(&operator, "/zms/consumergroup/old", &released);
+    operator.create_nodes(&[("/zms/consumergroup/old", &released)]);
     ZmsConsole::new(&operator.registry).move_group("old", "a");
     assert!(data(&operator, "/zms/consumergroup/old").contains("broadcast=null"));
     assert_eq!(operator.json(&["group", "show", "old", "-o", "json"])["broadcast"], false);
@@ -173,7 +153,7 @@ fn null_values_are_read_and_invalid_values_can_be_replaced() {
     assert!(!data(&operator, "/zms/consumergroup/old").contains("null"));
 
     let invalid = format!("{released}\nbroadcast=maybe\nsuspend=yes\nowner=x");
-    create(&operator, "/zms/consumergroup/bad", &invalid);
+    operator.create_nodes(&[("/zms/consumergroup/bad", &invalid)]);
     operator.run(&["group", "set", "bad", "--broadcast", "false"]).expect(7);
     assert_eq!(data(&operator, "/zms/consumergroup/bad"), invalid);
     operator.done(&["group", "set", "bad", "--broadcast", "false", "--suspend", "false"]);
@@ -197,7 +177,7 @@ fn null_values_are_read_and_invalid_values_can_be_replaced() {
         ),
     ] {
         let path = format!("/zms/{path}");
-        create(&operator, &path, invalid);
+        operator.create_nodes(&[(&path, invalid)]);
         let ended = operator.paste(&format!("zmsctl {repair}")).expect(0);
         let repaired = data(&operator, &path);
         assert!(
@@ -243,8 +223,7 @@ fn java_follows_a_route_change_under_acls() {
 
     ops("zmsctl topic add json --cluster a --format json").expect(0);
     for path in ["/zms/topic/json", "/zms/topic", "/zms/cluster/a"] {
-        let rights =
-            with_registry(&operator, async |registry| registry.anonymous_rights(path).await.unwrap());
+        let rights = operator.with_registry(async |registry| registry.anonymous_rights(path).await.unwrap());
         assert_eq!(rights.unwrap().granted, [Right::Read, Right::Create], "{path}");
     }
 }

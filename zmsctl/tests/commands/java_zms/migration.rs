@@ -11,35 +11,35 @@ use zms_integration_tests::{
 };
 use zms_sdk::{kafka::KafkaEngine, spi::MigrationEngine};
 
-use crate::migration_safety::route::{Background, QUICK, Route, TIMEOUT, block_on, check, client};
+use crate::support::{Background, Deployment, QUICK, REQUEST_TIMEOUT, block_on, check, client};
 
 /// Creates a topic and a group of the same name that Java clients can use.
-fn route(source: &KafkaCluster, options: &str) -> Route {
-    let route = Route::empty();
+fn deployment(source: &KafkaCluster, options: &str) -> Deployment<'static> {
+    let fixture = Deployment::empty();
     for (name, cluster) in [("a", source), ("b", Shared::get().b())] {
-        route.done(&format!(
+        fixture.done(&format!(
             "cluster add {name} --bootstrap {} --format properties",
             cluster.direct_bootstrap()
         ));
     }
-    route.create(source, &format!("--cluster a --register --format properties {options}"));
-    route.done("group add $T --topic $T --format properties");
-    route
+    fixture.create(source, &format!("--cluster a --register --format properties {options}"));
+    fixture.done("group add $T --topic $T --format properties");
+    fixture
 }
 
-fn producer(route: &Route) -> RunningService {
-    let producer = ZmsService::producer(&route.operator.registry, &route.topic).start();
+fn producer(fixture: &Deployment<'_>) -> RunningService {
+    let producer = ZmsService::producer(&fixture.operator.registry, &fixture.topic).start();
     await_that("the producer sends", || !producer.acknowledged().is_empty());
     producer
 }
 
-fn consumer(route: &Route) -> ZmsService {
-    ZmsService::consumer(&route.operator.registry, &route.topic)
+fn consumer(fixture: &Deployment<'_>) -> ZmsService {
+    ZmsService::consumer(&fixture.operator.registry, &fixture.topic)
 }
 
 /// Starts a migration whose replica lag does not pass during the test.
-fn start_with_long_lag(route: &Route, options: &str) -> Background {
-    Background(Some(route.spawn(&format!("topic migrate $T --to b --legacy --replica-lag 30m {options}"))))
+fn start_with_long_lag(fixture: &Deployment<'_>, options: &str) -> Background {
+    fixture.background(&format!("topic migrate $T --to b --legacy --replica-lag 30m {options}"))
 }
 
 fn await_target(consumer: &RunningService) {
@@ -59,10 +59,10 @@ fn await_all_handled(producer: &RunningService, consumer: &RunningService) {
 }
 
 /// Writes a record with `acks=1`, bypassing the registry.
-fn write_directly(route: &Route, cluster: &KafkaCluster, bytes: usize) -> i64 {
+fn write_directly(fixture: &Deployment<'_>, cluster: &KafkaCluster, bytes: usize) -> i64 {
     let producer: FutureProducer = client(cluster).set("acks", "1").create().unwrap();
     let payload = "x".repeat(bytes);
-    let record = FutureRecord::to(&route.topic).partition(0).key("k").payload(&payload);
+    let record = FutureRecord::to(&fixture.topic).partition(0).key("k").payload(&payload);
     block_on(producer.send_result(record).unwrap()).unwrap().unwrap().offset
 }
 
@@ -78,20 +78,20 @@ fn a_java_group_switches_early_and_survives_console_rewrites() {
     if !require_services_and_jdk() {
         return;
     }
-    let route = route(Shared::get().a(), "");
-    let (consumer, producer) = (consumer(&route).start(), producer(&route));
-    let plan = route.migrate("--legacy --plan -o json").expect(0).json(&[]);
+    let fixture = deployment(Shared::get().a(), "");
+    let (consumer, producer) = (consumer(&fixture).start(), producer(&fixture));
+    let plan = fixture.migrate("--legacy --plan -o json").expect(0).json();
     check(&plan, "pass", "will pause for about 3 s");
     check(&plan, "warn", "new sends throw or return code 401");
 
-    let console = ZmsConsole::new(&route.operator.registry);
-    let migration = start_with_long_lag(&route, "");
-    route.await_status(|status| status["phase"].as_str().is_some_and(|phase| phase != "idle"));
-    route.done("topic set $T --statistics disk");
+    let console = ZmsConsole::new(&fixture.operator.registry);
+    let migration = start_with_long_lag(&fixture, "");
+    fixture.await_status(|status| status["phase"].as_str().is_some_and(|phase| phase != "idle"));
+    fixture.done("topic set $T --statistics disk");
     await_target(&consumer);
     drop(migration);
-    console.save_topic(&route.topic, "b");
-    assert!(route.done(&format!("migrate resume $T {QUICK}")).contains("config"));
+    console.save_topic(&fixture.topic, "b");
+    assert!(fixture.done(&format!("migrate resume $T {QUICK}")).contains("config"));
     await_all_handled(&producer, &consumer);
     assert_eq!(consumer.handled().len(), producer.acknowledged().len());
 }
@@ -101,31 +101,31 @@ fn a_java_group_returns_to_an_unfenced_source_for_late_records() {
     if !require_services_and_jdk() {
         return;
     }
-    let route = route(Shared::oldest(), "");
-    let (consumer, producer) = (consumer(&route).start(), producer(&route));
-    let migration = start_with_long_lag(&route, "");
+    let fixture = deployment(Shared::oldest(), "");
+    let (consumer, producer) = (consumer(&fixture).start(), producer(&fixture));
+    let migration = start_with_long_lag(&fixture, "");
     await_target(&consumer);
     drop(migration);
 
     // The console's database still names the source.
-    let console = ZmsConsole::new(&route.operator.registry);
-    console.save_topic(&route.topic, "a");
+    let console = ZmsConsole::new(&fixture.operator.registry);
+    console.save_topic(&fixture.topic, "a");
     await_that("the producer is back", || producer.acknowledged().last().unwrap().cluster == "a");
-    assert!(route.run("migrate status $T").stdout.contains("set the entry to cluster b"));
-    console.move_topic(&route.topic, "b");
-    route.done(&format!("migrate resume $T {QUICK}"));
+    assert!(fixture.run("migrate status $T").stdout.contains("set the entry to cluster b"));
+    console.move_topic(&fixture.topic, "b");
+    fixture.done(&format!("migrate resume $T {QUICK}"));
     await_all_handled(&producer, &consumer);
 
-    let offset = write_directly(&route, Shared::oldest(), 1);
-    let failure = route.run("migrate verify $T --verify-timeout 1s").expect(33).stderr;
-    let findings = route.paste(&failure).stdout;
+    let offset = write_directly(&fixture, Shared::oldest(), 1);
+    let failure = fixture.run("migrate verify $T --verify-timeout 1s").expect(33).stderr;
+    let findings = fixture.paste(&failure).stdout;
     let mut switches = findings.split('`').filter_map(|text| text.strip_prefix("zmsctl group set"));
-    route.done(&format!("group set {}", switches.next().unwrap()));
+    fixture.done(&format!("group set {}", switches.next().unwrap()));
     await_that("the late record is handled", || has_handled_on_source(&consumer, offset));
     await_that("the group is back", || {
-        route.run(&format!("group set {}", switches.clone().next().unwrap())).code == 0
+        fixture.run(&format!("group set {}", switches.clone().next().unwrap())).code == 0
     });
-    route.done("migrate verify $T");
+    fixture.done("migrate verify $T");
 }
 
 /// Followers fetch only 100 kB at a time, so a smaller record stays above the high watermark.
@@ -143,7 +143,7 @@ fn leaders_reveal_unreplicated_records(version: KafkaVersion) {
         .property("replica.lag.time.max.ms", "700000")
         .start()
         .unwrap();
-    let route = route(&source, "--replication 2");
+    let fixture = deployment(&source, "--replication 2");
     let spec = ClusterSpec {
         name: "a".parse().unwrap(),
         bootstrap: source.direct_bootstrap(),
@@ -152,17 +152,18 @@ fn leaders_reveal_unreplicated_records(version: KafkaVersion) {
         secrets: SecretsMark::default(),
         changed: ChangeId::default(),
     };
-    let (brokers, topic) = (KafkaEngine::new().open_for_moves(&spec).unwrap(), route.topic.parse().unwrap());
-    let is_replicated = || brokers.inspector().unwrap().is_replicated(&topic, &[0, 0], TIMEOUT / 10);
+    let (brokers, topic) =
+        (KafkaEngine::new().open_for_moves(&spec).unwrap(), fixture.topic.parse().unwrap());
+    let is_replicated = || brokers.inspector().unwrap().is_replicated(&topic, &[0, 0], REQUEST_TIMEOUT / 10);
     await_that("the leaders confirm the empty logs", || matches!(is_replicated(), Ok(true)));
-    let offset = write_directly(&route, &source, 1);
+    let offset = write_directly(&fixture, &source, 1);
     assert!(!matches!(is_replicated(), Ok(true)));
-    assert_eq!(brokers.admin().unwrap().log_ranges(&topic, TIMEOUT).unwrap()[0].high, 0);
+    assert_eq!(brokers.admin().unwrap().log_ranges(&topic, REQUEST_TIMEOUT).unwrap()[0].high, 0);
 
-    write_directly(&route, &source, 200_000);
-    let consumer = consumer(&route).start();
-    let _migration = start_with_long_lag(&route, "--accept-fewer-replicas");
-    route.await_status(|status| status["phase"] == "closing");
+    write_directly(&fixture, &source, 200_000);
+    let consumer = consumer(&fixture).start();
+    let _migration = start_with_long_lag(&fixture, "--accept-fewer-replicas");
+    fixture.await_status(|status| status["phase"] == "closing");
     assert!(has_handled_on_source(&consumer, offset));
 }
 
@@ -176,24 +177,24 @@ fn a_java_group_leaves_a_replicated_topic_early_on_kafka_4_1() {
     leaders_reveal_unreplicated_records(KafkaVersion::V4_1);
 }
 
-fn assert_dead_consumer_is_named(route: &Route, name: &str) {
-    let _producer = producer(route);
-    let dying = consumer(route).dies_at_restart().start();
-    let ended = route.migrate("--legacy --verify-timeout 15s").expect(33);
+fn assert_dead_consumer_is_named(fixture: &Deployment<'_>, name: &str) {
+    let _producer = producer(fixture);
+    let dying = consumer(fixture).dies_at_restart().start();
+    let ended = fixture.migrate("--legacy --verify-timeout 15s").expect(33);
     assert!(
         ended.stderr.contains("do: restart") && ended.stderr.contains("DEFAULT_CONSUMER at "),
         "{ended:?}"
     );
     assert!(!ended.stdout.contains("followed") && !ended.stderr.contains("followed"), "{ended:?}");
     await_that("doctor names the instance", || {
-        let doctor = route.run("doctor --topic $T --wait 2s");
+        let doctor = fixture.run("doctor --topic $T --wait 2s");
         doctor.code != 0 && doctor.stdout.contains(&format!("not members on cluster b: {name}"))
     });
-    let plan = route.run("topic migrate $T --to a --legacy --plan").stdout;
+    let plan = fixture.run("topic migrate $T --to a --legacy --plan").stdout;
     assert!(plan.contains(&format!("do: restart {name}")), "{plan}");
     dying.stop();
-    let _restarted = consumer(route).start();
-    route.done("migrate verify $T");
+    let _restarted = consumer(fixture).start();
+    fixture.done("migrate verify $T");
 }
 
 #[test]
@@ -201,9 +202,9 @@ fn a_dead_consumer_is_named_in_a_java_group() {
     if !require_services_and_jdk() {
         return;
     }
-    let route = route(Shared::get().a(), "");
-    let _healthy = consumer(&route).start();
-    assert_dead_consumer_is_named(&route, "1 of DEFAULT_CONSUMER at ");
+    let fixture = deployment(Shared::get().a(), "");
+    let _healthy = consumer(&fixture).start();
+    assert_dead_consumer_is_named(&fixture, "1 of DEFAULT_CONSUMER at ");
 }
 
 #[test]
@@ -211,8 +212,8 @@ fn a_dead_consumer_is_named_in_a_mixed_group() {
     if !require_services_and_jdk() {
         return;
     }
-    let route = route(Shared::get().a(), "");
-    let mut sdk = route.operator.command(&["consume", &route.topic]);
+    let fixture = deployment(Shared::get().a(), "");
+    let mut sdk = fixture.operator.command(&["consume", &fixture.topic]);
     let _sdk = Background(Some(sdk.stdout(std::process::Stdio::null()).spawn().unwrap()));
-    assert_dead_consumer_is_named(&route, "DEFAULT_CONSUMER at ");
+    assert_dead_consumer_is_named(&fixture, "DEFAULT_CONSUMER at ");
 }

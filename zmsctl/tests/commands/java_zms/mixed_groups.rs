@@ -15,8 +15,9 @@ use zms_sdk::{
     status::{Health, PauseReason},
 };
 
-use self::members::{Group, RUNTIME, stop};
-use crate::operator::cluster_a;
+use self::members::{Group, stop};
+
+use crate::support::{block_on, cluster_a};
 
 const COOPERATIVE: &str = "cooperative-sticky";
 
@@ -26,7 +27,7 @@ fn await_partitions(member: &Subscription, count: usize) {
 
 /// Returns the reason that both `ready` and `health` give.
 fn rejection(member: &Subscription) -> String {
-    let ready = RUNTIME.block_on(async { tokio::time::timeout(TIMEOUT, member.ready()).await });
+    let ready = block_on(async { tokio::time::timeout(TIMEOUT, member.ready()).await });
     let error = ready.unwrap().unwrap_err().to_string();
     let health = member.health();
     assert!(matches!(&health, Health::Failed { failure } if error.contains(&failure.reason)), "{health:?}");
@@ -34,7 +35,7 @@ fn rejection(member: &Subscription) -> String {
 }
 
 fn doctor(group: &Group) -> String {
-    group.route.run("doctor --wait 2s").stdout
+    group.fixture.run("doctor --wait 2s").stdout
 }
 
 #[track_caller]
@@ -49,7 +50,7 @@ fn zms_and_sdk_members_join_in_either_order_and_stay_through_a_console_rewrite()
         return;
     }
     let group = Group::new(Shared::oldest(), "properties");
-    let (registry, name) = (&group.route.operator.registry, &group.route.topic);
+    let (registry, name) = (&group.fixture.operator.registry, &group.fixture.topic);
     let first = group.sdk();
     group.await_members(1, "range");
     let java = ZmsService::consumer(registry, name).start();
@@ -97,9 +98,9 @@ fn a_json_group_keeps_the_assignor_of_plain_consumers_while_they_restart() {
         return;
     }
     let group = Group::new(Shared::get().a(), "json");
-    group.route.produce("one\n");
+    group.fixture.produce("one\n");
     let plain = group.rdkafka(None);
-    let (cluster, name) = (cluster_a(), group.route.topic.as_str());
+    let (cluster, name) = (cluster_a(), group.fixture.topic.as_str());
     await_that("the plain consumer has committed", || {
         let (group, topic) = (GroupName::new(name).unwrap(), TopicName::new(name).unwrap());
         cluster.committed(&group, &topic, TIMEOUT).is_ok_and(|offsets| !offsets.is_empty())
@@ -158,7 +159,7 @@ fn the_assignor_of_the_source_is_used_on_the_target() {
     group.await_members(2, "range");
     drop(plain);
     await_partitions(&member, 4);
-    group.route.migrate("").expect(0);
+    group.fixture.migrate("").expect(0);
     group.cluster = Shared::get().b();
     group.await_members(1, "range");
     stop(&member);
@@ -176,14 +177,14 @@ fn a_conflicting_setting_wins_and_is_reported_with_its_remedy() {
     assert!(rejection(&in_code).contains("use range, but this service sets cooperative-sticky; remove"));
     drop(in_code);
 
-    group.route.done("group set $T --consumer partition.assignment.strategy=cooperative-sticky");
+    group.fixture.done("group set $T --consumer partition.assignment.strategy=cooperative-sticky");
     let member = group.sdk();
     let reason = rejection(&member);
-    assert_eq!(remedy(&group.route.run("consume $T").expect(5).stderr), remedy(&reason));
+    assert_eq!(remedy(&group.fixture.run("consume $T").expect(5).stderr), remedy(&reason));
     assert_eq!(remedy(&doctor(&group)), remedy(&reason));
-    group.route.done(remedy(&reason));
+    group.fixture.done(remedy(&reason));
     await_that("the member is healthy", || member.health() == Health::Healthy);
-    RUNTIME.block_on(member.ready()).unwrap();
+    block_on(member.ready()).unwrap();
 }
 
 #[test]
@@ -212,13 +213,13 @@ fn doctor_reports_a_java_member_that_is_locked_out() {
         return;
     }
     let group = Group::new(Shared::oldest(), "properties");
-    group.route.done("group set $T --consumer partition.assignment.strategy=cooperative-sticky");
+    group.fixture.done("group set $T --consumer partition.assignment.strategy=cooperative-sticky");
     let _member = group.sdk();
     group.await_members(1, COOPERATIVE);
     let _java = group.register("1.0.0", "");
     let report = doctor(&group);
     assert!(report.contains("cooperative-sticky, which ZMS's Java client does not offer"), "{report}");
-    group.route.done(remedy(&report));
+    group.fixture.done(remedy(&report));
     group.await_members(1, "range");
 }
 
@@ -235,7 +236,8 @@ fn eager_rebalances_keep_order_and_suspension_and_repeat_nothing() {
         await_that("messages are handled", || group.handled().len() > before + 100);
     };
     let first = start();
-    let producer = ZmsService::producer(&group.route.operator.registry, &group.route.topic).rate(500).start();
+    let producer =
+        ZmsService::producer(&group.fixture.operator.registry, &group.fixture.topic).rate(500).start();
     await_progress();
     let second = start();
     group.await_members(2, "range");
@@ -243,7 +245,7 @@ fn eager_rebalances_keep_order_and_suspension_and_repeat_nothing() {
     stop(&first);
     await_partitions(&second, 4);
 
-    group.route.done("group set $T --suspend true");
+    group.fixture.done("group set $T --suspend true");
     await_that("the member is suspended", || {
         let state = second.inspect();
         state.buffered_messages == 0
@@ -254,7 +256,7 @@ fn eager_rebalances_keep_order_and_suspension_and_repeat_nothing() {
     await_partitions(&second, 2);
     producer.stop();
     assert_eq!(group.handled().len(), before);
-    group.route.done("group set $T --suspend false");
+    group.fixture.done("group set $T --suspend false");
 
     await_that("every message is handled", || group.handled().len() >= producer.acknowledged().len());
     [second, third].iter().for_each(stop);

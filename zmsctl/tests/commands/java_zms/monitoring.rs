@@ -23,12 +23,7 @@ use zms_integration_tests::{
 };
 
 use crate::{
-    doctor::{assert_found, write},
-    migration_safety::{
-        preflight::Repeating,
-        route::{Background, client},
-    },
-    operator::Operator,
+    support::{Background, Operator, Repeating, assert_found, client},
     top_and_watch::{add_statistics_topics, row},
 };
 
@@ -204,13 +199,13 @@ fn unreadable_offsets_are_unknown_and_leave_other_topics_measured() {
     }
     operator.done(&["group", "add", &denied, "--topic", &busy]);
     let missing: Vec<_> = (0..20).map(|number| format!("/zms/topic/missing-{number}")).collect();
-    write(&operator, &missing.iter().map(|path| (path.as_str(), "clusterName=a")).collect::<Vec<_>>());
+    operator.create_nodes(&missing.iter().map(|path| (path.as_str(), "clusterName=a")).collect::<Vec<_>>());
     let _producer = plain_producer(cluster, &busy, &Arc::default());
 
     await_that("the busy topic has a rate", || {
         let ended = operator.run(&["top", "--once", "-o", "json", "--window", "1s"]).expect(0);
         assert!(ended.stderr.contains("lacks Describe"), "{ended:?}");
-        let top = ended.json(&["top"]);
+        let top = ended.json();
         let rate = |topic: &str| row(&top["topics"], "topic", topic)["rate"].as_f64();
         assert_eq!([rate(&denied), rate("missing-7"), top["groups"][0]["rate"].as_f64()], [None; 3]);
         rate(&busy) > Some(0.0) && rate(&idle) == Some(0.0)
@@ -251,12 +246,12 @@ fn thousands_of_partitions_are_sampled_beside_a_cluster_that_is_down() {
         (0..200)
             .map(|number| (format!("/zms/consumergroup/g{number}"), "clusterName=down\nbindingTopic=lost")),
     );
-    write(&operator, &nodes.iter().map(|(path, data)| (path.as_str(), *data)).collect::<Vec<_>>());
+    operator.create_nodes(&nodes.iter().map(|(path, data)| (path.as_str(), *data)).collect::<Vec<_>>());
 
     let rule = watch(&operator, "rate(g0) < 1", &["--wait", "4s"]);
     let ended = operator.run(&["top", "--once", "-o", "json", "--window", "1s", "--wait", "5s"]).expect(0);
     assert_eq!(ended.stderr.matches("cluster down: cannot read").count(), 1, "{}", ended.stderr);
-    let top = ended.json(&["top"]);
+    let top = ended.json();
     let rows: Vec<_> = ["topics", "groups"].iter().flat_map(|table| top[table].as_array().unwrap()).collect();
     assert_eq!(rows.len(), 211);
     for row in rows {
@@ -296,7 +291,7 @@ fn settings_that_java_ignores_are_reported_while_it_is_registered() {
     let handled = consumer.handled().len();
     await_that("Java consumes while suspended", || consumer.handled().len() > handled + 50);
     assert!(consumer.handled().iter().all(|record| record.offset > 0));
-    let (shown, report) = (stderr("show", &[]), operator.run(&["doctor", "-o", "json"]).json(&["doctor"]));
+    let (shown, report) = (stderr("show", &[]), operator.run(&["doctor", "-o", "json"]).json());
     for words in ["ignore suspend", "ignore consumeFrom=latest", "ignore fetch.min.bytes"] {
         assert!(set.contains(words) && shown.contains(words), "{set}\n{shown}");
         assert_found(&report, "warning", &format!("group {group}"), words);

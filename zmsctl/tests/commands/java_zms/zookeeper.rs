@@ -13,26 +13,19 @@ use zms_sdk::{
     spi::{Registry, SessionState},
 };
 
-use crate::{
-    migration_safety::{
-        preflight::Repeating,
-        route::{QUICK, Route, check, client},
-    },
-    operator::{Ended, Operator},
-};
+use crate::support::{Deployment, Exited, Operator, QUICK, Repeating, check, client};
 
 /// Adds the clusters in ZMS's format and creates the topic, without an entry.
-fn route_on(server: &ZooKeeperServer) -> Route {
-    let route =
-        Route { operator: Operator { registry: server.connect_string() }, topic: Shared::unique("route") };
+fn deployment_on(server: &ZooKeeperServer) -> Deployment<'static> {
+    let fixture = Deployment::on(Operator { registry: server.connect_string() });
     for (name, cluster) in [("a", Shared::get().a()), ("b", Shared::get().b())] {
-        route.done(&format!("cluster add {name} --bootstrap {} --format properties", cluster.bootstrap()));
+        fixture.done(&format!("cluster add {name} --bootstrap {} --format properties", cluster.bootstrap()));
     }
-    route.create(Shared::get().a(), "--cluster a");
-    route
+    fixture.create(Shared::get().a(), "--cluster a");
+    fixture
 }
 
-fn run(operator: &Operator, line: &str) -> Ended {
+fn run(operator: &Operator, line: &str) -> Exited {
     operator.run(&line.split(' ').collect::<Vec<_>>())
 }
 
@@ -111,28 +104,28 @@ fn an_unregistered_producer_blocks_strict_mode_unless_java_may_have_restarted() 
         return;
     }
     let server = ZooKeeperServer::builder().version(ZooKeeperVersion::V3_4).start().unwrap();
-    let route = route_on(&server);
+    let fixture = deployment_on(&server);
     let producer: ThreadedProducer<DefaultProducerContext> = client(Shared::get().a()).create().unwrap();
-    let topic = route.topic.clone();
+    let topic = fixture.topic.clone();
     let _producer = Repeating::every(Duration::from_millis(50), move || {
         producer.send(BaseRecord::<(), _>::to(&topic).payload("value")).unwrap();
     });
     let expect = |status: &str, flags: &str| {
         await_that("the plan reports the producer", || {
-            let plan = route.run(&format!("topic migrate $T --to b --mode strict --plan -o json {flags}"));
+            let plan = fixture.run(&format!("topic migrate $T --to b --mode strict --plan -o json {flags}"));
             let is_reported = plan.stdout.contains("records are arriving");
             if is_reported {
-                check(&plan.json(&[]), status, "records are arriving");
+                check(&plan.json(), status, "records are arriving");
             }
             is_reported
         });
     };
-    route.done("topic add $T --cluster a");
+    fixture.done("topic add $T --cluster a");
     expect("block", "");
     expect("warn", "--legacy");
-    route.done("topic set $T --statistics disk");
+    fixture.done("topic set $T --statistics disk");
     expect("warn", "");
-    route.done("topic convert $T --format json");
+    fixture.done("topic convert $T --format json");
     expect("block", "");
 }
 
@@ -142,34 +135,34 @@ fn a_migration_survives_a_settings_sync_and_rechecks_the_target_format() {
         return;
     }
     let server = ZooKeeperServer::builder().version(ZooKeeperVersion::V3_4).start().unwrap();
-    let route = route_on(&server);
-    route.done("topic add $T --cluster a --producer linger=7ms");
-    route.done("group add $T --topic $T --consumer sessionTimeout=10s");
+    let fixture = deployment_on(&server);
+    fixture.done("topic add $T --cluster a --producer linger=7ms");
+    fixture.done("group add $T --topic $T --consumer sessionTimeout=10s");
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let registry = ZooKeeper::connect(ZooKeeperOptions::new(server.connect_string())).await.unwrap();
-        let unready = format!("/zms/topic/{}/unready", route.topic);
+        let unready = format!("/zms/topic/{}/unready", fixture.topic);
         registry.register(&unready, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
-        let migration = route.start("");
-        route.await_status(|status| status["phase"] == "prepare");
+        let migration = fixture.start("");
+        fixture.await_status(|status| status["phase"] == "prepare");
         drop(migration);
         registry.unregister(&unready).await.unwrap();
     });
-    let console = ZmsConsole::new(&route.operator.registry);
-    console.save_topic(&route.topic, "a");
-    console.save_group(&route.topic, &route.topic, "a");
-    let rows = route.run("settings sync -o json").expect(5).json(&[]);
+    let console = ZmsConsole::new(&fixture.operator.registry);
+    console.save_topic(&fixture.topic, "a");
+    console.save_group(&fixture.topic, &fixture.topic, "a");
+    let rows = fixture.run("settings sync -o json").expect(5).json();
     assert_eq!([&rows[0]["kind"], &rows[0]["action"]], ["topic", "skipped"]);
     assert_eq!([&rows[1]["kind"], &rows[1]["action"]], ["group", "restored"]);
 
-    route.done("cluster convert b --format json");
-    let refusal = route.run("migrate resume $T").expect(5).stderr;
+    fixture.done("cluster convert b --format json");
+    let refusal = fixture.run("migrate resume $T").expect(5).stderr;
     let commands: Vec<_> = refusal.split('`').filter_map(|it| it.strip_prefix("zmsctl ")).collect();
     let [fix, resume] = commands[..] else { panic!("{refusal}") };
-    route.done(fix);
-    route.done(&format!("{resume} {QUICK}"));
-    let entry = route.run("topic show $T -o json").json(&[]);
+    fixture.done(fix);
+    fixture.done(&format!("{resume} {QUICK}"));
+    let entry = fixture.run("topic show $T -o json").json();
     assert!(entry["cluster"] == "b" && entry["producer"]["linger"].is_string(), "{entry}");
-    assert_eq!(route.done("settings sync -o json").trim(), "[]");
+    assert_eq!(fixture.done("settings sync -o json").trim(), "[]");
 }
 
 #[test]

@@ -16,27 +16,27 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-use super::route::{QUICK, Route, TIMEOUT, check, client};
+use crate::support::{Deployment, QUICK, REQUEST_TIMEOUT, check, client};
 
-fn commit(route: &Route, cluster: &KafkaCluster, group: &str, partition: i32, offset: i64) {
+fn commit(fixture: &Deployment<'_>, cluster: &KafkaCluster, group: &str, partition: i32, offset: i64) {
     let consumer: BaseConsumer =
-        client(cluster).set("group.id", format!("{}-{group}", route.topic)).create().unwrap();
+        client(cluster).set("group.id", format!("{}-{group}", fixture.topic)).create().unwrap();
     let mut offsets = TopicPartitionList::new();
-    offsets.add_partition_offset(&route.topic, partition, Offset::Offset(offset)).unwrap();
+    offsets.add_partition_offset(&fixture.topic, partition, Offset::Offset(offset)).unwrap();
     await_that("the offset is committed", || consumer.commit(&offsets, CommitMode::Sync).is_ok());
 }
 
 /// Writes one record to partition 0, and leaves its transaction open.
-fn open_transaction(route: &Route, cluster: &KafkaCluster) -> BaseProducer {
+fn open_transaction(fixture: &Deployment<'_>, cluster: &KafkaCluster) -> BaseProducer {
     let producer: BaseProducer = client(cluster)
-        .set("transactional.id", &route.topic)
+        .set("transactional.id", &fixture.topic)
         .set("transaction.timeout.ms", "300000")
         .create()
         .unwrap();
-    producer.init_transactions(TIMEOUT).unwrap();
+    producer.init_transactions(REQUEST_TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
-    producer.send(BaseRecord::<str, _>::to(&route.topic).partition(0).payload("committed")).unwrap();
-    producer.flush(TIMEOUT).unwrap();
+    producer.send(BaseRecord::<str, _>::to(&fixture.topic).partition(0).payload("committed")).unwrap();
+    producer.flush(REQUEST_TIMEOUT).unwrap();
     producer
 }
 
@@ -46,15 +46,15 @@ fn stopped_groups_without_usable_offsets_keep_their_backlog() {
         return;
     }
     let source = Shared::get().a();
-    let route = Route::new(source, Shared::get().b(), "");
+    let fixture = Deployment::new(source, Shared::get().b(), "");
     let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap();
     let producer: BaseProducer = client(source).create().unwrap();
     for (payload, age) in [("old", 9000), ("new", 1000)] {
         producer
-            .send(BaseRecord::<str, _>::to(&route.topic).partition(0).timestamp(now - age).payload(payload))
+            .send(BaseRecord::<str, _>::to(&fixture.topic).partition(0).timestamp(now - age).payload(payload))
             .unwrap();
     }
-    producer.flush(TIMEOUT).unwrap();
+    producer.flush(REQUEST_TIMEOUT).unwrap();
     let (between, after) = (format!("timestamp:{}", now - 5000), format!("timestamp:{now}"));
     for (group, from) in [
         ("between", between.as_str()),
@@ -63,20 +63,20 @@ fn stopped_groups_without_usable_offsets_keep_their_backlog() {
         ("partial", "latest"),
         ("beyond", "earliest"),
     ] {
-        route.done(&format!("group add $T-{group} --topic $T --consume-from {from}"));
+        fixture.done(&format!("group add $T-{group} --topic $T --consume-from {from}"));
     }
-    commit(&route, source, "partial", 1, 0);
-    commit(&route, source, "beyond", 0, 99);
+    commit(&fixture, source, "partial", 1, 0);
+    commit(&fixture, source, "beyond", 0, 99);
 
-    let migration = route.start("");
-    route.await_status(|status| {
+    let migration = fixture.start("");
+    fixture.await_status(|status| {
         let clusters: Vec<_> =
             status["groups"].as_array().into_iter().flatten().map(|group| &group["cluster"]).collect();
         // In the order after, between, beyond, latest, partial.
         clusters == ["b", "a", "a", "b", "a"] && status["waitsFor"].as_array().unwrap().len() == 3
     });
     for (group, count) in [("between", 1), ("beyond", 2), ("partial", 2)] {
-        let consumed = route.done(&format!("consume $T-{group} --max {count}"));
+        let consumed = fixture.done(&format!("consume $T-{group} --max {count}"));
         assert!(consumed.contains("new") && consumed.contains("old") == (count == 2), "{group}: {consumed}");
     }
     migration.wait().expect(0);
@@ -87,36 +87,36 @@ fn a_transaction_marker_is_passed_with_rights_on_the_registered_groups_only() {
     if !require_services() {
         return;
     }
-    let (route, user, source) = (Route::empty(), Shared::unique_user(), Shared::authorized());
-    route.operator.add_cluster_as(&user, "a", source);
-    route.done(&format!("cluster add b --bootstrap {}", Shared::get().b().bootstrap()));
-    source.acls().add(&format!("allow {user} All topic {}", route.topic));
-    source.acls().add(&format!("allow {user} Read group {}-*", route.topic));
-    route.create(source, "--cluster a --register");
-    open_transaction(&route, source).commit_transaction(TIMEOUT).unwrap();
+    let (fixture, user, source) = (Deployment::empty(), Shared::unique_user(), Shared::authorized());
+    fixture.operator.add_cluster_as(&user, "a", source);
+    fixture.done(&format!("cluster add b --bootstrap {}", Shared::get().b().bootstrap()));
+    source.acls().add(&format!("allow {user} All topic {}", fixture.topic));
+    source.acls().add(&format!("allow {user} Read group {}-*", fixture.topic));
+    fixture.create(source, "--cluster a --register");
+    open_transaction(&fixture, source).commit_transaction(REQUEST_TIMEOUT).unwrap();
 
     // The coordinator checks the gap of a stopped group, and a running consumer checks its own.
-    route.done("group add $T-stopped --topic $T");
-    route.done("group add $T-running --topic $T");
-    commit(&route, source, "stopped", 0, 1);
-    let running = route.consume("$T-running");
-    route.migrate("--accept-stranded-producers").expect(0);
+    fixture.done("group add $T-stopped --topic $T");
+    fixture.done("group add $T-running --topic $T");
+    commit(&fixture, source, "stopped", 0, 1);
+    let running = fixture.consume("$T-running");
+    fixture.migrate("--accept-stranded-producers").expect(0);
     assert!(running.stop().stdout.contains("committed"));
 }
 
 /// A group is one record behind on a source that the operator may not read.
-fn lagging_without_read() -> Route {
-    let (route, user, source) = (Route::empty(), Shared::unique_user(), Shared::authorized());
-    route.operator.add_cluster_as(&user, "a", source);
-    route.done(&format!("cluster add b --bootstrap {}", Shared::get().b().bootstrap()));
-    source.acls().add(&format!("allow {user} All topic {}", route.topic));
-    source.acls().add(&format!("deny {user} Read topic {}", route.topic));
-    source.acls().add(&format!("allow {user} Read group {}-*", route.topic));
-    route.create(source, "--cluster a --register");
-    route.done("produce $T --partition 0 unread");
-    route.done("group add $T-lagging --topic $T");
-    commit(&route, source, "lagging", 0, 0);
-    route
+fn lagging_without_read() -> Deployment<'static> {
+    let (fixture, user, source) = (Deployment::empty(), Shared::unique_user(), Shared::authorized());
+    fixture.operator.add_cluster_as(&user, "a", source);
+    fixture.done(&format!("cluster add b --bootstrap {}", Shared::get().b().bootstrap()));
+    source.acls().add(&format!("allow {user} All topic {}", fixture.topic));
+    source.acls().add(&format!("deny {user} Read topic {}", fixture.topic));
+    source.acls().add(&format!("allow {user} Read group {}-*", fixture.topic));
+    fixture.create(source, "--cluster a --register");
+    fixture.done("produce $T --partition 0 unread");
+    fixture.done("group add $T-lagging --topic $T");
+    commit(&fixture, source, "lagging", 0, 0);
+    fixture
 }
 
 #[test]
@@ -124,18 +124,18 @@ fn a_running_group_is_awaited_without_read_on_the_source() {
     if !require_services() {
         return;
     }
-    let route = lagging_without_read();
-    let group = format!("{}-lagging", route.topic);
+    let fixture = lagging_without_read();
+    let group = format!("{}-lagging", fixture.topic);
     let registration = format!("/zms/consumergroup/{group}/10.0.0.1||java||1||t||2");
-    crate::doctor::write(&route.operator, &[(&registration, "")]);
-    let mut migration = route.start("--legacy --accept-stranded-producers");
+    fixture.operator.create_nodes(&[(&registration, "")]);
+    let mut migration = fixture.start("--legacy --accept-stranded-producers");
     let mut progress = BufReader::new(migration.child().stderr.take().unwrap()).lines().map(Result::unwrap);
     let cause =
         progress.find(|line| line.contains("cannot check the backlog") || line.contains("--source-is-dead"));
     assert!(cause.as_ref().is_some_and(|line| line.contains("skip-group")), "{cause:?}");
-    commit(&route, Shared::authorized(), "lagging", 0, 1);
+    commit(&fixture, Shared::authorized(), "lagging", 0, 1);
     await_that("the group has switched", || {
-        route.run("group show $T-lagging -o json").json(&[])["cluster"] == "b"
+        fixture.run("group show $T-lagging -o json").json()["cluster"] == "b"
     });
 }
 
@@ -144,11 +144,11 @@ fn a_stopped_group_can_be_skipped_without_read_on_the_source() {
     if !require_services() {
         return;
     }
-    let route = lagging_without_read();
-    let stopped = route.migrate("--accept-stranded-producers").expect(5);
+    let fixture = lagging_without_read();
+    let stopped = fixture.migrate("--accept-stranded-producers").expect(5);
     let remedy = stopped.stderr.lines().rfind(|line| line.contains("--skip-group"));
     assert!(stopped.stderr.contains("needs Read on topic") && remedy.is_some(), "{stopped:?}");
-    route.paste(&format!("{} {QUICK}", remedy.unwrap())).expect(0);
+    fixture.paste(&format!("{} {QUICK}", remedy.unwrap())).expect(0);
 }
 
 #[test]
@@ -156,20 +156,20 @@ fn a_gap_that_cannot_be_checked_is_shown_with_its_cause() {
     if !require_services() {
         return;
     }
-    let route = Route::new(Shared::get().a(), Shared::get().b(), "");
-    route.done("group add $T-stopped --topic $T");
-    route.done("group add $T-running --topic $T");
-    let mut running = route.consume("$T-running");
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("group add $T-stopped --topic $T");
+    fixture.done("group add $T-running --topic $T");
+    let mut running = fixture.consume("$T-running");
     let log = BufReader::new(running.child().stderr.take().unwrap());
     let warning = thread::spawn(|| {
         log.lines().map(Result::unwrap).find(|line| line.contains("cannot check for unread"))
     });
-    let producer = open_transaction(&route, Shared::get().a());
-    let _migration = route.start("--accept-stranded-producers");
-    route.await_status(|status| status["waitsFor"].to_string().contains("hides the later records"));
+    let producer = open_transaction(&fixture, Shared::get().a());
+    let _migration = fixture.start("--accept-stranded-producers");
+    fixture.await_status(|status| status["waitsFor"].to_string().contains("hides the later records"));
     await_that("the consumer logs the cause", || warning.is_finished());
     assert!(warning.join().unwrap().unwrap().contains("an open transaction"));
-    producer.abort_transaction(TIMEOUT).unwrap();
+    producer.abort_transaction(REQUEST_TIMEOUT).unwrap();
 }
 
 #[test]
@@ -177,15 +177,15 @@ fn the_plan_names_backlogs_that_the_migration_would_not_wait_for() {
     if !require_services() {
         return;
     }
-    let route = Route::new(Shared::get().a(), Shared::get().b(), "");
-    route.done("group add $T-latest --topic $T --consume-from latest");
-    route.done("group add $T-cache --topic $T --broadcast");
-    route.done("produce $T --partition 0 unread");
-    commit(&route, Shared::get().a(), "cache.pod-1", 0, 0);
-    let plan = route.migrate("--plan -o json").expect(5).json(&[]);
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("group add $T-latest --topic $T --consume-from latest");
+    fixture.done("group add $T-cache --topic $T --broadcast");
+    fixture.done("produce $T --partition 0 unread");
+    commit(&fixture, Shared::get().a(), "cache.pod-1", 0, 0);
+    let plan = fixture.migrate("--plan -o json").expect(5).json();
     check(&plan, "block", "cache.pod-1 is stopped");
-    route.paste(check(&plan, "warn", "starts at latest")["remedy"].as_str().unwrap()).expect(0);
-    commit(&route, Shared::get().a(), "cache.pod-1", 0, 1);
-    let plan = route.migrate("--plan -o json").expect(0).json(&[]);
+    fixture.paste(check(&plan, "warn", "starts at latest")["remedy"].as_str().unwrap()).expect(0);
+    commit(&fixture, Shared::get().a(), "cache.pod-1", 0, 1);
+    let plan = fixture.migrate("--plan -o json").expect(0).json();
     assert!(plan["checks"].as_array().unwrap().iter().all(|check| check["name"] != "backlog"), "{plan}");
 }

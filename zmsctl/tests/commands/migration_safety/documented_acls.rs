@@ -5,7 +5,7 @@ use zms_integration_tests::{
     services::{KafkaCluster, KafkaVersion, require_services_and_jdk},
 };
 
-use crate::{operator::Operator, readme::Shell};
+use crate::{readme::Shell, support::Operator};
 
 const SERVICE: &str = "user-1";
 const MIGRATOR: &str = "user-2";
@@ -99,7 +99,7 @@ fn migrate_with_documented_acls(source_version: KafkaVersion) {
     shell.paste(prepare).expect(0);
     let migrate =
         "zmsctl topic migrate prices --to b --fence acl --copy-history --replica-lag 1s --linger 1s";
-    let plan = shell.paste(&format!("{migrate} --plan -o json")).expect(0).json(&[]);
+    let plan = shell.paste(&format!("{migrate} --plan -o json")).expect(0).json();
     // Brokers do not report the right to write to a topic that does not exist yet.
     let checks = plan["checks"].as_array().unwrap().iter().filter(|check| check["name"] != "history");
     let unknown: Vec<_> = checks.filter(|check| check["status"] == "unknown").collect();

@@ -4,11 +4,11 @@ mod backlog;
 mod documented_acls;
 mod fence;
 mod history;
-pub(crate) mod preflight;
+mod preflight;
 mod preflight_access;
 mod recovery;
 mod replicas;
-pub(crate) mod route;
+
 mod target;
 mod verification;
 mod versions;

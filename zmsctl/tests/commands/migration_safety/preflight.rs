@@ -1,11 +1,6 @@
 //! Preflight checks of the clients and topics that only the brokers know.
 
-use std::{
-    process::Child,
-    sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel},
-    thread::{self, JoinHandle},
-    time::Duration,
-};
+use std::time::Duration;
 
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
@@ -15,14 +10,11 @@ use rdkafka::{
 use serde_json::Value;
 use zms_integration_tests::{
     services::{KafkaCluster, Shared, require_services},
-    wait::await_that,
+    wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{Outcome, Zms};
 
-use crate::{doctor::assert_found, operator::Operator};
-
-pub(super) const QUICK: [&str; 4] = ["--replica-lag", "1s", "--linger", "1s"];
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::{Background, Operator, QUICK_ARGS, Repeating, assert_found};
 
 /// The JSON output of `topic migrate --to b --plan`.
 pub(super) struct Plan(pub(super) Value);
@@ -31,7 +23,7 @@ impl Plan {
     pub(super) fn of(operator: &Operator, topic: &str, flags: &[&str]) -> Self {
         let ended = operator
             .run(&[&["topic", "migrate", topic, "--to", "b", "--plan", "-o", "json"], flags].concat());
-        let plan = ended.json(flags);
+        let plan = ended.json();
         assert_eq!(ended.code, if plan["canBegin"] == true { 0 } else { 5 }, "{ended:?}");
         Self(plan)
     }
@@ -55,39 +47,6 @@ impl Plan {
     #[track_caller]
     pub(super) fn expect_no_block(&self) {
         assert_eq!(self.0["canBegin"], true, "{:#}", self.0["refusals"]);
-    }
-}
-
-/// Kills its process when dropped.
-pub(super) struct Process(pub(super) Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// Repeats an action until dropped.
-pub(crate) struct Repeating(SyncSender<()>, Option<JoinHandle<()>>);
-
-impl Repeating {
-    pub(crate) fn every(interval: Duration, mut action: impl FnMut() + Send + 'static) -> Self {
-        let (stop, stopped) = sync_channel(1);
-        action();
-        let thread = thread::spawn(move || {
-            while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-                action();
-            }
-        });
-        Self(stop, Some(thread))
-    }
-}
-
-impl Drop for Repeating {
-    fn drop(&mut self) {
-        let _ = self.0.send(());
-        let _ = self.1.take().unwrap().join();
     }
 }
 
@@ -135,11 +94,11 @@ fn an_unregistered_group_blocks_and_doctor_reports_it_once_stranded() {
         let _consumer = plain_member(source, topic, &[("group.id", &group)]);
         let plan = Plan::of(operator, topic, &[]);
         let flag = plan.expect("consumers", "block", &group)["overrideFlag"].as_str().unwrap();
-        let report = operator.run(&["doctor", "--to", "b", "-o", "json"]).expect(20).json(&[]);
+        let report = operator.run(&["doctor", "--to", "b", "-o", "json"]).expect(20).json();
         assert_found(&report, "error", &format!("topic {topic}"), &group);
         operator.run(&["cluster", "drain", "a", "--to", "b", "--plan"]).expect(5);
 
-        let migrate = [&["topic", "migrate", topic, "--to", "b"], &QUICK[..]].concat();
+        let migrate = [&["topic", "migrate", topic, "--to", "b"], &QUICK_ARGS[..]].concat();
         assert!(operator.run(&migrate).expect(5).stderr.contains(flag));
         Plan::of(operator, topic, &[flag]).expect("target-topic", "pass", "will be created");
         let migrated = operator.run(&[&migrate[..], &[flag]].concat()).expect(0);
@@ -207,7 +166,7 @@ fn sdk_clients_never_block() {
         let (broadcast, standalone) = (format!("{topic}-all"), format!("{topic}-alone"));
         operator.done(&["group", "add", &broadcast, "--topic", topic, "--broadcast"]);
         operator.feed(&["produce", topic], "one\n").expect(0);
-        let member = Process(operator.spawn(&["consume", topic]));
+        let member = Background(Some(operator.spawn(&["consume", topic])));
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let (zms, _subscriptions) = runtime.block_on(async {
             let zms =
@@ -274,7 +233,7 @@ fn an_accepted_producer_does_not_prevent_the_cutover() {
         producer.send(BaseRecord::<(), _>::to(&name).payload("value")).unwrap();
     });
     let migrate = ["topic", "migrate", &topic, "--to", "b", "--accept-stranded-producers", "-o", "json"];
-    assert_eq!(operator.json(&[&migrate[..], &QUICK].concat())["ending"]["moved"], "b");
+    assert_eq!(operator.json(&[&migrate[..], &QUICK_ARGS].concat())["ending"]["moved"], "b");
 }
 
 #[test]
@@ -309,7 +268,7 @@ fn a_drain_that_leaves_unregistered_topics_fails_unless_accepted() {
         let stray = Shared::unique("stray");
         source.create_topic(&stray, 1).unwrap();
         let _consumer = plain_member(source, &stray, &[("group.id", &stray)]);
-        let drain = [&["cluster", "drain", "a", "--to", "b"], &QUICK[..]].concat();
+        let drain = [&["cluster", "drain", "a", "--to", "b"], &QUICK_ARGS[..]].concat();
         assert!(operator.done(&[&drain[..], &["--plan"]].concat()).contains(&stray));
         assert!(operator.run(&drain).expect(32).stdout.contains(&stray));
 

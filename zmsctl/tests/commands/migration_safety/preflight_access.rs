@@ -7,8 +7,8 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-use super::preflight::{Plan, Process, QUICK};
-use crate::operator::{Operator, end, messages_of};
+use super::preflight::Plan;
+use crate::support::{Background, Operator, QUICK_ARGS, assert_found, end, messages_of};
 
 /// Returns an operator whose cluster b has an authorizer, and the user that connects to it.
 fn with_target(target: &KafkaCluster) -> (Operator, String) {
@@ -47,7 +47,7 @@ fn each_missing_right_on_the_target_is_named() {
         plan.expect_no_block();
         plan.expect("rights", "pass", "");
         let report = operator.json(&["doctor", "--cluster", "b", "-o", "json"]);
-        crate::doctor::assert_found(&report, "note", "cluster b", "lists only the topics");
+        assert_found(&report, "note", "cluster b", "lists only the topics");
     }
 }
 
@@ -90,15 +90,17 @@ fn a_producer_without_write_on_the_target_stays_on_the_source() {
     allow("Describe");
     allow("DescribeConfigs");
     let mut produce = operator.command(&["produce", &topic]);
-    let mut producer = Process(produce.stdin(Stdio::piped()).env("RUST_LOG", "warn").spawn().unwrap());
-    let mut input = producer.0.stdin.take().unwrap();
+    let mut producer =
+        Background(Some(produce.stdin(Stdio::piped()).env("RUST_LOG", "warn").spawn().unwrap()));
+    let mut input = producer.child().stdin.take().unwrap();
     writeln!(input, "before").unwrap();
     await_that("the producer is running", || messages_of(&topic) == 1);
     let plan = Plan::of(&operator, &topic, &[]);
     let flag = plan.expect("client-access", "block", "need Write")["overrideFlag"].as_str().unwrap();
 
-    let migration = operator.spawn(&[&["topic", "migrate", &topic, "--to", "b", flag], &QUICK[..]].concat());
-    let log = std::io::BufRead::lines(std::io::BufReader::new(producer.0.stderr.take().unwrap()));
+    let migration =
+        operator.spawn(&[&["topic", "migrate", &topic, "--to", "b", flag], &QUICK_ARGS[..]].concat());
+    let log = std::io::BufRead::lines(std::io::BufReader::new(producer.child().stderr.take().unwrap()));
     let (found, warned) = std::sync::mpsc::sync_channel(1);
     std::thread::spawn(move || {
         for line in log.map_while(Result::ok).filter(|line| line.contains("not ready for the target")) {
@@ -113,5 +115,5 @@ fn a_producer_without_write_on_the_target_stays_on_the_source() {
     end(migration).expect(0);
     writeln!(input, "after").unwrap();
     drop(input);
-    assert!(producer.0.wait().unwrap().success());
+    assert!(producer.child().wait().unwrap().success());
 }

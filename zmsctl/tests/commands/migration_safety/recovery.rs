@@ -11,7 +11,6 @@ use rdkafka::{
     admin::{AdminClient, AdminOptions, NewPartitions},
     client::DefaultClientContext,
 };
-use tokio::runtime::Runtime;
 use zms_core::migration::{
     Ack, AckPhase, PROTO, Phase, Record,
     registration::{RegistrationData, Role},
@@ -24,140 +23,118 @@ use zms_integration_tests::{
     },
     wait::await_that,
 };
-use zms_sdk::{
-    registry::{ZooKeeper, ZooKeeperOptions},
-    spi::{Op, Registry},
+use zms_sdk::spi::{Op, Registry};
+
+use crate::support::{
+    Background, Deployment, Exited, Operator, QUICK, block_on, end, interrupt, messages_of,
 };
 
-use super::route::Background;
-use crate::operator::{Ended, Operator, end, interrupt, messages_of};
-
-const QUICK: [&str; 4] = ["--replica-lag", "1s", "--linger", "1s"];
 /// The starts of the lines that offer a command.
 const AFTER_FIX: &str = "fix this, then run";
 const WITHOUT_FIX: &str = "or ";
 
-/// A topic on cluster a with a group of the same name. On the cluster with an authorizer its user has all rights.
-struct Fixture {
+const BLOCKER: &str = "/zms/topic/$T/blocker";
+
+/// Creates a topic and a group of the same name. `None` stands for the shared cluster with an authorizer, on which the
+/// user gets all rights.
+fn deployment(
     operator: Operator,
-    name: String,
-    user: String,
-    registry: ZooKeeper,
-    runtime: Runtime,
+    source: Option<&KafkaCluster>,
+    target: Option<&KafkaCluster>,
+) -> Deployment<'static> {
+    let fixture = Deployment::on(operator);
+    for (alias, cluster) in [("a", source), ("b", target)] {
+        if let Some(cluster) = cluster {
+            fixture.done(&format!("cluster add {alias} --bootstrap {}", cluster.bootstrap()));
+            continue;
+        }
+        for resource in ["topic $T", "group $T", "cluster kafka-cluster"] {
+            Shared::authorized().acls().add(&fixture.expand(&format!("allow $U All {resource}")));
+        }
+        fixture.operator.add_cluster_as(fixture.user(), alias, Shared::authorized());
+    }
+    source.unwrap_or_else(|| Shared::authorized()).create_topic(&fixture.topic, 2).unwrap();
+    fixture.done("topic add $T --cluster a");
+    fixture.done("group add $T --topic $T");
+    fixture
 }
 
-impl Fixture {
-    /// `None` stands for the cluster with an authorizer.
-    fn new(operator: Operator, source: Option<&KafkaCluster>, target: Option<&KafkaCluster>) -> Self {
-        let (name, user) = (Shared::unique("recovery"), Shared::unique_user());
-        for (alias, cluster) in [("a", source), ("b", target)] {
-            if let Some(cluster) = cluster {
-                operator.done(&["cluster", "add", alias, "--bootstrap", &cluster.bootstrap()]);
-                continue;
-            }
-            let cluster = Shared::authorized();
-            for resource in [&format!("topic {name}"), &format!("group {name}"), "cluster kafka-cluster"] {
-                cluster.acls().add(&format!("allow {user} All {resource}"));
-            }
-            operator.add_cluster_as(&user, alias, cluster);
-        }
-        source.unwrap_or_else(|| Shared::authorized()).create_topic(&name, 2).unwrap();
-        operator.done(&["topic", "add", &name, "--cluster", "a"]);
-        operator.done(&["group", "add", &name, "--topic", &name]);
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let registry =
-            runtime.block_on(ZooKeeper::connect(ZooKeeperOptions::new(&operator.registry))).unwrap();
-        Self { operator, name, user, registry, runtime }
-    }
+fn plain(operator: Operator) -> Deployment<'static> {
+    deployment(operator, Some(Shared::get().a()), Some(Shared::get().b()))
+}
 
-    fn plain(operator: Operator) -> Self {
-        Self::new(operator, Some(Shared::get().a()), Some(Shared::get().b()))
-    }
+fn with_authorized_source() -> Deployment<'static> {
+    deployment(Operator::new(), None, Some(Shared::get().b()))
+}
 
-    fn with_authorized_source() -> Self {
-        Self::new(Operator::new(), None, Some(Shared::get().b()))
-    }
+fn with_authorized_target() -> Deployment<'static> {
+    deployment(Operator::new(), Some(Shared::get().a()), None)
+}
 
-    fn with_authorized_target() -> Self {
-        Self::new(Operator::new(), Some(Shared::get().a()), None)
-    }
-
-    fn record(&self) -> Option<Record> {
-        let path = format!("/zms/migration/{}", self.name);
-        Record::parse(&path, &self.runtime.block_on(self.registry.read(&path)).unwrap()?.data).unwrap()
+impl Deployment<'_> {
+    fn parsed_record(&self) -> Option<Record> {
+        let path = "/zms/migration/$T";
+        Record::parse(path, self.node(path)?.as_bytes()).unwrap()
     }
 
     fn await_phase(&self, phase: &Phase) {
-        await_that(&format!("phase {phase}"), || self.record().is_some_and(|record| record.phase == *phase));
+        await_that(&format!("phase {phase}"), || {
+            self.parsed_record().is_some_and(|record| record.phase == *phase)
+        });
     }
 
     /// Registers a producer that acknowledges nothing more, so that the migration waits for it.
     fn block(&self, ack: Option<Ack>) {
         let data = RegistrationData { proto: PROTO, ack, ..RegistrationData::new(Role::Producer) }.to_json();
-        let path = format!("/zms/topic/{}/blocker", self.name);
-        self.runtime.block_on(self.registry.register(&path, data.into())).unwrap();
-    }
-
-    fn unblock(&self) {
-        self.runtime
-            .block_on(self.registry.unregister(&format!("/zms/topic/{}/blocker", self.name)))
-            .unwrap();
-    }
-
-    fn migrate(&self, flags: &[&str]) -> Child {
-        self.operator.spawn(&[&["topic", "migrate", &self.name, "--to", "b"], &QUICK[..], flags].concat())
+        self.register(BLOCKER, &data);
     }
 
     /// The ACL that takes a right such as `Read group` away.
     fn denial(&self, right: &str) -> String {
-        format!("deny {} {right} {}", self.user, self.name)
+        self.expand(&format!("deny $U {right} $T"))
     }
 
     /// Starts a migration, revokes a right once the preflight checks have passed, and waits for the command's end.
-    fn revoking(&self, right: &str, start: impl FnOnce() -> Child) -> Ended {
+    fn revoking(&self, right: &str, start: impl FnOnce() -> Background) -> Exited {
         self.block(None);
         let command = start();
         self.await_phase(&Phase::Prepare);
         Shared::authorized().acls().add(&self.denial(right));
-        self.unblock();
-        end(command)
+        self.unregister(BLOCKER);
+        command.wait()
     }
 
     /// Starts `zmsctl verify`, which exits with 0 only if every send is acknowledged and consumed once, in order.
     fn load(&self) -> Child {
-        let name = &self.name;
-        let load = self
-            .operator
-            .spawn(&["verify", "--topic", name, "--group", name, "--count", "1000", "--rate", "40"]);
-        let producers = || self.runtime.block_on(self.registry.children(&format!("/zms/topic/{name}")));
+        let load = self.spawn("verify --topic $T --group $T --count 1000 --rate 40");
+        let producers = || block_on(self.registry().children(&self.expand("/zms/topic/$T")));
         await_that("the producer is registered", || !producers().unwrap().unwrap().is_empty());
         load
     }
 
     /// Runs the command that ends the line starting with `start`, through a shell.
     #[track_caller]
-    fn run_remedy(&self, stopped: &Ended, start: &str) -> Ended {
+    fn run_offered(&self, stopped: &Exited, start: &str) -> Exited {
         let line = stopped.stderr.lines().rfind(|line| line.trim_start().starts_with(start));
         let (_, command) =
             line.and_then(|line| line.rsplit_once(": ")).unwrap_or_else(|| panic!("{stopped:?}"));
         let mut shell = self.operator.program("/bin/sh");
         shell.env("PATH", Path::new(env!("CARGO_BIN_EXE_zmsctl")).parent().unwrap());
-        end(shell.args(["-c", &format!("exec {command} {}", QUICK.join(" "))]).spawn().unwrap())
+        end(shell.args(["-c", &format!("exec {command} {QUICK}")]).spawn().unwrap())
     }
 
     #[track_caller]
     fn assert_idle_and_writable_on(&self, cluster: &str) {
-        assert_eq!(self.record().unwrap().phase, Phase::Idle);
+        assert_eq!(self.parsed_record().unwrap().phase, Phase::Idle);
         for entry in ["topic", "group"] {
-            assert_eq!(self.operator.json(&[entry, "show", &self.name, "-o", "json"])["cluster"], cluster);
+            assert_eq!(self.operator.json(&[entry, "show", &self.topic, "-o", "json"])["cluster"], cluster);
         }
-        self.operator.done(&["produce", &self.name, "afterwards"]);
+        self.operator.done(&["produce", &self.topic, "afterwards"]);
     }
 }
 
 #[track_caller]
-fn assert_says(ended: &Ended, parts: &[&str]) {
+fn assert_says(ended: &Exited, parts: &[&str]) {
     for part in parts {
         assert!(ended.stderr.contains(part) || ended.stdout.contains(part), "{part}: {ended:?}");
     }
@@ -168,16 +145,16 @@ fn a_refused_close_releases_producers_onto_the_source() {
     if !require_services_and_jdk() {
         return;
     }
-    let fixture = Fixture::with_authorized_source();
+    let fixture = with_authorized_source();
     let load = fixture.load();
-    let stopped = fixture.revoking("AlterConfigs topic", || fixture.migrate(&["--mode", "strict"])).expect(5);
+    let stopped = fixture.revoking("AlterConfigs topic", || fixture.start("--mode strict")).expect(5);
     assert_says(
         &stopped,
         &["cluster a refused closing", "needs AlterConfigs on topic", "producers write to a"],
     );
     assert!(!stopped.stderr.contains("--accept-stragglers"), "{stopped:?}");
-    assert_eq!(fixture.record().unwrap().round, 1);
-    fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
+    assert_eq!(fixture.parsed_record().unwrap().round, 1);
+    fixture.run_offered(&stopped, WITHOUT_FIX).expect(0);
     end(load).expect(0);
     fixture.assert_idle_and_writable_on("a");
 }
@@ -187,18 +164,18 @@ fn a_half_applied_fence_is_removed() {
     if !require_services_and_jdk() {
         return;
     }
-    let fixture = Fixture::with_authorized_source();
+    let fixture = with_authorized_source();
     let acls = Shared::authorized().acls();
     let load = fixture.load();
-    let migrate = || fixture.migrate(&["--mode", "strict", "--fence", "acl"]);
+    let migrate = || fixture.start("--mode strict --fence acl");
     let stopped = fixture.revoking("AlterConfigs topic", migrate).expect(5);
     assert_says(&stopped, &["needs AlterConfigs on topic", "producers write to a"]);
     acls.remove(&fixture.denial("AlterConfigs topic"));
-    assert_eq!(acls.of_topic(&fixture.name), [format!("allow User:{} all", fixture.user)]);
+    assert_eq!(acls.of_topic(&fixture.topic), [format!("allow User:{} all", fixture.user())]);
     end(load).expect(0);
     // The group had members, so verification expects one on the target.
-    let _consumer = Background(Some(fixture.operator.spawn(&["consume", &fixture.name])));
-    fixture.run_remedy(&stopped, AFTER_FIX).expect(0);
+    let _consumer = fixture.background("consume $T");
+    fixture.run_offered(&stopped, AFTER_FIX).expect(0);
     fixture.assert_idle_and_writable_on("b");
 }
 
@@ -207,12 +184,12 @@ fn the_source_is_reopened_when_the_target_refuses_to_open() {
     if !require_services_and_jdk() {
         return;
     }
-    let fixture = Fixture::with_authorized_target();
-    Shared::authorized().create_topic_with(&fixture.name, 2, &[("max.message.bytes", "0")]).unwrap();
+    let fixture = with_authorized_target();
+    Shared::authorized().create_topic_with(&fixture.topic, 2, &[("max.message.bytes", "0")]).unwrap();
     let load = fixture.load();
-    let stopped = fixture.revoking("AlterConfigs topic", || fixture.migrate(&["--mode", "strict"])).expect(5);
+    let stopped = fixture.revoking("AlterConfigs topic", || fixture.start("--mode strict")).expect(5);
     assert_says(&stopped, &["cluster b refused opening", "producers write to a"]);
-    fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
+    fixture.run_offered(&stopped, WITHOUT_FIX).expect(0);
     end(load).expect(0);
     fixture.assert_idle_and_writable_on("a");
 }
@@ -222,18 +199,18 @@ fn a_cluster_drain_names_the_refused_topic_and_migrates_the_others() {
     if !require_services_and_jdk() {
         return;
     }
-    let fixture = Fixture::with_authorized_source();
-    let Fixture { operator, name, user, .. } = &fixture;
+    let fixture = with_authorized_source();
+    let (operator, name, user) = (&fixture.operator, &fixture.topic, fixture.user());
     let other = format!("{name}-other");
     Shared::authorized().acls().add(&format!("allow {user} All topic {other}"));
     operator.done(&["topic", "create", &other, "--cluster", "a", "--partitions", "1", "--register"]);
-    let drain = [&["cluster", "drain", "a", "--to", "b", "--concurrency", "1"], &QUICK[..]].concat();
-    let drained = fixture.revoking("AlterConfigs topic", || operator.spawn(&drain)).expect(32);
+    let drain = format!("cluster drain a --to b --concurrency 1 {QUICK}");
+    let drained = fixture.revoking("AlterConfigs topic", || fixture.background(&drain)).expect(32);
     assert_says(&drained, &["1 of 2 topics", &format!("zmsctl migrate finish {name} --accept-stragglers")]);
 
     let stopped = operator.run(&["migrate", "resume", name]).expect(5);
     operator.run(&["migrate", "abort", name]).expect(5);
-    fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
+    fixture.run_offered(&stopped, WITHOUT_FIX).expect(0);
     fixture.assert_idle_and_writable_on("b");
 }
 
@@ -242,37 +219,37 @@ fn a_group_can_switch_although_the_target_refuses_its_offsets() {
     if !require_services_and_jdk() {
         return;
     }
-    let fixture = Fixture::with_authorized_target();
-    let stopped = fixture.revoking("Read group", || fixture.migrate(&[])).expect(5);
+    let fixture = with_authorized_target();
+    let stopped = fixture.revoking("Read group", || fixture.start("")).expect(5);
     assert_says(&stopped, &["needs Read on group", "--without-offsets"]);
-    fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
+    fixture.run_offered(&stopped, WITHOUT_FIX).expect(0);
     fixture.assert_idle_and_writable_on("b");
 }
 
 #[test]
-fn a_migration_that_version_0_1_0_left_in_cut_gets_out() {
+fn a_migration_that_version_0_1_0_left_in_cut_can_be_ended() {
     if !require_services() {
         return;
     }
     for command in ["abort", "finish"] {
-        let fixture = Fixture::new(Operator::new(), Some(Shared::oldest()), Some(Shared::get().b()));
-        let Fixture { operator, name, .. } = &fixture;
+        let fixture = deployment(Operator::new(), Some(Shared::oldest()), Some(Shared::get().b()));
+        let (operator, name) = (&fixture.operator, &fixture.topic);
         Shared::get().b().create_topic(name, 2).unwrap();
         let record = r#"{"schema":1,"id":"m1","phase":"cut","mode":"strict","round":1,"from":"a","to":"b",
             "topicVersion":0,"closed":{"from":false,"to":false,"prev":{"a":null}},"holdLimitMs":10000,"history":[]}"#;
         let offsets = r#"{"schema":1,"id":"m1","drainTo":[],"finalTo":[],"baseStart":[0,0]}"#;
         let path = format!("/zms/migration/{name}");
-        fixture.runtime.block_on(fixture.registry.set(&path, record.into(), 0)).unwrap();
-        crate::doctor::write(operator, &[(&format!("{path}/offsets"), offsets)]);
+        block_on(fixture.registry().set(&path, record.into(), 0)).unwrap();
+        operator.create_nodes(&[(&format!("{path}/offsets"), offsets)]);
         if command == "abort" {
             operator.done(&["migrate", "abort", name]);
         } else {
             let stopped = operator.run(&["migrate", "finish", name, "--accept-stragglers"]).expect(5);
             assert_says(&stopped, &["producers write to a"]);
             assert!(!stopped.stderr.contains("--accept-stragglers"), "{stopped:?}");
-            assert_says(&fixture.run_remedy(&stopped, AFTER_FIX).expect(5), &["zmsctl migrate abort"]);
-            assert_eq!(fixture.record().unwrap().round, 1, "producers were paused again");
-            fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
+            assert_says(&fixture.run_offered(&stopped, AFTER_FIX).expect(5), &["zmsctl migrate abort"]);
+            assert_eq!(fixture.parsed_record().unwrap().round, 1, "producers were paused again");
+            fixture.run_offered(&stopped, WITHOUT_FIX).expect(0);
         }
         fixture.assert_idle_and_writable_on("a");
     }
@@ -285,14 +262,14 @@ fn many_groups_migrate_under_a_small_zookeeper_request_limit() {
     }
     let zookeeper = ZooKeeperServer::builder().max_request_bytes(4096).start().unwrap();
     for flag in ["--mode=ordered", "--mode=forced", "--copy-history"] {
-        let fixture = Fixture::plain(Operator { registry: format!("{}/{flag}", zookeeper.connect_string()) });
-        let Fixture { operator, name, .. } = &fixture;
+        let fixture = plain(Operator { registry: format!("{}/{flag}", zookeeper.connect_string()) });
+        let (operator, name) = (&fixture.operator, &fixture.topic);
         Shared::get().b().create_topic(name, 2).unwrap();
         // The coordinator does not have to join a broadcast group, which takes seconds.
         for number in 1..=30 {
             operator.done(&["group", "add", &format!("{name}-{number}"), "--topic", name, "--broadcast"]);
         }
-        end(fixture.migrate(&[flag])).expect(0);
+        fixture.migrate(flag).expect(0);
         let groups = operator.json(&["group", "list", "-o", "json"]);
         assert_eq!(groups.as_array().unwrap().iter().filter(|group| group["cluster"] == "b").count(), 31);
         fixture.assert_idle_and_writable_on("b");
@@ -305,11 +282,11 @@ fn a_write_that_cannot_be_split_is_a_permanent_error() {
         return;
     }
     let zookeeper = ZooKeeperServer::builder().max_request_bytes(1500).start().unwrap();
-    let fixture = Fixture::plain(Operator { registry: zookeeper.connect_string() });
+    let fixture = plain(Operator { registry: zookeeper.connect_string() });
     add_partitions(&fixture, 150);
-    let stopped = end(fixture.migrate(&[])).expect(5);
+    let stopped = fixture.migrate("").expect(5);
     assert_says(&stopped, &["raise jute.maxbuffer", "phase init"]);
-    fixture.run_remedy(&stopped, WITHOUT_FIX).expect(0);
+    fixture.run_offered(&stopped, WITHOUT_FIX).expect(0);
     fixture.assert_idle_and_writable_on("a");
 }
 
@@ -319,36 +296,36 @@ fn a_pause_during_a_registry_outage_is_reported_as_not_measured() {
         return;
     }
     for output in ["table", "json"] {
-        let fixture = Fixture::plain(Operator::new());
+        let fixture = plain(Operator::new());
         let zookeeper = Shared::get().zookeeper();
         let proxy = Proxy::start(zookeeper.port()).unwrap();
         let registry = fixture.operator.registry.replace(&zookeeper.connect_string(), &proxy.address());
         fixture.block(None);
-        let mut command = fixture.migrate(&["--zk", &registry, "--hold-limit", "60s", "-o", output]);
-        let mut progress = BufReader::new(command.stderr.take().unwrap()).lines().map(Result::unwrap);
+        let mut command = fixture.start(&format!("--zk {registry} --hold-limit 60s -o {output}"));
+        let mut progress = BufReader::new(command.child().stderr.take().unwrap()).lines().map(Result::unwrap);
         fixture.await_phase(&Phase::Prepare);
-        fixture.block(Some(Ack::of(&fixture.record().unwrap(), AckPhase::Prepare)));
+        fixture.block(Some(Ack::of(&fixture.parsed_record().unwrap(), AckPhase::Prepare)));
         fixture.await_phase(&Phase::Fence);
         proxy.cut();
         assert!(progress.any(|line| line.contains("registry unavailable")));
-        fixture.unblock();
+        fixture.unregister(BLOCKER);
         proxy.restore().unwrap();
-        let ended = end(command).expect(0);
+        let ended = command.wait().expect(0);
         if output == "json" {
-            assert_eq!(ended.json(&[])["holdMeasured"], false, "{ended:?}");
+            assert_eq!(ended.json()["holdMeasured"], false, "{ended:?}");
         } else {
             assert_says(&ended, &["a pause was not measured"]);
         }
     }
 }
 
-fn add_partitions(fixture: &Fixture, total: usize) {
+fn add_partitions(fixture: &Deployment<'_>, total: usize) {
     let admin: AdminClient<DefaultClientContext> =
         ClientConfig::new().set("bootstrap.servers", Shared::get().a().bootstrap()).create().unwrap();
-    let partitions = NewPartitions::new(&fixture.name, total);
-    let added = fixture.runtime.block_on(admin.create_partitions([&partitions], &AdminOptions::new()));
+    let partitions = NewPartitions::new(&fixture.topic, total);
+    let added = block_on(admin.create_partitions([&partitions], &AdminOptions::new()));
     added.unwrap().remove(0).unwrap();
-    let produce = ["produce", &fixture.name, "new partition", "--partition", &(total - 1).to_string()];
+    let produce = ["produce", &fixture.topic, "new partition", "--partition", &(total - 1).to_string()];
     await_that("the new partition accepts a record", || fixture.operator.run(&produce).code == 0);
 }
 
@@ -358,8 +335,8 @@ fn consumers_find_partitions_added_before_and_during_a_migration() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::plain(Operator::new());
-    let Fixture { operator, name, .. } = &fixture;
+    let fixture = plain(Operator::new());
+    let (operator, name) = (&fixture.operator, &fixture.topic);
     Shared::get().b().create_topic(name, 4).unwrap();
     let consumer = operator.spawn(&["consume", name]);
     let has_no_lag = || {
@@ -370,11 +347,11 @@ fn consumers_find_partitions_added_before_and_during_a_migration() {
     await_that("the consumer has joined", has_no_lag);
     add_partitions(&fixture, 3);
     fixture.block(None);
-    let command = fixture.migrate(&[]);
+    let command = fixture.start("");
     await_that("the third partition is consumed in prepare", has_no_lag);
     add_partitions(&fixture, 4);
-    fixture.unblock();
-    end(command).expect(0);
+    fixture.unregister(BLOCKER);
+    command.wait().expect(0);
     interrupt(&consumer);
     assert_eq!(end(consumer).expect(0).stdout.matches("new partition").count(), 2);
 }
@@ -385,37 +362,36 @@ fn migrate_across_zookeeper_elections(version: ZooKeeperVersion) {
         return;
     }
     let ensemble = ZooKeeperEnsemble::start([version; 3]).unwrap();
-    let fixture = Fixture::plain(Operator { registry: ensemble.connect_string() });
+    let fixture = plain(Operator { registry: ensemble.connect_string() });
     let kill_leader = || {
-        let (leader, session) = (ensemble.leader().unwrap(), fixture.registry.session());
+        let (leader, session) = (ensemble.leader().unwrap(), fixture.registry().session());
         let connection = session.borrow().connection;
         leader.kill();
         await_that("the new leader accepts writes", || {
             let check = vec![Op::Check { path: "/zms".into(), version: 0 }];
-            session.borrow().connection > connection
-                && fixture.runtime.block_on(fixture.registry.commit(check)).is_ok()
+            session.borrow().connection > connection && block_on(fixture.registry().commit(check)).is_ok()
         });
         leader
     };
-    let (operator, name) = (&fixture.operator, &fixture.name);
+    let (operator, name) = (&fixture.operator, &fixture.topic);
     let verify = ["verify", "--topic", name, "--group", name, "--count=1000000", "--rate=200", "-ojson"];
     let load = Background(Some(operator.spawn(&verify)));
     await_that("records arrive", || messages_of(name) > 0);
     fixture.block(None);
-    let command = Background(Some(fixture.migrate(&["--hold-limit", "60s"])));
+    let command = fixture.start("--hold-limit 60s");
     fixture.await_phase(&Phase::Prepare);
     kill_leader().restart().unwrap();
-    fixture.block(Some(Ack::of(&fixture.record().unwrap(), AckPhase::Prepare)));
+    fixture.block(Some(Ack::of(&fixture.parsed_record().unwrap(), AckPhase::Prepare)));
     fixture.await_phase(&Phase::Fence);
     kill_leader();
-    fixture.unblock();
+    fixture.unregister(BLOCKER);
     command.wait().expect(0);
     await_that("the group consumes both partitions of the target", || {
         let lag = operator.json(&["group", "lag", name, "-o", "json"]);
         (0..2).all(|partition| lag[partition]["committed"].as_i64() > Some(0))
     });
 
-    let report = load.stop().expect(14).json(&[]);
+    let report = load.stop().expect(14).json();
     assert_eq!(report["clusters"], serde_json::json!(["a", "b"]), "{report}");
     for field in ["notSent", "unknown", "lost", "reordered", "handledAgain", "storedTwice"] {
         assert_eq!(report[field], 0, "{field}: {report}");

@@ -3,11 +3,11 @@
 use serde_json::Value;
 use zms_integration_tests::services::{KafkaCluster, KafkaVersion, Shared, require_services};
 
-use super::route::{Route, check};
+use crate::support::{Deployment, check};
 
 #[track_caller]
-fn plan(route: &Route, options: &str, code: i32) -> Value {
-    route.migrate(&format!("--plan -o json {options}")).expect(code).json(&[])
+fn plan(fixture: &Deployment<'_>, options: &str, code: i32) -> Value {
+    fixture.migrate(&format!("--plan -o json {options}")).expect(code).json()
 }
 
 fn configs(settings: &[&str]) -> String {
@@ -34,22 +34,22 @@ fn a_created_target_keeps_replicas_own_settings_and_inherited_retention() {
         "segment.ms=600000",
     ];
     let throttle = "leader.replication.throttled.replicas=0:1";
-    let route = Route::new(
+    let fixture = Deployment::new(
         Shared::replicated(),
         &target,
         &format!("--replication 2 {} --config {throttle}", configs(&own)),
     );
-    let planned = plan(&route, "--accept-history-loss", 0);
+    let planned = plan(&fixture, "--accept-history-loss", 0);
     check(&planned, "pass", "replication factor 2");
     check(&planned, "warn", &format!("{throttle} is not copied"));
-    assert_eq!(route.replicas(&target), [0; 0], "a plan creates nothing");
+    assert_eq!(fixture.replicas(&target), [0; 0], "a plan creates nothing");
 
-    route.migrate("--accept-history-loss").expect(0);
-    assert_eq!(route.replicas(&target), [2, 2]);
+    fixture.migrate("--accept-history-loss").expect(0);
+    assert_eq!(fixture.replicas(&target), [2, 2]);
     let mut expected = [&own[..], &["delete.retention.ms=86400000", "retention.ms=604800000"]].concat();
     expected.sort_unstable();
-    assert_eq!(route.overrides(&target), expected);
-    route.operator.feed(&["produce", &route.topic, "--key", "k"], "accepted\n").expect(0);
+    assert_eq!(fixture.overrides(&target), expected);
+    fixture.operator.feed(&["produce", &fixture.topic, "--key", "k"], "accepted\n").expect(0);
 }
 
 #[test]
@@ -64,8 +64,8 @@ fn settings_are_translated_from_the_oldest_kafka() {
         "segment.bytes=4096",
         "segment.ms=600000",
     ];
-    let route = Route::new(Shared::oldest(), target, &configs(&own));
-    let planned = plan(&route, "", 0);
+    let fixture = Deployment::new(Shared::oldest(), target, &configs(&own));
+    let planned = plan(&fixture, "", 0);
     for setting in [
         "message.format.version",
         "message.timestamp.difference.max.ms=90000 is not copied: it is replaced",
@@ -73,9 +73,9 @@ fn settings_are_translated_from_the_oldest_kafka() {
     ] {
         check(&planned, "warn", setting);
     }
-    route.migrate("").expect(0);
+    fixture.migrate("").expect(0);
     assert_eq!(
-        route.overrides(target),
+        fixture.overrides(target),
         [
             "max.message.bytes=1000012",
             "message.timestamp.after.max.ms=90000",
@@ -96,14 +96,14 @@ fn settings_are_translated_to_the_oldest_kafka() {
         "message.timestamp.before.max.ms=90000",
         "retention.ms=-1",
     ];
-    let route = Route::new(Shared::get().a(), Shared::oldest(), &configs(&own));
-    check(&plan(&route, "", 0), "warn", "compression.gzip.level=3 is not copied");
-    route.migrate("").expect(0);
+    let fixture = Deployment::new(Shared::get().a(), Shared::oldest(), &configs(&own));
+    check(&plan(&fixture, "", 0), "warn", "compression.gzip.level=3 is not copied");
+    fixture.migrate("").expect(0);
     assert_eq!(
-        route.overrides(Shared::oldest()),
+        fixture.overrides(Shared::oldest()),
         ["max.message.bytes=1048588", "message.timestamp.difference.max.ms=90000", "retention.ms=-1"]
     );
-    route.produce("accepted\n");
+    fixture.produce("accepted\n");
 }
 
 #[test]
@@ -112,15 +112,15 @@ fn too_few_brokers_block_until_accepted() {
         return;
     }
     let target = Shared::get().b();
-    let route = Route::new(Shared::replicated(), target, "--replication 2");
-    let planned = plan(&route, "", 5);
-    route.migrate("").expect(5);
-    assert_eq!(route.replicas(target), [0; 0]);
-    route
+    let fixture = Deployment::new(Shared::replicated(), target, "--replication 2");
+    let planned = plan(&fixture, "", 5);
+    fixture.migrate("").expect(5);
+    assert_eq!(fixture.replicas(target), [0; 0]);
+    fixture
         .migrate(check(&planned, "block", "2 on the source and 1 on b")["overrideFlag"].as_str().unwrap())
         .expect(0);
-    assert_eq!(route.replicas(target), [1, 1]);
-    assert_eq!(route.overrides(target), [""; 0], "equal broker defaults do not become overrides");
+    assert_eq!(fixture.replicas(target), [1, 1]);
+    assert_eq!(fixture.overrides(target), [""; 0], "equal broker defaults do not become overrides");
 }
 
 #[test]
@@ -132,15 +132,15 @@ fn a_factor_below_the_minimum_in_sync_is_rated_by_version() {
     for (target, effect) in
         [(Shared::oldest(), "reject every send"), (Shared::get().b(), "acknowledge sends with fewer copies")]
     {
-        let route = Route::new(Shared::replicated(), target, &format!("--replication 2 {minimum}"));
-        let planned = plan(&route, "--accept-fewer-replicas", 5);
-        check(&plan(&route, "--accept-fewer-replicas --accept-under-min-isr", 0), "warn", effect);
-        route.paste(check(&planned, "block", effect)["remedy"].as_str().unwrap()).expect(0);
-        check(&plan(&route, "", 5), "block", "2 on the source and 1 on b");
-        route.migrate("--accept-fewer-replicas").expect(0);
-        route.produce("accepted\n");
+        let fixture = Deployment::new(Shared::replicated(), target, &format!("--replication 2 {minimum}"));
+        let planned = plan(&fixture, "--accept-fewer-replicas", 5);
+        check(&plan(&fixture, "--accept-fewer-replicas --accept-under-min-isr", 0), "warn", effect);
+        fixture.paste(check(&planned, "block", effect)["remedy"].as_str().unwrap()).expect(0);
+        check(&plan(&fixture, "", 5), "block", "2 on the source and 1 on b");
+        fixture.migrate("--accept-fewer-replicas").expect(0);
+        fixture.produce("accepted\n");
     }
-    let unchanged = Route::new(Shared::get().a(), Shared::get().b(), minimum);
+    let unchanged = Deployment::new(Shared::get().a(), Shared::get().b(), minimum);
     check(&plan(&unchanged, "", 0), "warn", "fewer copies");
     unchanged.migrate("").expect(0);
     unchanged.produce("accepted\n");
@@ -152,23 +152,23 @@ fn each_risk_of_an_existing_target_needs_its_own_flag() {
     if !require_services() {
         return;
     }
-    let route = Route::new(Shared::get().a(), Shared::get().b(), "");
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     let own = [
         "cleanup.policy=compact,delete",
         "max.message.bytes=5000",
         "retention.ms=60000",
         "segment.ms=600000",
     ];
-    route.create(Shared::get().b(), &format!("--cluster b {}", configs(&own)));
-    check(&plan(&route, "--mode forced", 0), "unknown", "were not compared");
+    fixture.create(Shared::get().b(), &format!("--cluster b {}", configs(&own)));
+    check(&plan(&fixture, "--mode forced", 0), "unknown", "were not compared");
     let mut flags = String::new();
     for setting in ["cleanup.policy", "max.message.bytes", "retention.ms"] {
-        let planned = plan(&route, &flags, 5);
+        let planned = plan(&fixture, &flags, 5);
         check(&planned, "warn", "segment.ms is 604800000 on the source and 600000 on the target");
         flags = format!("{flags} {}", check(&planned, "block", setting)["overrideFlag"].as_str().unwrap());
     }
-    route.migrate(&flags).expect(0);
-    assert_eq!(route.overrides(Shared::get().b()), own);
+    fixture.migrate(&flags).expect(0);
+    assert_eq!(fixture.overrides(Shared::get().b()), own);
 }
 
 #[test]
@@ -176,13 +176,13 @@ fn a_fenced_target_is_compared_by_its_saved_settings() {
     if !require_services() {
         return;
     }
-    let route = Route::new(Shared::get().a(), Shared::get().b(), "--config max.message.bytes=7000");
-    route.migrate("").expect(0);
-    let back = |code| route.run("topic migrate $T --to a --plan -o json").expect(code).json(&[]);
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "--config max.message.bytes=7000");
+    fixture.migrate("").expect(0);
+    let back = |code| fixture.run("topic migrate $T --to a --plan -o json").expect(code).json();
     let planned = back(0);
     check(&planned, "pass", "match the source");
     assert!(!planned.to_string().contains("78 on the target"), "{planned}");
-    route.configure(Shared::get().b(), "max.message.bytes", "9000");
+    fixture.configure(Shared::get().b(), "max.message.bytes", "9000");
     check(&back(5), "block", "9000 on the source and 7000 on the target");
 }
 
@@ -191,20 +191,20 @@ fn unreadable_source_settings_block() {
     if !require_services() {
         return;
     }
-    let (route, user, source) = (Route::empty(), Shared::unique_user(), Shared::authorized());
-    route.operator.add_cluster_as(&user, "a", source);
-    route.done(&format!("cluster add b --bootstrap {}", Shared::get().b().bootstrap()));
+    let (fixture, user, source) = (Deployment::empty(), Shared::unique_user(), Shared::authorized());
+    fixture.operator.add_cluster_as(&user, "a", source);
+    fixture.done(&format!("cluster add b --bootstrap {}", Shared::get().b().bootstrap()));
     for operation in ["Create", "Read", "Write"] {
-        source.acls().add(&format!("allow {user} {operation} topic {}", route.topic));
+        source.acls().add(&format!("allow {user} {operation} topic {}", fixture.topic));
     }
-    route.create(source, "--cluster a --register --config retention.ms=-1");
-    check(&plan(&route, "", 5), "block", "DescribeConfigs");
-    route.migrate("").expect(5);
-    assert_eq!(route.replicas(Shared::get().b()), [0; 0]);
+    fixture.create(source, "--cluster a --register --config retention.ms=-1");
+    check(&plan(&fixture, "", 5), "block", "DescribeConfigs");
+    fixture.migrate("").expect(5);
+    assert_eq!(fixture.replicas(Shared::get().b()), [0; 0]);
 
-    source.acls().add(&format!("allow {user} DescribeConfigs topic {}", route.topic));
-    route.migrate("").expect(0);
-    assert_eq!(route.overrides(Shared::get().b()), ["retention.ms=-1"]);
+    source.acls().add(&format!("allow {user} DescribeConfigs topic {}", fixture.topic));
+    fixture.migrate("").expect(0);
+    assert_eq!(fixture.overrides(Shared::get().b()), ["retention.ms=-1"]);
 }
 
 #[test]
@@ -212,23 +212,23 @@ fn creation_needs_only_rights_on_the_topic() {
     if !require_services() {
         return;
     }
-    let (route, user, target) = (Route::empty(), Shared::unique_user(), Shared::authorized());
-    route.done(&format!("cluster add a --bootstrap {}", Shared::get().a().bootstrap()));
-    route.operator.add_cluster_as(&user, "b", target);
-    route.create(Shared::get().a(), "--cluster a --register");
-    let allow = |operation| target.acls().add(&format!("allow {user} {operation} topic {}", route.topic));
+    let (fixture, user, target) = (Deployment::empty(), Shared::unique_user(), Shared::authorized());
+    fixture.done(&format!("cluster add a --bootstrap {}", Shared::get().a().bootstrap()));
+    fixture.operator.add_cluster_as(&user, "b", target);
+    fixture.create(Shared::get().a(), "--cluster a --register");
+    let allow = |operation| target.acls().add(&format!("allow {user} {operation} topic {}", fixture.topic));
     ["Write", "DescribeConfigs"].into_iter().for_each(allow);
     assert!(
-        check(&plan(&route, "", 5), "block", "cannot be created")["remedy"]
+        check(&plan(&fixture, "", 5), "block", "cannot be created")["remedy"]
             .as_str()
             .unwrap()
             .contains("grant Create")
     );
 
     allow("Create");
-    check(&plan(&route, "", 0), "unknown", "the defaults of b cannot be read");
-    route.migrate("").expect(0);
-    assert!(route.overrides(target).contains(&"retention.ms=604800000".to_owned()));
+    check(&plan(&fixture, "", 0), "unknown", "the defaults of b cannot be read");
+    fixture.migrate("").expect(0);
+    assert!(fixture.overrides(target).contains(&"retention.ms=604800000".to_owned()));
 }
 
 #[test]
@@ -237,16 +237,16 @@ fn old_brokers_need_an_explicit_factor_only_if_their_default_is_unreadable() {
         return;
     }
     let cluster = KafkaCluster::builder().version(KafkaVersion::V2_2).authorizer().start().unwrap();
-    let (route, user) = (Route::empty(), Shared::unique_user());
-    route.operator.add_cluster_as(&user, "a", &cluster);
-    cluster.acls().add(&format!("allow {user} All topic {}*", route.topic));
-    let refused = route.run("topic create $T --cluster a --partitions 2").expect(5);
+    let (fixture, user) = (Deployment::empty(), Shared::unique_user());
+    fixture.operator.add_cluster_as(&user, "a", &cluster);
+    cluster.acls().add(&format!("allow {user} All topic {}*", fixture.topic));
+    let refused = fixture.run("topic create $T --cluster a --partitions 2").expect(5);
     assert!(refused.stderr.contains("--replication is required"), "{refused:?}");
-    route.done("topic create $T-explicit --cluster a --partitions 2 --replication 1");
+    fixture.done("topic create $T-explicit --cluster a --partitions 2 --replication 1");
 
     cluster.acls().add(&format!("allow {user} DescribeConfigs cluster kafka-cluster"));
-    route.create(&cluster, "--cluster a");
-    assert_eq!(route.replicas(&cluster), [1, 1]);
+    fixture.create(&cluster, "--cluster a");
+    assert_eq!(fixture.replicas(&cluster), [1, 1]);
 }
 
 #[test]
@@ -254,17 +254,16 @@ fn retention_that_shrinks_after_preflight_blocks_the_cutover() {
     if !require_services() {
         return;
     }
-    let route = Route::new(Shared::get().a(), Shared::get().b(), "");
-    route.done("group add $T --topic $T");
-    let mut consumer = route.consume("$T");
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("group add $T --topic $T");
+    let mut consumer = fixture.consume("$T");
     // The suspended consumer keeps the migration in `prepare`.
-    let pid = rustix::process::Pid::from_child(consumer.child());
-    rustix::process::kill_process(pid, rustix::process::Signal::STOP).unwrap();
-    let running = route.start("");
-    route.await_status(|status| status["phase"] == "prepare");
-    route.configure(Shared::get().b(), "retention.ms", "60000");
-    rustix::process::kill_process(pid, rustix::process::Signal::CONT).unwrap();
+    consumer.signal(rustix::process::Signal::STOP);
+    let running = fixture.start("");
+    fixture.await_status(|status| status["phase"] == "prepare");
+    fixture.configure(Shared::get().b(), "retention.ms", "60000");
+    consumer.signal(rustix::process::Signal::CONT);
     let refused = running.wait().expect(5).stderr;
-    route.paste(refused.split_once("has changed since").unwrap().1).expect(0);
-    assert_eq!(route.run("topic show $T -o json").json(&[])["cluster"], "a");
+    fixture.paste(refused.split_once("has changed since").unwrap().1).expect(0);
+    assert_eq!(fixture.run("topic show $T -o json").json()["cluster"], "a");
 }

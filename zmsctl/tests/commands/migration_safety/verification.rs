@@ -8,29 +8,25 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-use super::route::{Background, QUICK, Route, TIMEOUT, check, client};
-use crate::{
-    doctor::{assert_found, write},
-    operator::Ended,
-};
+use crate::support::{Deployment, Exited, QUICK, REQUEST_TIMEOUT, assert_found, check, client};
 
 const BRIEFLY: &str = "--verify-timeout 1s";
 
-fn route() -> Route {
-    let route = Route::new(Shared::get().a(), Shared::get().b(), "");
-    route.done("group add $T --topic $T");
-    route
+fn deployment() -> Deployment<'static> {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("group add $T --topic $T");
+    fixture
 }
 
 /// Joins a group without the SDK.
-fn join(route: &Route, cluster: &KafkaCluster, group: &str, client_id: &str) -> BaseConsumer {
+fn join(fixture: &Deployment<'_>, cluster: &KafkaCluster, group: &str, client_id: &str) -> BaseConsumer {
     let consumer: BaseConsumer = client(cluster)
         .set("group.id", group)
         .set("client.id", client_id)
         .set("enable.auto.commit", "false")
         .create()
         .unwrap();
-    consumer.subscribe(&[&route.topic]).unwrap();
+    consumer.subscribe(&[&fixture.topic]).unwrap();
     await_that("the consumer has partitions", || {
         drop(consumer.poll(Duration::from_millis(50)));
         consumer.assignment().unwrap().count() > 0
@@ -39,18 +35,18 @@ fn join(route: &Route, cluster: &KafkaCluster, group: &str, client_id: &str) -> 
 }
 
 /// Starts a migration and kills its coordinator in `phase`.
-fn kill_in(route: &Route, phase: &str) {
-    let _coordinator = Background(Some(route.spawn("topic migrate $T --to b --replica-lag 1s --linger 10m")));
-    route.await_status(|status| status["phase"] == phase);
+fn kill_in(fixture: &Deployment<'_>, phase: &str) {
+    let _coordinator = fixture.background("topic migrate $T --to b --replica-lag 1s --linger 10m");
+    fixture.await_status(|status| status["phase"] == phase);
 }
 
-fn resume(route: &Route) -> Ended {
-    route.run(&format!("migrate resume $T {QUICK} {BRIEFLY}"))
+fn resume(fixture: &Deployment<'_>) -> Exited {
+    fixture.run(&format!("migrate resume $T {QUICK} {BRIEFLY}"))
 }
 
 /// Returns the error message.
 #[track_caller]
-fn assert_unverified(ended: Ended, words: &str) -> String {
+fn assert_unverified(ended: Exited, words: &str) -> String {
     let ended = ended.expect(33);
     let (_, error) = ended.stderr.split_once("error: ").unwrap();
     assert!(error.contains("has migrated") && error.contains(words), "{ended:?}");
@@ -63,32 +59,32 @@ fn a_dead_java_consumer_is_named_until_it_consumes_on_the_target() {
     if !require_services() {
         return;
     }
-    let route = route();
-    let (topic, instance) = (&route.topic, "billing-7 at 127.0.0.7");
-    write(
-        &route.operator,
-        &[(&format!("/zms/consumergroup/{topic}/127.0.0.7||billing-7||1.0||2024-05-01T10:00:00||1"), "")],
-    );
+    let fixture = deployment();
+    let (topic, instance) = (&fixture.topic, "billing-7 at 127.0.0.7");
+    fixture.operator.create_nodes(&[(
+        &format!("/zms/consumergroup/{topic}/127.0.0.7||billing-7||1.0||2024-05-01T10:00:00||1"),
+        "",
+    )]);
     let error =
-        assert_unverified(route.migrate(&format!("--legacy {BRIEFLY}")), &format!("restart {instance}"));
-    assert_unverified(resume(&route), instance);
-    assert_unverified(route.run(&format!("migrate finish $T --accept-stragglers {BRIEFLY}")), instance);
-    let drain = route.run(&format!("cluster drain a --to b {BRIEFLY}")).expect(33);
+        assert_unverified(fixture.migrate(&format!("--legacy {BRIEFLY}")), &format!("restart {instance}"));
+    assert_unverified(resume(&fixture), instance);
+    assert_unverified(fixture.run(&format!("migrate finish $T --accept-stragglers {BRIEFLY}")), instance);
+    let drain = fixture.run(&format!("cluster drain a --to b {BRIEFLY}")).expect(33);
     assert!(drain.stdout.contains(instance), "{drain:?}");
     assert_found(
-        &route.run("doctor -o json").expect(20).json(&[]),
+        &fixture.run("doctor -o json").expect(20).json(),
         "error",
         &format!("group {topic}"),
         instance,
     );
 
-    let restarted = join(&route, Shared::get().b(), topic, &format!("{topic}--127.0.0.7--1"));
-    route.produce("first\n");
-    assert_unverified(resume(&route), "has committed none");
+    let restarted = join(&fixture, Shared::get().b(), topic, &format!("{topic}--127.0.0.7--1"));
+    fixture.produce("first\n");
+    assert_unverified(resume(&fixture), "has committed none");
     await_that("the record arrives", || matches!(restarted.poll(Duration::from_millis(50)), Some(Ok(_))));
     restarted.commit_consumer_state(CommitMode::Sync).unwrap();
-    route.paste(&error).expect(0);
-    route.done("doctor");
+    fixture.paste(&error).expect(0);
+    fixture.done("doctor");
 }
 
 #[test]
@@ -96,18 +92,17 @@ fn a_group_that_never_joins_the_target_is_remembered_after_a_coordinator_kill() 
     if !require_services() {
         return;
     }
-    let route = route();
-    let mut consumer = route.consume("$T");
+    let fixture = deployment();
+    let mut consumer = fixture.consume("$T");
     // The suspended process stays registered, and keeps the migration in `prepare`.
-    let pid = rustix::process::Pid::from_child(consumer.child());
-    rustix::process::kill_process(pid, rustix::process::Signal::STOP).unwrap();
-    kill_in(&route, "prepare");
+    consumer.signal(rustix::process::Signal::STOP);
+    kill_in(&fixture, "prepare");
     drop(consumer);
-    let error = assert_unverified(resume(&route), "had members, but none has joined b");
+    let error = assert_unverified(resume(&fixture), "had members, but none has joined b");
     assert!(error.contains("restart zmsctl"), "{error}");
 
-    let _restarted = route.consume("$T");
-    route.paste(&error).expect(0);
+    let _restarted = fixture.consume("$T");
+    fixture.paste(&error).expect(0);
 }
 
 #[test]
@@ -115,29 +110,29 @@ fn stopped_suspended_broadcast_and_skipped_groups_are_no_failure() {
     if !require_services() {
         return;
     }
-    let route = route();
-    route.done("group add $T-suspended --topic $T");
-    route.done("group add $T-broadcast --topic $T --broadcast");
-    route.done("group add $T-skipped --topic $T");
-    route.produce("unread\n");
+    let fixture = deployment();
+    fixture.done("group add $T-suspended --topic $T");
+    fixture.done("group add $T-broadcast --topic $T --broadcast");
+    fixture.done("group add $T-skipped --topic $T");
+    fixture.produce("unread\n");
     let [stopped, _suspended, _broadcast] =
-        ["$T", "$T-suspended", "$T-broadcast"].map(|group| route.consume(group));
-    kill_in(&route, "drain");
-    route.await_status(|status| [0, 3].iter().all(|group| status["groups"][group]["cluster"] == "b"));
-    route.produce("on the target\n");
+        ["$T", "$T-suspended", "$T-broadcast"].map(|group| fixture.consume(group));
+    kill_in(&fixture, "drain");
+    fixture.await_status(|status| [0, 3].iter().all(|group| status["groups"][group]["cluster"] == "b"));
+    fixture.produce("on the target\n");
     await_that("the group has committed the record", || {
         let consumer: BaseConsumer =
-            client(Shared::get().b()).set("group.id", &route.topic).create().unwrap();
+            client(Shared::get().b()).set("group.id", &fixture.topic).create().unwrap();
         let mut partitions = rdkafka::TopicPartitionList::new();
-        partitions.add_partition_range(&route.topic, 0, 1);
-        let commits = consumer.committed_offsets(partitions, TIMEOUT).unwrap();
+        partitions.add_partition_range(&fixture.topic, 0, 1);
+        let commits = consumer.committed_offsets(partitions, REQUEST_TIMEOUT).unwrap();
         commits.elements().iter().any(|commit| commit.offset().to_raw() == Some(1))
     });
     stopped.stop();
-    route.done("group set $T-suspended --suspend true");
-    route.done(&format!("migrate skip-group $T $T-skipped {QUICK}"));
-    route.done("doctor");
-    let verified = route.run("migrate verify $T -o json").expect(0).json(&[]);
+    fixture.done("group set $T-suspended --suspend true");
+    fixture.done(&format!("migrate skip-group $T $T-skipped {QUICK}"));
+    fixture.done("doctor");
+    let verified = fixture.run("migrate verify $T -o json").expect(0).json();
     for words in [
         "have stopped since",
         "suspended has members on b",
@@ -147,8 +142,8 @@ fn stopped_suspended_broadcast_and_skipped_groups_are_no_failure() {
         check(&verified, "pass", words);
     }
 
-    route.produce("waits for the stopped group\n");
-    assert_unverified(resume(&route), "have stopped before the end");
+    fixture.produce("waits for the stopped group\n");
+    assert_unverified(resume(&fixture), "have stopped before the end");
 }
 
 #[test]
@@ -156,14 +151,14 @@ fn plain_consumers_that_start_during_the_migration_fail_it() {
     if !require_services() {
         return;
     }
-    let route = route();
-    kill_in(&route, "closing");
-    let groups = [route.topic.clone(), format!("{}-unregistered", route.topic)];
-    let consumers = groups.each_ref().map(|group| join(&route, Shared::get().a(), group, "plain"));
-    let error = assert_unverified(resume(&route), "restart plain");
+    let fixture = deployment();
+    kill_in(&fixture, "closing");
+    let groups = [fixture.topic.clone(), format!("{}-unregistered", fixture.topic)];
+    let consumers = groups.each_ref().map(|group| join(&fixture, Shared::get().a(), group, "plain"));
+    let error = assert_unverified(resume(&fixture), "restart plain");
     assert!(groups.iter().all(|group| error.contains(&format!("{group} still has members on a"))), "{error}");
     drop(consumers);
-    route.paste(&error).expect(0);
+    fixture.paste(&error).expect(0);
 }
 
 #[test]
@@ -171,11 +166,11 @@ fn an_accepted_plain_consumer_is_a_warning_for_every_coordinator() {
     if !require_services() {
         return;
     }
-    let route = route();
-    let _consumer = join(&route, Shared::get().a(), &route.topic, "rdkafka");
-    let migrated = route.migrate("--accept-stranded-consumers").expect(0);
+    let fixture = deployment();
+    let _consumer = join(&fixture, Shared::get().a(), &fixture.topic, "rdkafka");
+    let migrated = fixture.migrate("--accept-stranded-consumers").expect(0);
     assert!(!migrated.stdout.contains("followed"), "{migrated:?}");
-    for ended in [migrated, resume(&route).expect(0)] {
+    for ended in [migrated, resume(&fixture).expect(0)] {
         assert!(ended.stderr.contains("still has members on a"), "{ended:?}");
     }
 }
@@ -185,18 +180,18 @@ fn a_target_that_rejects_writes_fails_the_migration() {
     if !require_services() {
         return;
     }
-    let fenced = Route::new(Shared::get().a(), Shared::get().b(), "");
+    let fenced = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     kill_in(&fenced, "closing");
     fenced.configure(Shared::get().b(), "max.message.bytes", "0");
     fenced.paste(&assert_unverified(resume(&fenced), "is fenced on b")).expect(0);
     resume(&fenced).expect(0);
 
-    let short = Route::new(Shared::get().a(), Shared::oldest(), "");
+    let short = Deployment::new(Shared::get().a(), Shared::oldest(), "");
     kill_in(&short, "closing");
     short.configure(Shared::oldest(), "min.insync.replicas", "2");
     assert_unverified(resume(&short), "min.insync.replicas=2");
 
-    let (denied, user, target) = (Route::empty(), Shared::unique_user(), Shared::authorized());
+    let (denied, user, target) = (Deployment::empty(), Shared::unique_user(), Shared::authorized());
     denied.done(&format!("cluster add a --bootstrap {}", Shared::get().a().bootstrap()));
     denied.operator.add_cluster_as(&user, "b", target);
     denied.create(Shared::get().a(), "--cluster a --register");
@@ -212,13 +207,13 @@ fn a_forced_migration_verifies_its_consumers_too() {
     if !require_services() {
         return;
     }
-    let route = route();
-    route.create(Shared::get().b(), "--cluster b");
-    write(
-        &route.operator,
-        &[(&format!("/zms/consumergroup/{}/127.0.0.7||billing-7||1.0||t||1", route.topic), "")],
-    );
-    let report = route.migrate(&format!("--mode forced {BRIEFLY} -o json")).expect(33).json(&[]);
+    let fixture = deployment();
+    fixture.create(Shared::get().b(), "--cluster b");
+    fixture.operator.create_nodes(&[(
+        &format!("/zms/consumergroup/{}/127.0.0.7||billing-7||1.0||t||1", fixture.topic),
+        "",
+    )]);
+    let report = fixture.migrate(&format!("--mode forced {BRIEFLY} -o json")).expect(33).json();
     assert_eq!((&report["ending"]["moved"], &report["followed"]), (&"b".into(), &serde_json::json!([])));
     assert_eq!(report["unverified"][0]["remedy"], "restart billing-7 at 127.0.0.7");
 }

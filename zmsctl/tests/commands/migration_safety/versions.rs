@@ -8,8 +8,10 @@ use zms_integration_tests::services::{
     KafkaCluster, KafkaVersion, ZooKeeperServer, ZooKeeperVersion, require_services,
 };
 
-use super::route::{block_on, client};
-use crate::{operator::Operator, readme::Shell};
+use crate::{
+    readme::Shell,
+    support::{Operator, block_on, client},
+};
 
 fn migrate_to_the_newest(version: KafkaVersion, is_fenced: bool, zookeeper: ZooKeeperVersion, prelude: &str) {
     if !require_services() {

@@ -3,7 +3,7 @@
 use std::{
     process::Stdio,
     sync::{
-        Arc, LazyLock, Mutex,
+        Arc, Mutex,
         mpsc::{SyncSender, TryRecvError, sync_channel},
     },
     thread,
@@ -14,25 +14,18 @@ use rdkafka::{
     consumer::{BaseConsumer, Consumer},
     groups::GroupInfo,
 };
-use tokio::runtime::Runtime;
 use zms_integration_tests::{
     java,
     services::{KafkaCluster, KafkaVersion, Shared},
     wait::{TIMEOUT, await_that},
 };
-use zms_sdk::{
-    Subscriber, Subscription, Zms,
-    registry::{ZooKeeper, ZooKeeperOptions},
-    spi::Registry,
-};
+use zms_sdk::{Subscriber, Subscription, Zms, registry::ZooKeeper, spi::Registry};
 
-use crate::migration_safety::route::{Background, Route, admin, client};
-
-pub(super) static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
+use crate::support::{Background, Deployment, admin, block_on, client};
 
 /// A topic with four partitions on cluster `a`, and a group of the same name.
 pub(super) struct Group {
-    pub(super) route: Route,
+    pub(super) fixture: Deployment<'static>,
     pub(super) cluster: &'static KafkaCluster,
     /// The partition and offset of each handler call of the SDK members.
     handled: Arc<Mutex<Vec<(i32, i64)>>>,
@@ -40,17 +33,17 @@ pub(super) struct Group {
 
 impl Group {
     pub(super) fn new(cluster: &'static KafkaCluster, format: &str) -> Self {
-        let route = Route::empty();
+        let fixture = Deployment::empty();
         for line in [
             &format!("cluster add a --bootstrap {}", cluster.direct_bootstrap()),
             &format!("cluster add b --bootstrap {}", Shared::get().b().direct_bootstrap()),
             "topic create $T --cluster a --partitions 4 --register",
             "group add $T --topic $T",
         ] {
-            route.done(&format!("{line} --format {format}"));
+            fixture.done(&format!("{line} --format {format}"));
         }
-        await_that("the topic exists", || route.replicas(cluster).len() == 4);
-        Self { route, cluster, handled: Arc::default() }
+        await_that("the topic exists", || fixture.replicas(cluster).len() == 4);
+        Self { fixture, cluster, handled: Arc::default() }
     }
 
     pub(super) fn sdk(&self) -> Subscription {
@@ -59,11 +52,11 @@ impl Group {
 
     pub(super) fn sdk_with(&self, configure: impl FnOnce(Subscriber) -> Subscriber) -> Subscription {
         let handled = Arc::clone(&self.handled);
-        RUNTIME.block_on(async {
-            let builder = Zms::builder().zookeeper(&self.route.operator.registry).without_snapshot();
+        block_on(async {
+            let builder = Zms::builder().zookeeper(&self.fixture.operator.registry).without_snapshot();
             let zms = builder.instance(Shared::unique("sdk")).connect().await.unwrap();
             let subscriber =
-                zms.subscribe(self.route.topic.as_str()).property("heartbeat.interval.ms", "300");
+                zms.subscribe(self.fixture.topic.as_str()).property("heartbeat.interval.ms", "300");
             let subscription = configure(subscriber).handle_blocking(move |delivery| {
                 handled.lock().unwrap().push((delivery.partition(), delivery.offset()));
             });
@@ -74,13 +67,13 @@ impl Group {
     /// Starts a plain rdkafka consumer, which leaves when the result is dropped.
     pub(super) fn rdkafka(&self, assignor: Option<&str>) -> SyncSender<()> {
         let mut config = client(self.cluster);
-        config.set("group.id", &self.route.topic).set("heartbeat.interval.ms", "300");
+        config.set("group.id", &self.fixture.topic).set("heartbeat.interval.ms", "300");
         config.set("auto.offset.reset", "earliest").set("auto.commit.interval.ms", "100");
         if let Some(assignor) = assignor {
             config.set("partition.assignment.strategy", assignor);
         }
         let consumer: BaseConsumer = config.create().unwrap();
-        consumer.subscribe(&[&self.route.topic]).unwrap();
+        consumer.subscribe(&[&self.fixture.topic]).unwrap();
         let (guard, dropped) = sync_channel(0);
         thread::spawn(move || {
             while dropped.try_recv() == Err(TryRecvError::Empty) {
@@ -93,7 +86,8 @@ impl Group {
     /// Starts a plain Java consumer, which leaves when it is waited for.
     pub(super) fn java(&self, version: KafkaVersion, assignors: Option<&str>) -> Background {
         let mut java = java::command(version, "PlainConsumer");
-        java.args([&self.cluster.direct_bootstrap(), &self.route.topic, &self.route.topic]).args(assignors);
+        java.args([&self.cluster.direct_bootstrap(), &self.fixture.topic, &self.fixture.topic])
+            .args(assignors);
         Background(Some(java.stdin(Stdio::piped()).spawn().unwrap()))
     }
 
@@ -103,13 +97,10 @@ impl Group {
     }
 
     pub(super) fn register(&self, version: &str, data: &'static str) -> ZooKeeper {
-        let path = format!("/zms/consumergroup/{}/10.0.0.1||other||{version}||2026||1", self.route.topic);
-        RUNTIME.block_on(async {
-            let options = ZooKeeperOptions::new(&self.route.operator.registry);
-            let registry = ZooKeeper::connect(options).await.unwrap();
-            registry.register(&path, data.into()).await.unwrap();
-            registry
-        })
+        let path = format!("/zms/consumergroup/{}/10.0.0.1||other||{version}||2026||1", self.fixture.topic);
+        let registry = self.fixture.operator.connect();
+        block_on(registry.register(&path, data.into())).unwrap();
+        registry
     }
 
     /// Waits until the coordinator reports a stable group of this size with this assignor.
@@ -129,7 +120,7 @@ impl Group {
     fn await_group(&self, what: &str, holds: impl Fn(&GroupInfo) -> bool) {
         let admin = admin(self.cluster);
         await_that(what, || {
-            let list = admin.inner().fetch_group_list(Some(&self.route.topic), TIMEOUT);
+            let list = admin.inner().fetch_group_list(Some(&self.fixture.topic), TIMEOUT);
             list.is_ok_and(|list| list.groups().iter().any(&holds))
         });
     }
@@ -142,7 +133,7 @@ impl Group {
 /// Shuts a member down, and asserts that it has never reported a failure.
 #[track_caller]
 pub(super) fn stop(member: &Subscription) {
-    RUNTIME.block_on(member.shutdown(TIMEOUT)).unwrap();
-    let failure = RUNTIME.block_on(member.failures().next());
+    block_on(member.shutdown(TIMEOUT)).unwrap();
+    let failure = block_on(member.failures().next());
     assert!(failure.is_none(), "{failure:?}");
 }

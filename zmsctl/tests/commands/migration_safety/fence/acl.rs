@@ -19,37 +19,33 @@ use super::*;
 const DENY: &str = "deny User:* write";
 const DENIED: Result<(), RDKafkaErrorCode> = Err(RDKafkaErrorCode::TopicAuthorizationFailed);
 
-impl<'a> Fixture<'a> {
-    /// The operator has the rights for both fences.
-    pub(super) fn permitted(source: &'a KafkaCluster) -> Self {
-        let fixture = Self::as_user(Some(Shared::unique_user()), source, &[]);
-        fixture.add_acl("allow USER All topic TOPIC");
-        fixture.add_acl("allow USER Alter cluster kafka-cluster");
-        fixture
-    }
+/// The operator has the rights for both fences.
+pub(super) fn permitted(source: &KafkaCluster) -> Deployment<'_> {
+    let fixture = as_user(source);
+    fixture.add_acl("allow $U All topic $T");
+    fixture.add_acl("allow $U Alter cluster kafka-cluster");
+    fixture
+}
 
+impl Deployment<'_> {
     pub(super) fn add_acl(&self, acl: &str) {
-        self.source.acls().add(&self.expand(acl));
+        self.source().acls().add(&self.expand(acl));
     }
 
     fn remove_acl(&self, acl: &str) {
-        self.source.acls().remove(&self.expand(acl));
-    }
-
-    fn expand(&self, acl: &str) -> String {
-        acl.replace("USER", self.user.as_ref().unwrap()).replace("TOPIC", &self.topic)
+        self.source().acls().remove(&self.expand(acl));
     }
 
     fn acls(&self) -> Vec<String> {
-        self.source.acls().of_topic(&self.topic)
+        self.source().acls().of_topic(&self.topic)
     }
 
     fn write_as_user(&self) -> Result<(), RDKafkaErrorCode> {
         let producer = ClientConfig::new()
-            .set("bootstrap.servers", self.source.bootstrap())
+            .set("bootstrap.servers", self.source().bootstrap())
             .set("security.protocol", "SASL_PLAINTEXT")
             .set("sasl.mechanism", "PLAIN")
-            .set("sasl.username", self.user.as_ref().unwrap())
+            .set("sasl.username", self.user())
             .set("sasl.password", KafkaCluster::PASSWORD)
             .create();
         send(&producer.unwrap(), &self.topic, Some("direct"))
@@ -57,54 +53,57 @@ impl<'a> Fixture<'a> {
 }
 
 #[test]
-fn an_aborted_way_back_restores_the_fence_and_a_completed_one_removes_it() {
+fn an_aborted_rollback_restores_the_fence_and_a_completed_one_removes_it() {
     if !require_services_and_jdk() {
         return;
     }
-    let fixture = Fixture::permitted(Shared::authorized());
+    let fixture = permitted(Shared::authorized());
     let before = fixture.acls();
-    assert_contains(&fixture.check("write-fence", "--to b"), "--fence acl avoids that and is recommended");
-    assert_eq!(fixture.migrate("--to b --fence acl"), "acl");
+    assert_contains(
+        &fixture.check_results("write-fence", "--to b"),
+        "--fence acl avoids that and is recommended",
+    );
+    assert_eq!(fixture.migrate_fenced("--to b --fence acl"), "acl");
     assert_eq!(fixture.write_as_user(), DENIED);
     assert_eq!(fixture.write_directly(), Err(RDKafkaErrorCode::MessageSizeTooLarge));
 
-    let unready = fixture.register_producer(r#"{"proto":1,"role":"producer"}"#);
-    let way_back = fixture.start_migration("--to a");
-    fixture.await_status("is not ready for the target");
-    kill(way_back);
+    fixture.register(IDLE_PRODUCER, r#"{"proto":1,"role":"producer"}"#);
+    let rollback = fixture.start_migration("--to a");
+    fixture.await_status_text("is not ready for the target");
+    drop(Background(Some(rollback)));
     assert_eq!(fixture.acls(), before);
-    fixture.run(&format!("migrate abort TOPIC {QUICK}")).expect(0);
+    fixture.run(&format!("migrate abort $T {QUICK}")).expect(0);
     assert_eq!(fixture.write_as_user(), DENIED);
     assert_eq!(fixture.settings(), FENCE_SETTINGS);
 
-    RUNTIME.block_on(fixture.registry.unregister(&unready)).unwrap();
+    fixture.unregister(IDLE_PRODUCER);
     fixture.waive_pause();
-    fixture.migrate("--to a --mode strict");
+    fixture.migrate_fenced("--to a --mode strict");
     assert_eq!((fixture.acls(), fixture.settings()), (before, Vec::new()));
     assert_eq!(fixture.write_as_user(), Ok(()));
 }
 
 #[test]
-fn the_way_back_is_refused_if_the_fence_cannot_be_read_or_removed() {
+fn a_rollback_is_refused_if_the_fence_cannot_be_read_or_removed() {
     if !require_services_and_jdk() {
         return;
     }
-    let fixture = Fixture::permitted(Shared::authorized());
-    fixture.migrate("--to b --fence acl");
+    let fixture = permitted(Shared::authorized());
+    fixture.migrate_fenced("--to b --fence acl");
     for (right, named) in [
-        ("DescribeConfigs topic TOPIC", "DescribeConfigs"),
-        ("AlterConfigs topic TOPIC", "AlterConfigs"),
+        ("DescribeConfigs topic $T", "DescribeConfigs"),
+        ("AlterConfigs topic $T", "AlterConfigs"),
         ("Alter cluster kafka-cluster", "Alter on the cluster"),
         ("Describe cluster kafka-cluster", "Describe on the cluster"),
     ] {
-        fixture.add_acl(&format!("deny USER {right}"));
+        fixture.add_acl(&format!("deny $U {right}"));
         assert_contains(&end(fixture.start_migration("--to a")).expect(5).stderr, named);
-        assert_contains(&fixture.run("topic reopen TOPIC --cluster a").expect(5).stderr, named);
-        fixture.remove_acl(&format!("deny USER {right}"));
+        assert_contains(&fixture.run("topic reopen $T --cluster a").expect(5).stderr, named);
+        fixture.remove_acl(&format!("deny $U {right}"));
     }
     // One of the refused commands has removed the settings but not the ACL.
     assert!(fixture.settings().is_empty());
-    fixture.migrate("--to a");
+    fixture.migrate_fenced("--to a");
     assert_eq!(fixture.write_as_user(), Ok(()));
 }
 
@@ -113,15 +112,15 @@ fn reopening_a_deleted_topic_removes_only_the_added_acls() {
     if !require_services_and_jdk() {
         return;
     }
-    for own in ["deny intruder Write topic TOPIC", "deny * Write topic TOPIC"] {
-        let fixture = Fixture::permitted(Shared::authorized());
+    for own in ["deny intruder Write topic $T", "deny * Write topic $T"] {
+        let fixture = permitted(Shared::authorized());
         fixture.add_acl(own);
-        fixture.run("topic create TOPIC --cluster b --partitions 1").expect(0);
+        fixture.run("topic create $T --cluster b --partitions 1").expect(0);
         let before = fixture.acls();
-        assert_eq!(fixture.migrate("--to b --mode forced --fence acl"), "acl");
-        fixture.source.delete_topic(&fixture.topic).unwrap();
+        assert_eq!(fixture.migrate_fenced("--to b --mode forced --fence acl"), "acl");
+        fixture.source().delete_topic(&fixture.topic).unwrap();
         assert_eq!(
-            fixture.run("topic reopen TOPIC --cluster a -o json").expect(0).json(&[])["outcome"],
+            fixture.run("topic reopen $T --cluster a -o json").expect(0).json()["outcome"],
             "topicMissing"
         );
         assert_eq!(fixture.acls(), before);
@@ -135,12 +134,15 @@ fn kafka_2_2_is_fenced_by_the_acl_alone() {
         return;
     }
     let cluster = KafkaCluster::builder().version(KafkaVersion::V2_2).authorizer().start().unwrap();
-    let fixture = Fixture::permitted(&cluster);
-    assert_contains(&fixture.check("write-fence", "--to b --mode strict"), "use --fence acl");
-    assert_contains(&fixture.check("write-fence", "--to b --fence acl"), "super users can still write");
-    assert_eq!(fixture.migrate("--to b --mode strict --fence acl"), "acl");
+    let fixture = permitted(&cluster);
+    assert_contains(&fixture.check_results("write-fence", "--to b --mode strict"), "use --fence acl");
+    assert_contains(
+        &fixture.check_results("write-fence", "--to b --fence acl"),
+        "super users can still write",
+    );
+    assert_eq!(fixture.migrate_fenced("--to b --mode strict --fence acl"), "acl");
     assert_eq!((fixture.write_as_user(), fixture.settings()), (DENIED, Vec::new()));
-    fixture.run("topic set TOPIC --cluster a --force").expect(0);
+    fixture.run("topic set $T --cluster a --force").expect(0);
     fixture.run_remedy(&fixture.run("doctor").expect(20).stdout, "topic reopen");
     assert_eq!(fixture.write_as_user(), Ok(()));
 }
@@ -157,25 +159,25 @@ fn consumers_that_rely_on_allow_everyone_keep_their_access() {
         .unwrap();
     // A super user cannot tell whether the setting is true.
     assert_contains(
-        &Fixture::new(&cluster, &[]).check("write-fence", "--to b --fence acl"),
+        &deployment(&cluster, &[]).check_results("write-fence", "--to b --fence acl"),
         "block: cannot fence a: the ACL fence needs Allow ACLs",
     );
 
-    let fixture = Fixture::as_user(Some(Shared::unique_user()), &cluster, &[]);
-    fixture.add_acl("allow USER Alter cluster kafka-cluster");
-    fixture.add_acl("allow USER DescribeConfigs cluster kafka-cluster");
-    fixture.run("group add TOPIC --topic TOPIC --consume-from earliest").expect(0);
+    let fixture = as_user(&cluster);
+    fixture.add_acl("allow $U Alter cluster kafka-cluster");
+    fixture.add_acl("allow $U DescribeConfigs cluster kafka-cluster");
+    fixture.run("group add $T --topic $T --consume-from earliest").expect(0);
     fixture.write_as_user().unwrap();
     let migration = fixture.start_migration("--to b --mode strict --fence acl");
-    fixture.await_status("drain (");
+    fixture.await_status_text("drain (");
     assert_eq!(fixture.acls(), ["allow User:* all", DENY]);
-    assert_contains(&fixture.run("consume TOPIC --max 1").stdout, "direct");
-    assert_eq!(end(migration).json(&[])["fence"], "acl");
-    fixture.run("topic reopen TOPIC --cluster a").expect(0);
+    assert_contains(&fixture.run("consume $T --max 1").stdout, "direct");
+    assert_eq!(end(migration).json()["fence"], "acl");
+    fixture.run("topic reopen $T --cluster a").expect(0);
     assert!(fixture.acls().is_empty());
 
-    let restricted = Fixture::new(Shared::authorized(), &[]);
-    restricted.migrate("--to b --fence acl");
+    let restricted = deployment(Shared::authorized(), &[]);
+    restricted.migrate_fenced("--to b --fence acl");
     assert_eq!(restricted.acls(), [DENY]);
 }
 
@@ -185,7 +187,7 @@ fn a_producer_that_missed_the_cutover_reroutes_denied_sends_in_order() {
     if !require_services_and_jdk() {
         return;
     }
-    let fixture = Fixture::permitted(Shared::authorized());
+    let fixture = permitted(Shared::authorized());
     let (server, chroot) = fixture.operator.registry.split_once('/').unwrap();
     let proxy = Proxy::start(server.rsplit(':').next().unwrap().parse().unwrap()).unwrap();
     let remote = Operator { registry: format!("{}/{chroot}", proxy.address()) };
@@ -200,12 +202,12 @@ fn a_producer_that_missed_the_cutover_reroutes_denied_sends_in_order() {
     // This is the registry's state once the producer's session has expired.
     proxy.cut();
     let parent = format!("/zms/topic/{}", fixture.topic);
-    for name in RUNTIME.block_on(fixture.registry.children(&parent)).unwrap().unwrap() {
+    for name in block_on(fixture.registry().children(&parent)).unwrap().unwrap() {
         let path = format!("{parent}/{name}");
-        let version = RUNTIME.block_on(fixture.registry.read(&path)).unwrap().unwrap().version;
-        RUNTIME.block_on(fixture.registry.delete(&path, version)).unwrap();
+        let version = block_on(fixture.registry().read(&path)).unwrap().unwrap().version;
+        block_on(fixture.registry().delete(&path, version)).unwrap();
     }
-    fixture.migrate("--to b --mode strict --fence acl --accept-stranded-producers");
+    fixture.migrate_fenced("--to b --mode strict --fence acl --accept-stranded-producers");
     let sent: Vec<_> = (0..COUNT).map(|number| number.to_string()).collect();
     writeln!(input, "{}", sent.join("\n")).unwrap();
     drop(input);
@@ -221,12 +223,12 @@ fn a_missing_write_right_fails_sends_and_granting_it_ends_that() {
     if !require_services_and_jdk() {
         return;
     }
-    let fixture = Fixture::permitted(Shared::authorized());
-    fixture.add_acl("allow USER IdempotentWrite cluster kafka-cluster");
-    fixture.add_acl("deny USER Write topic TOPIC");
+    let fixture = permitted(Shared::authorized());
+    fixture.add_acl("allow $U IdempotentWrite cluster kafka-cluster");
+    fixture.add_acl("deny $U Write topic $T");
     let failed = fixture.operator.feed(&["produce", &fixture.topic], &"denied\n".repeat(100));
     assert_contains(&failed.expect(9).stderr, "TopicAuthorizationFailed");
-    fixture.remove_acl("deny USER Write topic TOPIC");
+    fixture.remove_acl("deny $U Write topic $T");
     fixture.operator.feed(&["produce", &fixture.topic], "allowed\n").expect(0);
 }
 

@@ -9,34 +9,34 @@ use super::*;
 
 const TOO_LARGE: Result<(), RDKafkaErrorCode> = Err(RDKafkaErrorCode::MessageSizeTooLarge);
 
-fn transactional(fixture: &Fixture<'_>) -> FutureProducer {
+fn transactional(fixture: &Deployment<'_>) -> FutureProducer {
     let producer: FutureProducer = fixture.client().set("transactional.id", &fixture.topic).create().unwrap();
     producer.init_transactions(TIMEOUT).unwrap();
     producer
 }
 
 #[test]
-fn the_way_back_restores_both_settings() {
+fn a_rollback_restores_both_settings() {
     if !require_services() {
         return;
     }
     let fixture =
-        Fixture::new(Shared::get().a(), &[("compression.type", "lz4"), ("max.message.bytes", "70000")]);
+        deployment(Shared::get().a(), &[("compression.type", "lz4"), ("max.message.bytes", "70000")]);
     let before = fixture.settings();
-    assert_contains(&fixture.check("write-fence", "--to b"), "pass: a will get the config fence");
+    assert_contains(&fixture.check_results("write-fence", "--to b"), "pass: a will get the config fence");
     assert_contains(
-        &fixture.check("write-fence", "--to b --fence acl"),
+        &fixture.check_results("write-fence", "--to b --fence acl"),
         "block: cannot fence a: the ACL fence needs an authorizer",
     );
     assert_eq!(fixture.settings(), before);
 
-    assert_eq!(fixture.migrate("--to b"), "config");
+    assert_eq!(fixture.migrate_fenced("--to b"), "config");
     assert_eq!(fixture.settings(), FENCE_SETTINGS);
     for codec in ["none", "gzip", "lz4", "snappy"] {
         let producer = fixture.client().set("compression.type", codec).create().unwrap();
         assert_eq!(send(&producer, &fixture.topic, None), TOO_LARGE, "{codec}");
     }
-    assert_eq!(fixture.migrate("--to a --mode strict"), "config");
+    assert_eq!(fixture.migrate_fenced("--to a --mode strict"), "config");
     assert_eq!(fixture.settings(), before);
     assert_eq!(fixture.write_directly(), Ok(()));
 }
@@ -46,9 +46,9 @@ fn a_transactional_id_stays_usable_after_a_rejected_write() {
     if !require_services() {
         return;
     }
-    let (fixture, other) = (Fixture::new(Shared::get().a(), &[]), Shared::unique("other"));
-    fixture.source.create_topic(&other, 1).unwrap();
-    fixture.migrate("--to b");
+    let (fixture, other) = (deployment(Shared::get().a(), &[]), Shared::unique("other"));
+    fixture.source().create_topic(&other, 1).unwrap();
+    fixture.migrate_fenced("--to b");
     let producer = transactional(&fixture);
     producer.begin_transaction().unwrap();
     assert_eq!(send(&producer, &fixture.topic, Some("late")), TOO_LARGE);
@@ -58,8 +58,8 @@ fn a_transactional_id_stays_usable_after_a_rejected_write() {
     restarted.begin_transaction().unwrap();
     assert_eq!(send(&restarted, &other, Some("next")), Ok(()));
     restarted.commit_transaction(TIMEOUT).unwrap();
-    assert!(crate::operator::messages_of(&fixture.topic) > 0, "the marker is stored");
-    let doctor = fixture.run("doctor --topic TOPIC").stdout;
+    assert!(messages_of(&fixture.topic) > 0, "the marker is stored");
+    let doctor = fixture.run("doctor --topic $T").stdout;
     assert!(!doctor.contains("after it was migrated"), "{doctor}");
 }
 
@@ -68,17 +68,18 @@ fn an_open_transaction_is_consumed_and_later_markers_do_not_delay_the_end() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(Shared::get().a(), &[]);
-    fixture.run("group add TOPIC --topic TOPIC --consume-from earliest").expect(0);
-    let (producer, java) = (transactional(&fixture), fixture.register_producer(""));
+    let fixture = deployment(Shared::get().a(), &[]);
+    fixture.run("group add $T --topic $T --consume-from earliest").expect(0);
+    let producer = transactional(&fixture);
+    fixture.register(IDLE_PRODUCER, "");
     let migration = fixture.start_migration("--to b --legacy");
-    fixture.await_status("has not left cluster a");
+    fixture.await_status_text("has not left cluster a");
     producer.begin_transaction().unwrap();
     send(&producer, &fixture.topic, Some("committed-late")).unwrap();
-    RUNTIME.block_on(fixture.registry.unregister(&java)).unwrap();
-    fixture.await_status("open transaction");
+    fixture.unregister(IDLE_PRODUCER);
+    fixture.await_status_text("open transaction");
     assert_eq!(fixture.settings(), FENCE_SETTINGS);
-    fixture.run("topic reopen TOPIC --cluster a").expect(5);
+    fixture.run("topic reopen $T --cluster a").expect(5);
     producer.commit_transaction(TIMEOUT).unwrap();
 
     let (has_ended, deadline) = (AtomicBool::new(false), std::time::Instant::now() + TIMEOUT);
@@ -91,9 +92,9 @@ fn an_open_transaction_is_consumed_and_later_markers_do_not_delay_the_end() {
                 producer.abort_transaction(TIMEOUT).unwrap();
             }
         });
-        fixture.await_status("unread message");
-        assert_contains(&fixture.run("consume TOPIC --max 1").stdout, "committed-late");
-        assert_eq!(end(migration).json(&[])["fence"], "config");
+        fixture.await_status_text("unread message");
+        assert_contains(&fixture.run("consume $T --max 1").stdout, "committed-late");
+        assert_eq!(end(migration).json()["fence"], "config");
         has_ended.store(true, Ordering::Relaxed);
     });
 }
@@ -103,15 +104,15 @@ fn doctor_prints_the_command_that_reopens_a_live_topic() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(Shared::get().a(), &[]);
-    fixture.migrate("--to b");
+    let fixture = deployment(Shared::get().a(), &[]);
+    fixture.migrate_fenced("--to b");
     assert!(fixture.is_guarded());
-    fixture.run("topic set TOPIC --cluster a --force").expect(0);
+    fixture.run("topic set $T --cluster a --force").expect(0);
     fixture.run_remedy(&fixture.run("doctor").expect(20).stdout, "topic reopen");
     assert_eq!(fixture.write_directly(), Ok(()));
     assert!(fixture.settings().is_empty() && !fixture.is_guarded());
-    assert_eq!(fixture.run("topic reopen TOPIC -o json").expect(0).json(&[])["outcome"], "alreadyOpen");
-    fixture.run("topic reopen TOPIC --cluster nowhere").expect(3);
+    assert_eq!(fixture.run("topic reopen $T -o json").expect(0).json()["outcome"], "alreadyOpen");
+    fixture.run("topic reopen $T --cluster nowhere").expect(3);
     fixture.run("topic reopen nothing --cluster a").expect(3);
 }
 
@@ -120,10 +121,10 @@ fn an_operators_own_limit_is_not_removed() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(Shared::get().a(), &[("max.message.bytes", "1")]);
-    assert_contains(&fixture.run("topic reopen TOPIC").expect(5).stderr, "no migration has set");
-    fixture.run("topic create TOPIC --cluster b --partitions 1").expect(0);
-    fixture.run("topic set TOPIC --cluster b --force").expect(0);
+    let fixture = deployment(Shared::get().a(), &[("max.message.bytes", "1")]);
+    assert_contains(&fixture.run("topic reopen $T").expect(5).stderr, "no migration has set");
+    fixture.run("topic create $T --cluster b --partitions 1").expect(0);
+    fixture.run("topic set $T --cluster b --force").expect(0);
     assert_contains(&end(fixture.start_migration("--to a")).expect(5).stderr, "no migration has set");
     assert_eq!(fixture.settings(), ["max.message.bytes=1"]);
 }
@@ -137,16 +138,16 @@ fn an_old_message_format_neither_hides_the_version_nor_leaks_records() {
         [(KafkaVersion::V2_8, "max.message.bytes=1"), (KafkaVersion::V3_9, FENCE_SETTINGS[1])]
     {
         let cluster = KafkaCluster::builder().version(version).start().unwrap();
-        assert_contains(&Fixture::new(&cluster, &[]).check("write-fence", "--to b"), FENCE_SETTINGS[1]);
-        let fixture = Fixture::new(&cluster, &[("message.format.version", "0.10.2")]);
+        assert_contains(&deployment(&cluster, &[]).check_results("write-fence", "--to b"), FENCE_SETTINGS[1]);
+        let fixture = deployment(&cluster, &[("message.format.version", "0.10.2")]);
         assert_contains(
-            &fixture.check("broker-versions", "--to b"),
+            &fixture.check_results("broker-versions", "--to b"),
             "pass: cluster a runs Kafka 2.6 or later",
         );
-        assert_eq!(fixture.migrate("--to b --mode strict"), "config");
+        assert_eq!(fixture.migrate_fenced("--to b --mode strict"), "config");
         assert!(fixture.settings().iter().any(|setting| setting == limit), "{:?}", fixture.settings());
         assert_eq!(send(&fixture.client().create().unwrap(), &fixture.topic, None), TOO_LARGE);
-        fixture.run("topic reopen TOPIC --cluster a").expect(0);
+        fixture.run("topic reopen $T --cluster a").expect(0);
         assert_eq!(fixture.write_directly(), Ok(()));
     }
 }
@@ -157,7 +158,7 @@ fn the_runbook_frees_a_transactional_id_that_limit_0_has_blocked() {
         return;
     }
     let source = KafkaCluster::start(1).unwrap();
-    let fixture = Fixture::new(&source, &[("max.message.bytes", "0")]);
+    let fixture = deployment(&source, &[("max.message.bytes", "0")]);
     let producer = transactional(&fixture);
     producer.begin_transaction().unwrap();
     assert_eq!(send(&producer, &fixture.topic, Some("late")), TOO_LARGE);
@@ -169,7 +170,7 @@ fn the_runbook_frees_a_transactional_id_that_limit_0_has_blocked() {
     assert!(blocked.init_transactions(briefly).is_err());
     drop(blocked);
 
-    fixture.run("topic reopen TOPIC --cluster a").expect(0);
+    fixture.run("topic reopen $T --cluster a").expect(0);
     source.stop().unwrap();
     source.restart().unwrap();
     let freed = transactional(&fixture);

@@ -7,20 +7,23 @@ use zms_integration_tests::{
     services::{KafkaVersion, require_services, require_services_and_jdk},
 };
 
-use super::*;
+use super::{acl::permitted, *};
 
 #[test]
 fn the_config_fence_waits_until_a_java_producer_has_followed() {
     if !require_services_and_jdk() {
         return;
     }
-    let fixture = Fixture::new(Shared::get().a(), &[]);
+    let fixture = deployment(Shared::get().a(), &[]);
     let producer = ZmsService::producer(&fixture.operator.registry, &fixture.topic).start();
     let sends_to = |cluster: &str| producer.acknowledged().iter().any(|event| event.cluster == cluster);
     await_that("it sends to a", || sends_to("a"));
-    assert_contains(&fixture.check("java-producers", "--to b --mode strict"), "RecordTooLargeException");
+    assert_contains(
+        &fixture.check_results("java-producers", "--to b --mode strict"),
+        "RecordTooLargeException",
+    );
 
-    assert_eq!(fixture.migrate("--to b --legacy"), "config");
+    assert_eq!(fixture.migrate_fenced("--to b --legacy"), "config");
     await_that("it sends to b", || sends_to("b"));
     producer.stop();
     assert!(!producer.failed().iter().any(|error| error.contains("RecordTooLarge")));
@@ -32,17 +35,17 @@ fn a_registration_from_before_the_cutover_is_named_with_remedies() {
         return;
     }
     for follows in [true, false] {
-        let fixture = Fixture::new(Shared::get().a(), &[]);
-        let registration = fixture.register_producer("");
+        let fixture = deployment(Shared::get().a(), &[]);
+        fixture.register(IDLE_PRODUCER, "");
         let migration = fixture.start_migration("--to b --legacy");
-        let status = fixture.await_status("has not left cluster a");
+        let status = fixture.await_status_text("has not left cluster a");
         assert_contains(&status, "idle-service");
-        kill(migration);
+        drop(Background(Some(migration)));
         assert!(fixture.settings().is_empty());
         if follows {
-            RUNTIME.block_on(fixture.registry.unregister(&registration)).unwrap();
-            fixture.register_producer("");
-            assert_eq!(fixture.migrate("--to b"), "config");
+            fixture.unregister(IDLE_PRODUCER);
+            fixture.register(IDLE_PRODUCER, "");
+            assert_eq!(fixture.migrate_fenced("--to b"), "config");
         } else {
             assert_contains(&fixture.run_remedy(&status, "migrate finish").stdout, "unfenced");
         }
@@ -54,12 +57,14 @@ fn strict_mode_prefers_the_acl_fence_which_fails_a_java_batch_without_retries() 
     if !require_services_and_jdk() {
         return;
     }
-    let fixture = Fixture::permitted(Shared::authorized());
-    fixture.register_producer("");
-    assert_contains(&fixture.check("java-producers", "--to b --mode strict"), "TopicAuthorizationException");
-    assert_eq!(fixture.migrate("--to b --mode strict"), "acl");
-    let arguments =
-        [&fixture.source.bootstrap(), fixture.user.as_ref().unwrap(), KafkaCluster::PASSWORD, &fixture.topic];
+    let fixture = permitted(Shared::authorized());
+    fixture.register(IDLE_PRODUCER, "");
+    assert_contains(
+        &fixture.check_results("java-producers", "--to b --mode strict"),
+        "TopicAuthorizationException",
+    );
+    assert_eq!(fixture.migrate_fenced("--to b --mode strict"), "acl");
+    let arguments = [&*fixture.source().bootstrap(), fixture.user(), KafkaCluster::PASSWORD, &fixture.topic];
     for version in [KafkaVersion::V2_2, KafkaVersion::V4_1] {
         let producer = java::command(version, "BatchProducer").args(arguments).stdout(Stdio::piped()).spawn();
         let outcomes = end(producer.unwrap()).expect(0).stdout;

@@ -18,11 +18,11 @@ fn a_topic_closed_with_limit_0_is_reopened() {
     if !require_services() {
         return;
     }
-    for command in ["topic reopen TOPIC --cluster a", &format!("topic migrate TOPIC --to a {QUICK}")] {
+    for command in ["topic reopen $T --cluster a", &format!("topic migrate $T --to a {QUICK}")] {
         let fixture =
-            Fixture::new(Shared::get().a(), &[("max.message.bytes", "0"), ("compression.type", "gzip")]);
-        fixture.run("topic create TOPIC --cluster b --partitions 1").expect(0);
-        fixture.run("topic set TOPIC --cluster b --force").expect(0);
+            deployment(Shared::get().a(), &[("max.message.bytes", "0"), ("compression.type", "gzip")]);
+        fixture.run("topic create $T --cluster b --partitions 1").expect(0);
+        fixture.run("topic set $T --cluster b --force").expect(0);
         fixture.set_record(&record(
             "idle",
             "ordered",
@@ -39,19 +39,19 @@ fn a_resumed_migration_chooses_a_safe_fence() {
         return;
     }
     let started = |source, mode| {
-        let fixture = Fixture::new(source, &[]);
-        fixture.run("topic create TOPIC --cluster b --partitions 1").expect(0);
+        let fixture = deployment(source, &[]);
+        fixture.run("topic create $T --cluster b --partitions 1").expect(0);
         fixture.set_record(&record("init", mode, &json!({ "from": false, "to": false, "prev": {} })));
         fixture
     };
     let current = started(Shared::get().a(), "strict");
-    assert_eq!(current.migrate("--to b --mode strict"), "config");
+    assert_eq!(current.migrate_fenced("--to b --mode strict"), "config");
     assert!(current.is_guarded() && current.settings() == FENCE_SETTINGS);
-    assert_eq!(started(Shared::oldest(), "ordered").migrate("--to b"), "unfenced");
+    assert_eq!(started(Shared::oldest(), "ordered").migrate_fenced("--to b"), "unfenced");
 
     let strict = started(Shared::oldest(), "strict");
-    let refusal = strict.run("migrate resume TOPIC").expect(5).stderr;
+    let refusal = strict.run("migrate resume $T").expect(5).stderr;
     assert_contains(&refusal, "strict mode needs a write fence");
-    assert_contains(&strict.node(""), r#""round":0"#);
+    assert_contains(&strict.record(), r#""round":0"#);
     strict.run_remedy(&refusal, "migrate abort");
 }

@@ -9,15 +9,15 @@ fn kafka_2_2_refuses_strict_mode_and_ends_unfenced() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(Shared::oldest(), &[]);
-    fixture.run("group add TOPIC --topic TOPIC").expect(0);
-    assert_contains(&fixture.check("broker-versions", "--to b"), "a runs Kafka 2.2 or older");
-    assert_contains(&fixture.check("write-fence", "--to b"), "warn: a will stay unfenced");
-    assert_eq!(fixture.run("topic migrate TOPIC --to b --plan -o json").json(&[])["fence"], "unfenced");
+    let fixture = deployment(Shared::oldest(), &[]);
+    fixture.run("group add $T --topic $T").expect(0);
+    assert_contains(&fixture.check_results("broker-versions", "--to b"), "a runs Kafka 2.2 or older");
+    assert_contains(&fixture.check_results("write-fence", "--to b"), "warn: a will stay unfenced");
+    assert_eq!(fixture.run("topic migrate $T --to b --plan -o json").json()["fence"], "unfenced");
     assert_contains(&end(fixture.start_migration("--to b --mode strict")).expect(5).stderr, "--mode ordered");
     end(fixture.start_migration("--to b --fence config")).expect(5);
 
-    let report = fixture.run(&format!("topic migrate TOPIC --to b --mode ordered {QUICK}")).expect(0).stdout;
+    let report = fixture.run(&format!("topic migrate $T --to b --mode ordered {QUICK}")).expect(0).stdout;
     assert_contains(&report, "unfenced; the old cluster still accepts writes");
     assert!(!fixture.is_guarded());
     assert!(!fixture.run_remedy(&report, "doctor").stdout.contains("migrated away"));
@@ -30,16 +30,16 @@ fn a_record_after_the_final_offsets_is_still_consumed() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(Shared::oldest(), &[]);
-    fixture.run("group add TOPIC --topic TOPIC --consume-from earliest").expect(0);
-    let first = fixture.spawn("topic migrate TOPIC --to b --replica-lag 1s --linger 10m");
-    fixture.await_status("for late messages for another");
-    kill(first);
+    let fixture = deployment(Shared::oldest(), &[]);
+    fixture.run("group add $T --topic $T --consume-from earliest").expect(0);
+    let first = fixture.spawn("topic migrate $T --to b --replica-lag 1s --linger 10m");
+    fixture.await_status_text("for late messages for another");
+    drop(Background(Some(first)));
     fixture.write_directly().unwrap();
     let second = fixture.start_migration("--to b");
-    fixture.await_status("1 unread message");
-    assert_contains(&fixture.run("consume TOPIC --max 1").stdout, "direct");
-    let report = end(second).json(&[]);
+    fixture.await_status_text("1 unread message");
+    assert_contains(&fixture.run("consume $T --max 1").stdout, "direct");
+    let report = end(second).json();
     assert_eq!((&report["fence"], &report["stragglers"]), (&"unfenced".into(), &1.into()));
 }
 
@@ -49,10 +49,13 @@ fn kafka_2_5_keeps_its_settings_so_that_followers_can_replicate() {
         return;
     }
     let cluster = KafkaCluster::builder().version(KafkaVersion::V2_5).start().unwrap();
-    let fixture = Fixture::new(&cluster, &[]);
-    assert_contains(&fixture.check("broker-versions", "--to b"), "a runs Kafka 2.3 to 2.5");
-    assert_contains(&fixture.check("write-fence", "--to b --mode strict"), "block: strict mode needs");
-    let report = fixture.run(&format!("cluster drain a --to b {QUICK} -o json")).expect(0).json(&[]);
+    let fixture = deployment(&cluster, &[]);
+    assert_contains(&fixture.check_results("broker-versions", "--to b"), "a runs Kafka 2.3 to 2.5");
+    assert_contains(
+        &fixture.check_results("write-fence", "--to b --mode strict"),
+        "block: strict mode needs",
+    );
+    let report = fixture.run(&format!("cluster drain a --to b {QUICK} -o json")).expect(0).json();
     assert_eq!(report["topics"][0]["fence"], "unfenced");
     assert!(fixture.settings().is_empty());
 }
@@ -62,9 +65,9 @@ fn missing_rights_are_named_before_any_producer_pauses() {
     if !require_services_and_jdk() {
         return;
     }
-    let fixture = Fixture::as_user(Some(Shared::unique_user()), Shared::authorized(), &[]);
+    let fixture = as_user(Shared::authorized());
     for operation in ["Read", "Write", "DescribeConfigs"] {
-        fixture.add_acl(&format!("allow USER {operation} topic TOPIC"));
+        fixture.add_acl(&format!("allow $U {operation} topic $T"));
     }
     assert_contains(
         &end(fixture.start_migration("--to b --mode strict")).expect(5).stderr,
@@ -74,5 +77,5 @@ fn missing_rights_are_named_before_any_producer_pauses() {
         &end(fixture.start_migration("--to b --fence acl")).expect(5).stderr,
         "needs Alter and Describe on the cluster",
     );
-    assert_eq!(fixture.migrate("--to b"), "unfenced");
+    assert_eq!(fixture.migrate_fenced("--to b"), "unfenced");
 }

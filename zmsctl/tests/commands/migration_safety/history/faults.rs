@@ -12,12 +12,12 @@ use zms_sdk::{
     ClusterName, TopicName,
     migration::{CoordinatorConfig, MigrationOptions, Migrator},
     registry::{ZooKeeper, ZooKeeperOptions},
-    spi::Registry,
 };
 
-use super::{COMPACT, FAST, Fixture, Record, admin, assert_fails_with, block_on, live::Service, producer};
+use super::{COMPACT, FAST, Record, assert_fails_with, deployment, live::Service, producer};
+use crate::support::{Background, Deployment, QUICK, admin, block_on};
 
-impl Fixture {
+impl Deployment<'_> {
     /// Migrates through the SDK, which can skip the pause after the previous migration.
     pub(super) fn migrate_at_once(&self, options: MigrationOptions) {
         block_on(async {
@@ -48,25 +48,22 @@ fn stalled_and_superseded_coordinators_append_nothing() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(&[]);
-    let stalled = fixture.start_slow_copy(&[]);
+    let fixture = deployment(&[]);
+    let mut stalled = fixture.start_slow_copy("");
     stalled.signal(Signal::STOP);
-    assert_fails_with(&fixture.migrate(&[]).end(), "was started with --copy-history");
-    assert_fails_with(
-        &fixture.spawn(&["cluster", "drain", "a", "--to", "b"], &[]).end(),
-        "another migration",
-    );
+    assert_fails_with(&fixture.start("").wait(), "was started with --copy-history");
+    assert_fails_with(&fixture.run(&format!("cluster drain a --to b {QUICK}")), "another migration");
     let copied = fixture.status()["copy"]["copied"].as_u64().unwrap();
-    let superseded = fixture.resume(&[]);
+    let superseded = fixture.resume("");
     fixture.await_copied(copied + 10);
     assert!(
         fixture.status()["copy"]["copied"].as_u64().is_some_and(|copied| copied < 1000),
         "the rate limit is kept"
     );
-    fixture.copy(&FAST).end().expect(0);
+    fixture.copy(FAST).wait().expect(0);
     stalled.signal(Signal::CONT);
-    stalled.end().expect(0);
-    superseded.end().expect(0);
+    stalled.wait().expect(0);
+    superseded.wait().expect(0);
     fixture.assert_copied(1000);
 }
 
@@ -76,24 +73,24 @@ fn after_an_abort_the_topic_migrates_with_or_without_history() {
         return;
     }
     for copies_again in [true, false] {
-        let fixture = Fixture::new(&[]);
+        let fixture = deployment(&[]);
         let mut service = Service::connect(&fixture);
-        service.consume(service.zms.subscribe(&fixture.add_group(&[])));
+        service.consume(service.zms.subscribe(&fixture.add_group("")));
         service.produce(20);
-        drop(fixture.start_slow_copy(&[]));
+        drop(fixture.start_slow_copy(""));
         fixture.operator.done(&["migrate", "abort", &fixture.topic]);
         let doctor = fixture.operator.done(&["doctor", "--topic", &fixture.topic]);
         assert!(!doctor.contains("unread record"), "{doctor}");
-        assert_fails_with(&fixture.copy(&[]).end(), &format!("--delete --topic '{}'", fixture.topic));
+        assert_fails_with(&fixture.copy("").wait(), &format!("--delete --topic '{}'", fixture.topic));
         if copies_again {
-            fixture.target.delete_topic(&fixture.topic).unwrap();
+            fixture.target().delete_topic(&fixture.topic).unwrap();
             fixture.migrate_at_once(to("b").copy_history());
         } else {
-            assert!(fixture.migrate(&["--plan"]).end().expect(0).stdout.contains("aborted copy"));
+            assert!(fixture.start("--plan").wait().expect(0).stdout.contains("aborted copy"));
             fixture.migrate_at_once(to("b"));
         }
         let sent = service.finish(1000);
-        assert_eq!(fixture.read(fixture.target).len() == 1000 + sent, copies_again);
+        assert_eq!(fixture.read(fixture.target()).len() == 1000 + sent, copies_again);
     }
 }
 
@@ -103,37 +100,34 @@ fn a_refusal_while_producers_are_paused_releases_them_and_the_copy_resumes() {
         return;
     }
     for mode in ["ordered", "strict"] {
-        let fixture = Fixture::new(&[]);
+        let fixture = deployment(&[]);
         let running = fixture.copy_with_paused_producer(mode, || {
-            fixture.configure_target("message.timestamp.before.max.ms", "1000");
-            fixture.send(&producer(fixture.source, &[]), [Record::new(0, "key", "too old")]);
+            fixture.configure(fixture.target(), "message.timestamp.before.max.ms", "1000");
+            fixture.send(&producer(fixture.source(), &[]), [Record::new(0, "key", "too old")]);
         });
-        let refused = running.end();
+        let refused = running.wait();
         assert_fails_with(&refused, "message.timestamp");
         assert_fails_with(&refused, &format!("zmsctl migrate resume {}", fixture.topic));
         assert_eq!(fixture.status()["phase"], "prepare");
         fixture.operator.feed(&["produce", &fixture.topic], "on the source\n").expect(0);
-        fixture.configure_target("message.timestamp.before.max.ms", &i64::MAX.to_string());
-        fixture.resume(&[]).end().expect(0);
+        fixture.configure(fixture.target(), "message.timestamp.before.max.ms", &i64::MAX.to_string());
+        fixture.resume("").wait().expect(0);
         fixture.assert_copied(1002);
     }
 }
 
-impl Fixture {
+impl Deployment<'_> {
     /// Runs `in_fence` while the cutover waits for a producer.
-    fn copy_with_paused_producer(&self, mode: &str, in_fence: impl FnOnce()) -> super::Running {
-        drop(self.start_slow_copy(&["--mode", mode, "--hold-limit", "60s"]));
-        let runtime = tokio::runtime::Runtime::new().unwrap();
-        let registry =
-            runtime.block_on(ZooKeeper::connect(ZooKeeperOptions::new(&self.operator.registry))).unwrap();
+    fn copy_with_paused_producer(&self, mode: &str, in_fence: impl FnOnce()) -> Background {
+        drop(self.start_slow_copy(&format!("--mode {mode} --hold-limit 60s")));
+
         let ack = serde_json::json!({ "id": self.status()["id"], "phase": "prepare" });
         let data = serde_json::json!({ "proto": 1, "role": "producer", "ack": ack }).to_string();
-        let path = format!("/zms/topic/{}/slow", self.topic);
-        runtime.block_on(registry.register(&path, data.into())).unwrap();
-        let running = self.resume(&FAST);
+        self.register("/zms/topic/$T/slow", &data);
+        let running = self.resume(FAST);
         await_that("producers are paused", || self.status()["phase"] == "fence");
         in_fence();
-        runtime.block_on(registry.close());
+        self.unregister("/zms/topic/$T/slow");
         running
     }
 }
@@ -144,21 +138,21 @@ fn a_foreign_record_on_the_target_aborts_the_migration() {
         return;
     }
     for during_cutover in [false, true] {
-        let fixture = Fixture::new(&[]);
+        let fixture = deployment(&[]);
         let write = || {
             fixture.send(
-                &producer(fixture.target, &[]),
+                &producer(fixture.target(), &[]),
                 [0, 1].map(|partition| Record::new(partition, "key", "foreign")),
             );
         };
         let running = if during_cutover {
             fixture.copy_with_paused_producer("ordered", write)
         } else {
-            let running = fixture.start_slow_copy(&[]);
+            let running = fixture.start_slow_copy("");
             write();
             running
         };
-        assert_fails_with(&running.end(), "not part of the copy");
+        assert_fails_with(&running.wait(), "not part of the copy");
         assert_eq!(fixture.status()["phase"], "idle");
     }
 }
@@ -168,13 +162,13 @@ fn a_target_that_changes_during_the_copy_blocks_the_cutover() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(&[]);
-    drop(fixture.start_slow_copy(&[]));
-    fixture.configure_target("max.message.bytes", "100000");
-    assert_fails_with(&fixture.resume(&FAST).end(), "max.message.bytes is 1048588 on the source and 100000");
+    let fixture = deployment(&[]);
+    drop(fixture.start_slow_copy(""));
+    fixture.configure(fixture.target(), "max.message.bytes", "100000");
+    assert_fails_with(&fixture.resume(FAST).wait(), "max.message.bytes is 1048588 on the source and 100000");
     assert_eq!(fixture.status()["phase"], "prepare");
-    fixture.configure_target("max.message.bytes", "1048588");
-    fixture.resume(&FAST).end().expect(0);
+    fixture.configure(fixture.target(), "max.message.bytes", "1048588");
+    fixture.resume(FAST).wait().expect(0);
     fixture.assert_copied(1000);
 }
 
@@ -183,20 +177,20 @@ fn partitions_added_during_the_copy_are_copied_once_the_target_has_them() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(&[]);
+    let fixture = deployment(&[]);
     let grow = |cluster| {
-        let (admin, wanted) = (admin(cluster), NewPartitions::new(&fixture.topic, 3));
-        block_on(admin.create_partitions([&wanted], &AdminOptions::new())).unwrap().remove(0).unwrap();
+        let (client, wanted) = (admin(cluster), NewPartitions::new(&fixture.topic, 3));
+        block_on(client.create_partitions([&wanted], &AdminOptions::new())).unwrap().remove(0).unwrap();
         await_that("the partition has a leader", || {
-            super::admin(cluster).inner().fetch_watermarks(&fixture.topic, 2, Duration::from_secs(1)).is_ok()
+            admin(cluster).inner().fetch_watermarks(&fixture.topic, 2, Duration::from_secs(1)).is_ok()
         });
     };
-    let running = fixture.start_slow_copy(&[]);
-    grow(fixture.source);
-    fixture.send(&producer(fixture.source, &[]), [Record::new(2, "key", "value")]);
-    assert_fails_with(&running.end(), "3 partitions on a and 2 on b");
-    grow(fixture.target);
-    fixture.resume(&FAST).end().expect(0);
+    let running = fixture.start_slow_copy("");
+    grow(fixture.source());
+    fixture.send(&producer(fixture.source(), &[]), [Record::new(2, "key", "value")]);
+    assert_fails_with(&running.wait(), "3 partitions on a and 2 on b");
+    grow(fixture.target());
+    fixture.resume(FAST).wait().expect(0);
     fixture.assert_copied(1001);
 }
 
@@ -206,13 +200,13 @@ fn records_deleted_before_they_are_copied_are_reported_and_abort_a_compacted_cop
         return;
     }
     for (policy, code) in [("delete", 0), ("compact,delete", 31)] {
-        let fixture = Fixture::new(&[(COMPACT.0, policy)]);
-        drop(fixture.start_slow_copy(&[]));
+        let fixture = deployment(&[(COMPACT.0, policy)]);
+        drop(fixture.start_slow_copy(""));
         let mut offsets = TopicPartitionList::new();
         offsets.add_partition_range(&fixture.topic, 0, 1);
         offsets.set_all_offsets(Offset::Offset(490)).unwrap();
-        block_on(admin(fixture.source).delete_records(&offsets, &AdminOptions::new())).unwrap();
-        let ended = fixture.resume(&FAST).end().expect(code);
+        block_on(admin(fixture.source()).delete_records(&offsets, &AdminOptions::new())).unwrap();
+        let ended = fixture.resume(FAST).wait().expect(code);
         assert!(ended.stderr.contains("deleted records before they were copied"), "{ended:?}");
     }
 }
@@ -222,14 +216,14 @@ fn a_record_that_reaches_the_source_after_the_cutover_is_reported() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(&[]);
-    let group = fixture.add_group(&[]);
+    let fixture = deployment(&[]);
+    let group = fixture.add_group("");
     fixture.fill();
-    let running = fixture.copy(&[]);
+    let running = fixture.copy("");
     await_that("the migration waits for the group", || fixture.status()["phase"] == "drain");
-    fixture.send(&producer(fixture.source, &[]), [Record::new(1, "key", "late")]);
+    fixture.send(&producer(fixture.source(), &[]), [Record::new(1, "key", "late")]);
     fixture.operator.done(&["consume", &group, "--max", "1001"]);
-    assert_fails_with(&running.end(), "partition 1, offsets 500 to 500");
+    assert_fails_with(&running.wait(), "partition 1, offsets 500 to 500");
 
     fixture.operator.run(&["migrate", "verify", &fixture.topic]).expect(33);
     let drain = ["cluster", "drain", "a", "--to", "b", "--accept-unregistered-topics"];
@@ -242,11 +236,11 @@ fn a_dead_source_ends_the_copy_and_groups_skip_the_copied_part() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(&[]);
+    let fixture = deployment(&[]);
     let mut service = Service::connect(&fixture);
-    service.consume(service.zms.subscribe(&fixture.add_group(&[])));
-    drop(fixture.start_slow_copy(&[]));
-    assert_fails_with(&fixture.resume(&["--source-is-dead"]).end(), "history is incomplete");
+    service.consume(service.zms.subscribe(&fixture.add_group("")));
+    drop(fixture.start_slow_copy(""));
+    assert_fails_with(&fixture.resume("--source-is-dead").wait(), "history is incomplete");
     service.produce(20);
     service.finish(1000);
 }

@@ -16,7 +16,8 @@ use zms_integration_tests::{
 };
 use zms_sdk::{Delivery, Message, Outcome, Subscriber, Subscription, Zms};
 
-use super::{COMPACT, FAST, Fixture, Record, faults::to, producer};
+use super::{COMPACT, FAST, Record, deployment, faults::to, producer};
+use crate::support::{Deployment, block_on};
 
 /// Live messages overwrite this many of the topic's keys. Must be even, so that a key keeps its partition.
 const LIVE_KEYS: usize = 1000;
@@ -26,7 +27,7 @@ pub(super) struct Service {
     pub(super) zms: Zms,
     topic: String,
     consumers: Vec<(Subscription, Arc<Mutex<Handled>>)>,
-    sender: Option<JoinHandle<()>>,
+    producer_task: Option<JoinHandle<()>>,
     sent: Arc<AtomicUsize>,
     stop: Arc<AtomicBool>,
     runtime: Runtime,
@@ -50,11 +51,11 @@ fn numbered(number: usize, keys: usize, prefix: &str) -> Record {
 }
 
 impl Service {
-    pub(super) fn connect(fixture: &Fixture) -> Self {
+    pub(super) fn connect(fixture: &Deployment<'_>) -> Self {
         let runtime = Runtime::new().unwrap();
         let zms = runtime.block_on(Zms::connect(&fixture.operator.registry)).unwrap();
         let (topic, sent, stop) = (fixture.topic.clone(), Arc::default(), Arc::default());
-        Self { zms, topic, consumers: Vec::new(), sender: None, sent, stop, runtime }
+        Self { zms, topic, consumers: Vec::new(), producer_task: None, sent, stop, runtime }
     }
 
     pub(super) fn consume(&mut self, subscriber: Subscriber) {
@@ -92,7 +93,7 @@ impl Service {
     pub(super) fn produce(&mut self, per_second: u32) {
         let (zms, topic) = (self.zms.clone(), self.topic.clone());
         let (sent, stop) = (Arc::clone(&self.sent), Arc::clone(&self.stop));
-        self.sender = Some(self.runtime.spawn(async move {
+        self.producer_task = Some(self.runtime.spawn(async move {
             let producer = zms.producer(&topic).await.unwrap();
             let (mut ticks, mut pending) =
                 (tokio::time::interval(Duration::from_secs(1) / per_second), Vec::new());
@@ -129,7 +130,7 @@ impl Service {
     pub(super) fn finish(&mut self, others: usize) -> usize {
         self.await_handled(self.sent.load(SeqCst) + 10);
         self.stop.store(true, SeqCst);
-        self.runtime.block_on(self.sender.take().unwrap()).unwrap();
+        self.runtime.block_on(self.producer_task.take().unwrap()).unwrap();
         let sent = self.sent.load(SeqCst);
         self.await_handled(sent);
         for (consumer, (_, handled)) in self.consumers.iter().enumerate() {
@@ -158,25 +159,24 @@ fn a_million_compacted_records_migrate_under_load_although_the_coordinator_is_ki
         return;
     }
     // Both clusters compact the day-old history, but not the live messages.
-    let fixture =
-        Fixture::new(&[COMPACT, ("segment.bytes", "4000000"), ("min.compaction.lag.ms", "3600000")]);
+    let fixture = deployment(&[COMPACT, ("segment.bytes", "4000000"), ("min.compaction.lag.ms", "3600000")]);
     let history = || (0..1_000_000).map(|number| numbered(number, 900_000, "old"));
-    fixture.send(&producer(fixture.source, &[]), history());
+    fixture.send(&producer(fixture.source(), &[]), history());
     let mut service = Service::connect(&fixture);
-    service.consume(service.zms.subscribe(&fixture.add_group(&["--consume-from", "latest"])));
+    service.consume(service.zms.subscribe(&fixture.add_group("--consume-from latest")));
     service.produce(1000);
 
-    let killed = fixture.copy(&["--copy-rate", "512KiB"]);
+    let killed = fixture.copy("--copy-rate 512KiB");
     fixture.await_copied(200_000);
     drop(killed);
     assert!(fixture.status()["copy"]["copied"].as_u64().unwrap() < 1_000_000);
-    let ended = fixture.copy(&FAST).end().expect(0);
+    let ended = fixture.copy(FAST).wait().expect(0);
     println!("{}{}", ended.stderr, ended.stdout);
     let sent = service.finish(0);
 
     let live = (0..sent).map(|number| numbered(number, LIVE_KEYS, "live"));
     let expected: HashMap<_, _> = history().chain(live).map(|record| (record.key, record.value)).collect();
-    let copied = fixture.read(fixture.target);
+    let copied = fixture.read(fixture.target());
     let mut values = std::collections::HashSet::new();
     assert!(
         copied.iter().filter_map(|record| record.value.as_ref()).all(|value| values.insert(value)),
@@ -187,7 +187,7 @@ fn a_million_compacted_records_migrate_under_load_although_the_coordinator_is_ki
 
     let (table, live_seen) = (Arc::new(Mutex::new(HashMap::new())), Arc::new(AtomicUsize::new(0)));
     let (shared, counter) = (Arc::clone(&table), Arc::clone(&live_seen));
-    let _new_group = service.subscribe(service.zms.subscribe(&fixture.add_group(&[])), move |delivery| {
+    let _new_group = service.subscribe(service.zms.subscribe(&fixture.add_group("")), move |delivery| {
         shared.lock().unwrap().insert(delivery.key().map(Vec::from), delivery.payload().map(Vec::from));
         counter.fetch_add(delivery.header("number").is_some().into(), SeqCst);
     });
@@ -200,19 +200,19 @@ fn every_kind_of_consumer_handles_each_message_once_there_and_back() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(&[]);
+    let fixture = deployment(&[]);
     fixture.fill();
     let mut service = Service::connect(&fixture);
-    service.consume(service.zms.subscribe(&fixture.add_group(&[])));
-    service.consume(service.zms.subscribe(&fixture.add_group(&["--broadcast"])));
+    service.consume(service.zms.subscribe(&fixture.add_group("")));
+    service.consume(service.zms.subscribe(&fixture.add_group("--broadcast")));
     service.consume(service.zms.standalone(&fixture.topic));
     service.produce(100);
-    println!("{}", fixture.copy(&["--mode", "strict"]).end().expect(0).stdout);
+    println!("{}", fixture.copy("--mode strict").wait().expect(0).stdout);
     service.await_handled(service.sent.load(SeqCst) + 10);
-    fixture.source.delete_topic(&fixture.topic).unwrap();
+    fixture.source().delete_topic(&fixture.topic).unwrap();
     fixture.migrate_at_once(to("a").copy_history());
     let sent = service.finish(1000);
-    assert_eq!(fixture.read(fixture.source).len(), 1000 + sent);
+    assert_eq!(fixture.read(fixture.source()).len(), 1000 + sent);
 }
 
 #[test]
@@ -220,12 +220,12 @@ fn groups_without_members_and_groups_bound_late_start_behind_the_copy() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(&[]);
+    let fixture = deployment(&[]);
     let (operator, topic) = (&fixture.operator, &fixture.topic);
-    let groups = [fixture.add_group(&[]), format!("{topic}-late")];
-    drop(fixture.start_slow_copy(&[]));
+    let groups = [fixture.add_group(""), format!("{topic}-late")];
+    drop(fixture.start_slow_copy(""));
     // As the ZMS console does: `zmsctl group add` refuses during a migration.
-    super::block_on(async {
+    block_on(async {
         use zms_sdk::{
             registry::{ZooKeeper, ZooKeeperOptions},
             spi::Registry,
@@ -238,9 +238,9 @@ fn groups_without_members_and_groups_bound_late_start_behind_the_copy() {
     for group in &groups {
         operator.done(&["consume", group, "--max", "1000"]);
     }
-    fixture.resume(&FAST).end().expect(0);
+    fixture.resume(FAST).wait().expect(0);
     fixture
-        .send(&producer(fixture.target, &[]), [Record::new(0, "key", "new"), Record::new(1, "key", "new")]);
+        .send(&producer(fixture.target(), &[]), [Record::new(0, "key", "new"), Record::new(1, "key", "new")]);
     for group in &groups {
         assert_eq!(operator.done(&["consume", group, "--max", "2"]).matches("new").count(), 2);
     }

@@ -7,33 +7,27 @@ mod records;
 
 use std::{
     collections::BTreeSet,
-    process::Child,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use rdkafka::{
     ClientConfig, Message, Offset, TopicPartitionList,
-    admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier},
-    client::DefaultClientContext,
     consumer::{BaseConsumer, Consumer},
     error::KafkaError,
     message::{Header, Headers, OwnedHeaders},
     producer::{BaseProducer, BaseRecord, Producer},
 };
-use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
 use zms_integration_tests::{
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
 };
 
-use crate::operator::{Ended, Operator, end};
+use crate::support::{Background, Deployment, Exited, Operator, client};
 
-const QUICK: [&str; 4] = ["--replica-lag", "1s", "--linger", "1s"];
 const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
-/// Keeps the copy of [`Fixture::fill`] running for minutes.
-const SLOW: [&str; 2] = ["--copy-rate", "1KiB"];
-const FAST: [&str; 2] = ["--copy-rate", "1GiB"];
+/// Keeps the copy of [`Deployment::fill`] running for minutes.
+const SLOW: &str = "--copy-rate 1KiB";
+const FAST: &str = "--copy-rate 1GiB";
 
 /// Everything that a copy preserves.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -53,86 +47,40 @@ impl Record {
     }
 }
 
-/// A topic of two partitions on cluster a, in a registry of its own.
-struct Fixture {
+/// Creates a topic with two partitions and these settings on the shared cluster a.
+fn deployment(settings: &[(&str, &str)]) -> Deployment<'static> {
+    deployment_between(Operator::with_clusters(), Shared::get().a(), Shared::get().b(), settings)
+}
+
+fn deployment_between<'a>(
     operator: Operator,
-    topic: String,
-    source: &'static KafkaCluster,
-    target: &'static KafkaCluster,
+    source: &'a KafkaCluster,
+    target: &'a KafkaCluster,
+    settings: &[(&str, &str)],
+) -> Deployment<'a> {
+    let fixture = Deployment::between(operator, source, target);
+    source.create_topic_with(&fixture.topic, 2, settings).unwrap();
+    fixture.done("topic add $T --cluster a");
+    fixture
 }
 
-/// A running command, which is killed with SIGKILL when it is dropped.
-struct Running(Option<Child>);
-
-impl Running {
-    fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(self.0.as_ref().unwrap()), signal).unwrap();
-    }
-
-    #[track_caller]
-    fn end(mut self) -> Ended {
-        end(self.0.take().unwrap())
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.0.take() {
-            let _ = child.kill();
-            eprintln!("{}", String::from_utf8_lossy(&child.wait_with_output().unwrap().stderr));
-        }
-    }
-}
-
-impl Fixture {
-    fn new(settings: &[(&str, &str)]) -> Self {
-        Self::between(Operator::with_clusters(), Shared::get().a(), Shared::get().b(), settings)
-    }
-
-    fn between(
-        operator: Operator,
-        source: &'static KafkaCluster,
-        target: &'static KafkaCluster,
-        settings: &[(&str, &str)],
-    ) -> Self {
-        let topic = Shared::unique("history");
-        source.create_topic_with(&topic, 2, settings).unwrap();
-        operator.done(&["topic", "add", &topic, "--cluster", "a"]);
-        Self { operator, topic, source, target }
-    }
-
-    fn add_group(&self, more: &[&str]) -> String {
+impl Deployment<'_> {
+    fn add_group(&self, options: &str) -> String {
         let group = Shared::unique("history-group");
-        self.operator.done(&[&["group", "add", &group, "--topic", &self.topic], more].concat());
+        self.done(&format!("group add {group} --topic $T {options}"));
         group
     }
 
-    fn spawn(&self, command: &[&str], more: &[&str]) -> Running {
-        Running(Some(self.operator.spawn(&[command, &QUICK, more].concat())))
-    }
-
-    fn migrate(&self, more: &[&str]) -> Running {
-        self.spawn(&["topic", "migrate", &self.topic, "--to", "b"], more)
-    }
-
-    fn copy(&self, more: &[&str]) -> Running {
-        self.migrate(&[&["--copy-history"], more].concat())
-    }
-
-    fn resume(&self, more: &[&str]) -> Running {
-        self.spawn(&["migrate", "resume", &self.topic], more)
+    fn copy(&self, options: &str) -> Background {
+        self.start(&format!("--copy-history {options}"))
     }
 
     /// Fills the source, starts a slow copy, and waits for its first checkpoint.
-    fn start_slow_copy(&self, more: &[&str]) -> Running {
+    fn start_slow_copy(&self, options: &str) -> Background {
         self.fill();
-        let running = self.copy(&[&SLOW, more].concat());
+        let running = self.copy(&format!("{SLOW} {options}"));
         self.await_copied(1);
         running
-    }
-
-    fn status(&self) -> Value {
-        self.operator.json(&["migrate", "status", &self.topic, "-o", "json"])
     }
 
     fn await_copied(&self, offsets: u64) {
@@ -142,7 +90,7 @@ impl Fixture {
     fn fill(&self) {
         let record =
             |number: i32| Record::new(number % 2, &format!("key-{number}"), format!("{number:0200}"));
-        self.send(&producer(self.source, &[]), (0..1000).map(record));
+        self.send(&producer(self.source(), &[]), (0..1000).map(record));
     }
 
     fn send(&self, producer: &BaseProducer, records: impl IntoIterator<Item = Record>) {
@@ -203,26 +151,14 @@ impl Fixture {
 
     #[track_caller]
     fn assert_copied(&self, count: usize) {
-        let (source, target) = (self.read(self.source), self.read(self.target));
+        let (source, target) = (self.read(self.source()), self.read(self.target()));
         assert_eq!((source.len(), target.len()), (count, count));
         assert_eq!(source.iter().zip(&target).position(|(original, copy)| original != copy), None);
-    }
-
-    /// Replaces all settings of the topic on the target.
-    fn configure_target(&self, name: &str, value: &str) {
-        let (admin, resource) = (admin(self.target), ResourceSpecifier::Topic(&self.topic));
-        let change = AlterConfig::new(resource).set(name, value);
-        block_on(admin.alter_configs([&change], &AdminOptions::new())).unwrap().remove(0).unwrap();
-        await_that("the broker has the setting", || {
-            let described = block_on(admin.describe_configs([&resource], &AdminOptions::new()));
-            described.unwrap().remove(0).unwrap().get(name).unwrap().value.as_deref() == Some(value)
-        });
     }
 }
 
 fn config(cluster: &KafkaCluster, properties: &[(&str, &str)]) -> ClientConfig {
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", cluster.direct_bootstrap());
+    let mut config = client(cluster);
     for (name, value) in properties {
         config.set(*name, *value);
     }
@@ -233,16 +169,8 @@ fn producer(cluster: &KafkaCluster, properties: &[(&str, &str)]) -> BaseProducer
     config(cluster, properties).set("enable.idempotence", "true").create().unwrap()
 }
 
-fn admin(cluster: &KafkaCluster) -> AdminClient<DefaultClientContext> {
-    config(cluster, &[]).create().unwrap()
-}
-
-fn block_on<T>(future: impl Future<Output = T>) -> T {
-    tokio::runtime::Runtime::new().unwrap().block_on(future)
-}
-
 #[track_caller]
-fn assert_fails_with(ended: &Ended, text: &str) {
+fn assert_fails_with(ended: &Exited, text: &str) {
     assert!(
         ended.code != 0 && (ended.stdout.contains(text) || ended.stderr.contains(text)),
         "{text}: {ended:?}"

@@ -1,37 +1,33 @@
-//! The check `history`.
+//! The preflight check `history`.
 
 use zms_integration_tests::services::{Shared, require_services, require_services_and_jdk};
-use zms_sdk::{
-    registry::{ZooKeeper, ZooKeeperOptions},
-    spi::Registry,
-};
 
-use super::{COMPACT, Fixture, assert_fails_with};
-use crate::operator::Operator;
+use super::{COMPACT, assert_fails_with, deployment, deployment_between};
+use crate::support::{Deployment, Operator};
 
 #[test]
 fn every_plan_counts_the_history_and_a_compacted_topic_needs_a_decision() {
     if !require_services() {
         return;
     }
-    let plan = |fixture: &Fixture, more: &[&str], code, text: &str| {
-        let ended = fixture.migrate(&[&["--plan"], more].concat()).end().expect(code);
+    let plan = |fixture: &Deployment<'_>, options: &str, code, text: &str| {
+        let ended = fixture.start(&format!("--plan {options}")).wait().expect(code);
         assert!(ended.stdout.contains(text), "{text}: {ended:?}");
     };
-    let (ordinary, compacted) = (Fixture::new(&[]), Fixture::new(&[COMPACT]));
-    plan(&compacted, &[], 0, "no history stays behind");
+    let (ordinary, compacted) = (deployment(&[]), deployment(&[COMPACT]));
+    plan(&compacted, "", 0, "no history stays behind");
     ordinary.fill();
     compacted.fill();
-    plan(&ordinary, &[], 0, "up to 1000 records will stay on a");
-    plan(&compacted, &[], 5, "add --copy-history");
-    compacted.migrate(&[]).end().expect(5);
-    plan(&compacted, &["--accept-history-loss"], 0, "up to 1000 records will stay on a");
-    plan(&compacted, &["--copy-history"], 0, "up to 1000 records will be copied");
-    plan(&compacted, &["--copy-history", "--mode", "fast"], 5, "use --mode ordered");
-    ordinary.target.create_topic(&ordinary.topic, 3).unwrap();
-    plan(&ordinary, &["--copy-history"], 5, "2 partitions on a and 3 on b");
-    ordinary.copy(&["--copy-rate", "0"]).end().expect(2);
-    ordinary.migrate(&["--copy-rate", "1MiB"]).end().expect(2);
+    plan(&ordinary, "", 0, "up to 1000 records will stay on a");
+    plan(&compacted, "", 5, "add --copy-history");
+    compacted.start("").wait().expect(5);
+    plan(&compacted, "--accept-history-loss", 0, "up to 1000 records will stay on a");
+    plan(&compacted, "--copy-history", 0, "up to 1000 records will be copied");
+    plan(&compacted, "--copy-history --mode fast", 5, "use --mode ordered");
+    ordinary.target().create_topic(&ordinary.topic, 3).unwrap();
+    plan(&ordinary, "--copy-history", 5, "2 partitions on a and 3 on b");
+    ordinary.copy("--copy-rate 0").wait().expect(2);
+    ordinary.start("--copy-rate 1MiB").wait().expect(2);
 }
 
 #[test]
@@ -39,18 +35,15 @@ fn clients_that_are_too_old_block_the_copy_by_name() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(&[]);
-    let group = zms_sdk::GroupName::new(fixture.add_group(&[])).unwrap();
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let registry =
-        runtime.block_on(ZooKeeper::connect(ZooKeeperOptions::new(&fixture.operator.registry))).unwrap();
+    let fixture = deployment(&[]);
+    let group = zms_sdk::GroupName::new(fixture.add_group("")).unwrap();
     let member = format!("{}/old-sdk", zms_core::metadata::path::group(&group));
-    runtime.block_on(registry.register(&member, r#"{"proto":1,"role":"member"}"#.into())).unwrap();
-    runtime.block_on(registry.register(&format!("/zms/topic/{}/java", fixture.topic), "".into())).unwrap();
-    let refused = fixture.copy(&["--legacy"]).end();
+    fixture.register(&member, r#"{"proto":1,"role":"member"}"#);
+    fixture.register("/zms/topic/$T/java", "");
+    let refused = fixture.copy("--legacy").wait();
     assert_fails_with(&refused, &format!("consumer old-sdk of group {group} is too old"));
     assert_fails_with(&refused, "producer java is too old");
-    fixture.migrate(&["--legacy", "--plan"]).end().expect(0);
+    fixture.start("--legacy --plan").wait().expect(0);
 }
 
 #[test]
@@ -58,11 +51,14 @@ fn broker_timestamps_are_preserved_by_a_target_with_create_time() {
     if !require_services() {
         return;
     }
-    let fixture = Fixture::new(&[("message.timestamp.type", "LogAppendTime")]);
+    let fixture = deployment(&[("message.timestamp.type", "LogAppendTime")]);
     fixture.fill();
-    assert_fails_with(&fixture.copy(&[]).end(), "message.timestamp.type=CreateTime");
-    fixture.target.create_topic_with(&fixture.topic, 2, &[("message.timestamp.type", "CreateTime")]).unwrap();
-    fixture.copy(&[]).end().expect(0);
+    assert_fails_with(&fixture.copy("").wait(), "message.timestamp.type=CreateTime");
+    fixture
+        .target()
+        .create_topic_with(&fixture.topic, 2, &[("message.timestamp.type", "CreateTime")])
+        .unwrap();
+    fixture.copy("").wait().expect(0);
     fixture.assert_copied(1000);
 }
 
@@ -74,7 +70,7 @@ fn each_missing_right_on_the_target_is_named() {
     let (operator, user, target) = (Operator::new(), Shared::unique_user(), Shared::authorized());
     operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
     operator.add_cluster_as(&user, "b", target);
-    let fixture = Fixture::between(operator, Shared::get().a(), target, &[]);
+    let fixture = deployment_between(operator, Shared::get().a(), target, &[]);
     let topic = &fixture.topic;
     fixture.fill();
     target.create_topic(topic, 2).unwrap();
@@ -91,14 +87,14 @@ fn each_missing_right_on_the_target_is_named() {
     }
     for (acl, text) in &rights {
         target.acls().remove(acl);
-        assert_fails_with(&fixture.copy(&["--plan"]).end(), text);
+        assert_fails_with(&fixture.copy("--plan").wait(), text);
         target.acls().add(acl);
     }
-    let running = fixture.copy(&super::SLOW);
+    let running = fixture.copy(super::SLOW);
     fixture.await_copied(1);
     target.acls().remove(&rights[3].0);
-    assert_fails_with(&running.end(), "also Write");
+    assert_fails_with(&running.wait(), "also Write");
     target.acls().add(&rights[3].0);
-    fixture.resume(&super::FAST).end().expect(0);
+    fixture.resume(super::FAST).wait().expect(0);
     fixture.assert_copied(1000);
 }
