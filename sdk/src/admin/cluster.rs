@@ -40,7 +40,7 @@ impl Admin {
                 return Ok(meta);
             }
         }
-        Err(contended::<ClusterMeta>(name.as_str(), ATTEMPTS))
+        Err(contended::<ClusterMeta>(name.as_str()))
     }
 
     /// Returns a cluster. To connect to its brokers, use [`connectable_cluster`](Self::connectable_cluster).
@@ -91,7 +91,7 @@ impl Admin {
                 return Ok(meta);
             }
         }
-        Err(contended::<ClusterMeta>(name.as_str(), ATTEMPTS))
+        Err(contended::<ClusterMeta>(name.as_str()))
     }
 
     /// Removes a cluster. The check for users can miss a topic that is added concurrently.
@@ -107,7 +107,7 @@ impl Admin {
                 return Ok(());
             }
         }
-        Err(contended::<ClusterMeta>(name.as_str(), ATTEMPTS))
+        Err(contended::<ClusterMeta>(name.as_str()))
     }
 
     /// Refuses size limits that conflict with the settings of a group on the cluster.

@@ -42,7 +42,7 @@ impl Admin {
                 return Ok(meta);
             }
         }
-        Err(contended::<GroupMeta>(name.as_str(), ATTEMPTS))
+        Err(contended::<GroupMeta>(name.as_str()))
     }
 
     /// Returns a group.
@@ -88,7 +88,7 @@ impl Admin {
                 return Ok(meta);
             }
         }
-        Err(contended::<GroupMeta>(name.as_str(), ATTEMPTS))
+        Err(contended::<GroupMeta>(name.as_str()))
     }
 
     /// Removes a group from the registry. Its committed offsets remain in Kafka.
@@ -112,7 +112,7 @@ impl Admin {
                 return Ok(());
             }
         }
-        Err(contended::<GroupMeta>(name.as_str(), ATTEMPTS))
+        Err(contended::<GroupMeta>(name.as_str()))
     }
 
     /// Lists the connected members of a group.

@@ -186,12 +186,15 @@ impl Store {
     }
 
     /// Deletes an entry and its registrations, in one transaction with `guards`. Returns `false` on a conflict.
-    pub(super) async fn remove<K: EntryKind>(&self, name: &str, guards: Vec<Op>) -> Result<bool, AdminError> {
+    pub(super) async fn remove<K: EntryKind>(
+        &self,
+        name: &str,
+        mut guards: Vec<Op>,
+    ) -> Result<bool, AdminError> {
         let path = K::path(name);
         let Some(node) = self.registry.read(&path).await? else {
             return Err(AdminError::Missing { what: K::LABEL, name: name.to_owned() });
         };
-        let mut guards = guards;
         for child in self.registry.children(&path).await?.unwrap_or_default() {
             let path = format!("{path}/{child}");
             if let Some(node) = self.registry.read(&path).await? {
@@ -332,8 +335,8 @@ pub(super) fn migration_running(topic: &TopicName, record: &MigrationRecord) -> 
     }
 }
 
-pub(super) fn contended<K: EntryKind>(name: &str, attempts: usize) -> AdminError {
-    AdminError::Contended { what: K::LABEL, name: name.to_owned(), attempts }
+pub(super) fn contended<K: EntryKind>(name: &str) -> AdminError {
+    AdminError::Contended { what: K::LABEL, name: name.to_owned(), attempts: ATTEMPTS }
 }
 
 /// Encodes an entry and verifies that the result can be parsed.

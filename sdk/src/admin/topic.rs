@@ -44,7 +44,7 @@ impl Admin {
                 return Ok(meta);
             }
         }
-        Err(contended::<TopicMeta>(name.as_str(), ATTEMPTS))
+        Err(contended::<TopicMeta>(name.as_str()))
     }
 
     /// Returns a topic.
@@ -78,7 +78,7 @@ impl Admin {
                 return Ok(());
             }
         }
-        Err(contended::<TopicMeta>(name.as_str(), ATTEMPTS))
+        Err(contended::<TopicMeta>(name.as_str()))
     }
 
     /// Lists the connected producers of a topic.

@@ -54,7 +54,7 @@ impl Admin {
         mut change: impl FnMut(&mut TopicMeta),
     ) -> Result<TopicMeta, AdminError> {
         let results = self.set_topics(slice::from_ref(name), safety, |_, topic| change(topic)).await;
-        results.into_iter().next().unwrap_or_else(|| Err(contended::<TopicMeta>(name.as_str(), 0)))
+        results.into_iter().next().unwrap_or_else(|| Err(contended::<TopicMeta>(name.as_str())))
     }
 
     /// Updates many topics, in transactions of 100. Each topic succeeds or fails independently, as with
@@ -107,7 +107,7 @@ impl Admin {
                 let alone = self.edit(slice::from_ref(name), safety, change).await;
                 outcome = alone.into_iter().next().unwrap_or(Ok(None));
             }
-            let contended = || contended::<TopicMeta>(name.as_str(), ATTEMPTS);
+            let contended = || contended::<TopicMeta>(name.as_str());
             results.push(outcome.and_then(|topic| topic.ok_or_else(contended)));
         }
         results

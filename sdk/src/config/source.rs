@@ -88,10 +88,7 @@ impl<'a> ConfigSource<'a> {
             let (name, within) = entry.path.split_last()?;
             keys.iter().find(|key| key.name == name && within == section)
         };
-        let (taken, left) =
-            std::mem::take(&mut self.entries).into_iter().partition(|entry| is_known(entry).is_some());
-        self.entries = left;
-        let taken: Vec<FileSetting> = taken;
+        let taken: Vec<_> = self.entries.extract_if(.., |entry| is_known(entry).is_some()).collect();
         for entry in taken {
             if let Some(key) = is_known(&entry) {
                 self.apply(key, section, target, self.place(entry.line), &entry.value);
@@ -108,11 +105,10 @@ impl<'a> ConfigSource<'a> {
     ) -> Vec<(String, String)> {
         self.known.push((section.join("."), "properties"));
         let section: Vec<&str> = section.iter().copied().chain(["properties"]).collect();
-        let (taken, left) = std::mem::take(&mut self.entries).into_iter().partition(|entry: &FileSetting| {
+        let is_property = |entry: &mut FileSetting| {
             entry.path.len() > section.len() && entry.path[..section.len()] == section
-        });
-        self.entries = left;
-        let taken: Vec<FileSetting> = taken;
+        };
+        let taken: Vec<_> = self.entries.extract_if(.., is_property).collect();
         let mut properties = Vec::new();
         for entry in taken {
             // TOML splits an unquoted dotted name into nested tables.

@@ -42,7 +42,7 @@ impl Router {
         let started = Instant::now();
         let mut status = entry.status();
         let mut stop = self.stop.subscribe();
-        let mut grace = Some(self.grace_end());
+        let mut grace = pin!(tokio::time::sleep_until(self.grace_end()).fuse());
         loop {
             let now = status.borrow_and_update().clone();
             if now.route.is_some() {
@@ -62,8 +62,7 @@ impl Router {
                 biased;
                 _ = status.changed() => None,
                 _ = stop.wait_for(|stopped| *stopped) => return Err(ResolveError::Closed),
-                () = sleep_until(grace) => {
-                    grace = None;
+                () = &mut grace, if !grace.is_terminated() => {
                     if !now.answered {
                         // The guard is created outside the task, so that it is dropped even if the runtime has shut
                         // down and the task never runs.
@@ -113,7 +112,7 @@ impl Router {
 
     async fn saved(&self, entry: &Entry) -> Option<Resolution> {
         let saved = self.snapshot.saved().await;
-        let origin = Source::Snapshot { written_at_ms: saved.written_at_ms() };
+        let origin = Source::Snapshot { written_at_ms: self.snapshot.written_at_ms().unwrap_or_default() };
         let context = self.read_context(&saved, origin, None);
         let ReadResult { outcome, nodes, moving } = read::read(&entry.target, None, context).await.ok()?;
         let ReadOutcome::Route(route) = outcome else { return None };
@@ -145,12 +144,4 @@ fn timed_out(entry: &Entry, waited: Duration) -> ResolveError {
     }
     let last_error = status.last_error.clone().unwrap_or_else(|| format!("no answer in {waited:?}"));
     ResolveError::RegistryUnavailable { entry: entry.target.to_string(), reason: last_error }
-}
-
-/// Sleeps until `end`, or forever if it is `None`.
-async fn sleep_until(end: Option<Instant>) {
-    match end {
-        Some(end) => tokio::time::sleep_until(end).await,
-        None => std::future::pending().await,
-    }
 }

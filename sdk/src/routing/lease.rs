@@ -15,19 +15,11 @@ use crate::registry::port::RegistryError;
 /// When it is dropped, the sink gets no further routes and rejects new sends. Once no record is in flight, the
 /// registration is removed in the background, after a reconnect if necessary.
 #[derive(Debug)]
-pub(crate) struct TopicLease {
-    lease: Lease,
-}
-
-impl TopicLease {
-    pub(super) fn new(lease: Lease) -> Self {
-        Self { lease }
-    }
-}
+pub(crate) struct TopicLease(pub(super) Lease);
 
 impl Drop for TopicLease {
     fn drop(&mut self) {
-        self.lease.entry().target.abandon();
+        self.0.entry.target.abandon();
     }
 }
 
@@ -43,7 +35,7 @@ pub(crate) struct GroupLease {
 impl GroupLease {
     /// Returns `None` if the group has no route yet.
     pub(super) fn new(lease: Lease) -> Option<Self> {
-        let (routes, writer) = (lease.entry().target.routes()?, Arc::clone(&lease.entry().writer));
+        let (routes, writer) = (lease.entry.target.routes()?, Arc::clone(&lease.entry.writer));
         Some(Self { routes, writer, lease })
     }
 
@@ -53,7 +45,7 @@ impl GroupLease {
 
     /// Returns a function that reports why the route is stale, if it is. It does not extend the lease.
     pub(crate) fn stale_probe(&self) -> impl Fn() -> Option<String> + Send + Sync + use<> {
-        let entry = Arc::downgrade(self.lease.entry());
+        let entry = Arc::downgrade(&self.lease.entry);
         move || entry.upgrade()?.stale_reason()
     }
 }
@@ -66,18 +58,8 @@ impl fmt::Debug for GroupLease {
 
 /// Releases its entry on drop.
 pub(super) struct Lease {
-    router: Arc<Router>,
-    entry: Arc<Entry>,
-}
-
-impl Lease {
-    pub(super) fn new(router: Arc<Router>, entry: Arc<Entry>) -> Self {
-        Self { router, entry }
-    }
-
-    pub(super) fn entry(&self) -> &Arc<Entry> {
-        &self.entry
-    }
+    pub(super) router: Arc<Router>,
+    pub(super) entry: Arc<Entry>,
 }
 
 impl Drop for Lease {

@@ -43,8 +43,8 @@ impl Probe {
     /// # Errors
     /// Returns the error that a producer would get.
     pub async fn topic(&self, topic: &TopicName) -> Result<ProbedTopic, ResolveError> {
-        let sink = Arc::new(LatestRoute { routes: watch::Sender::new(None) });
-        let routes = sink.routes.subscribe();
+        let sink = Arc::new(LatestRoute(watch::Sender::new(None)));
+        let routes = sink.0.subscribe();
         let lease = self.router.topic(topic, sink).await?;
         Ok(ProbedTopic { routes, _lease: lease })
     }
@@ -85,14 +85,12 @@ pub struct ProbedGroup {
     _lease: GroupLease,
 }
 
-struct LatestRoute {
-    routes: watch::Sender<Option<Arc<TopicRoute>>>,
-}
+struct LatestRoute(watch::Sender<Option<Arc<TopicRoute>>>);
 
 impl TopicSink for LatestRoute {
     fn adopt(self: Arc<Self>, route: Arc<TopicRoute>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            self.routes.send_replace(Some(route));
+            self.0.send_replace(Some(route));
         })
     }
 }

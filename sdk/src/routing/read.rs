@@ -125,12 +125,6 @@ enum ReadAbort {
     Failed(RegistryError),
 }
 
-impl From<RegistryError> for ReadAbort {
-    fn from(error: RegistryError) -> Self {
-        Self::Failed(error)
-    }
-}
-
 impl RouteReader<'_> {
     async fn topic(
         &mut self,
@@ -353,7 +347,7 @@ impl RouteReader<'_> {
         let (parsed, node) = match self.context.source.node(path).await {
             Ok(node) => (node.as_ref().map_or(Ok(None), |node| parse(path, &node.data)), node),
             Err(ReadError::Unreadable(error)) => (Err(error), None),
-            Err(ReadError::Registry(error)) => return Err(error.into()),
+            Err(ReadError::Registry(error)) => return Err(ReadAbort::Failed(error)),
         };
         let changed = node.as_ref().map(|node| node.changed);
         self.nodes.insert(self.context.source.shared(path), node);

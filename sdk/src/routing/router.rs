@@ -119,8 +119,8 @@ impl Router {
         sink: Arc<dyn TopicSink>,
     ) -> Result<TopicLease, ResolveError> {
         let lease = self.open(RouteTarget::topic(topic.clone(), sink))?;
-        self.first_adoption(lease.entry()).await?;
-        Ok(TopicLease::new(lease))
+        self.first_adoption(&lease.entry).await?;
+        Ok(TopicLease(lease))
     }
 
     /// Like [`Router::topic`], but returns `None` if `unwanted` completes before there is a route. An adoption in
@@ -132,8 +132,8 @@ impl Router {
         unwanted: impl Future<Output = ()>,
     ) -> Result<Option<TopicLease>, ResolveError> {
         let lease = self.open(RouteTarget::topic(topic.clone(), sink))?;
-        let has_route = self.first_adoption_unless(lease.entry(), unwanted).await?;
-        Ok(has_route.then(|| TopicLease::new(lease)))
+        let has_route = self.first_adoption_unless(&lease.entry, unwanted).await?;
+        Ok(has_route.then(|| TopicLease(lease)))
     }
 
     /// Like [`Router::member`], with a default registration.
@@ -150,7 +150,7 @@ impl Router {
         registration: RegistrationData,
     ) -> Result<GroupLease, ResolveError> {
         let lease = self.open(RouteTarget::group(group.clone(), registration))?;
-        self.first_adoption(lease.entry()).await?;
+        self.first_adoption(&lease.entry).await?;
         GroupLease::new(lease).ok_or(ResolveError::Closed)
     }
 
@@ -161,7 +161,7 @@ impl Router {
         group: &GroupName,
     ) -> Result<GroupLease, ResolveError> {
         let lease = self.open(RouteTarget::reader(topic.clone(), group.clone()))?;
-        self.first_adoption(lease.entry()).await?;
+        self.first_adoption(&lease.entry).await?;
         GroupLease::new(lease).ok_or(ResolveError::Closed)
     }
 
@@ -232,7 +232,7 @@ impl Router {
             entry
         };
         self.mark_dirty(&entry);
-        Ok(Lease::new(Arc::clone(self), entry))
+        Ok(Lease { router: Arc::clone(self), entry })
     }
 
     /// Releases an entry and unregisters it in the background. The returned future completes after the first attempt.

@@ -6,8 +6,7 @@ use tokio::{task::JoinHandle, time::timeout};
 use zookeeper_client::{Error, SessionInfo, SessionState, StateWatcher};
 
 use super::{
-    capture::capture, detection::VersionDetector, error::translate, options::ZooKeeperOptions,
-    requests::RequestSender, watches::Watches,
+    capture::capture, error::translate, options::ZooKeeperOptions, requests::RequestSender, watches::Watches,
 };
 use crate::registry::{listeners::Listeners, port::RegistryError};
 
@@ -49,13 +48,7 @@ impl Connection {
         }
         let (watches, watch_task) = Watches::new(listeners);
         tasks.watch_task = Some(tokio::spawn(watch_task));
-        let sender = Arc::new(RequestSender::new(
-            client,
-            epoch,
-            watches,
-            options.acl.clone(),
-            VersionDetector::new(options),
-        ));
+        let sender = Arc::new(RequestSender::new(client, epoch, watches, options));
         Ok(Self { sender, session, states, tasks })
     }
 

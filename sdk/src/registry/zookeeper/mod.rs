@@ -96,7 +96,7 @@ impl ZooKeeper {
         let options = options.checked()?;
         let runtime =
             Handle::try_current().map_err(|error| RegistryError::Invalid { reason: error.to_string() })?;
-        let shared = Arc::new(SessionShared::new());
+        let shared = Arc::new(SessionShared::default());
         let (stop, stopped) = watch::channel(false);
         let registry = Self {
             servers: options.connect.clone(),

@@ -9,6 +9,7 @@ use super::{
     detection::VersionDetector,
     error::{translate, translate_creation},
     multi::{self, MultiSender},
+    options::ZooKeeperOptions,
     placeholders,
     request_size::RequestLimit,
     watches::{WatchedNode, Watches},
@@ -35,14 +36,8 @@ pub(super) struct RequestSender {
 }
 
 impl RequestSender {
-    pub(super) fn new(
-        client: Client,
-        epoch: u64,
-        watches: Watches,
-        acl: NodeAcl,
-        detector: VersionDetector,
-    ) -> Self {
-        Self { client, epoch, watches, acl, detector }
+    pub(super) fn new(client: Client, epoch: u64, watches: Watches, options: &ZooKeeperOptions) -> Self {
+        Self { client, epoch, watches, acl: options.acl.clone(), detector: VersionDetector::new(options) }
     }
 
     pub(super) async fn read(&self, path: &str) -> Result<Option<Node>, RegistryError> {
@@ -98,11 +93,8 @@ impl RequestSender {
             return Err(RegistryError::Denied { path: path.to_owned() });
         }
         let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
-        self.client
-            .create(path, &[], &options)
-            .await
-            .map(drop)
-            .map_err(|error| translate_creation(path, error))
+        let created = self.client.create(path, &[], &options).await;
+        created.map(drop).map_err(|error| translate_creation(path, error))
     }
 
     pub(super) async fn restrict_like(&self, path: &str, model: &str) -> Result<(), RegistryError> {
@@ -201,14 +193,8 @@ impl RequestSender {
         let chroot = self.client.path();
         let whole = self.client.clone().chroot("/").unwrap_or_else(|client| client);
         whole.mkdir(chroot, &self.acl.persistent()).await.map_err(|error| translate(chroot, error))?;
-        match parents {
-            Some(parents) => self
-                .client
-                .mkdir(parents, &self.acl.persistent())
-                .await
-                .map_err(|error| translate(parents, error)),
-            None => Ok(()),
-        }
+        let Some(parents) = parents else { return Ok(()) };
+        self.client.mkdir(parents, &self.acl.persistent()).await.map_err(|error| translate(parents, error))
     }
 
     async fn replace_ephemeral(&self, path: &str, data: &[u8], version: i32) -> Result<(), Error> {

@@ -20,6 +20,7 @@ use crate::registry::{
 };
 
 /// The state shared by the client handle and the supervisor.
+#[derive(Default)]
 pub(super) struct SessionShared {
     /// The current connection, if any.
     pub(super) sender: ArcSwapOption<RequestSender>,
@@ -27,17 +28,6 @@ pub(super) struct SessionShared {
     /// The error of the last connection attempt, if it failed.
     pub(super) failure: watch::Sender<Option<RegistryError>>,
     pub(super) listeners: Arc<Listeners>,
-}
-
-impl SessionShared {
-    pub(super) fn new() -> Self {
-        Self {
-            sender: ArcSwapOption::empty(),
-            session: watch::Sender::new(Session::default()),
-            failure: watch::Sender::new(None),
-            listeners: Arc::default(),
-        }
-    }
 }
 
 /// Runs until `stop` is set or its sender is dropped.

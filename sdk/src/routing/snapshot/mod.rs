@@ -219,15 +219,12 @@ impl Saved<'_> {
         }
     }
 
-    /// Returns the time of the last write in milliseconds since the Unix epoch, or 0.
-    pub(super) fn written_at_ms(&self) -> u64 {
-        self.snapshot.written_at_ms().unwrap_or_default()
-    }
-
     /// Logs once that the snapshot is in use.
     pub(super) fn log_use(&self) {
         if !self.snapshot.use_logged.swap(true, Ordering::Relaxed) {
-            let age = Duration::from_millis(now_ms().saturating_sub(self.written_at_ms()));
+            let age = Duration::from_millis(
+                now_ms().saturating_sub(self.snapshot.written_at_ms().unwrap_or_default()),
+            );
             tracing::warn!(path = ?self.snapshot.path, ?age, "the registry is unreachable; using its snapshot on disk");
         }
     }
@@ -269,7 +266,7 @@ mod tests {
         let second = open(&dir);
         let saved = second.saved().await;
         assert_eq!(saved.node("/t/x"), at("/t/x", 1).remove("/t/x").unwrap());
-        assert_eq!(Some(saved.written_at_ms()), first.written_at_ms());
+        assert_eq!(Some(saved.contents.written_at_ms), first.written_at_ms());
         assert_eq!(second.written_at_ms(), first.written_at_ms(), "shown before the second process writes");
     }
 
