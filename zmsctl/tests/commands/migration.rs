@@ -212,7 +212,7 @@ fn a_drain_interrupted_while_listing_topics_fails() {
     let mut command = distant.command(&["cluster", "drain", "a", "--to", "b", "--wait", "5s"]);
     let mut drain = command.env("RUST_LOG", "warn").spawn().unwrap();
     let mut logged = BufReader::new(drain.stderr.take().unwrap()).lines().map(Result::unwrap);
-    assert!(logged.any(|line| line.contains("it is passed over")));
+    assert!(logged.any(|line| line.contains("skipping a topic whose name")));
     proxy.hang().unwrap();
     interrupt(&drain);
     assert!(logged.any(|line| line.contains("starting no more migrations")));
