@@ -1,4 +1,4 @@
-//! What the buffer pool costs: `cargo bench -p zms-core --bench pool`. Prints one line for each measurement.
+//! Benchmarks the buffer pool: `cargo bench -p zms-core --bench pool`. Prints one line for each measurement.
 
 #![allow(
     missing_docs,
@@ -23,18 +23,18 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use zms_core::{
     metadata::name::ClusterName,
-    producer::pool::{Answer, Charge, Percent, Pool, Shares, TopicKey},
+    producer::pool::{Acquisition, BufferPool, Charge, Percent, Shares, TopicKey},
 };
 
-/// Waiters note the turn in which they began to wait.
-type Shared = Pool<BytesMut, u64>;
+/// A waiter's timestamp is the number of grants before it was queued.
+type Shared = BufferPool<BytesMut, u64>;
 
 const THREADS: usize = 8;
 
-/// As the SDK's: returned when dropped.
-struct Room(Arc<Shared>, Option<Charge>);
+/// Releases its charge when dropped, like the SDK's permit.
+struct Permit(Arc<Shared>, Option<Charge>);
 
-impl Drop for Room {
+impl Drop for Permit {
     fn drop(&mut self) {
         if let Some(charge) = self.1.take() {
             self.0.give_back(charge);
@@ -53,37 +53,37 @@ impl Wake for Unpark {
 fn pool(total: usize) -> (Arc<Shared>, Vec<TopicKey>) {
     let part = |percent| Percent::new(percent).unwrap();
     let shares = Shares { topic_cap: part(100), cluster_floor: part(12), cluster_ceiling: part(100) };
-    let pool = Arc::new(Pool::new(total, 16 << 10, shares));
+    let pool = Arc::new(BufferPool::new(total, 16 << 10, shares));
     let topics = (0..THREADS).map(|topic| {
         let key = pool.open();
-        pool.house(key, &ClusterName::new(format!("c{}", topic % 2)).unwrap());
+        pool.assign_cluster(key, &ClusterName::new(format!("c{}", topic % 2)).unwrap());
         key
     });
     let topics = topics.collect();
     (pool, topics)
 }
 
-fn take(pool: &Arc<Shared>, topic: TopicKey, bytes: usize) -> Room {
-    Room(pool.clone(), pool.try_take(topic, bytes).ok())
+fn take(pool: &Arc<Shared>, topic: TopicKey, bytes: usize) -> Permit {
+    Permit(pool.clone(), pool.try_take(topic, bytes).ok())
 }
 
-/// Waits in line, as a thread.
-fn wait(pool: &Arc<Shared>, topic: TopicKey, bytes: usize, since: impl FnOnce() -> u64) -> Room {
+/// Blocks the thread until the memory is granted.
+fn wait(pool: &Arc<Shared>, topic: TopicKey, bytes: usize, since: impl FnOnce() -> u64) -> Permit {
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     let charge = match pool.take(topic, bytes, since).unwrap() {
-        Answer::Taken(charge) => charge,
-        Answer::Wait(mut waiting) => loop {
+        Acquisition::Taken(charge) => charge,
+        Acquisition::Wait(mut waiting) => loop {
             match Pin::new(&mut waiting).poll(&mut Context::from_waker(&waker)) {
                 Poll::Ready(charge) => break charge.unwrap(),
                 Poll::Pending => thread::park(),
             }
         },
     };
-    Room(pool.clone(), Some(charge))
+    Permit(pool.clone(), Some(charge))
 }
 
-/// Nanoseconds of one round: the median of many short series, so that being interrupted does not count.
-fn each(mut round: impl FnMut()) -> f64 {
+/// Returns the nanoseconds per round, as the median of many short series so that preemption does not count.
+fn median_nanos(mut round: impl FnMut()) -> f64 {
     const SERIES: u32 = 200;
     let mut times: Vec<_> = (0..5_000)
         .map(|_| {
@@ -98,7 +98,7 @@ fn each(mut round: impl FnMut()) -> f64 {
     times[times.len() / 2]
 }
 
-/// Nanoseconds of each round of each thread, sorted, the clock's own time included.
+/// Returns the sorted nanoseconds of every round on every thread, including the time to read the clock.
 fn on_threads(round: impl Fn(usize) + Sync) -> Vec<u64> {
     let start = Barrier::new(THREADS);
     let mut all: Vec<u64> = thread::scope(|scope| {
@@ -137,7 +137,7 @@ fn contended() {
     );
 }
 
-/// Room for one of eight threads, each of which asks again at once.
+/// Eight threads compete for memory that fits one, and each asks again at once.
 fn fifo() {
     let (shared, topics) = pool(1_000);
     let turn = AtomicU64::new(0);
@@ -149,7 +149,7 @@ fn fifo() {
                     let (mut waits, mut before) = (Vec::new(), 0);
                     for _ in 0..5_000 {
                         let mut waited = None;
-                        let room = wait(shared, topics[0], 600, || {
+                        let permit = wait(shared, topics[0], 600, || {
                             waited = Some(Instant::now());
                             before = turn.load(Ordering::SeqCst);
                             before
@@ -158,7 +158,7 @@ fn fifo() {
                         if let Some(since) = waited {
                             waits.push((now - before, u64::try_from(since.elapsed().as_nanos()).unwrap()));
                         }
-                        drop(room);
+                        drop(permit);
                     }
                     waits
                 })
@@ -179,22 +179,22 @@ fn fifo() {
     );
 }
 
-/// Counting a payload where it is, against copying it into a block.
+/// Compares counting a payload in place with copying it into a block.
 fn copying() {
     let (shared, topics) = pool(1 << 30);
     for size in [100, 1 << 10, 4 << 10, 64 << 10] {
         let payload = Bytes::from(vec![7; size]);
-        let counted = each(|| drop(black_box(take(&shared, topics[0], size))));
+        let counted = median_nanos(|| drop(black_box(take(&shared, topics[0], size))));
         let block = size.max(16 << 10);
         let mut memory = BytesMut::with_capacity(block);
-        let copied = each(|| {
-            let room = take(&shared, topics[0], size);
+        let copied = median_nanos(|| {
+            let permit = take(&shared, topics[0], size);
             if memory.capacity() < size {
                 let _again = memory.try_reclaim(block);
             }
             memory.extend_from_slice(black_box(&payload));
             drop(black_box(memory.split().freeze()));
-            drop(room);
+            drop(permit);
         });
         println!("{size} B: counted {counted:.0} ns, copied into a block {copied:.0} ns");
     }
@@ -202,7 +202,7 @@ fn copying() {
 
 fn main() {
     let (shared, topics) = pool(1 << 30);
-    let single = each(|| drop(black_box(take(&shared, topics[0], 356))));
+    let single = median_nanos(|| drop(black_box(take(&shared, topics[0], 356))));
     println!("1 thread: acquire + release: {single:.1} ns");
     contended();
     fifo();

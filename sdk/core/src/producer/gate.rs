@@ -1,43 +1,45 @@
-//! The per-topic gate of sends: messages in flight and the hold bit in one atomic word.
+//! A topic's in-flight count and hold flag, in one atomic word.
 //!
-//! A send counts itself *before* it reads the route, and until its delivery report. Were it the other way round, this
-//! would happen: a send reads "cluster A" and is descheduled; the topic is held, nothing is in flight, the move goes
-//! on; the send wakes and hands its message to A, behind everybody's back. Count and hold bit share one word because
-//! two words need more than acquire and release to agree: the send could miss the hold while the holder misses the
-//! count.
+//! A send is counted *before* it reads the route, and until its delivery report. The opposite order allows this race:
+//!
+//! 1. A send reads "cluster A" and is descheduled.
+//! 2. A migration holds the topic, sees nothing in flight, and cuts over.
+//! 3. The send resumes and produces to A, past the cutover offset.
+//!
+//! The count and the flag share a word because acquire and release ordering cannot keep two words consistent: the
+//! send could miss the hold while the holder misses the count.
 
 #[cfg(loom)]
 use ::loom::sync::atomic::{AtomicUsize, Ordering};
 #[cfg(not(loom))]
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The hold bit; the bits below it count. Each message counted holds memory, so the count never gets there.
+/// The hold flag. The lower bits are the count, which cannot overflow because every counted record occupies memory.
 const HELD: usize = 1 << (usize::BITS - 1);
 
-/// Counts the messages of a topic in flight and holds new ones back.
+/// Counts a topic's records in flight, and holds new ones back.
 ///
-/// A send calls [`enter`](Self::enter), then reads the route, hands its message over, and calls
-/// [`leave`](Self::leave) when the delivery report is there. Whoever changes the route calls [`hold`](Self::hold),
-/// waits until [`in_flight`](Self::in_flight) is 0, changes it, sends what waited meanwhile under
-/// [`enter_held`](Self::enter_held), and calls [`open`](Self::open).
+/// A send calls [`enter`](Self::enter), reads the route, produces its record, and calls [`leave`](Self::leave) on the
+/// delivery report. A route change calls [`hold`](Self::hold), waits until [`in_flight`](Self::in_flight) is 0, swaps
+/// the route, sends the queued records with [`enter_held`](Self::enter_held), and calls [`open`](Self::open).
 #[derive(Debug)]
 pub struct TopicGate {
     word: AtomicUsize,
 }
 
 impl TopicGate {
-    /// A gate that holds, with nothing in flight: there is no route to read yet.
+    /// Creates a gate that is held, because there is no route yet.
     pub fn held() -> Self {
         Self { word: AtomicUsize::new(HELD) }
     }
 
-    /// Counts one message, unless the gate holds; whether it was counted. Only then read the route.
+    /// Counts one record unless the gate is held, and returns whether it did. Read the route only after that.
     #[must_use]
     pub fn enter(&self) -> bool {
         self.enter_all(1)
     }
 
-    /// The same for several at once: all or none.
+    /// Like [`enter`](Self::enter), for all of `count` records or none.
     #[must_use]
     pub fn enter_all(&self, count: usize) -> bool {
         self.word
@@ -47,41 +49,41 @@ impl TopicGate {
             .is_ok()
     }
 
-    /// Counts one message although the gate holds: one that waited, sent by whoever opens the gate.
+    /// Counts one queued record while the gate is held. Only the task that is about to open the gate may call this.
     pub fn enter_held(&self) {
         self.word.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Ends one counted message; whether the gate holds, so that somebody may be waiting for this. Whoever holds
-    /// either sees the count without this message, or is told of here.
+    /// Ends the count of one record. Returns whether the gate is held, in which case the caller must wake the holder.
+    /// If it is not, a later holder sees the count without this record.
     pub fn leave(&self) -> bool {
         self.leave_all(1)
     }
 
-    /// The same for several at once.
+    /// Like [`leave`](Self::leave), for `count` records.
     pub fn leave_all(&self, count: usize) -> bool {
         let before = self.word.fetch_sub(count, Ordering::AcqRel);
         debug_assert!(before & !HELD >= count, "left more often than entered");
         before & HELD != 0
     }
 
-    /// Holds new messages back; the number still in flight. While it holds, that number only falls, but for
-    /// [`enter_held`](Self::enter_held).
+    /// Holds new records back, and returns the number in flight. Until the gate opens, only
+    /// [`enter_held`](Self::enter_held) can raise that number.
     pub fn hold(&self) -> usize {
         self.word.fetch_or(HELD, Ordering::AcqRel) & !HELD
     }
 
-    /// Lets new messages pass. What was written before, a new route above all, is seen by every message that enters.
+    /// Opens the gate. Every record that enters afterwards sees all earlier writes, in particular a new route.
     pub fn open(&self) {
         self.word.fetch_and(!HELD, Ordering::AcqRel);
     }
 
-    /// Messages counted and not ended.
+    /// Returns the number of records in flight.
     pub fn in_flight(&self) -> usize {
         self.word.load(Ordering::Acquire) & !HELD
     }
 
-    /// Whether new messages are held back.
+    /// Returns whether the gate is held.
     pub fn is_held(&self) -> bool {
         self.word.load(Ordering::Acquire) & HELD != 0
     }
@@ -102,13 +104,13 @@ mod tests {
     }
 
     #[test]
-    fn holding_turns_new_messages_away_and_tells_what_is_in_flight() {
+    fn hold_blocks_new_records_and_returns_the_in_flight_count() {
         let gate = TopicGate::held();
         gate.open();
         assert!(gate.enter() && gate.enter());
         assert_eq!(gate.hold(), 2);
         assert!(!gate.enter());
-        assert!(gate.leave() && gate.leave(), "who holds is told of each that ends");
+        assert!(gate.leave() && gate.leave(), "each leave reports the hold");
         assert_eq!(gate.in_flight(), 0);
         assert!(gate.is_held());
     }
@@ -121,7 +123,7 @@ mod tests {
         assert!(!gate.leave_all(2));
         assert_eq!(gate.hold(), 1);
         assert!(!gate.enter_all(2));
-        assert!(gate.leave_all(1), "who holds is told");
+        assert!(gate.leave_all(1), "the leave reports the hold");
         assert_eq!(gate.in_flight(), 0);
     }
 
@@ -144,7 +146,8 @@ mod loom {
 
     use super::*;
 
-    /// A topic on cluster A that a holder wants to leave; `left` is set when it says that nothing can reach A.
+    /// A topic that is switching from cluster A to B. `left` is set once the holder believes that nothing can reach
+    /// A.
     struct Topic {
         gate: TopicGate,
         on_b: AtomicBool,
@@ -215,7 +218,7 @@ mod loom {
     }
 
     #[test]
-    fn the_holder_sees_that_a_message_ended_or_is_told() {
+    fn the_holder_sees_a_leave_or_is_woken() {
         ::loom::model(|| {
             let topic = Topic::open_on_a();
             assert!(topic.gate.enter());

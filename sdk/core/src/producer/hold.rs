@@ -1,101 +1,114 @@
-//! Sends that wait while a topic is held: first in, first out, each with its deadline.
+//! The FIFO queue of sends that wait while a topic is held.
 
 use std::{collections::VecDeque, time::Instant};
 
-/// The sends of one topic that wait, in the order of their arrival. Its memory is bounded by whoever admits them.
+/// One topic's held sends, each with a deadline. The queue is unbounded: the buffer pool limits what enters it.
 #[derive(Debug)]
 pub struct HoldQueue<T> {
-    waiting: VecDeque<Held<T>>,
-    /// Whether deadlines rise along the queue: they do unless the limit changed meanwhile, and then only the front has
-    /// to be looked at.
-    rising: bool,
+    sends: VecDeque<Held<T>>,
+    /// Whether deadlines ascend along the queue, so that only the front needs checking. They do unless the timeout
+    /// has changed.
+    is_sorted: bool,
 }
 
-/// One send that waits.
+/// A held send.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Held<T> {
     /// The send.
     pub item: T,
-    /// When it ends as not sent.
+    /// When the send expires.
     pub deadline: Instant,
 }
 
 impl<T> HoldQueue<T> {
-    /// An empty queue.
+    /// Creates an empty queue.
     pub fn new() -> Self {
-        Self { waiting: VecDeque::new(), rising: true }
+        Self { sends: VecDeque::new(), is_sorted: true }
     }
 
-    /// Queues a send behind all others.
+    /// Adds a send at the back.
     pub fn push(&mut self, item: T, deadline: Instant) {
-        self.rising = match self.waiting.back() {
-            Some(last) => self.rising && last.deadline <= deadline,
+        self.is_sorted = match self.sends.back() {
+            Some(last) => self.is_sorted && last.deadline <= deadline,
             None => true,
         };
-        self.waiting.push_back(Held { item, deadline });
+        self.sends.push_back(Held { item, deadline });
     }
 
-    /// Puts a send back that [`pop`](Self::pop) gave and that could not be sent: it goes on being the first.
+    /// Returns a send that was [popped](Self::pop) and could not be sent to the front.
     pub fn put_back(&mut self, held: Held<T>) {
-        self.rising = match self.waiting.front() {
-            Some(first) => self.rising && held.deadline <= first.deadline,
+        self.is_sorted = match self.sends.front() {
+            Some(first) => self.is_sorted && held.deadline <= first.deadline,
             None => true,
         };
-        self.waiting.push_front(held);
+        self.sends.push_front(held);
     }
 
-    /// The send whose turn it is next.
+    /// Returns the oldest send.
     pub fn first(&self) -> Option<&T> {
-        self.waiting.front().map(|held| &held.item)
+        self.sends.front().map(|held| &held.item)
     }
 
-    /// Takes it out.
+    /// Removes the oldest send.
     pub fn pop(&mut self) -> Option<Held<T>> {
-        self.waiting.pop_front()
+        self.sends.pop_front()
     }
 
-    /// Takes out the sends whose deadline has come, in order.
+    /// Removes the sends whose deadline has passed, in order.
     pub fn expire(&mut self, now: Instant) -> Vec<T> {
-        let due = if self.rising {
-            let count = self.waiting.partition_point(|held| held.deadline <= now);
-            self.waiting.drain(..count).collect()
-        } else {
-            let (due, rest): (VecDeque<_>, _) =
-                std::mem::take(&mut self.waiting).into_iter().partition(|held| held.deadline <= now);
-            self.waiting = rest;
-            due
-        };
-        due.into_iter().map(|held| held.item).collect()
+        if !self.is_sorted {
+            return self.extract_where(|held| held.deadline <= now);
+        }
+        let count = self.sends.partition_point(|held| held.deadline <= now);
+        self.sends.drain(..count).map(|held| held.item).collect()
     }
 
-    /// Takes out all sends, in order.
+    /// Removes the sends that match, in order.
+    pub fn extract_if(&mut self, mut matches: impl FnMut(&T) -> bool) -> Vec<T> {
+        self.extract_where(|held| matches(&held.item))
+    }
+
+    fn extract_where(&mut self, matches: impl FnMut(&Held<T>) -> bool) -> Vec<T> {
+        let (extracted, kept): (Vec<_>, Vec<_>) = self.take_all().into_iter().partition(matches);
+        for Held { item, deadline } in kept {
+            self.push(item, deadline);
+        }
+        extracted.into_iter().map(|held| held.item).collect()
+    }
+
+    /// Iterates over the sends, oldest first.
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.sends.iter_mut().map(|held| &mut held.item)
+    }
+
+    /// Removes all sends, in order.
     pub fn drain(&mut self) -> Vec<T> {
         self.take_all().into_iter().map(|held| held.item).collect()
     }
 
-    /// The same with their deadlines.
+    /// Like [`drain`](Self::drain), but keeps the deadlines.
     pub fn take_all(&mut self) -> Vec<Held<T>> {
-        self.rising = true;
-        self.waiting.drain(..).collect()
+        self.is_sorted = true;
+        self.sends.drain(..).collect()
     }
 
-    /// When to call [`expire`](Self::expire) next. `None`: nobody waits.
+    /// Returns when to call [`expire`](Self::expire) next, or `None` if the queue is empty.
     pub fn next_deadline(&self) -> Option<Instant> {
-        if self.rising {
-            self.waiting.front().map(|held| held.deadline)
+        if self.is_sorted {
+            self.sends.front().map(|held| held.deadline)
         } else {
-            self.waiting.iter().map(|held| held.deadline).min()
+            self.sends.iter().map(|held| held.deadline).min()
         }
     }
 
-    /// Number of sends that wait.
+    /// Returns the number of held sends.
     pub fn len(&self) -> usize {
-        self.waiting.len()
+        self.sends.len()
     }
 
-    /// Whether nobody waits.
+    /// Returns whether the queue is empty.
     pub fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.sends.is_empty()
     }
 }
 

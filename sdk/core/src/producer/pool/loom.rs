@@ -1,6 +1,6 @@
-//! Waiting and giving up under every interleaving of the threads.
+//! Checks waiting and cancelling under every interleaving of threads.
 
-#![allow(clippy::unwrap_used, reason = "what fails in a helper fails the test")]
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 use std::{
     future::Future,
@@ -16,11 +16,11 @@ use ::loom::{
 
 use super::*;
 
-type TestPool = Pool<(), ()>;
+type TestPool = BufferPool<(), ()>;
 
-struct Bell(Notify);
+struct NotifyWaker(Notify);
 
-impl Wake for Bell {
+impl Wake for NotifyWaker {
     fn wake(self: Arc<Self>) {
         self.0.notify();
     }
@@ -28,35 +28,35 @@ impl Wake for Bell {
 
 fn block_on<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
-    let bell = Arc::new(Bell(Notify::new()));
-    let waker = Waker::from(bell.clone());
+    let notify = Arc::new(NotifyWaker(Notify::new()));
+    let waker = Waker::from(notify.clone());
     loop {
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return output;
         }
-        bell.0.wait();
+        notify.0.wait();
     }
 }
 
-/// One topic that may have everything, and has it.
+/// Returns a pool whose only topic has taken all of its memory.
 fn full(total: usize) -> (Arc<TestPool>, TopicKey, Charge) {
     let part = |percent| Percent::new(percent).unwrap();
     let shares = Shares { topic_cap: part(100), cluster_floor: part(0), cluster_ceiling: part(100) };
-    let pool = Arc::new(Pool::new(total, 1, shares));
+    let pool = Arc::new(BufferPool::new(total, 1, shares));
     let topic = pool.open();
     let all = pool.try_take(topic, total).unwrap();
     (pool, topic, all)
 }
 
-fn take(pool: &TestPool, topic: TopicKey, bytes: usize) -> Result<Charge, NoRoom> {
+fn take(pool: &TestPool, topic: TopicKey, bytes: usize) -> Result<Charge, AcquireError> {
     match pool.take(topic, bytes, || ())? {
-        Answer::Taken(charge) => Ok(charge),
-        Answer::Wait(waiting) => block_on(waiting),
+        Acquisition::Taken(charge) => Ok(charge),
+        Acquisition::Wait(waiting) => block_on(waiting),
     }
 }
 
-fn end(pool: &TestPool, answer: Result<Charge, NoRoom>) {
-    if let Ok(charge) = answer {
+fn release(pool: &TestPool, result: Result<Charge, AcquireError>) {
+    if let Ok(charge) = result {
         pool.give_back(charge);
     }
 }
@@ -66,24 +66,24 @@ fn assert_all_returned(pool: &TestPool, total: usize) {
     assert_eq!((usage.free, usage.waiting, oldest), (total, 0, None));
 }
 
-/// `give_up` runs while its bytes are being returned; the one behind has to get them all the same.
-fn model_of_giving_up(give_up: fn(&TestPool, Waiting<'_, (), ()>)) {
+/// Runs `give_up` while the memory is being returned. The next waiter must get that memory in every case.
+fn check_cancellation(give_up: fn(&TestPool, PendingAcquire<'_, (), ()>)) {
     ::loom::model(move || {
         let (pool, topic, all) = full(1);
         let first = {
             let pool = pool.clone();
             thread::spawn(move || {
                 let waiting = match pool.take(topic, 1, || ()) {
-                    Ok(Answer::Wait(waiting)) => waiting,
-                    Ok(Answer::Taken(charge)) => return pool.give_back(charge),
-                    Err(no_room) => panic!("{no_room:?}"),
+                    Ok(Acquisition::Wait(waiting)) => waiting,
+                    Ok(Acquisition::Taken(charge)) => return pool.give_back(charge),
+                    Err(error) => panic!("{error:?}"),
                 };
                 give_up(&pool, waiting);
             })
         };
         let second = {
             let pool = pool.clone();
-            thread::spawn(move || end(&pool, Ok(take(&pool, topic, 1).unwrap())))
+            thread::spawn(move || release(&pool, Ok(take(&pool, topic, 1).unwrap())))
         };
         pool.give_back(all);
         first.join().unwrap();
@@ -93,34 +93,34 @@ fn model_of_giving_up(give_up: fn(&TestPool, Waiting<'_, (), ()>)) {
 }
 
 #[test]
-fn one_who_is_dropped_as_its_turn_comes_loses_nothing() {
-    model_of_giving_up(|pool, waiting| {
+fn a_drop_that_races_with_the_grant_leaks_nothing() {
+    check_cancellation(|pool, waiting| {
         let mut waiting = pin!(waiting);
-        let bell = Waker::from(Arc::new(Bell(Notify::new())));
-        if let Poll::Ready(answer) = waiting.as_mut().poll(&mut Context::from_waker(&bell)) {
-            end(pool, answer);
+        let notify = Waker::from(Arc::new(NotifyWaker(Notify::new())));
+        if let Poll::Ready(result) = waiting.as_mut().poll(&mut Context::from_waker(&notify)) {
+            release(pool, result);
         }
     });
 }
 
 #[test]
-fn one_whose_deadline_comes_with_its_turn_loses_nothing() {
-    model_of_giving_up(|pool, waiting| match waiting.give_up() {
-        Ok(answer) => end(pool, answer),
+fn a_timeout_that_races_with_the_grant_leaks_nothing() {
+    check_cancellation(|pool, waiting| match waiting.give_up() {
+        Ok(result) => release(pool, result),
         Err(cause) => assert!(matches!(cause, Cause::Topic { .. } | Cause::Pool { .. })),
     });
 }
 
 #[test]
-fn a_wait_ends_with_the_pool_or_with_its_turn() {
+fn a_wait_ends_when_close_races_with_the_grant() {
     ::loom::model(|| {
         let (pool, topic, all) = full(1);
         let waiter = {
             let pool = pool.clone();
             thread::spawn(move || {
-                let answer = take(&pool, topic, 1);
-                assert!(!matches!(answer, Err(NoRoom::TooLarge { .. })));
-                end(&pool, answer);
+                let result = take(&pool, topic, 1);
+                assert!(!matches!(result, Err(AcquireError::TooLarge { .. })));
+                release(&pool, result);
             })
         };
         let closer = {
@@ -141,9 +141,9 @@ fn a_wait_ends_when_the_pool_becomes_too_small_for_it() {
         let waiter = {
             let pool = pool.clone();
             thread::spawn(move || {
-                let answer = take(&pool, topic, 2);
-                assert_ne!(answer, Err(NoRoom::Closed));
-                end(&pool, answer);
+                let result = take(&pool, topic, 2);
+                assert_ne!(result, Err(AcquireError::Closed));
+                release(&pool, result);
             })
         };
         let resizer = {
@@ -157,24 +157,24 @@ fn a_wait_ends_when_the_pool_becomes_too_small_for_it() {
     });
 }
 
-/// Leaves the line in one step and looks for a grant in none.
+/// A waiter that withdraws without checking for a grant must make the model fail.
 #[test]
 #[should_panic(expected = "bytes were lost")]
-fn the_model_finds_a_grant_that_nobody_looks_for() {
+fn the_model_finds_an_unclaimed_grant() {
     ::loom::model(|| {
         let part = |percent| Percent::new(percent).unwrap();
         let shares = Shares { topic_cap: part(100), cluster_floor: part(0), cluster_ceiling: part(100) };
-        let mut ledger = Ledger::new(1, 1, shares);
-        let topic = ledger.open();
-        let all = ledger.take(topic, 1).unwrap();
-        let place = ledger.enqueue(topic, 1, ());
-        let ledger = Arc::new(Mutex::new(ledger));
+        let mut accounting = PoolAccounting::new(1, 1, shares);
+        let topic = accounting.open();
+        let all = accounting.take(topic, 1).unwrap();
+        let id = accounting.enqueue(topic, 1, ());
+        let accounting = Arc::new(Mutex::new(accounting));
         let other = {
-            let ledger = ledger.clone();
-            thread::spawn(move || drop(ledger.lock().unwrap().withdraw(place)))
+            let accounting = accounting.clone();
+            thread::spawn(move || drop(accounting.lock().unwrap().withdraw(id)))
         };
-        drop(ledger.lock().unwrap().give_back(all));
+        drop(accounting.lock().unwrap().give_back(all));
         other.join().unwrap();
-        assert_eq!(ledger.lock().unwrap().free(), 1, "bytes were lost");
+        assert_eq!(accounting.lock().unwrap().free(), 1, "bytes were lost");
     });
 }

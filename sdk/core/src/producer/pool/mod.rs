@@ -1,33 +1,41 @@
-//! The buffer pool: one number of bytes that all sends share, and the line of those who wait for some.
+//! The buffer pool: a byte budget that all sends share, and the queue of sends that wait for it.
 //!
-//! [`Ledger`] is the accounting, without locks or wakers; [`Pool`] puts it behind a lock and lets futures and threads
-//! wait for their turn. Neither makes a thread or reads a clock.
+//! [`PoolAccounting`] does the accounting, without locks or wakers. [`BufferPool`] puts it behind a lock and lets tasks
+//! and threads wait. Neither starts a thread or reads a clock.
 //!
-//! Who may take how much:
-//! - All together: `total`. A request for more than could ever be served fails at once.
-//! - One topic: a share of it ([`Shares::topic_cap`]). A topic that has used it up keeps only its own senders waiting.
-//! - One cluster: at most [`Shares::cluster_ceiling`], and [`Shares::cluster_floor`] is kept for it. The sum of what
-//!   each cluster has, or of its floor where that is more, never exceeds the total. So a request that fits into the
-//!   unused rest of its cluster's floor, with nobody of its cluster before it, never waits for another's messages.
-//!   What lies above the floors is borrowed by whoever comes first.
+//! # Limits
+//! - The pool has `total` bytes. A request that could never be granted fails at once.
+//! - A topic may use up to [`Shares::topic_cap`]. A topic at its cap blocks only its own sends.
+//! - A cluster may use up to [`Shares::cluster_ceiling`], and [`Shares::cluster_floor`] is reserved for it. Summed over
+//!   all clusters, the greater of usage and floor never exceeds the total. So a request that fits in the unused part of
+//!   its cluster's floor, with no earlier request of that cluster waiting, never waits for another cluster. The memory
+//!   above the floors is shared first come, first served.
 //!
-//! Whose turn it is: the line is first in, first out. Nobody of a topic overtakes another of that topic; nobody of a
-//! cluster overtakes one who waits for the cluster's ceiling or for the pool; and nobody borrows while somebody before
-//! them waits for the pool, so a large request is not starved by small ones. Requests within the floor of another
-//! cluster go past it: they take nothing that it could have had.
+//! # Fairness
+//! The wait queue is FIFO. A request never overtakes one of the same topic, or one of the same cluster that waits for the
+//! ceiling or for the pool. No request takes shared memory while an earlier one waits for the pool, so small requests
+//! cannot starve a large one. Requests within another cluster's floor do overtake it, because it could not have used that
+//! memory.
 
+mod accounting;
 mod accounts;
-mod ledger;
-mod line;
+mod buffer_pool;
+mod error;
 #[cfg(all(test, loom))]
 mod loom;
 #[cfg(all(test, not(loom)))]
 mod oracle;
-mod shared;
 mod shares;
 
-pub use accounts::{ClusterUse, Level, TopicKey, Usage};
-pub use ledger::{Bound, Cause, Charge, Grant, Ledger, Outcome, Refusal, Shortage};
-pub use line::WaiterId;
-pub use shared::{Answer, NoRoom, Pool, Waiting};
+pub use accounting::{Grant, PoolAccounting, Rebalanced, Rejection};
+pub use accounts::{Charge, ClusterUse, Level, TopicKey, Usage, WaiterId};
+pub use buffer_pool::{Acquisition, BufferPool, PendingAcquire};
+pub use error::{AcquireError, Bound, Cause, TryAcquireError};
 pub use shares::{Percent, Shares};
+
+// Names of version 0.1.0.
+#[doc(hidden)]
+pub use self::{
+    AcquireError as NoRoom, Acquisition as Answer, BufferPool as Pool, PendingAcquire as Waiting,
+    PoolAccounting as Ledger, Rebalanced as Outcome, Rejection as Refusal, TryAcquireError as Shortage,
+};

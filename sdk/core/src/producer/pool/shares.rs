@@ -1,47 +1,47 @@
 //! How the pool is divided.
 
-/// A part of the pool in percent, 0 to 100.
+/// A percentage from 0 to 100.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Percent(u8);
 
 impl Percent {
-    /// `None` above 100.
+    /// Returns `None` above 100.
     pub const fn new(percent: u8) -> Option<Self> {
         if percent <= 100 { Some(Self(percent)) } else { None }
     }
 
-    /// This part of a number, rounded down.
+    /// Returns this percentage of `whole`, rounded down.
     pub fn of(self, whole: usize) -> usize {
         let percent = usize::from(self.0);
         whole / 100 * percent + whole % 100 * percent / 100
     }
 
-    /// The number, 0 to 100.
+    /// Returns the percentage as a number.
     pub fn value(self) -> u8 {
         self.0
     }
 }
 
-/// Parts of the pool: of a topic, and of a cluster.
+/// The shares of the pool for one topic and for one cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shares {
-    /// The most that one topic may have.
+    /// The most that one topic may use.
     pub topic_cap: Percent,
-    /// What is kept for each cluster in use. All floors together take half of the pool at most: with more clusters
-    /// than fit, each is kept an equal part of that half.
+    /// The share that is reserved for each cluster in use. All floors together take at most half of the pool: with
+    /// more clusters, each gets an equal part of that half.
     pub cluster_floor: Percent,
-    /// The most that one cluster may have.
+    /// The most that one cluster may use.
     pub cluster_ceiling: Percent,
 }
 
-/// The same in bytes, for one total and one number of clusters.
+/// [`Shares`] in bytes, for a given total and number of clusters.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
     pub(super) total: usize,
     pub(super) cap: usize,
     pub(super) ceiling: usize,
     pub(super) floor: usize,
-    /// All floors together.
+    /// The sum of all floors.
     pub(super) reserved: usize,
 }
 
