@@ -16,7 +16,7 @@ use crate::{
     config::ConfigError,
     consumer::Configured,
     engine::{Engine, Engines},
-    producer::{ProducerOptions, Producers, Resolver},
+    producer::{ProducerOptions, Producers},
     registry::{ZooKeeper, ZooKeeperOptions, port::SharedRegistry},
     routing::{Router, RoutingConfig},
     telemetry::{
@@ -297,7 +297,7 @@ impl ZmsBuilder {
         };
         let producers = Producers::start(Arc::clone(&engine), producer);
         let router = Router::start(Arc::clone(&registry), routing);
-        let resolver = Resolver::new(Arc::clone(&router), Arc::clone(&producers));
+        let resolver = producers.resolver(Arc::clone(&router));
         let dead_letters = DeadLetterSender::new(Arc::clone(&resolver));
         let subscriptions = Arc::new(Subscriptions::default());
         let statistics = match self.statistics {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::{
     consumer::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
     engine::FailureKind,
-    producer::{Demand, Resolver, SendError},
+    producer::{Demand, Producer, Resolver, SendError},
     routing::ResolveError,
 };
 
@@ -26,7 +26,7 @@ impl DeadLetterSender {
 impl DeadLetterSink for Arc<DeadLetterSender> {
     fn bury(&self, letter: DeadLetter, done: DeadLetterCallback) {
         let DeadLetter { topic, message } = letter;
-        match self.resolver.producer(topic.as_str(), Demand::Detached) {
+        match self.resolver.resolve(topic.as_str(), Demand::Detached).map(Producer::new) {
             Ok(producer) => producer.try_send_with(message, move |sent| {
                 done(sent.map(drop).map_err(|error| send_failed(&error)));
             }),

@@ -275,7 +275,7 @@ impl Inner {
     async fn leave_registry(self: &Arc<Self>, timeout: Duration) {
         let inner = Arc::clone(self);
         let leaving = tokio::spawn(async move {
-            inner.producers.all_at_rest().await;
+            inner.producers.flush().await;
             inner.registry.close().await;
         });
         // An unresponsive registry must not delay the close. The session expires by itself.

@@ -26,7 +26,7 @@ impl Zms {
     /// # Errors
     /// [`ResolveError`] if the topic does not resolve to a cluster within `resolve_timeout`.
     pub async fn producer(&self, topic: &str) -> Result<Producer, ResolveError> {
-        self.inner.resolver.open(&TopicName::new(topic)?).await
+        self.inner.resolver.open(&TopicName::new(topic)?).await.map(Producer::new)
     }
 
     /// Sends a message and waits for the broker's acknowledgement. The first send to a topic resolves it.
@@ -51,7 +51,13 @@ impl Zms {
         message: Message,
         callback: impl FnOnce(Result<Receipt, SendError>) + Send + 'static,
     ) {
-        match self.inner.resolver.producer_for(topic, slice::from_ref(&message), Demand::Detached).await {
+        match self
+            .inner
+            .resolver
+            .resolve_for(topic, slice::from_ref(&message), Demand::Detached)
+            .await
+            .map(Producer::new)
+        {
             Ok(producer) => producer.send_with(message, callback).await,
             Err(error) => callback(Err(SendError::unresolved(topic, error, message))),
         }
@@ -63,7 +69,7 @@ impl Zms {
     /// time. [`Status::sends`] counts the messages that are dropped or fail.
     pub fn send_oneway(&self, topic: &str, message: Message) {
         let Inner { resolver, producers, .. } = &*self.inner;
-        match resolver.producer(topic, Demand::Background) {
+        match resolver.resolve(topic, Demand::Background).map(Producer::new) {
             Ok(producer) => producer.send_oneway(message),
             Err(ResolveError::NotYet { .. }) => {
                 producers.drop_oneway(topic, &"too many topics are waiting for a route");
@@ -109,7 +115,7 @@ impl Zms {
             return producer.try_send(message);
         }
         // Starts the lookup. The message is not held: the caller may drop the result, and the topic may not exist.
-        let lookup = self.inner.resolver.producer(topic, Demand::Background);
+        let lookup = self.inner.resolver.resolve(topic, Demand::Background);
         let source = lookup.err().unwrap_or_else(|| ResolveError::NotYet { topic: topic.to_owned() });
         Err(SendError::unresolved(topic, source, message))
     }
@@ -229,7 +235,7 @@ impl Zms {
     /// Those of [`Producer::send_blocking`].
     pub fn send_blocking(&self, topic: &str, message: Message) -> Result<Receipt, SendError> {
         let message = may_block(topic, message)?;
-        match self.inner.resolver.producer_blocking(topic, slice::from_ref(&message)) {
+        match self.inner.resolver.resolve_blocking(topic, slice::from_ref(&message)).map(Producer::new) {
             Ok(producer) => producer.send_blocking(message),
             Err(error) => Err(SendError::unresolved(topic, error, message)),
         }
@@ -237,6 +243,6 @@ impl Zms {
 
     /// Returns the producer for a send whose caller awaits the result.
     async fn producer_for(&self, topic: &str, messages: &[Message]) -> Result<Producer, ResolveError> {
-        self.inner.resolver.producer_for(topic, messages, Demand::Awaited).await
+        self.inner.resolver.resolve_for(topic, messages, Demand::Awaited).await.map(Producer::new)
     }
 }

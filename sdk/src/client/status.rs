@@ -54,8 +54,8 @@ pub(super) fn metrics_sampler(inner: &Arc<Inner>) -> impl Fn() -> Option<Metrics
             session: *inner.registry.session().borrow(),
             routing: inner.router.inspect(),
             sends: inner.producers.stats(),
-            waited: inner.producers.waited(),
-            topics: inner.producers.figures(),
+            waited: inner.producers.wait_histograms(),
+            topics: inner.producers.topic_metrics(),
             members: inner.subscriptions.members().iter().map(member).collect(),
         })
     }

@@ -58,7 +58,7 @@ pub(super) fn client_sampler(
 ) -> ClientSampler {
     let (producers, subscriptions) = (Arc::downgrade(producers), Arc::downgrade(subscriptions));
     Box::new(move || {
-        let (topics, members) = (producers.upgrade()?.figures(), subscriptions.upgrade()?.members());
+        let (topics, members) = (producers.upgrade()?.topic_metrics(), subscriptions.upgrade()?.members());
         Some(Clients { topics, groups: members.iter().map(Ending::figures).collect() })
     })
 }

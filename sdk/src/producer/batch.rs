@@ -1,28 +1,28 @@
-//! Many messages by one call: one admission where they fit, results in order.
+//! Sends many messages in one call.
 
 use super::{
-    Producer,
-    buffer::quota::{AcquireError, BufferPermit},
-    handle::cost,
-    pipeline::{delivery::SendResult, topic::Denied},
+    buffer::{AcquireError, BufferPermit, footprint},
+    handle::Producer,
+    pipeline::SendResult,
     sending::Sending,
-    status::error::SendError,
+    status::SendError,
 };
 use crate::message::Message;
 
-/// What does not fit at once goes in parts of this much of what one topic may have: large enough to cost little for each
-/// message, small enough that a part waits for a part of what is in flight only.
-const PART: usize = 8;
+/// A batch that does not fit at once is sent in chunks of this fraction of the topic's share of the buffer. That amortizes
+/// the pool's lock, and a chunk waits for only a part of the records in flight.
+const CHUNK_DIVISOR: usize = 8;
 
 impl Producer {
-    /// Sends messages in this order, and waits for the results: one for each, in the same order. Much cheaper than as
-    /// many calls of [`send`](Self::send): one admission for all when there is room for them, else one for each part of
-    /// an eighth of what the topic may have of the buffer.
+    /// Sends messages in order, and returns one result for each, in the same order.
     ///
-    /// One that fails leaves the others alone, so that order is kept among those that arrive. But when a part finds no
-    /// room within `max_block`, or the handle is closed, the rest is refused at once with the same cause.
+    /// This is much cheaper than calling [`send`](Self::send) for each message. It acquires buffer memory once if the
+    /// whole batch fits, and otherwise in chunks of an eighth of the topic's share of the buffer.
     ///
-    /// Dropping the future sends no more; what had its room by then may still be sent.
+    /// A failed message does not affect the others, and those that arrive keep their order. But if a chunk gets no
+    /// memory within `max_block`, or the handle is closed, all remaining messages fail with the same cause.
+    ///
+    /// Dropping the future sends no further messages. Those that already have memory may still be sent.
     ///
     /// ```
     /// # async fn example(producer: zms_sdk::Producer) {
@@ -37,7 +37,7 @@ impl Producer {
     /// ```
     pub async fn send_batch(&self, messages: Vec<Message>) -> Vec<SendResult> {
         let mut results = Vec::with_capacity(messages.len());
-        for sending in self.accept_all(messages).await {
+        for sending in self.start_all(messages).await {
             results.push(match sending {
                 Ok(sending) => sending.await,
                 Err(error) => Err(error),
@@ -46,56 +46,56 @@ impl Producer {
         results
     }
 
-    async fn accept_all(&self, messages: Vec<Message>) -> Vec<Result<Sending, SendError>> {
+    async fn start_all(&self, messages: Vec<Message>) -> Vec<Result<Sending, SendError>> {
         let mut accepted = Vec::with_capacity(messages.len());
-        let all = messages.iter().map(cost).fold(0, usize::saturating_add);
+        let total = messages.iter().map(footprint).fold(0, usize::saturating_add);
         let mut rest = messages.into_iter();
-        if let Ok(room) = self.topic.account.try_take(all) {
-            self.accept_part(rest.by_ref(), room, &mut accepted);
+        if let Ok(permit) = self.try_acquire(total) {
+            self.start_chunk(rest.by_ref(), permit, &mut accepted);
             return accepted;
         }
         while !rest.as_slice().is_empty() {
-            let (count, bytes) = self.part(rest.as_slice());
-            match self.admit(bytes).await {
-                Ok(room) => self.accept_part(rest.by_ref().take(count), room, &mut accepted),
-                Err(Denied { no_room, waited }) => {
-                    // Too large concerns its message alone, or a part that a buffer made smaller does not hold any more.
-                    let concerned =
-                        if matches!(no_room, AcquireError::Ever { .. }) { count } else { rest.len() };
-                    let refused = rest.by_ref().take(concerned);
-                    accepted
-                        .extend(refused.map(|message| Err(self.refuse(no_room.clone(), message, waited))));
+            let (count, bytes) = self.next_chunk(rest.as_slice());
+            match self.acquire(bytes).await {
+                Ok(permit) => self.start_chunk(rest.by_ref().take(count), permit, &mut accepted),
+                Err(failure) => {
+                    // This affects only one oversized message, or one chunk if the buffer has just shrunk.
+                    let is_too_large = matches!(failure.error, AcquireError::TooLarge { .. });
+                    let count = if is_too_large { count } else { rest.len() };
+                    accepted.extend(
+                        rest.by_ref().take(count).map(|message| Err(self.reject(failure.clone(), message))),
+                    );
                 }
             }
         }
         accepted
     }
 
-    fn accept_part(
+    fn start_chunk(
         &self,
         messages: impl Iterator<Item = Message>,
-        mut room: BufferPermit,
+        mut permit: BufferPermit,
         accepted: &mut Vec<Result<Sending, SendError>>,
     ) {
-        let parcels = messages.map(|message| {
-            let own = room.split(cost(&message));
-            let (parcel, sending) = self.parcel(message, own);
+        let records = messages.map(|message| {
+            let part = permit.split(footprint(&message));
+            let (record, sending) = self.awaitable_record(message, part);
             accepted.push(Ok(sending));
-            parcel
+            record
         });
-        self.topic.submit_all(parcels.collect());
+        self.topic.submit_all(records.collect());
     }
 
-    /// How many of the messages go together, at least one, and their bytes.
-    fn part(&self, messages: &[Message]) -> (usize, usize) {
-        let limit = self.topic.core.pool.largest() / PART;
+    /// Returns the number of messages in the next chunk, which is at least one, and their size.
+    fn next_chunk(&self, messages: &[Message]) -> (usize, usize) {
+        let limit = self.topic.shared.pool.largest() / CHUNK_DIVISOR;
         let (mut count, mut bytes) = (0, 0_usize);
         for message in messages {
-            let with_it = bytes.saturating_add(cost(message));
-            if count > 0 && with_it > limit {
+            let next_size = bytes.saturating_add(footprint(message));
+            if count > 0 && next_size > limit {
                 break;
             }
-            (count, bytes) = (count + 1, with_it);
+            (count, bytes) = (count + 1, next_size);
         }
         (count, bytes)
     }

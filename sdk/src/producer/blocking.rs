@@ -1,25 +1,25 @@
-//! Sending without async.
+//! Sends from threads outside an async runtime.
 
 use tokio::{runtime::Handle, time::Instant};
 
 use super::{
-    Producer,
-    buffer::quota::{AcquireError, BufferPermit},
-    handle::cost,
-    pipeline::delivery::{SendResult, is_reporting},
-    status::error::{Returned, SendError},
+    buffer::{AcquireError, BufferPermit, footprint},
+    handle::{AcquireFailure, Producer},
+    pipeline::{SendResult, in_delivery_report},
+    status::{Returned, SendError},
 };
 use crate::message::Message;
 
 impl Producer {
-    /// Sends a message and keeps the calling thread until the cluster has acknowledged it: [`send`](Self::send) for code
-    /// without async, such as handlers of [`handle_blocking`](crate::Subscriber::handle_blocking). It waits as long, in
-    /// the same line. The runtime that the handle was connected on has to run meanwhile, on other threads.
+    /// Sends a message and blocks the thread until the cluster has acknowledged it.
     ///
-    /// A thread of an async runtime is never blocked: there it is refused at once, and so in callbacks of
-    /// [`send_with`](Self::send_with), whose thread has to report the result. Those of a runtime include those of
-    /// `spawn_blocking`, which cannot be told from the others; `Handle::current().block_on(producer.send(message))`
-    /// does on them.
+    /// This is [`send`](Self::send) for synchronous code, such as the handlers of
+    /// [`handle_blocking`](crate::Subscriber::handle_blocking). It has the same timeouts and waits in the same queue.
+    /// The handle's runtime must keep running on other threads.
+    ///
+    /// The call fails at once on a thread of an async runtime, and in a callback of [`send_with`](Self::send_with),
+    /// whose thread would have to deliver the result. Threads of `spawn_blocking` cannot be told from other runtime
+    /// threads; use `Handle::current().block_on(producer.send(message))` on them.
     ///
     /// ```
     /// # fn example(producer: zms_sdk::Producer) {
@@ -31,31 +31,31 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// As [`send`](Self::send), and [`AsyncThread`](SendError::AsyncThread) on a thread of an async runtime. The message
-    /// comes back unchanged, if it was not handed over.
+    /// The same as for [`send`](Self::send), and [`AsyncThread`](SendError::AsyncThread) on a thread of an async
+    /// runtime. The error returns the message unchanged if no client got it.
     pub fn send_blocking(&self, message: Message) -> SendResult {
         let message = may_block(self.topic.name.as_str(), message)?;
         let started = Instant::now();
-        match self.admit_blocking(cost(&message), started) {
-            Ok(room) => self.accept(message, room).wait(),
-            Err(no_room) => Err(self.refuse(no_room, message, started.elapsed())),
+        match self.acquire_blocking(footprint(&message), started) {
+            Ok(permit) => self.start_send(message, permit).wait(),
+            Err(error) => Err(self.reject(AcquireFailure { error, waited: started.elapsed() }, message)),
         }
     }
 
-    fn admit_blocking(&self, bytes: usize, started: Instant) -> Result<BufferPermit, AcquireError> {
-        let account = &self.topic.account;
-        match account.try_take(bytes) {
-            Err(AcquireError::InTime(_)) => {}
-            taken_or_never => return taken_or_never,
+    fn acquire_blocking(&self, bytes: usize, started: Instant) -> Result<BufferPermit, AcquireError> {
+        let quota = &self.topic.quota;
+        match quota.try_acquire(bytes) {
+            Err(AcquireError::Full(_)) => {}
+            result => return result,
         }
-        let _hurry = self.hurry(bytes);
-        account.take_blocking(bytes, started + self.topic.core.config.options.max_block)
+        let _waiting = self.begin_memory_wait(bytes);
+        quota.acquire_blocking(bytes, started + self.topic.shared.config.options.max_block)
     }
 }
 
-/// The message, on a thread that may wait.
+/// Returns the message if this thread may block on a send.
 pub(crate) fn may_block(topic: &str, message: Message) -> Result<Message, SendError> {
-    if Handle::try_current().is_ok() || is_reporting() {
+    if Handle::try_current().is_ok() || in_delivery_report() {
         return Err(SendError::AsyncThread { topic: topic.to_owned(), message: Returned::from(message) });
     }
     Ok(message)

@@ -1,113 +1,99 @@
-//! What services hold to send: cheap to clone, one topic.
+//! [`Producer`], the handle by which a service sends to one topic.
 
-use std::{
-    fmt,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{fmt, pin::pin, sync::atomic::Ordering, time::Duration};
 
-use bytes::Bytes;
-use tokio::sync::oneshot;
+use futures_util::FutureExt as _;
+use tokio::{sync::oneshot, time::Instant};
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
-    producer::pool::{Bound, Level},
+    producer::pool::{Bound, Cause, Level},
 };
 
 use super::{
-    buffer::quota::{AcquireError, BufferPermit},
-    pipeline::{
-        delivery::{PendingRecord, Reply, SendContext, SendResult},
-        first_route::RouteWait,
-        topic::{Denied, Topic},
-    },
+    buffer::{AcquireError, BufferPermit, footprint},
+    clients::FlushGuard,
+    pipeline::{PendingRecord, Reply, RouteWait, SendContext, SendResult},
     sending::Sending,
-    status::{
-        error::{Returned, SendError},
-        stats::Counters,
-    },
-    topics::topic_ref::TopicRef,
+    status::{Returned, SendError, WaitGuard},
+    topics::TopicRef,
 };
 use crate::{
-    engine::{COPIED, FailureKind},
     message::{Message, Receipt},
     trace,
 };
 
-/// Sends to one topic, wherever it lives now. A clone costs a reference count; all clones share everything.
+/// Sends messages to one topic, on whichever cluster the topic is routed to. Clones are cheap and share all state.
 ///
-/// Messages of one key arrive in the order of their sends by one task, also when the topic changes cluster, unless
-/// the old cluster stopped answering meanwhile (logged and counted).
+/// Messages with the same key arrive in the order in which one task sent them, even when the topic changes cluster. The
+/// exception is a switch away from a cluster that has stopped responding, which is logged and counted.
 #[derive(Clone)]
 pub struct Producer {
-    pub(crate) topic: TopicRef,
+    pub(super) topic: TopicRef,
 }
 
-/// Counted for each message beside its data: what it is kept in here and in the client library, and its result to come.
-/// As measured: see the test of memory.
-pub(crate) const OVERHEAD: usize = 704 + trace::COST;
-/// The same for each header.
-const OF_A_HEADER: usize = 160;
+/// A failure to acquire buffer memory, and the time spent waiting for it.
+#[derive(Clone)]
+pub(super) struct AcquireFailure {
+    pub(super) error: AcquireError,
+    pub(super) waited: Duration,
+}
 
 impl Producer {
-    pub(crate) fn new(topic: Arc<Topic>) -> Self {
-        Self { topic: TopicRef::Open(topic) }
+    pub(crate) fn new(topic: TopicRef) -> Self {
+        Self { topic }
     }
 
     /// Sends a message and waits for the cluster's acknowledgement.
     ///
-    /// Waits for room in the send buffer first, up to `max_block`. While the topic changes cluster the message waits,
-    /// up to the delivery timeout. Handed to a client, it has the delivery timeout once more.
+    /// The call first waits up to `max_block` for memory in the send buffer. While the topic changes cluster, the message
+    /// is held for up to the delivery timeout. That timeout starts again when the message is handed to a client.
     ///
-    /// Dropping the future before there is room sends nothing. Dropped later, the message may still be sent, and its
-    /// room stays taken until its delivery report.
+    /// If the future is dropped before it has memory, nothing is sent. If it is dropped later, the message may still be
+    /// sent, and keeps its memory until the delivery report.
     ///
     /// # Errors
-    /// [`SendError`]; it tells whether the message may have arrived, and gives it back if it was not handed over.
+    /// [`SendError`] tells whether the message may have arrived, and returns the message if no client got it.
     pub async fn send(&self, message: Message) -> Result<Receipt, SendError> {
-        match self.admit(cost(&message)).await {
-            Ok(room) => self.accept(message, room).await,
-            Err(Denied { no_room, waited }) => Err(self.refuse(no_room, message, waited)),
+        match self.acquire(footprint(&message)).await {
+            Ok(permit) => self.start_send(message, permit).await,
+            Err(failure) => Err(self.reject(failure, message)),
         }
     }
 
-    /// Sends a message and calls back with its result, exactly once, on the client's own thread: the callback must not
-    /// block. Its panics are caught and counted. Returns when there is room in the send buffer, which is the
-    /// back-pressure; a message refused calls back before it returns.
+    /// Sends a message and calls `callback` with the result, exactly once.
     ///
-    /// Dropping the future before there is room sends nothing and drops the callback uncalled.
+    /// The future completes when the message has memory in the send buffer, which provides backpressure. The callback runs
+    /// on the client's thread and must not block; its panics are caught and counted. If the message is not accepted, the
+    /// callback runs before the future completes.
+    ///
+    /// If the future is dropped before it has memory, nothing is sent and the callback is not called.
     pub async fn send_with(&self, message: Message, callback: impl FnOnce(SendResult) + Send + 'static) {
-        let admitted = self.admit(cost(&message)).await;
-        let core = &self.topic.core;
-        let reply = Reply::callback(callback, &core.callbacks);
-        match admitted {
-            Ok(room) => self.submit(message, room, reply),
-            Err(Denied { no_room, waited }) => {
-                reply.give(Err(self.refusal(no_room, message, waited)), &core.counters);
-            }
-        }
+        let permit = self.acquire(footprint(&message)).await;
+        self.submit_with_callback(message, permit, callback);
         if let TopicRef::Pending(request) = &self.topic {
             // A failed lookup has reached the callback when this returns.
             drop(Box::pin(request.finished()).await);
         }
     }
 
-    /// Sends a message if there is room at once, and wants no result. Never waits. Messages that are dropped or fail
-    /// are counted.
+    /// Sends a message without waiting and without reporting the result. The message is dropped if the send buffer is
+    /// full. Dropped and failed messages are counted.
     pub fn send_oneway(&self, message: Message) {
-        match self.topic.account.try_take(cost(&message)) {
-            Ok(room) => self.submit(message, room, Reply::Nobody),
-            Err(no_room) => {
-                let refusal = self.refusal(no_room, message, Duration::ZERO);
+        match self.try_acquire(footprint(&message)) {
+            Ok(permit) => self.topic.submit(self.record(message, permit, Reply::OneWay)),
+            Err(failure) => {
+                let error = self.buffer_error(failure, footprint(&message), message);
                 if !self.topic.drop_logged.swap(true, Ordering::Relaxed) {
-                    tracing::warn!(%refusal, "a one-way message was dropped; further ones are only counted");
+                    tracing::warn!(refusal = %error, "a one-way message was dropped; further ones are only counted");
                 }
-                Reply::Nobody.give(Err(refusal), &self.topic.core.counters);
+                Reply::OneWay.complete(Err(error), &self.topic.shared.counters);
             }
         }
     }
 
-    /// Sends a message if there is room at once; its result comes by the future returned, which may be dropped: the
-    /// message is sent all the same. Never waits, so it may be called anywhere, also on threads without async.
+    /// Sends a message if the send buffer has memory for it now, and returns a future for the result.
+    ///
+    /// This never waits, so it can be called from any thread. The message is sent even if the future is dropped.
     ///
     /// ```
     /// # async fn example(producer: zms_sdk::Producer) {
@@ -125,159 +111,168 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// [`SendError`] when it is not taken: the buffer is full ([`BufferFull`](SendError::BufferFull)), the message too
-    /// large, the handle closed, or no client can be opened. [`into_message`](SendError::into_message) gives it back
-    /// unchanged.
+    /// Fails if the buffer is full ([`BufferFull`](SendError::BufferFull)), the message is too large, the handle is
+    /// closed, or no client can be opened. [`into_message`](SendError::into_message) returns the message unchanged.
     pub fn try_send(&self, message: Message) -> Result<Sending, SendError> {
-        match self.topic.account.try_take(cost(&message)) {
-            Ok(room) => self.accept(message, room).unless_refused(),
-            Err(no_room) => Err(self.refuse(no_room, message, Duration::ZERO)),
+        match self.try_acquire(footprint(&message)) {
+            Ok(permit) => self.start_send(message, permit).unless_failed(),
+            Err(failure) => Err(self.reject(failure, message)),
         }
     }
 
-    /// Sends a message if there is room at once, and calls back as [`send_with`](Self::send_with) does. Never waits; a
-    /// message refused calls back before it returns.
+    /// Like [`send_with`](Self::send_with), but fails instead of waiting for memory.
     pub(crate) fn try_send_with(&self, message: Message, callback: impl FnOnce(SendResult) + Send + 'static) {
-        let reply = Reply::callback(callback, &self.topic.core.callbacks);
-        match self.topic.account.try_take(cost(&message)) {
-            Ok(room) => self.submit(message, room, reply),
-            Err(no_room) => {
-                let refusal = self.refusal(no_room, message, Duration::ZERO);
-                reply.give(Err(refusal), &self.topic.core.counters);
-            }
-        }
+        let permit = self.try_acquire(footprint(&message));
+        self.submit_with_callback(message, permit, callback);
     }
 
-    /// Waits until every message sent to the topic has its result and its callback has returned. That includes messages
-    /// held for the first route or a change of cluster, and sends made meanwhile. Each ends within its
-    /// delivery timeout, so this ends some time after the last send. Dropping the future changes nothing.
+    /// Waits until every message sent to the topic has its result and its callback has returned.
+    ///
+    /// That includes messages that are held for the first route or for a change of cluster, and messages that are sent
+    /// during the wait. The delivery timeout bounds each of them. Dropping the future has no effect on them.
     pub async fn flush(&self) {
-        if let Some(topic) = self.topic.in_use() {
-            topic.idle().await;
+        if let Some(pipeline) = self.topic.in_use() {
+            pipeline.flush().await;
         }
     }
 
-    /// The topic.
+    /// Returns the topic's name.
     pub fn topic(&self) -> &TopicName {
         self.topic.name()
     }
 
-    /// The cluster that the topic lives on now, as far as this handle knows. `None` before there is a route, and of a topic
-    /// beyond the first 100 of the handle before its first message: see [`Zms::producer`](crate::Zms::producer).
+    /// Returns the cluster that this handle currently sends the topic to.
+    ///
+    /// Returns `None` until there is a route. Topics beyond the handle's first 100 have none before their first message:
+    /// see [`Zms::producer`](crate::Zms::producer).
     pub fn cluster(&self) -> Option<ClusterName> {
         self.topic.in_use()?.cluster()
     }
 
-    /// Messages accepted and not yet reported, but for held ones.
+    /// Returns the number of messages that wait for their delivery report. Held messages are not included.
     pub fn in_flight(&self) -> usize {
-        self.topic.in_use().map_or(0, |topic| topic.gate.in_flight())
+        self.topic.in_use().map_or(0, |pipeline| pipeline.in_flight())
     }
 
-    /// Fetches the topic's metadata, so that the first send does not wait for it; bounded, and a failure is only
-    /// logged, for sends report it better.
-    pub(crate) async fn warm(&self) {
-        if let Some(active) = self.topic.active.load_full() {
-            self.topic.warm(&active).await;
+    /// Waits up to `max_block` for memory in the send buffer.
+    pub(super) async fn acquire(&self, bytes: usize) -> Result<BufferPermit, AcquireFailure> {
+        let mut started = None;
+        let deadline = || *started.insert(Instant::now()) + self.topic.shared.config.options.max_block;
+        let result = self.flushing_early(bytes, self.topic.quota.acquire(bytes, deadline)).await;
+        result.map_err(|error| AcquireFailure {
+            error,
+            waited: started.map_or(Duration::ZERO, |at| at.elapsed()),
+        })
+    }
+
+    pub(super) fn try_acquire(&self, bytes: usize) -> Result<BufferPermit, AcquireFailure> {
+        self.topic.quota.try_acquire(bytes).map_err(|error| AcquireFailure { error, waited: Duration::ZERO })
+    }
+
+    /// Awaits a request for memory. The clients are flushed early only if the first poll finds that it has to wait.
+    pub(super) async fn flushing_early<T>(&self, bytes: usize, request: impl Future<Output = T>) -> T {
+        let mut request = pin!(request);
+        if let Some(ready) = request.as_mut().now_or_never() {
+            return ready;
         }
+        let _waiting = self.begin_memory_wait(bytes);
+        request.await
     }
 
-    /// Waits for room, and has what lingers sent meanwhile.
-    pub(crate) async fn admit(&self, bytes: usize) -> Result<BufferPermit, Denied> {
-        self.patiently(bytes, self.topic.admit(bytes)).await
+    /// Counts a wait for memory, and flushes the clients whose records are in the way, until the guards are dropped.
+    pub(super) fn begin_memory_wait(&self, bytes: usize) -> (Vec<FlushGuard>, WaitGuard<'_>) {
+        let (shared, cause) = (&self.topic.shared, self.topic.quota.wait_cause(bytes));
+        let wait = shared.counters.waits.memory(&cause).wait();
+        let flushes = match cause {
+            Cause::Topic { .. } => self
+                .topic
+                .binding()
+                .iter()
+                .map(|binding| binding.lease.flush_early(&shared.runtime))
+                .collect(),
+            Cause::Cluster { cluster, .. } => shared.clients.flush_early(cluster.as_ref()),
+            _ => shared.clients.flush_early(None),
+        };
+        (flushes, wait)
     }
 
-    /// Sends a message that has its room.
-    pub(crate) fn accept(&self, message: Message, room: BufferPermit) -> Sending {
-        let (parcel, sending) = self.parcel(message, room);
-        self.topic.submit(parcel);
+    /// Submits a message that has its memory.
+    pub(super) fn start_send(&self, message: Message, permit: BufferPermit) -> Sending {
+        let (record, sending) = self.awaitable_record(message, permit);
+        self.topic.submit(record);
         sending
     }
 
-    /// A message that has its room, and its result to come.
-    pub(crate) fn parcel(&self, message: Message, room: BufferPermit) -> (PendingRecord, Sending) {
-        let (caller, result) = oneshot::channel();
-        (self.pack(message, room, Reply::Future(caller)), Sending::new(result, self.clone()))
-    }
-
-    fn submit(&self, message: Message, room: BufferPermit, reply: Reply) {
-        self.topic.submit(self.pack(message, room, reply));
-    }
-
-    fn pack(&self, mut message: Message, room: BufferPermit, reply: Reply) -> PendingRecord {
-        let trace = trace::SendSpan::begin(self.topic.name.as_str(), &mut message);
-        let mut parcel = PendingRecord::new(message, SendContext::new(room, reply, trace));
-        if let TopicRef::Pending(request) = &self.topic {
-            parcel.route_wait =
-                Some(Box::new(RouteWait::new(request.last_attempt, &self.topic.core.counters)));
-        }
-        parcel
-    }
-
-    /// Counts a message that was not taken; what its sender learns.
-    pub(crate) fn refuse(&self, no_room: AcquireError, message: Message, waited: Duration) -> SendError {
-        Counters::count(&self.topic.core.counters.not_sent);
-        self.refusal(no_room, message, waited)
-    }
-
-    fn refusal(&self, no_room: AcquireError, message: Message, waited: Duration) -> SendError {
-        let size = cost(&message);
-        self.no_room(no_room, size, message, waited)
-    }
-
-    /// What its sender learns when there was no room for so many bytes. Counts as a failure of the topic.
-    pub(crate) fn no_room(
+    fn submit_with_callback(
         &self,
-        no_room: AcquireError,
-        size: usize,
         message: Message,
-        waited: Duration,
-    ) -> SendError {
-        self.topic.figures.fail();
-        let (topic, cluster) = (self.topic.name.clone(), self.topic.cluster());
-        let message = Returned::from(message);
-        match no_room {
+        permit: Result<BufferPermit, AcquireFailure>,
+        callback: impl FnOnce(SendResult) + Send + 'static,
+    ) {
+        let shared = &self.topic.shared;
+        let reply = Reply::callback(callback, &shared.callbacks);
+        match permit {
+            Ok(permit) => self.topic.submit(self.record(message, permit, reply)),
+            Err(failure) => {
+                reply.complete(
+                    Err(self.buffer_error(failure, footprint(&message), message)),
+                    &shared.counters,
+                );
+            }
+        }
+    }
+
+    pub(super) fn awaitable_record(
+        &self,
+        message: Message,
+        permit: BufferPermit,
+    ) -> (PendingRecord, Sending) {
+        let (caller, result) = oneshot::channel();
+        (self.record(message, permit, Reply::Future(caller)), Sending::new(result, self.topic.clone()))
+    }
+
+    fn record(&self, mut message: Message, permit: BufferPermit, reply: Reply) -> PendingRecord {
+        let trace = trace::SendSpan::begin(self.topic.name.as_str(), &mut message);
+        let mut record = PendingRecord::new(message, SendContext::new(permit, reply, trace));
+        if let TopicRef::Pending(request) = &self.topic {
+            record.route_wait =
+                Some(Box::new(RouteWait::new(request.last_attempt, &self.topic.shared.counters)));
+        }
+        record
+    }
+
+    /// Counts a message that got no memory as not sent, and returns its error.
+    pub(super) fn reject(&self, failure: AcquireFailure, message: Message) -> SendError {
+        self.topic.shared.counters.not_sent.increment();
+        self.buffer_error(failure, footprint(&message), message)
+    }
+
+    /// Builds the error for a failed request of `size` bytes, and counts it in the topic's metrics.
+    pub(super) fn buffer_error(&self, failure: AcquireFailure, size: usize, message: Message) -> SendError {
+        self.topic.meter.record_failure();
+        let (topic, cluster, message) =
+            (self.topic.name.clone(), self.topic.cluster(), Returned::from(message));
+        match failure.error {
             AcquireError::Closed => SendError::Closed { topic, cluster, message },
-            AcquireError::Ever { limit, bound } => {
+            AcquireError::TooLarge { limit, bound } => {
                 let limited_by = match bound {
-                    Bound::Topic => {
-                        "the part of the send buffer that one topic may have; raise `buffer` or `topic_cap`"
-                    }
+                    Bound::Topic => "one topic's share of the send buffer; raise `buffer` or `topic_cap`",
                     Bound::Cluster => {
-                        "the part of the send buffer that one cluster may have; raise `buffer` or `cluster_ceiling`"
+                        "one cluster's share of the send buffer; raise `buffer` or `cluster_ceiling`"
                     }
                     Bound::Pool => {
-                        "the send buffer less what is kept for other clusters; raise `buffer`, or lower `cluster_floor`"
+                        "the send buffer minus other clusters' floors; raise `buffer`, or lower `cluster_floor`"
                     }
                 };
                 SendError::TooLarge { topic, cluster, size, limit, limited_by, message }
             }
-            AcquireError::InTime(cause) => {
-                let Level { total, free, topic_cap } = self.topic.core.pool.level();
-                let cause = Box::new(cause);
+            AcquireError::Full(cause) => {
+                let Level { total, free, topic_cap } = self.topic.shared.pool.level();
+                let (cause, waited) = (Box::new(cause), failure.waited);
                 SendError::BufferFull { topic, cluster, size, cause, total, topic_cap, free, waited, message }
             }
         }
     }
-
-    /// For a result that got lost with its sender: only a crash inside the client does that.
-    pub(crate) fn no_result(&self) -> SendError {
-        let topic = self.topic.name.clone();
-        let Some(cluster) = self.topic.cluster() else {
-            return SendError::Closed { topic, cluster: None, message: Returned::default() };
-        };
-        let reason = "the client dropped the send".to_owned();
-        SendError::Unknown { topic, cluster, partition: None, kind: FailureKind::Other, reason }
-    }
-}
-
-/// What a message takes of the send buffer: about what it takes of memory until its report. Key and headers are there
-/// twice, for the client library copies them; the payload of a small one too.
-pub(crate) fn cost(message: &Message) -> usize {
-    let size = message.size();
-    let payload = message.payload.as_ref().map_or(0, Bytes::len);
-    let copied = if size > COPIED { size - payload } else { size };
-    let beside = OVERHEAD + OF_A_HEADER * message.headers.len();
-    size.saturating_add(copied).saturating_add(beside)
 }
 
 impl fmt::Debug for Producer {

@@ -1,15 +1,25 @@
-//! Sending by topic name.
+//! Sends messages to a topic by name.
 //!
-//! A send counts itself in its topic's gate, reads the route, and hands its message to the client of the route's
-//! cluster; the delivery report ends the count, returns the room in the buffer, and gives the caller the result. When
-//! the route changes to another client, new sends are held until those on the old one have their reports.
+//! A send acquires memory from the send buffer and submits its record to the topic's pipeline, which hands it to the client
+//! of the current cluster. The delivery report releases the memory and completes the send. When the route changes to
+//! another client, new records are held until the old client has reported all of its own.
+
+// Each module imports only those below it:
+//
+// handle, batch, ...  `Producer` and its ways to send; `Producers`, which owns the rest
+// topics              the table of topics, and the lookup of a topic's first route
+// cutover             changes of route, and the producer's part in a migration
+// pipeline            the data path of one topic; knows nothing of migrations
+// clients             the cache of Kafka clients
+// buffer              the send buffer
+// options             configuration; the only module that names librdkafka properties
+// status              errors and statistics
 
 mod batch;
 mod blocking;
 mod buffer;
 mod clients;
 mod cutover;
-mod flush;
 mod handle;
 mod inspection;
 mod options;
@@ -22,32 +32,26 @@ mod tests;
 mod topics;
 mod written;
 
-pub(crate) use self::options::keys::KEYS;
-pub(crate) use self::status::topic_metrics::TopicMetrics;
-pub(crate) use self::topics::resolver::{Demand, Resolver};
-pub(crate) use blocking::may_block;
-pub(crate) use producers::Producers;
 pub use zms_core::producer::pool::Cause as FullCause;
 
+pub(crate) use self::{
+    blocking::may_block,
+    options::KEYS,
+    producers::Producers,
+    status::TopicMetrics,
+    topics::{Demand, Resolver},
+};
 pub use self::{
-    options::{
-        builder::{ProducerConfig, ProducerOptions},
-        error::ProducerConfigError,
-        profile::Profile,
-    },
-    status::error::{Returned, SendOutcome},
+    options::{ProducerConfig, ProducerConfigError, ProducerOptions, Profile},
+    status::{Returned, SendOutcome},
 };
 // Documented at the crate root or in `status`.
 #[doc(hidden)]
 pub use self::{
     handle::Producer,
-    options::limits::{Limits, check_overrides, limits},
+    options::{Limits, check_overrides, limits},
     sending::Sending,
-    status::{
-        error::SendError,
-        stats::{ClientStats, ClusterUse, HeldTopic, PoolStats, ProducerStats},
-        waits::{SendWaits, WaitTimes},
-    },
+    status::{ClientStats, ClusterUse, HeldTopic, PoolStats, ProducerStats, SendError, SendWaits, WaitTimes},
 };
 #[doc(inline)]
 pub use crate::engine::FailureKind;

@@ -1,16 +1,13 @@
-//! All producers of one handle.
+//! The producer side of a handle: receives routes, reports status, and shuts down.
 
 use std::{
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use tokio::{
-    sync::{Notify, oneshot, watch},
-    time::{Instant, sleep, sleep_until, timeout, timeout_at},
+    sync::{oneshot, watch},
+    time::{Instant, sleep_until, timeout_at},
 };
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
@@ -23,255 +20,207 @@ use zms_core::{
 };
 
 use super::{
-    buffer::quota::Pool,
-    clients::cache::{ClientCache, OVERTIME},
+    clients::CLOSE_GRACE,
     handle::Producer,
     inspection,
-    options::{builder::ProducerConfig, error::ProducerConfigError, validate::check_largest},
-    pipeline::{
-        delivery::PooledCompletion,
-        hold::HoldReason,
-        topic::{ProducerShared, Topic},
-    },
-    status::{
-        stats::{Counters, ProducerStats},
-        topic_metrics::TopicMetrics,
-    },
-    topics::{recreation, table::TopicTable},
+    options::{ProducerConfig, ProducerConfigError, check_max_message},
+    pipeline::{HoldReason, ProducerShared, TopicPipeline},
+    status::{ProducerStats, TopicMetrics},
+    topics::{Resolver, TopicRef, TopicTable, detect_recreation, maintain},
 };
-use crate::routing::sink::TopicSink;
-use crate::{engine::Engine, registry::port::BoxFuture, routing::MigrationWriter};
+use crate::{
+    engine::Engine,
+    registry::port::BoxFuture,
+    routing::{MigrationWriter, Router, sink::TopicSink},
+};
 
-/// The producers of one handle: topics by name, the clients that they share, the buffer in front of them.
+/// How long after its deadline `close` returns, even if a client is still closing in the background.
+const CLOSE_OVERRUN: Duration = Duration::from_millis(2_500);
+
+/// Owns the topics of one handle, and the clients and send buffer that they share.
 ///
-/// Routes come in by [`TopicSink::adopt`]; sends go out by [`lookup`](Self::lookup). Dropped without
-/// [`close`](Self::close), it closes its clients in the background.
+/// Routes arrive through [`TopicSink`]. If this is dropped without [`close`](Self::close), the clients are closed in the
+/// background.
 pub(crate) struct Producers {
-    pub(crate) core: Arc<ProducerShared>,
-    pub(crate) topics: Arc<TopicTable>,
+    pub(super) shared: Arc<ProducerShared>,
+    topics: Arc<TopicTable>,
+    /// The earliest deadline that a call of `close` has asked for.
+    close_deadline: watch::Sender<Option<Instant>>,
+    /// Set to the number of failed records when closing has finished.
     closed: watch::Sender<Option<usize>>,
-    closing: AtomicBool,
-    /// By when a close has to end: the earliest that was asked for.
-    deadline: watch::Sender<Option<Instant>>,
 }
 
-/// How often clients are looked at, and the least time between two replacements.
-const CARE: Duration = Duration::from_secs(1);
-/// How long after its deadline a close that gets no answer from its clients is left to the background.
-const UNANSWERED: Duration = Duration::from_millis(2_500);
-/// For at least this long it is known how far clusters have acknowledged: longer than a broker waits for a follower that lags
-/// behind, which is what keeps acknowledged messages from readers.
-const ACKED: Duration = Duration::from_secs(120);
-/// How often a topic whose client cannot be opened is tried again, in rounds of [`CARE`].
-const RETRY_ROUNDS: u64 = 5;
-
 impl Producers {
-    /// Starts on the current runtime, which also runs its background work.
+    /// Starts the background tasks on the current runtime.
     pub(crate) fn start(engine: Arc<dyn Engine>, config: ProducerConfig) -> Arc<Self> {
-        let counters = Arc::new(Counters::default());
-        let (slips, callbacks) = PooledCompletion::spares();
-        let core = Arc::new(ProducerShared {
-            pool: Arc::new(Pool::new(config.options.buffer, config.options.block_size, config.shares)),
-            clients: ClientCache::new(
-                engine,
-                config.options.client_id.clone().unwrap_or_default(),
-                counters.clone(),
-            ),
-            counters,
-            slips: Arc::new(slips),
-            callbacks: Arc::new(callbacks),
-            attention: Arc::default(),
-            released: Notify::new(),
-            first_use: Arc::default(),
-            runtime: tokio::runtime::Handle::current(),
-            config,
-        });
-        let topics = Arc::new(TopicTable::new());
-        core.runtime.spawn(care(core.attention.clone(), Arc::downgrade(&core), Arc::downgrade(&topics)));
-        core.runtime.spawn(recreation::monitor(core.first_use.clone(), Arc::downgrade(&topics)));
-        let (closed, deadline) = (watch::Sender::new(None), watch::Sender::new(None));
-        Arc::new(Self { core, topics, closed, closing: false.into(), deadline })
+        let shared = Arc::new(ProducerShared::new(engine, config));
+        let topics = Arc::new(TopicTable::new(shared.clone()));
+        shared.runtime.spawn(maintain(shared.client_failed.clone(), Arc::downgrade(&topics)));
+        shared.runtime.spawn(detect_recreation(shared.metadata_fetched.clone(), Arc::downgrade(&topics)));
+        Arc::new(Self {
+            shared,
+            topics,
+            close_deadline: watch::Sender::new(None),
+            closed: watch::Sender::new(None),
+        })
     }
 
-    /// The producer of a topic that has a route; takes no lock and allocates nothing.
+    /// Creates a resolver that has `router` deliver its routes here.
+    pub(crate) fn resolver(self: &Arc<Self>, router: Arc<Router>) -> Arc<Resolver> {
+        Resolver::new(router, self.clone(), self.topics.clone())
+    }
+
+    /// Returns the producer of a topic that has a route. Takes no lock and does not allocate.
     pub(crate) fn lookup(&self, topic: &str) -> Option<Producer> {
-        self.topics.find(topic).filter(|topic| topic.has_route()).map(Producer::new)
+        self.topics.get_routed(topic).map(TopicRef::Resolved).map(Producer::new)
     }
 
-    /// Returns the topic, adding it without a route if it is new.
-    pub(crate) fn topic(&self, name: &TopicName) -> Arc<Topic> {
-        self.topics.find_or_add(name, || Topic::new(name.clone(), self.core.clone()))
-    }
-
-    pub(crate) fn is_closing(&self) -> bool {
-        self.closing.load(Ordering::Acquire)
-    }
-
-    /// Takes no more messages, sends held ones if their routes open in time, flushes all clients in parallel, and
-    /// ends what is left. When it returns every send has its result; the number given up.
-    ///
-    /// Senders that wait for room end at once. A second call waits for the same end; of several limits the earliest
-    /// holds. Dropping the future does not stop the closing. When the runtime that this was started on has gone, the
-    /// caller's takes its place.
-    pub(crate) async fn close(self: &Arc<Self>, limit: Duration) -> usize {
-        let deadline = Instant::now() + limit;
-        self.deadline
-            .send_modify(|earliest| *earliest = Some(earliest.map_or(deadline, |it| it.min(deadline))));
-        let closing = async {
-            if self.closing.swap(true, Ordering::AcqRel) {
-                self.core.clients.hasten(limit);
-            } else if self.core.runtime.spawn(self.clone().shut_down()).await.is_err() {
-                self.clone().shut_down().await;
-            }
-            let mut closed = self.closed.subscribe();
-            closed.wait_for(Option::is_some).await.map_or(0, |given_up| given_up.unwrap_or(0))
-        };
-        timeout_at(deadline + UNANSWERED, closing).await.unwrap_or_else(|_| self.unfinished())
-    }
-
-    /// Counts a one-way message that never reached its topic's producer; logs the first.
+    /// Counts a one-way message that never reached its topic's producer, and logs the first one.
     pub(crate) fn drop_oneway(&self, topic: &str, reason: &dyn std::fmt::Display) {
-        Counters::count(&self.core.counters.dropped_oneway);
-        self.core.counters.log_unrouted_oneway(topic, reason);
+        self.shared.counters.dropped_oneway.increment();
+        self.shared.counters.log_unrouted_oneway(topic, reason);
     }
 
     pub(crate) fn stats(&self) -> ProducerStats {
-        inspection::stats(&self.core, &self.topics)
+        inspection::stats(&self.topics)
     }
 
-    /// What the sends of each topic have come to, where there were any.
-    pub(crate) fn figures(&self) -> Vec<TopicMetrics> {
-        self.topics.all().iter().filter_map(|topic| topic.figures()).collect()
+    /// Returns the metrics of each topic that has a route and at least one completed send.
+    pub(crate) fn topic_metrics(&self) -> Vec<TopicMetrics> {
+        let metrics =
+            |pipeline: &Arc<TopicPipeline>| pipeline.meter.snapshot(&pipeline.active().as_ref()?.route);
+        self.topics.pipelines().iter().filter_map(metrics).collect()
     }
 
-    /// How long sends have waited, by what for.
-    pub(crate) fn waited(&self) -> Vec<(&'static str, HistogramSnapshot)> {
-        self.core.counters.waits.counted()
+    /// Returns a histogram for each kind of wait.
+    pub(crate) fn wait_histograms(&self) -> Vec<(&'static str, HistogramSnapshot)> {
+        self.shared.counters.waits.histograms()
     }
 
     /// Describes each topic that keeps its previous client because the settings in the registry do not work.
     pub(crate) fn rejected_edits(&self) -> Vec<String> {
-        let describe = |topic: &Arc<Topic>| {
-            let rejected = topic.rejected();
+        let edits = self.topics.cutovers().into_iter().filter_map(|cutover| {
+            let reason = cutover.connector.rejection_reason()?;
             Some(format!(
-                "topic {}: the producer keeps its previous settings: {}",
-                topic.name,
-                rejected.as_ref()?.reason
+                "topic {}: the producer keeps its previous settings: {reason}",
+                cutover.pipeline.name
             ))
-        };
-        self.topics.all().iter().filter_map(describe).collect()
+        });
+        edits.collect()
     }
 
-    /// Topics for which no client can be opened, with their cluster and the reason.
+    /// Returns the topics for which no client can be opened, with their cluster and the reason.
     pub(crate) fn unusable(&self) -> Vec<(TopicName, ClusterName, String)> {
-        let unusable = |topic: Arc<Topic>| match topic.why() {
-            HoldReason::Unusable { cluster, reason } => Some((topic.name.clone(), cluster, reason)),
+        let unusable = |pipeline: &Arc<TopicPipeline>| match pipeline.hold_reason() {
+            HoldReason::Unusable { cluster, reason } => Some((pipeline.name.clone(), cluster, reason)),
             _ => None,
         };
-        self.topics.all().into_iter().filter_map(unusable).collect()
+        self.topics.pipelines().iter().filter_map(unusable).collect()
     }
 
-    /// Changes the total of the send buffer while everything runs. Made smaller, it takes effect as reports come in;
-    /// senders who wait for more than there can ever be now learn it at once.
+    /// Resizes the send buffer. A reduction takes effect as delivery reports release memory. Waiting sends that can no
+    /// longer fit fail at once.
     pub(crate) fn resize_buffer(&self, bytes: usize) -> Result<(), ProducerConfigError> {
-        let options = &self.core.config.options;
+        let options = &self.shared.config.options;
         options.check_buffer(bytes)?;
-        let share = options.share(bytes)?;
-        for topic in self.topics.all() {
-            if let Some(active) = &*topic.active.load() {
-                // Registry entries may allow larger messages than this handle's own settings.
-                check_largest(active.bounds.max_message, share)?;
-            }
+        let share = options.topic_share(bytes)?;
+        for active in self.topics.pipelines().iter().filter_map(|pipeline| pipeline.active_owned()) {
+            // Registry entries may allow larger messages than this handle's own settings.
+            check_max_message(active.limits.max_message, share)?;
         }
-        self.core.pool.resize(bytes);
+        self.shared.pool.resize(bytes);
         Ok(())
     }
 
-    /// Boxes kept for the next messages.
-    #[cfg(test)]
-    pub(crate) fn spare_slips(&self) -> usize {
-        self.core.slips.count()
+    /// Waits until no topic has a record in flight or held.
+    pub(crate) async fn flush(&self) {
+        for pipeline in self.topics.pipelines() {
+            pipeline.flush().await;
+        }
+    }
+
+    /// Stops accepting messages, sends the held ones if their topics are released in time, flushes all clients in
+    /// parallel, and fails the rest. Returns the number of failed records. Every send has its result by then.
+    ///
+    /// Sends that wait for buffer memory fail at once. A second call waits for the same shutdown, and the earliest
+    /// deadline applies. Dropping the future does not stop the shutdown. If the handle's runtime is gone, the shutdown
+    /// runs on the caller's.
+    pub(crate) async fn close(self: &Arc<Self>, timeout: Duration) -> usize {
+        let deadline = Instant::now() + timeout;
+        self.close_deadline
+            .send_modify(|earliest| *earliest = Some(earliest.map_or(deadline, |it| it.min(deadline))));
+        let closing = async {
+            if self.shared.is_closing.swap(true, Ordering::AcqRel) {
+                self.shared.clients.shorten_close(timeout);
+            } else if self.shared.runtime.spawn(self.clone().shut_down()).await.is_err() {
+                self.clone().shut_down().await;
+            }
+            let mut closed = self.closed.subscribe();
+            closed.wait_for(Option::is_some).await.map_or(0, |failed| failed.unwrap_or(0))
+        };
+        timeout_at(deadline + CLOSE_OVERRUN, closing).await.unwrap_or_else(|_| self.incomplete())
     }
 
     async fn shut_down(self: Arc<Self>) {
-        self.seal();
-        self.held_sends_have_gone().await;
-        let held: usize = self.topics.all().iter().map(|topic| topic.close_held()).sum();
-        let given_up =
-            held + self.core.clients.close(|| self.deadline.borrow().unwrap_or_else(Instant::now)).await;
+        let deadline = || self.close_deadline.borrow().unwrap_or_else(Instant::now);
+        self.stop_accepting();
+        self.wait_for_held().await;
+        let failed = self.abort_held() + self.shared.clients.close(deadline).await;
         // Callbacks of held messages and of replaced clients run on other threads.
-        let deadline = self.deadline.borrow().unwrap_or_else(Instant::now);
-        let _late = timeout_at(deadline + OVERTIME, self.all_at_rest()).await;
-        self.closed.send_replace(Some(given_up));
+        let _late = timeout_at(deadline() + CLOSE_GRACE, self.flush()).await;
+        self.closed.send_replace(Some(failed));
     }
 
-    /// Held sends may wait for their route for most of the time; the rest is for the flush.
-    async fn held_sends_have_gone(&self) {
-        let began = Instant::now();
-        let mut deadline = self.deadline.subscribe();
-        let nothing_held = self.nothing_held();
-        tokio::pin!(nothing_held);
+    /// Gives held records three quarters of the close timeout to be released. The rest is for flushing the clients.
+    async fn wait_for_held(&self) {
+        let start = Instant::now();
+        let mut deadline = self.close_deadline.subscribe();
+        let none_held = self.shared.wait_none_held();
+        tokio::pin!(none_held);
         loop {
-            let end = deadline.borrow_and_update().unwrap_or(began);
+            let end = deadline.borrow_and_update().unwrap_or(start);
             tokio::select! {
-                () = &mut nothing_held => return,
-                () = sleep_until(end - end.saturating_duration_since(began) / 4) => return,
-                // An earlier one; its sender lives as long as this.
+                () = &mut none_held => return,
+                () = sleep_until(end - end.saturating_duration_since(start) / 4) => return,
+                // Cannot fail: `self` owns the sender.
                 _ = deadline.changed() => {}
             }
         }
     }
 
-    /// Ends when nothing is in flight or held any more, on any client.
-    pub(crate) async fn all_at_rest(&self) {
-        for topic in self.topics.all() {
-            topic.idle().await;
-        }
-    }
-
-    /// Messages accepted that have no result yet.
-    fn unfinished(&self) -> usize {
-        let in_flight: usize = self.topics.all().iter().map(|topic| topic.gate.in_flight()).sum();
-        in_flight + self.core.counters.held_now.load(Ordering::Acquire)
-    }
-
-    fn seal(&self) {
-        self.core.pool.close();
+    fn stop_accepting(&self) {
+        self.shared.pool.close();
         self.topics.close();
     }
 
-    async fn nothing_held(&self) {
-        loop {
-            let released = self.core.released.notified();
-            tokio::pin!(released);
-            released.as_mut().enable();
-            if self.core.counters.held_now.load(Ordering::Acquire) == 0 {
-                return;
-            }
-            released.await;
-        }
+    fn abort_held(&self) -> usize {
+        self.topics.pipelines().iter().map(|pipeline| pipeline.abort()).sum()
     }
-}
 
-impl Producers {
-    fn follow(
+    /// Returns the number of accepted records that have no result yet.
+    fn incomplete(&self) -> usize {
+        let in_flight: usize = self.topics.pipelines().iter().map(|pipeline| pipeline.in_flight()).sum();
+        in_flight + self.shared.counters.held_now.load(Ordering::Acquire)
+    }
+
+    /// Adopts a route on a task of its own, so that a change that has started is finished even if the router stops waiting.
+    fn spawn_adoption(
         &self,
         route: Arc<TopicRoute>,
-        voice: Option<Arc<dyn MigrationWriter>>,
+        writer: Option<Arc<dyn MigrationWriter>>,
     ) -> BoxFuture<'static, ()> {
-        let topic = self.topic(&route.topic);
-        // On a task of its own: a change half made must be finished, also when nobody waits for it any more.
-        let (waits, waiting) = oneshot::channel();
-        let adopting = self.core.runtime.spawn(topic.adopt(route, voice, waits));
+        let (busy, ready_for_next) = oneshot::channel();
+        let adoption =
+            self.shared.runtime.spawn(self.topics.get_or_insert(&route.topic).adopt(route, writer, busy));
         Box::pin(async move {
             tokio::select! {
                 biased;
-                adopted = adopting => {
+                adopted = adoption => {
                     if let Err(error) = adopted {
                         tracing::error!(%error, "adopting a route failed");
                     }
                 }
-                _ = waiting => {}
+                _ = ready_for_next => {}
             }
         })
     }
@@ -279,41 +228,40 @@ impl Producers {
 
 impl TopicSink for Producers {
     fn registration(&self) -> RegistrationData {
-        let limit = self.core.config.settings.bounds.delivery_timeout;
+        let timeout = self.shared.config.delivery_timeout();
         RegistrationData {
             proto: PROTO,
-            delivery_timeout_ms: u64::try_from(limit.as_millis()).unwrap_or(u64::MAX),
+            delivery_timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
             ..RegistrationData::new(Role::Producer)
         }
     }
 
     fn adopt(self: Arc<Self>, route: Arc<TopicRoute>) -> BoxFuture<'static, ()> {
-        self.follow(route, None)
+        self.spawn_adoption(route, None)
     }
 
     fn adopt_with_writer(
         self: Arc<Self>,
         route: Arc<TopicRoute>,
-        voice: Arc<dyn MigrationWriter>,
+        writer: Arc<dyn MigrationWriter>,
     ) -> BoxFuture<'static, ()> {
-        self.follow(route, Some(voice))
+        self.spawn_adoption(route, Some(writer))
     }
 
     fn abandon(&self, topic: &TopicName) {
-        if let Some(topic) = self.topics.find(topic.as_str()) {
-            topic.close();
-            topic.close_held();
+        if let Some(pipeline) = self.topics.get(topic.as_str()) {
+            pipeline.abort();
         }
     }
 
     fn wait_idle(self: Arc<Self>, topic: &TopicName) -> BoxFuture<'static, ()> {
         // Without a route nothing is in flight, and held messages wait for a later registration.
-        let topic = self.topics.find(topic.as_str()).filter(|topic| topic.has_route());
+        let pipeline = self.topics.get_routed(topic.as_str());
         Box::pin(async move {
-            if let Some(topic) = topic {
-                topic.idle().await;
+            if let Some(pipeline) = pipeline {
+                pipeline.flush().await;
             }
-            // Kept until here: without it the clients are closed.
+            // Dropping the last reference earlier would close the clients.
             drop(self);
         })
     }
@@ -321,50 +269,8 @@ impl TopicSink for Producers {
 
 impl Drop for Producers {
     fn drop(&mut self) {
-        self.seal();
-        for topic in self.topics.all() {
-            topic.close_held();
-        }
-        self.core.clients.abandon();
-    }
-}
-
-impl ProducerShared {
-    /// Gives back what messages in flight were kept in, when there are none.
-    fn let_go_of_spares(&self) {
-        let level = self.pool.level();
-        if level.free == level.total {
-            self.slips.clear();
-            self.callbacks.clear();
-        }
-    }
-}
-
-/// Replaces failed clients, tries again what could not be opened, closes idle clients, gives memory back; until the handle is
-/// gone.
-async fn care(attention: Arc<Notify>, core: Weak<ProducerShared>, topics: Weak<TopicTable>) {
-    let mut acked_since = Instant::now();
-    for round in 1_u64.. {
-        let _either_way = timeout(CARE, attention.notified()).await;
-        let (Some(core), Some(topics)) = (core.upgrade(), topics.upgrade()) else { return };
-        core.clients.close_idle(core.config.options.idle_timeout);
-        core.let_go_of_spares();
-        let replaced = core.clients.replace_failed();
-        let is_old = acked_since.elapsed() >= ACKED;
-        if is_old {
-            acked_since = Instant::now();
-        }
-        for topic in topics.all() {
-            if is_old {
-                topic.forget_acked();
-            }
-            if topic.needs_recovery(round % RETRY_ROUNDS == 0) {
-                core.runtime.spawn(topic.recover());
-            }
-        }
-        drop((core, topics));
-        if replaced {
-            sleep(CARE).await;
-        }
+        self.stop_accepting();
+        self.abort_held();
+        self.shared.clients.close_in_background();
     }
 }

@@ -1,50 +1,48 @@
-//! A message on its way, as its sender holds it.
+//! [`Sending`], the future of a message that has been accepted.
 
 use std::{
     fmt,
-    future::Future,
     pin::Pin,
     task::{Context, Poll},
 };
 
 use tokio::sync::oneshot;
 
-use super::{Producer, pipeline::delivery::SendResult, status::error::SendError};
-use crate::message::Receipt;
+use super::{
+    pipeline::SendResult,
+    status::{Returned, SendError},
+    topics::TopicRef,
+};
+use crate::{engine::FailureKind, message::Receipt};
 
-/// A message that was taken, and its result to come: a future of it, exactly one.
+/// A future for the result of an accepted message.
 ///
-/// Dropping it changes nothing for the message: it is sent, its result is counted, and nobody learns of it.
+/// Dropping it does not cancel the send: the message is still sent, and its result is counted.
 pub struct Sending {
-    /// Dropped before `producer`, so that the resolver finds the send cancelled when its request ends.
+    /// Dropped before `topic`, so that the resolver finds the send cancelled when its request ends.
     result: oneshot::Receiver<SendResult>,
-    producer: Producer,
+    topic: TopicRef,
 }
 
 impl Sending {
-    pub(crate) fn new(result: oneshot::Receiver<SendResult>, producer: Producer) -> Self {
-        Self { result, producer }
+    pub(super) fn new(result: oneshot::Receiver<SendResult>, topic: TopicRef) -> Self {
+        Self { result, topic }
     }
 
-    /// What was refused while it was handed over comes back at once.
-    pub(crate) fn unless_refused(mut self) -> Result<Self, SendError> {
-        match self.result.try_recv() {
-            Ok(Err(error)) => Err(error),
-            Ok(Ok(receipt)) => Ok(self.done(receipt)),
-            Err(_) => Ok(self),
+    /// Returns the error at once if the send has failed already.
+    pub(super) fn unless_failed(mut self) -> Result<Self, SendError> {
+        if let Ok(result) = self.result.try_recv() {
+            // The receipt has been taken out of the channel, so it goes into a new one.
+            let (sender, receiver) = oneshot::channel();
+            drop(sender.send(Ok(result?)));
+            self.result = receiver;
         }
+        Ok(self)
     }
 
-    /// Waits on this thread. Never on an async thread.
-    pub(crate) fn wait(self) -> SendResult {
-        self.result.blocking_recv().unwrap_or_else(|_| Err(self.producer.no_result()))
-    }
-
-    fn done(self, receipt: Receipt) -> Self {
-        let (sender, result) = oneshot::channel();
-        // Its receiver is here.
-        drop(sender.send(Ok(receipt)));
-        Self { result, ..self }
+    /// Blocks until the result arrives. Must not be called on a runtime's thread.
+    pub(super) fn wait(self) -> SendResult {
+        self.result.blocking_recv().unwrap_or_else(|_| Err(lost_result(&self.topic)))
     }
 }
 
@@ -53,12 +51,22 @@ impl Future for Sending {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let result = Pin::new(&mut self.result).poll(context);
-        result.map(|result| result.unwrap_or_else(|_| Err(self.producer.no_result())))
+        result.map(|result| result.unwrap_or_else(|_| Err(lost_result(&self.topic))))
     }
 }
 
 impl fmt::Debug for Sending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sending").field("topic", self.producer.topic()).finish_non_exhaustive()
+        f.debug_struct("Sending").field("topic", self.topic.name()).finish_non_exhaustive()
     }
+}
+
+/// The error for a record that was dropped without a result. Only a crash inside the client causes that.
+fn lost_result(pipeline: &TopicRef) -> SendError {
+    let topic = pipeline.name.clone();
+    let Some(cluster) = pipeline.cluster() else {
+        return SendError::Closed { topic, cluster: None, message: Returned::default() };
+    };
+    let reason = "the client dropped the send".to_owned();
+    SendError::Unknown { topic, cluster, partition: None, kind: FailureKind::Other, reason }
 }

@@ -1,4 +1,4 @@
-//! Payloads that are made by writing them, straight into memory of the send buffer.
+//! Serializes payloads directly into the send buffer.
 
 use std::io;
 
@@ -6,27 +6,24 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::{
-    Producer,
-    buffer::blocks::{WriteError, Written},
-    handle::cost,
-    pipeline::delivery::SendResult,
-    status::{
-        error::{Returned, SendError},
-        stats::Counters,
-    },
+    buffer::{WriteError, WrittenPayload, footprint},
+    handle::{AcquireFailure, Producer},
+    pipeline::SendResult,
+    status::{Returned, SendError},
 };
 use crate::{engine::COPIED, message::Message};
 
 impl Producer {
-    /// Sends a message whose payload `write` makes, straight into memory of the send buffer: no buffer of
-    /// its own is needed for it, and small payloads share a block. Key, headers, timestamp and partition are those of `message`, whose own
-    /// payload is dropped. Otherwise as [`send`](Self::send).
+    /// Sends a message whose payload `write` serializes directly into the send buffer.
     ///
-    /// `write` has to write the same each time: it is called once more when the memory at hand did not suffice. It runs
-    /// on the caller's thread.
+    /// The payload needs no allocation of its own, and small payloads share a block. The key, headers, timestamp and
+    /// partition come from `message`, whose own payload is dropped. Otherwise this behaves like [`send`](Self::send).
     ///
-    /// Dropping the future before there is room sends nothing. Dropped later, the message may still be sent, and its
-    /// room stays taken until its delivery report.
+    /// `write` runs on the caller's thread. It must write the same bytes on every call, because it is called again if
+    /// the payload did not fit the available memory.
+    ///
+    /// If the future is dropped before it has memory, nothing is sent. If it is dropped later, the message may still
+    /// be sent, and keeps its memory until the delivery report.
     ///
     /// ```
     /// # async fn example(producer: zms_sdk::Producer) -> Result<(), zms_sdk::SendError> {
@@ -40,8 +37,8 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// [`SendError`]; [`NotWritten`](SendError::NotWritten) with what `write` failed with, or when it wrote more each
-    /// time. What comes back then, or without room, is `message` without a payload.
+    /// The same as for [`send`](Self::send), and [`NotWritten`](SendError::NotWritten) if `write` fails or writes
+    /// more on each call. In that case, and if the buffer is full, the error returns `message` without a payload.
     pub async fn send_written(
         &self,
         message: Message,
@@ -49,29 +46,28 @@ impl Producer {
     ) -> SendResult {
         let started = Instant::now();
         let mut message = Message { payload: None, ..message };
-        // How long it will be is not known yet: as if it were one that is copied.
-        let (topic, beside) = (&self.topic, cost(&message) + COPIED);
-        let deadline = started + topic.core.config.options.max_block;
-        let writing = topic.account.blocks().write(&topic.account, beside, deadline, write);
-        match self.patiently(beside, writing).await {
-            Ok(Written { payload, room }) => {
+        // The payload's size is not known yet, so assume the largest one that the client copies.
+        let (topic, overhead) = (&self.topic, footprint(&message) + COPIED);
+        let deadline = started + topic.shared.config.options.max_block;
+        let writing = topic.quota.blocks.write(&topic.quota, overhead, deadline, write);
+        match self.flushing_early(overhead, writing).await {
+            Ok(WrittenPayload { payload, permit }) => {
                 message.payload = Some(payload);
-                self.accept(message, room).await
+                self.start_send(message, permit).await
             }
-            Err(WriteError::NoRoom { no_room, bytes }) => {
-                Counters::count(&topic.core.counters.not_sent);
-                Err(self.no_room(no_room, bytes, message, started.elapsed()))
+            Err(WriteError::Acquire { error, bytes }) => {
+                topic.shared.counters.not_sent.increment();
+                Err(self.buffer_error(AcquireFailure { error, waited: started.elapsed() }, bytes, message))
             }
-            Err(WriteError::Failed(source)) => {
-                Counters::count(&topic.core.counters.not_sent);
+            Err(WriteError::Serialize(source)) => {
+                topic.shared.counters.not_sent.increment();
                 let (topic, cluster) = (topic.name.clone(), topic.cluster());
                 Err(SendError::NotWritten { topic, cluster, source, message: Returned::from(message) })
             }
         }
     }
 
-    /// Sends a message whose payload is `value` as JSON, serialized straight into memory of the send buffer. Everything
-    /// else is as with [`send_written`](Self::send_written).
+    /// Sends a message whose payload is `value` as JSON, serialized by [`send_written`](Self::send_written).
     ///
     /// ```
     /// # async fn example(producer: zms_sdk::Producer) -> Result<(), zms_sdk::SendError> {
@@ -85,7 +81,7 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// As [`send_written`](Self::send_written).
+    /// The same as for [`send_written`](Self::send_written).
     pub async fn send_json<T: Serialize + Sync + ?Sized>(&self, message: Message, value: &T) -> SendResult {
         self.send_written(message, |payload| Ok(serde_json::to_writer(payload, value)?)).await
     }

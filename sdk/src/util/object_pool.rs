@@ -1,48 +1,46 @@
-//! Allocations that are used again. What one thread allocates and another one frees, for each message, costs the
-//! allocator more than all the rest of the way; going round, it costs a short lock that nobody else wants.
+//! Reuses per-record allocations.
+//!
+//! Allocating on one thread and freeing on another would cost more than the rest of a send. Reuse costs one short and
+//! usually uncontended lock.
 
-use std::{
-    fmt, iter, mem,
-    ops::Deref,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{fmt, iter, mem, ops::Deref};
 
-use crate::util::prefetch::prefetch;
+use crossbeam_utils::CachePadded;
+use parking_lot::Mutex;
 
-/// Empty boxes or the like, up to a limit.
+use super::prefetch::prefetch;
+
+/// A bounded pool of empty boxes or similar allocations.
 ///
-/// Whoever is done with them puts them at the back. Whoever needs one takes it from the front, which is filled with those that
-/// came back last: the two rarely wait for one another, and what is used next is likely still in the CPU's cache.
+/// Objects are recycled into `back` and taken from `front`, so the two sides rarely contend. `front` is refilled with
+/// the most recently recycled objects, which are likely still in the CPU cache.
 pub(crate) struct ObjectPool<B> {
-    front: Apart<Mutex<Vec<B>>>,
-    back: Apart<Mutex<Vec<B>>>,
-    most: usize,
+    front: CachePadded<Mutex<Vec<B>>>,
+    back: CachePadded<Mutex<Vec<B>>>,
+    capacity: usize,
 }
 
-/// On cache lines of its own.
-#[repr(align(128))]
-struct Apart<T>(T);
-
-/// So many go to the front at a time.
+/// The number of objects that one refill of `front` moves or creates.
 pub(crate) const FRONT: usize = 64;
 
-/// The memory of one is asked for when so many others are to be used before it.
-const AHEAD: usize = 4;
+/// An object is prefetched this many takes before it is used.
+const PREFETCH_DISTANCE: usize = 4;
 
 impl<B: Deref> ObjectPool<B> {
-    /// Keeps this many at most, and a few.
-    pub(crate) fn new(most: usize) -> Self {
-        Self { front: Apart(Mutex::default()), back: Apart(Mutex::default()), most }
+    /// Creates a pool that keeps up to `capacity` objects, plus one refill.
+    pub(crate) fn new(capacity: usize) -> Self {
+        Self { front: CachePadded::default(), back: CachePadded::default(), capacity }
     }
 
-    /// One of them, with what is still in it.
+    /// Returns a pooled object as it was recycled, or a new one.
     ///
-    /// Where there is none, several are made in a row, and so lie side by side: between single ones the allocator could not
-    /// join what the client library gives back, and its next records would lie scattered over all memory.
+    /// New objects are created a whole refill at a time, so that they are adjacent in memory. Scattered ones would
+    /// keep the allocator from coalescing what librdkafka frees, and librdkafka's next records would be scattered
+    /// too.
     pub(crate) fn take(&self, mut make: impl FnMut() -> B) -> B {
-        let mut front = locked(&self.front);
+        let mut front = self.front.lock();
         if front.is_empty() {
-            let mut back = locked(&self.back);
+            let mut back = self.back.lock();
             let rest = back.len().saturating_sub(FRONT);
             front.extend(back.drain(rest..));
             drop(back);
@@ -51,43 +49,39 @@ impl<B: Deref> ObjectPool<B> {
             }
         }
         let taken = front.pop();
-        if let Some(later) = front.iter().rev().nth(AHEAD - 1) {
+        if let Some(later) = front.iter().rev().nth(PREFETCH_DISTANCE - 1) {
             prefetch(&**later);
         }
         taken.unwrap_or_else(make)
     }
 
-    /// Takes them back. Whatever is still in them is dropped when they are used again, so there should be nothing.
-    pub(crate) fn recycle(&self, empty: &mut Vec<B>) {
-        let mut back = locked(&self.back);
-        let room = self.most.saturating_sub(back.len());
-        let surplus = empty.split_off(room.min(empty.len()));
-        back.append(empty);
+    /// Moves `objects` into the pool. They should be empty, because their content is dropped only when they are
+    /// reused.
+    pub(crate) fn recycle(&self, objects: &mut Vec<B>) {
+        let mut back = self.back.lock();
+        let free = self.capacity.saturating_sub(back.len());
+        let surplus = objects.split_off(free.min(objects.len()));
+        back.append(objects);
         drop(back);
         drop(surplus);
     }
 
-    /// Gives the memory of all of them back.
+    /// Frees all pooled objects.
     pub(crate) fn clear(&self) {
-        let front = mem::take(&mut *locked(&self.front));
-        let back = mem::take(&mut *locked(&self.back));
+        let front = mem::take(&mut *self.front.lock());
+        let back = mem::take(&mut *self.back.lock());
         drop((front, back));
     }
 
     #[cfg(test)]
     pub(crate) fn count(&self) -> usize {
-        locked(&self.front).len() + locked(&self.back).len()
+        self.front.lock().len() + self.back.lock().len()
     }
-}
-
-/// Held for a few instructions.
-fn locked<B>(part: &Apart<Mutex<Vec<B>>>) -> MutexGuard<'_, Vec<B>> {
-    part.0.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl<B> fmt::Debug for ObjectPool<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Spares").field("most", &self.most).finish_non_exhaustive()
+        f.debug_struct("ObjectPool").field("capacity", &self.capacity).finish_non_exhaustive()
     }
 }
 
@@ -96,22 +90,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_taken_back_is_used_again_and_no_more_is_kept_than_allowed() {
-        let spares = ObjectPool::new(2);
-        let take = || spares.take(|| Box::new(0));
+    fn recycled_objects_are_reused_up_to_the_capacity() {
+        let pool = ObjectPool::new(2);
+        let take = || pool.take(|| Box::new(0));
         let mut used: Vec<_> = (0..=FRONT).map(|_| take()).collect();
-        assert_eq!(spares.count(), FRONT - 1, "so many are made at a time");
-        spares.clear();
+        assert_eq!(pool.count(), FRONT - 1, "a whole refill is created at once");
+        pool.clear();
         let kept = &raw const *used[1];
         *used[1] = 7;
-        spares.recycle(&mut used);
+        pool.recycle(&mut used);
         assert!(used.is_empty());
-        assert_eq!(spares.count(), 2);
+        assert_eq!(pool.count(), 2);
         let again = take();
         assert_eq!((&raw const *again, *again), (kept, 7));
-        spares.recycle(&mut vec![again, Box::new(0), Box::new(0)]);
-        assert_eq!(spares.count(), 3, "one at the front, two at the back");
-        spares.clear();
-        assert_eq!(spares.count(), 0);
+        pool.recycle(&mut vec![again, Box::new(0), Box::new(0)]);
+        assert_eq!(pool.count(), 3, "one at the front, two at the back");
+        pool.clear();
+        assert_eq!(pool.count(), 0);
     }
 }

@@ -1,40 +1,42 @@
-//! Memory asked for before it is used.
+//! CPU prefetch hints.
 //!
-//! One thread makes messages and another one reports about them, and more are on their way than a CPU's cache holds: what
-//! belongs to a message has to come from elsewhere when it is touched first, which takes some 100 ns each time. Asked for a
-//! few messages ahead, it is there.
+//! One thread creates records and another handles their delivery reports, and more records are in flight than a CPU
+//! cache holds. The first access to a record's memory therefore costs about 100 ns, unless it was prefetched a few
+//! records earlier.
 
 #![allow(unsafe_code)]
 
 use std::ptr;
 
-/// The part of memory that caches hold together, in bytes, on most machines.
-const LINE: usize = 64;
+/// The size of a cache line on most machines, in bytes.
+const CACHE_LINE: usize = 64;
 
-/// Has memory brought into this CPU's cache, to be changed soon. Costs next to nothing, and does not wait.
+/// Prefetches all of `memory` for writing. Does not wait.
 pub(crate) fn prefetch<T: ?Sized>(memory: &T) {
-    for offset in (0..size_of_val(memory)).step_by(LINE) {
+    for offset in (0..size_of_val(memory)).step_by(CACHE_LINE) {
         hint(ptr::from_ref(memory).cast::<u8>().wrapping_add(offset));
     }
 }
 
-/// The same of its first line.
+/// Prefetches the first cache line of `memory` for writing.
 pub(crate) fn prefetch_line<T: ?Sized>(memory: &T) {
     hint(ptr::from_ref(memory).cast());
 }
 
 #[cfg(target_arch = "x86_64")]
-fn hint(place: *const u8) {
+fn hint(address: *const u8) {
     // SAFETY: a hint neither reads nor writes, nor faults, whatever the address.
-    unsafe { std::arch::asm!("prefetchw [{}]", in(reg) place, options(nostack, preserves_flags, readonly)) };
+    unsafe {
+        std::arch::asm!("prefetchw [{}]", in(reg) address, options(nostack, preserves_flags, readonly));
+    }
 }
 
 #[cfg(target_arch = "aarch64")]
-fn hint(place: *const u8) {
+fn hint(address: *const u8) {
     // SAFETY: a hint neither reads nor writes, nor faults, whatever the address.
     unsafe {
-        std::arch::asm!("prfm pstl1keep, [{}]", in(reg) place, options(nostack, preserves_flags, readonly))
-    };
+        std::arch::asm!("prfm pstl1keep, [{}]", in(reg) address, options(nostack, preserves_flags, readonly));
+    }
 }
 
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]

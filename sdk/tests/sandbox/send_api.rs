@@ -191,7 +191,7 @@ fn transactions_are_refused_with_the_reason() {
         let error = ProducerOptions::new().property(name, "1").build().unwrap_err();
         assert!(matches!(error, ProducerConfigError::Reserved { .. }), "{error}");
         let words = error.to_string();
-        assert!(words.contains("do not span clusters") && words.contains("closing a topic"), "{words}");
+        assert!(words.contains("do not span clusters") && words.contains("fence of a migration"), "{words}");
     }
 }
 

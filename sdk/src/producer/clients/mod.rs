@@ -1,2 +1,13 @@
-pub(super) mod cache;
-pub(super) mod early_flush;
+//! The Kafka clients of a handle. Topics with the same cluster and properties share one.
+
+mod cache;
+mod early_flush;
+mod lease;
+
+#[cfg(test)]
+pub(super) use self::lease::MANY_TOPICS;
+pub(super) use self::{
+    cache::{CLOSE_GRACE, ClientCache, LeaseError},
+    early_flush::FlushGuard,
+    lease::{ClientKey, ClientLease},
+};

@@ -1,103 +1,203 @@
-//! Validates a replacement client, so that a registry edit cannot cost a topic its working client.
+//! Opens the client for a route, and validates it so that a registry edit cannot cost a topic its working client.
 
-use std::sync::{Arc, MutexGuard, PoisonError, atomic::Ordering};
-
-use zms_core::{metadata::ClusterSpec, routing::route::TopicRoute};
-
-use crate::engine::FailureKind;
-use crate::producer::{
-    clients::cache::{ClientKey, ClientLease, LeaseError},
-    pipeline::topic::{ActiveRoute, Topic},
+use std::{
+    collections::BTreeMap,
+    mem,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
-/// Why a topic cannot use the client that its route describes.
+use parking_lot::Mutex;
+use zms_core::{
+    metadata::{ClusterSpec, property::drop_refused},
+    routing::route::TopicRoute,
+};
+
+use crate::{
+    engine::FailureKind,
+    producer::{
+        clients::{ClientKey, ClientLease, LeaseError},
+        options::{EffectiveConfig, ProducerConfigError, check_supported},
+        pipeline::{ActiveRoute, ClientBinding, ProducerShared, TopicPipeline},
+    },
+};
+
+/// Opens the clients of one topic.
+pub(crate) struct Connector {
+    pipeline: Arc<TopicPipeline>,
+    /// How often the topic was found deleted and created again.
+    generation: AtomicUsize,
+    /// Set while the topic uses its previous settings instead of those in the registry.
+    rejection: Mutex<Option<ClientRejection>>,
+}
+
+/// The reason why a topic cannot use the client that its route describes.
 #[derive(Clone)]
-pub(crate) struct RejectedClient {
-    pub(crate) reason: String,
+pub(super) struct ClientRejection {
+    pub(super) reason: String,
     /// The client, if it opened but could not fetch the topic's metadata. It stays open for the next probe.
     candidate: Option<Arc<ClientLease>>,
 }
 
-impl RejectedClient {
-    fn unopened(reason: String) -> Self {
-        Self { reason, candidate: None }
+impl ClientRejection {
+    fn unopened(error: &impl ToString) -> Self {
+        Self { reason: error.to_string(), candidate: None }
     }
 }
 
-impl Topic {
-    /// Opens the client for a route, and probes it if it would replace other settings for the same cluster. `None` if the
-    /// handle is closed.
-    pub(crate) async fn open_client(
-        self: &Arc<Self>,
+impl Connector {
+    pub(super) fn new(pipeline: Arc<TopicPipeline>) -> Self {
+        Self { pipeline, generation: AtomicUsize::new(0), rejection: Mutex::default() }
+    }
+
+    /// Opens the client for a route, and probes it if it would replace other settings for the same cluster. Returns
+    /// `None` if the handle is closed.
+    pub(super) async fn connect(
+        &self,
         route: &Arc<TopicRoute>,
-    ) -> Result<Option<ActiveRoute>, RejectedClient> {
-        let settings = self.settings(route).map_err(|error| RejectedClient::unopened(error.to_string()))?;
-        let key = self.client_key(route.cluster.clone(), settings.properties);
-        let is_edit =
-            self.active_on(&route.cluster).is_some_and(|active| !active.link.lease.key().same_settings(&key));
-        let lease = match self.core.clients.lease(key).await {
+    ) -> Result<Option<ActiveRoute>, ClientRejection> {
+        let config = self.config_for(route).map_err(|error| ClientRejection::unopened(&error))?;
+        let key = self.key(route.cluster.clone(), config.properties);
+        let is_edit = self
+            .active_on(&route.cluster)
+            .is_some_and(|active| !active.binding.lease.key().same_settings(&key));
+        let lease = match self.pipeline.shared.clients.lease(key).await {
             Ok(lease) => lease,
             Err(LeaseError::Closed) => return Ok(None),
-            Err(error) => return Err(RejectedClient::unopened(error.to_string())),
+            Err(error) => return Err(ClientRejection::unopened(&error)),
         };
         if is_edit {
             let is_same =
-                |known: &RejectedClient| known.candidate.as_ref().is_some_and(|it| it.same_client(&lease));
-            let known = self.rejected().clone().filter(is_same);
+                |known: &ClientRejection| known.candidate.as_ref().is_some_and(|it| it.same_client(&lease));
+            let known = self.rejection.lock().clone().filter(is_same);
             if let Some(known) = known {
                 return Err(known);
             }
             if let Err(reason) = self.probe(&lease).await {
-                return Err(RejectedClient { reason, candidate: Some(Arc::new(lease)) });
+                return Err(ClientRejection { reason, candidate: Some(Arc::new(lease)) });
             }
         }
-        Ok(Some(ActiveRoute::new(self, route.clone(), settings.bounds, self.link(lease))))
+        Ok(Some(ActiveRoute::new(&self.pipeline, route.clone(), config.limits, self.bind(lease))))
     }
 
-    /// The settings in use, if they are for this cluster, with a new client if theirs has failed.
-    pub(crate) async fn previous_client(self: &Arc<Self>, cluster: &ClusterSpec) -> Option<ActiveRoute> {
+    /// Returns the route in use if it leads to `cluster`, with a new client if the old one has failed.
+    pub(super) async fn reconnect(&self, cluster: &ClusterSpec) -> Option<ActiveRoute> {
         let active = self.active_on(cluster)?;
-        let ClientKey { cluster, properties, .. } = active.link.lease.key().clone();
-        let link = match self.core.clients.lease(self.client_key(cluster, properties)).await {
-            Ok(lease) => self.link(lease),
-            Err(_) if active.link.lease.has_failed() => return None,
-            Err(_) => active.link.clone(),
+        let ClientKey { cluster, properties, .. } = active.binding.lease.key().clone();
+        let binding = match self.pipeline.shared.clients.lease(self.key(cluster, properties)).await {
+            Ok(lease) => self.bind(lease),
+            Err(_) if active.binding.lease.has_failed() => return None,
+            Err(_) => active.binding.clone(),
         };
-        Some(ActiveRoute::new(self, active.route.clone(), active.bounds, link))
+        Some(ActiveRoute::new(&self.pipeline, active.route.clone(), active.limits, binding))
     }
 
-    /// Probes a rejected client again, and lifts the rejection if it works now. Call this without the route lock: a
+    /// Opens a client for the target of the migration in `route`, and checks that it can write to the topic.
+    pub(super) async fn connect_target(
+        &self,
+        route: &TopicRoute,
+        target: Arc<ClusterSpec>,
+    ) -> Result<ClientLease, String> {
+        let shared = &self.pipeline.shared;
+        // In strict mode, the ACL fence of an earlier migration denies all writes until the cutover.
+        let fence = route.moving.as_ref().and_then(|moving| moving.record.value.write_fence(&target.name));
+        let is_fenced = fence.is_some_and(|fence| fence.acl.is_some());
+        let route = TopicRoute { cluster: target, ..route.clone() };
+        let config = self.config_for(&route).map_err(|error| error.to_string())?;
+        let key = self.key(route.cluster, config.properties);
+        let lease = shared.clients.lease(key).await.map_err(|error| error.to_string())?;
+        self.pipeline.fetch_metadata(&lease).await.map_err(|error| error.reason)?;
+        let (client, topic) = (lease.client().clone(), self.pipeline.name.clone());
+        let timeout = shared.config.options.metadata_timeout;
+        let access = shared.runtime.spawn_blocking(move || {
+            client.meet(&topic, timeout);
+            if is_fenced { Ok(()) } else { client.check_write_access(&topic, timeout) }
+        });
+        // A panic in these optional steps must not hold up the migration.
+        access.await.unwrap_or(Ok(())).map_err(|error| error.reason)?;
+        Ok(lease)
+    }
+
+    /// Probes a rejected client again, and lifts the rejection if it works now. Call this without the cutover's lock: a
     /// migration must not wait for a probe that times out.
-    pub(crate) async fn probe_rejected(&self) {
-        let candidate = self.rejected().as_ref().and_then(|rejected| rejected.candidate.clone());
+    pub(super) async fn probe_rejected(&self) {
+        let candidate = self.rejection.lock().as_ref().and_then(|rejection| rejection.candidate.clone());
         if let Some(candidate) = candidate
             && self.probe(&candidate).await.is_ok()
         {
-            *self.rejected() = None;
+            self.replace_rejection(None);
         }
     }
 
-    pub(crate) fn client_key(
-        &self,
-        cluster: Arc<ClusterSpec>,
-        properties: Vec<(String, String)>,
-    ) -> ClientKey {
+    pub(super) fn replace_rejection(&self, rejection: Option<ClientRejection>) -> Option<ClientRejection> {
+        mem::replace(&mut self.rejection.lock(), rejection)
+    }
+
+    /// Returns why the topic keeps its previous settings, if it does.
+    pub(crate) fn rejection_reason(&self) -> Option<String> {
+        self.rejection.lock().as_ref().map(|rejection| rejection.reason.clone())
+    }
+
+    /// Makes every client that the topic has used so far stale.
+    pub(crate) fn mark_recreated(&self) {
+        self.generation.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Returns whether the topic was created again since it started to use this client.
+    pub(crate) fn is_stale(&self, binding: &ClientBinding) -> bool {
+        binding.lease.key().generation != self.generation.load(Ordering::Acquire)
+    }
+
+    /// Returns the client configuration for a route, without those of the topic's overrides that cannot work.
+    ///
+    /// An edit that brings such an override to a running producer is an error instead, so that the producer keeps its
+    /// client: falling back to the default partitioner, for example, would reorder keys.
+    fn config_for(&self, route: &TopicRoute) -> Result<EffectiveConfig, ProducerConfigError> {
+        let (topic, ProducerShared { config, clients, pool, .. }) =
+            (&self.pipeline.name, &*self.pipeline.shared);
+        let apply = |overrides: &BTreeMap<String, String>, on_unknown: &dyn Fn(&str)| {
+            check_supported(overrides, &*clients.engine, on_unknown)?;
+            let requested = config.options.requested.with_overrides(overrides, |_| ())?;
+            requested.resolve(&route.cluster.properties, pool.largest())
+        };
+        let complete = apply(&route.producer, &|name| {
+            tracing::warn!(%topic, name, "ignoring an unknown producer setting in the registry");
+        });
+        let is_edit = self.pipeline.active().as_ref().is_some_and(|active| {
+            active.route.cluster.same_client(&route.cluster) && active.route.producer != route.producer
+        });
+        if complete.is_ok() || is_edit {
+            return complete;
+        }
+        let mut overrides = route.producer.clone();
+        let invalid = drop_refused(&mut overrides, |subset| apply(subset, &|_| ()).map(drop));
+        let config = apply(&overrides, &|_| ())?;
+        for dropped in invalid {
+            tracing::warn!(%topic, %dropped, "ignoring an invalid producer setting in the registry");
+        }
+        Ok(config)
+    }
+
+    fn key(&self, cluster: Arc<ClusterSpec>, properties: Vec<(String, String)>) -> ClientKey {
         ClientKey { cluster, properties, generation: self.generation.load(Ordering::Acquire) }
     }
 
-    /// Set while the topic uses its previous settings instead of those in the registry.
-    pub(crate) fn rejected(&self) -> MutexGuard<'_, Option<RejectedClient>> {
-        self.rejected.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Returns the current binding if it is on the same client, or else a new one.
+    fn bind(&self, lease: ClientLease) -> Arc<ClientBinding> {
+        let current = self.pipeline.binding().filter(|binding| binding.lease.same_client(&lease));
+        current.unwrap_or_else(|| Arc::new(ClientBinding::new(&self.pipeline, lease)))
     }
 
     async fn probe(&self, lease: &ClientLease) -> Result<(), String> {
-        if self.skips_warm_up(lease) && lease.answered_recently() {
+        if self.pipeline.skips_warm_up(lease) && lease.responded_recently() {
             return Ok(());
         }
-        match self.warm_up(lease).await {
+        match self.pipeline.fetch_metadata(lease).await {
             Ok(()) => Ok(()),
             // The probe timed out in the queue behind those of other topics.
-            Err(error) if error.kind == FailureKind::QueueFull && lease.answered_recently() => Ok(()),
+            Err(error) if error.kind == FailureKind::QueueFull && lease.responded_recently() => Ok(()),
             Err(error) => Err(format!(
                 "a client with the new settings cannot fetch the topic's metadata ({error}); check the bootstrap servers and credentials of cluster {}",
                 lease.cluster()
@@ -105,10 +205,10 @@ impl Topic {
         }
     }
 
-    /// The route in use, if it leads to this cluster. The name counts as reassigned to another cluster only if both the
-    /// address and the Kafka cluster id have changed: either alone may be a typing error.
+    /// Returns the route in use, if it leads to this cluster. The name counts as reassigned to another cluster only if
+    /// both the address and the Kafka cluster id have changed: either alone may be a typing error.
     fn active_on(&self, cluster: &ClusterSpec) -> Option<Arc<ActiveRoute>> {
-        self.active.load_full().filter(|active| {
+        self.pipeline.active_owned().filter(|active| {
             let current = &active.route.cluster;
             let ids = current.kafka_id.as_ref().zip(cluster.kafka_id.as_ref());
             let is_reassigned =

@@ -1,4 +1,4 @@
-//! How sending is set up.
+//! [`ProducerOptions`], and the validated [`ProducerConfig`] that it builds.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,7 +11,8 @@ use super::{
 };
 use crate::{engine::Engine, util::timeout::bounded};
 
-/// Settings of all producers of one handle. Fixed once built, but for what topics override in the registry.
+/// Builder for the settings that all producers of one handle share. They are fixed once built, except for what a
+/// topic overrides in the registry.
 ///
 /// ```
 /// use std::time::Duration;
@@ -26,7 +27,7 @@ use crate::{engine::Engine, util::timeout::bounded};
 /// ```
 #[derive(Debug, Clone)]
 pub struct ProducerOptions {
-    pub(crate) wish: RequestedConfig,
+    pub(crate) requested: RequestedConfig,
     pub(crate) client_id: Option<String>,
     pub(crate) buffer: usize,
     pub(crate) block_size: usize,
@@ -37,25 +38,25 @@ pub struct ProducerOptions {
     pub(crate) idle_timeout: Duration,
     pub(crate) switch_stall: Duration,
     pub(crate) switch_limit: Duration,
-    pub(crate) warm_limit: Duration,
-    pub(crate) refused: Option<ProducerConfigError>,
+    pub(crate) metadata_timeout: Duration,
+    pub(crate) error: Option<ProducerConfigError>,
 }
 
-/// Less would not hold even a small message beside what each costs.
-const LEAST_BLOCK: usize = 1024;
+/// A smaller block could not hold even a small message and its overhead.
+const MIN_BLOCK_SIZE: usize = 1024;
 
-/// [`ProducerOptions`], checked.
+/// Validated [`ProducerOptions`].
 #[derive(Debug, Clone)]
 pub struct ProducerConfig {
     pub(crate) options: ProducerOptions,
-    pub(crate) settings: EffectiveConfig,
+    pub(crate) effective: EffectiveConfig,
     pub(crate) shares: Shares,
 }
 
 impl Default for ProducerOptions {
     fn default() -> Self {
         Self {
-            wish: RequestedConfig::default(),
+            requested: RequestedConfig::default(),
             client_id: None,
             buffer: 32 << 20,
             block_size: 16 << 10,
@@ -66,159 +67,165 @@ impl Default for ProducerOptions {
             idle_timeout: Duration::from_secs(60),
             switch_stall: Duration::from_secs(1),
             switch_limit: Duration::from_secs(5),
-            warm_limit: Duration::from_secs(1),
-            refused: None,
+            metadata_timeout: Duration::from_secs(1),
+            error: None,
         }
     }
 }
 
 impl ProducerOptions {
-    /// The defaults.
+    /// Returns the default options.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// What sending is tuned for. Default: [`Profile::Durable`]. A topic may override it in the registry.
+    /// Sets the tuning profile. Default: [`Profile::Durable`]. A topic may override it in the registry.
     #[must_use]
     pub fn profile(mut self, profile: Profile) -> Self {
-        self.wish.profile = profile;
+        self.requested.profile = profile;
         self
     }
 
-    /// Sets a librdkafka property by its name; it wins over the profile's. [`build`](Self::build) refuses properties
-    /// that the SDK sets itself, such as `queue.buffering.max.kbytes`, and `transactional.id`. One that librdkafka does not
-    /// know, or a value that it does not take, is refused when the handle connects
-    /// ([`ConnectError::Producer`](crate::ConnectError::Producer)), but for values that are references (`${env:..}`).
+    /// Sets a librdkafka property, which takes precedence over the profile.
+    ///
+    /// [`build`](Self::build) rejects `transactional.id` and the properties that the SDK sets itself, such as
+    /// `queue.buffering.max.kbytes`. An unknown property or an invalid value is rejected when the handle connects
+    /// ([`ConnectError::Producer`](crate::ConnectError::Producer)), unless the value is a reference such as
+    /// `${env:..}`.
     #[must_use]
     pub fn property(mut self, name: &str, value: &str) -> Self {
-        if let Err(refused) = self.wish.set(name, value) {
-            self.refused.get_or_insert(refused);
+        if let Err(error) = self.requested.set(name, value) {
+            self.error.get_or_insert(error);
         }
         self
     }
 
-    /// `client.id` of the clients, as brokers log it. Default: the handle's
-    /// [`instance`](crate::ZmsBuilder::instance).
+    /// Sets the `client.id` that brokers log. Default: the handle's [`instance`](crate::ZmsBuilder::instance).
     #[must_use]
     pub fn client_id(mut self, client_id: impl Into<String>) -> Self {
         self.client_id = Some(client_id.into());
         self
     }
 
-    /// The same where none was set.
+    /// Sets the `client.id` unless one is set already.
     pub(crate) fn or_client_id(mut self, client_id: &str) -> Self {
         self.client_id.get_or_insert_with(|| client_id.to_owned());
         self
     }
 
-    /// Bytes of all messages accepted and not yet reported. Beside its data, each is counted with what it
-    /// takes of memory: 704 bytes, 160 for each header, and key and headers twice, which the client library copies, as it does
-    /// the payload of a message of up to 128 bytes in all. Default: 32 MiB. A send for which there is no room waits, first come first served, up to [`max_block`](Self::max_block).
-    /// The client library's own queues have no limit beside it. Can be changed live:
-    /// [`Zms::resize_buffer`](crate::Zms::resize_buffer).
+    /// Sets the size of the send buffer in bytes, like `buffer.memory` in the Java producer. Default: 32 MiB.
+    ///
+    /// The buffer bounds all messages that are accepted and not yet reported; librdkafka's own queues have no further
+    /// limit. A message is charged its size, plus 704 bytes, plus 160 bytes for each header. The key and headers
+    /// count twice because librdkafka copies them, as it does the payload of a message of up to 128 bytes in total.
+    ///
+    /// When the buffer is full, sends wait in FIFO order for up to [`max_block`](Self::max_block).
+    /// [`Zms::resize_buffer`](crate::Zms::resize_buffer) changes the size at run time.
     #[must_use]
     pub fn buffer(mut self, bytes: usize) -> Self {
         self.buffer = bytes;
         self
     }
 
-    /// Bytes of a block: memory of the buffer that small payloads written into it share. Default: 16 KiB. Larger ones
-    /// get memory of their own size. A block is counted as a whole until the last message in it is reported.
+    /// Sets the size of the blocks that small serialized payloads share. Default: 16 KiB. A larger payload gets its
+    /// own allocation. A block is charged in full until its last message is reported.
     #[must_use]
     pub fn block_size(mut self, bytes: usize) -> Self {
         self.block_size = bytes;
         self
     }
 
-    /// The most that one topic may have of the buffer, in percent. Default: 50, so that a topic that is held or
-    /// flooding, or whose partition has no leader, leaves room for the others. With 100 a single topic can use it all.
+    /// Sets the percentage of the buffer that one topic may use. Default: 50, so that a topic that is held, floods
+    /// the buffer, or has a partition without a leader leaves memory for the others.
     #[must_use]
     pub fn topic_cap(mut self, percent: u8) -> Self {
         self.topic_cap = percent;
         self
     }
 
-    /// What is kept of the buffer for each cluster that topics of this handle live on, in percent. Default: 12. All
-    /// floors together take half of the buffer at most: with more clusters, each is kept an equal part of that half.
+    /// Sets the percentage of the buffer that is reserved for each cluster in use. Default: 12. All floors together
+    /// take at most half of the buffer: with more clusters, each gets an equal part of that half.
     ///
-    /// A message that fits into the unused part of its cluster's floor, with no other of its cluster waiting, never
-    /// waits for messages to another cluster, however dead that is. Cost: what is kept and not used serves nobody.
+    /// A message that fits in the unused part of its cluster's floor, with no earlier message of that cluster
+    /// waiting, never waits for another cluster, even a dead one. The cost is that no other cluster can use that
+    /// memory.
     #[must_use]
     pub fn cluster_floor(mut self, percent: u8) -> Self {
         self.cluster_floor = percent;
         self
     }
 
-    /// The most that all topics of one cluster together may have of the buffer, in percent. Default: 75, so that a
-    /// dead cluster leaves room for clusters that are used later. With one cluster only, 100 loses nothing.
+    /// Sets the percentage of the buffer that the topics of one cluster may use together. Default: 75, so that a dead
+    /// cluster leaves memory for clusters that are used later. With a single cluster, 100 has no drawback.
     #[must_use]
     pub fn cluster_ceiling(mut self, percent: u8) -> Self {
         self.cluster_ceiling = percent;
         self
     }
 
-    /// How long a send waits for room in the buffer before it fails. Default: 10 s.
+    /// Sets how long a send waits for buffer memory before it fails, like `max.block.ms` in the Java producer.
+    /// Default: 10 s.
     #[must_use]
-    pub fn max_block(mut self, limit: Duration) -> Self {
-        self.max_block = bounded(limit);
+    pub fn max_block(mut self, timeout: Duration) -> Self {
+        self.max_block = bounded(timeout);
         self
     }
 
-    /// How long a client that no topic uses stays open, ready for topics that come back. Default: 60 s. Cost: its
-    /// connections and threads.
+    /// Sets how long a client that no topic uses stays open, in case a topic returns to it. Default: 60 s. An open
+    /// client keeps its connections and threads.
     #[must_use]
-    pub fn idle_timeout(mut self, limit: Duration) -> Self {
-        self.idle_timeout = bounded(limit);
+    pub fn idle_timeout(mut self, timeout: Duration) -> Self {
+        self.idle_timeout = bounded(timeout);
         self
     }
 
-    /// How long a topic that changes cluster waits without any delivery report from the old one (the linger is added
-    /// to it) before it goes on without. Default: 1 s. Longer keeps order through longer hiccups of the old cluster;
-    /// shorter leaves a dead one sooner.
+    /// Sets how long a manual switch waits without any delivery report from the old cluster before it goes ahead. The
+    /// linger time is added to this. Default: 1 s. A longer timeout keeps order through longer stalls, and a shorter
+    /// one leaves a dead cluster sooner.
     #[must_use]
-    pub fn switch_stall(mut self, limit: Duration) -> Self {
-        self.switch_stall = bounded(limit);
+    pub fn switch_stall(mut self, timeout: Duration) -> Self {
+        self.switch_stall = bounded(timeout);
         self
     }
 
-    /// How long a topic that changes cluster waits for the old one at most, while reports keep coming. Default: 5 s.
+    /// Sets how long a manual switch waits for the old cluster in total, while reports keep arriving. Default: 5 s.
     #[must_use]
-    pub fn switch_limit(mut self, limit: Duration) -> Self {
-        self.switch_limit = bounded(limit);
+    pub fn switch_limit(mut self, timeout: Duration) -> Self {
+        self.switch_limit = bounded(timeout);
         self
     }
 
-    /// Checks that the settings fit one another.
+    /// Validates the options.
     ///
     /// # Errors
-    /// [`ProducerConfigError`] names the settings that do not, with their values.
+    /// [`ProducerConfigError`] names the invalid or conflicting settings and their values.
     pub fn build(mut self) -> Result<ProducerConfig, ProducerConfigError> {
-        if let Some(refused) = self.refused.take() {
-            return Err(refused);
+        if let Some(error) = self.error.take() {
+            return Err(error);
         }
         let shares = self.shares()?;
-        let settings = self.check_buffer(self.buffer)?;
-        Ok(ProducerConfig { options: self, settings, shares })
+        let effective = self.check_buffer(self.buffer)?;
+        Ok(ProducerConfig { options: self, effective, shares })
     }
 
-    /// Checks that the settings fit a buffer of so many bytes.
+    /// Checks that the options work with a buffer of `bytes`.
     pub(crate) fn check_buffer(&self, bytes: usize) -> Result<EffectiveConfig, ProducerConfigError> {
-        let share = self.share(bytes)?;
-        if self.block_size < LEAST_BLOCK {
+        let share = self.topic_share(bytes)?;
+        if self.block_size < MIN_BLOCK_SIZE {
             return Err(invalid("block_size", &self.block_size.to_string(), "at least 1024 bytes"));
         }
         if self.block_size > share {
             return Err(conflict(
-                "a block would never be given out; raise the buffer",
+                "a block must fit in one topic's share of the buffer; raise the buffer",
                 ("block_size", format!("{} bytes", self.block_size)),
                 ("a topic's share of the send buffer", format!("{share} bytes")),
             ));
         }
-        self.wish.settle(&BTreeMap::new(), share)
+        self.requested.resolve(&BTreeMap::new(), share)
     }
 
-    /// What one topic may have of a buffer of so many bytes, but for what floors of other clusters leave.
-    pub(crate) fn share(&self, bytes: usize) -> Result<usize, ProducerConfigError> {
+    /// Returns how much of a buffer of `bytes` one topic may use, ignoring the floors of other clusters.
+    pub(crate) fn topic_share(&self, bytes: usize) -> Result<usize, ProducerConfigError> {
         let Shares { topic_cap, cluster_ceiling, .. } = self.shares()?;
         Ok(topic_cap.min(cluster_ceiling).of(bytes))
     }
@@ -226,7 +233,9 @@ impl ProducerOptions {
     fn shares(&self) -> Result<Shares, ProducerConfigError> {
         let percent = |name, value: u8| {
             let in_range = Percent::new(value).filter(|_| value > 0 || name == "cluster_floor");
-            in_range.ok_or_else(|| invalid(name, &value.to_string(), "percent: 1 to 100, a floor also 0"))
+            in_range.ok_or_else(|| {
+                invalid(name, &value.to_string(), "a percentage from 1 to 100, or 0 for the floor")
+            })
         };
         let shares = Shares {
             topic_cap: percent("topic_cap", self.topic_cap)?,
@@ -235,7 +244,7 @@ impl ProducerOptions {
         };
         if shares.cluster_floor > shares.cluster_ceiling {
             return Err(conflict(
-                "more would be kept for a cluster than it may have",
+                "the cluster floor must not exceed the cluster ceiling",
                 ("cluster_floor", format!("{} %", self.cluster_floor)),
                 ("cluster_ceiling", format!("{} %", self.cluster_ceiling)),
             ));
@@ -245,12 +254,17 @@ impl ProducerOptions {
 }
 
 impl ProducerConfig {
-    /// Checks that an engine takes the properties.
+    /// Returns the delivery timeout of a topic that does not override it.
+    pub(crate) fn delivery_timeout(&self) -> Duration {
+        self.effective.limits.delivery_timeout
+    }
+
+    /// Checks that `engine` accepts the properties.
     ///
     /// # Errors
-    /// [`ProducerConfigError::Unknown`] with the engine's words.
+    /// [`ProducerConfigError::Unknown`] carries the engine's error message.
     pub(crate) fn check_with(&self, engine: &dyn Engine) -> Result<(), ProducerConfigError> {
-        let checked = engine.check_producer_properties(&self.settings.properties);
+        let checked = engine.check_producer_properties(&self.effective.properties);
         checked.map_err(|reason| ProducerConfigError::Unknown { reason })
     }
 }

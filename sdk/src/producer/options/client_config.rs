@@ -1,4 +1,4 @@
-//! What a producer is asked to be, and the checked settings that this comes to.
+//! The properties of a producer client, as requested and as they take effect.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -7,17 +7,20 @@ use zms_core::metadata::property::{Scope, check, is_security, parse_duration};
 use super::{
     error::{ProducerConfigError, invalid},
     profile::Profile,
-    validate::{Numbers, check_idempotence},
+    validate::{NumericProperties, check_idempotence},
 };
 
-/// Properties of a producer client, checked. Equal settings on one cluster share a client.
+pub(crate) const ACKS: &str = "acks";
+pub(crate) const LINGER: &str = "linger.ms";
+
+/// The validated properties of a client. Topics on one cluster share a client if these are equal.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct EffectiveConfig {
     pub(crate) properties: Vec<(String, String)>,
-    pub(crate) bounds: ClientLimits,
+    pub(crate) limits: ClientLimits,
 }
 
-/// What a topic has to know of its client's properties.
+/// The client properties that a topic's pipeline needs to know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ClientLimits {
     pub(crate) linger: Duration,
@@ -26,7 +29,13 @@ pub(crate) struct ClientLimits {
     pub(crate) max_message: usize,
 }
 
-/// The settings as asked for: a profile, and properties by librdkafka's names that win over it.
+impl ClientLimits {
+    /// Tells the reader of an error where `max_message` comes from.
+    pub(crate) const MAX_MESSAGE_SOURCE: &str =
+        "message.max.bytes of the producer's settings; the topic on the broker has its own limit";
+}
+
+/// A profile, and librdkafka properties that take precedence over it.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct RequestedConfig {
     pub(crate) profile: Profile,
@@ -34,19 +43,19 @@ pub(crate) struct RequestedConfig {
 }
 
 impl fmt::Debug for EffectiveConfig {
-    /// Values of properties are left out: an application may have set a password.
+    /// Omits the values, which may include a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Settings")
+        f.debug_struct("EffectiveConfig")
             .field("properties", &self.properties.iter().map(|(name, _)| name).collect::<Vec<_>>())
-            .field("bounds", &self.bounds)
+            .field("limits", &self.limits)
             .finish()
     }
 }
 
 impl fmt::Debug for RequestedConfig {
-    /// Values of properties are left out: an application may have set a password.
+    /// Omits the values, which may include a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Wish")
+        f.debug_struct("RequestedConfig")
             .field("profile", &self.profile)
             .field("properties", &self.properties.keys().collect::<Vec<_>>())
             .finish()
@@ -64,39 +73,39 @@ impl RequestedConfig {
         Ok(())
     }
 
-    /// This wish with a topic's overrides from the registry; names that the registry may not set are handed to `unknown`.
+    /// Applies a topic's overrides from the registry. Names that the registry may not set are passed to `on_unknown`.
     ///
-    /// A profile named there replaces the application's profile *and* its properties: they were chosen for another. Its
-    /// security properties stay.
+    /// A profile in the overrides replaces the application's profile *and* its properties, which were chosen for
+    /// another profile. Security properties are kept.
     pub(crate) fn with_overrides(
         &self,
         overrides: &BTreeMap<String, String>,
-        mut unknown: impl FnMut(&str),
+        mut on_unknown: impl FnMut(&str),
     ) -> Result<Self, ProducerConfigError> {
-        let mut wish = self.clone();
+        let mut config = self.clone();
         if let Some(profile) = overrides.get("profile") {
-            wish.profile = profile.parse()?;
-            wish.properties.retain(|name, _| is_security(name));
+            config.profile = profile.parse()?;
+            config.properties.retain(|name, _| is_security(name));
         }
         for (name, value) in overrides.iter().filter(|(name, _)| *name != "profile") {
             match OVERRIDES.iter().find(|(known, ..)| known == name) {
-                Some((_, property, Kind::Text)) => wish.set(property, value)?,
-                Some((_, property, Kind::Duration)) => {
+                Some((_, property, ValueKind::Text)) => config.set(property, value)?,
+                Some((_, property, ValueKind::Duration)) => {
                     let duration = parse_duration(value)
                         .ok_or_else(|| invalid(name, value, "a duration such as 20ms or 5s"))?;
-                    wish.set(property, &duration.as_millis().to_string())?;
+                    config.set(property, &duration.as_millis().to_string())?;
                 }
                 // librdkafka's own names.
-                None if check(Scope::Producer, name).is_ok() => wish.set(name, value)?,
-                None => unknown(name),
+                None if check(Scope::Producer, name).is_ok() => config.set(name, value)?,
+                None => on_unknown(name),
             }
         }
-        Ok(wish)
+        Ok(config)
     }
 
-    /// Settles what this comes to over the properties of a cluster, with `share`, the bytes that one topic may have in
-    /// the send buffer.
-    pub(crate) fn settle(
+    /// Applies this configuration on top of a cluster's properties and validates the result. `share` is the number of
+    /// bytes that one topic may use in the send buffer.
+    pub(crate) fn resolve(
         &self,
         cluster: &BTreeMap<String, String>,
         share: usize,
@@ -104,41 +113,41 @@ impl RequestedConfig {
         let mut all: BTreeMap<String, String> =
             self.profile.properties().iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
         all.extend(self.properties.clone());
-        let numbers = Numbers::read(|name| all.get(name).or_else(|| cluster.get(name)))?;
+        let numbers = NumericProperties::read(|name| all.get(name).or_else(|| cluster.get(name)))?;
         numbers.check(share)?;
         if self.profile != Profile::Custom {
             check_idempotence(&all)?;
         }
-        // The send buffer is the only valve: librdkafka's own limits lie beyond anything that passes it.
+        // The send buffer is the only limit, so librdkafka's own are set out of reach.
         all.insert("queue.buffering.max.messages".to_owned(), "0".to_owned());
         all.insert("queue.buffering.max.kbytes".to_owned(), i32::MAX.to_string());
         Ok(EffectiveConfig {
             properties: all.into_iter().collect(),
-            bounds: ClientLimits {
+            limits: ClientLimits {
                 linger: Duration::from_millis(numbers.linger),
-                delivery_timeout: Duration::from_millis(numbers.delivery),
+                delivery_timeout: Duration::from_millis(numbers.delivery_timeout),
                 max_message: usize::try_from(numbers.max_message).unwrap_or(usize::MAX),
             },
         })
     }
 }
 
-enum Kind {
+enum ValueKind {
     Text,
     Duration,
 }
 
-/// Names of a topic's overrides in the registry, and the properties that they stand for.
-const OVERRIDES: &[(&str, &str, Kind)] = &[
-    ("batchSize", "batch.size", Kind::Text),
-    ("compression", "compression.type", Kind::Text),
-    ("deliveryTimeout", "message.timeout.ms", Kind::Duration),
-    ("linger", "linger.ms", Kind::Duration),
+/// The registry's names for a topic's overrides, and the properties that they set.
+const OVERRIDES: &[(&str, &str, ValueKind)] = &[
+    ("batchSize", "batch.size", ValueKind::Text),
+    ("compression", "compression.type", ValueKind::Text),
+    ("deliveryTimeout", "message.timeout.ms", ValueKind::Duration),
+    ("linger", "linger.ms", ValueKind::Duration),
 ];
 
 const RESERVED: &[(&str, &str)] = &[
     ("allow.auto.create.topics", "topics are created by operators, never by a send"),
-    ("bootstrap.servers", "the registry says where the cluster is"),
+    ("bootstrap.servers", "the registry provides the cluster's address"),
     ("client.id", "the SDK names its clients"),
     ("delivery.report.only.error", "every send waits for its report"),
     ("enable.gapless.guarantee", "it makes ordinary failures fatal"),
@@ -149,12 +158,12 @@ const RESERVED: &[(&str, &str)] = &[
     ("transactional.id", TRANSACTIONS),
 ];
 
-/// Beside what it says: a topic that is moved counts as read when its log was read to the end, and the markers of
-/// transactions would make that unreadable.
+/// There is a further reason: a migration treats a topic as consumed when its log end offset is reached, and
+/// transaction markers would keep consumers from reaching it.
 const TRANSACTIONS: &str =
-    "transactions do not span clusters, and closing a topic that moves would block their markers";
+    "transactions do not span clusters, and the fence of a migration would block their markers";
 
-/// librdkafka knows some properties by two names; one of them is used here.
+/// Maps an alias of a librdkafka property to the name that this module uses.
 fn canonical(name: &str) -> &str {
     match name {
         "queue.buffering.max.ms" => "linger.ms",

@@ -1,43 +1,43 @@
-//! Settings that are refused.
+//! The error for invalid producer settings.
 
-/// Settings that cannot work, and why.
+/// An invalid producer configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProducerConfigError {
-    /// A value is not of its kind.
+    /// A value has the wrong type or is out of range.
     #[error("{name}={value}: expected {expected}")]
     Invalid {
         /// The setting.
         name: String,
         /// The value found.
         value: String,
-        /// What it should be.
+        /// A description of the valid values.
         expected: &'static str,
     },
-    /// A property that the SDK sets itself, or that does not fit how it works.
+    /// The SDK sets this property itself, or cannot work with it.
     #[error("{name} cannot be set: {reason}")]
     Reserved {
         /// The property.
         name: String,
-        /// Why not.
+        /// Why it cannot be set.
         reason: &'static str,
     },
-    /// A property that the client library does not know, such as one misspelt, or a value that it does not take.
+    /// The client library does not know a property, or does not accept its value.
     #[error("{reason}")]
     Unknown {
-        /// The client library's words, with the property's name; without its value where that may be a secret.
+        /// The client library's message. It names the property, and omits a value that may be a secret.
         reason: String,
     },
     /// Two settings contradict each other.
     #[error("{rule}: {left} is {left_value}, {right} is {right_value}")]
     Conflict {
-        /// What must hold.
+        /// The rule that they violate.
         rule: &'static str,
-        /// One setting.
+        /// The first setting.
         left: &'static str,
         /// Its value, with its unit.
         left_value: String,
-        /// The other.
+        /// The second setting.
         right: &'static str,
         /// Its value, with its unit.
         right_value: String,

@@ -1,16 +1,16 @@
-//! Producer settings as files and the environment name them.
+//! The producer's keys in configuration files and the environment.
 
 use std::time::Duration;
 
 use zms_core::metadata::input::keyword;
 
+use super::builder::ProducerOptions;
 use crate::config::Key;
-use crate::producer::ProducerOptions;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// In the order of [`ProducerOptions`]' setters, which document them.
+/// In the order of the setters of [`ProducerOptions`], which document them.
 pub(crate) const KEYS: &[Key<ProducerOptions>] = &[
     Key::text("profile", "durable, throughput, latency or custom", |options, name| {
         keyword(name).parse().ok().map(|profile| options.profile(profile))
@@ -26,7 +26,7 @@ pub(crate) const KEYS: &[Key<ProducerOptions>] = &[
     Key::time("switch_limit", MILLISECOND..=HOUR, ProducerOptions::switch_limit),
 ];
 
-/// The range was checked.
+/// The key has checked the range already.
 fn narrow(percent: u64) -> u8 {
     u8::try_from(percent).unwrap_or(u8::MAX)
 }

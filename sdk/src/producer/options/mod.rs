@@ -1,8 +1,24 @@
-pub(super) mod builder;
-pub(super) mod client_config;
-pub(super) mod error;
-pub(super) mod keys;
-pub(super) mod limits;
-pub(super) mod overrides;
-pub(super) mod profile;
-pub(super) mod validate;
+//! Producer configuration: profiles, librdkafka properties, a topic's overrides, and their validation.
+
+mod builder;
+mod client_config;
+mod error;
+mod keys;
+mod overrides;
+mod profile;
+mod validate;
+
+#[cfg(test)]
+pub(super) use self::client_config::RequestedConfig;
+pub(crate) use self::keys::KEYS;
+pub use self::{
+    builder::{ProducerConfig, ProducerOptions},
+    error::ProducerConfigError,
+    overrides::{Limits, check_overrides, limits},
+    profile::Profile,
+};
+pub(super) use self::{
+    client_config::{ACKS, ClientLimits, EffectiveConfig, LINGER},
+    overrides::check_supported,
+    validate::check_max_message,
+};

@@ -1,21 +1,22 @@
-//! Profiles: what a producer is tuned for, as librdkafka properties that fit one another.
+//! Named sets of librdkafka properties.
 
 use std::{fmt, str::FromStr};
 
 use super::error::{ProducerConfigError, invalid};
 
-/// What sending is tuned for.
+/// A set of producer properties that is tuned for one goal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Profile {
-    /// Nothing acknowledged is lost, order survives retries: `acks=all`, idempotent, linger 5 ms, 30 s to deliver.
+    /// No acknowledged message is lost, and retries keep order: `acks=all`, idempotence, 5 ms linger, 30 s delivery
+    /// timeout.
     #[default]
     Durable,
-    /// Large batches, lz4, linger 50 ms, 120 s to deliver; as safe as [`Durable`](Self::Durable).
+    /// Large batches, lz4, 50 ms linger, 120 s delivery timeout. As safe as [`Durable`](Self::Durable).
     Throughput,
-    /// No linger, 10 s to deliver; as safe as [`Durable`](Self::Durable).
+    /// No linger, 10 s delivery timeout. As safe as [`Durable`](Self::Durable).
     Latency,
-    /// librdkafka's own defaults and what you set; nothing is promised about order or loss.
+    /// librdkafka's defaults plus the properties that you set. Guarantees neither order nor durability.
     Custom,
 }
 
@@ -45,7 +46,6 @@ impl fmt::Display for Profile {
 }
 
 impl Profile {
-    /// By librdkafka's names.
     pub(crate) fn properties(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Durable => &[

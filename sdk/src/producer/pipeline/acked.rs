@@ -1,47 +1,77 @@
-//! How far a cluster has acknowledged a topic's messages to this handle: what a move must not pass by, even where the
-//! cluster does not show it to readers yet.
+//! The highest offsets that each cluster has acknowledged to this handle. A cutover offset must not be below them,
+//! even where the cluster does not show those records to consumers yet.
 
 use std::{
     array,
     sync::{
-        OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicI64, AtomicUsize, Ordering},
     },
 };
 
-/// For each partition the offset after the highest acknowledged of late; 0: none.
-///
-/// Only of late: what is older is visible to readers, or given up, and offsets of a topic that was made anew since would never be
-/// reached. There are two lots, of which the older one is forgotten by [`turn`](Self::turn).
+use parking_lot::Mutex;
+use zms_core::metadata::name::ClusterName;
+
+/// One topic's acknowledged offsets on each cluster. The lock is not on the send path.
 #[derive(Default)]
-pub(crate) struct Acked {
-    lots: [Lot; 2],
-    present: AtomicUsize,
+pub(crate) struct AckedByCluster(Mutex<Vec<(ClusterName, Arc<AckedOffsets>)>>);
+
+impl AckedByCluster {
+    pub(crate) fn on(&self, cluster: &ClusterName) -> Arc<AckedOffsets> {
+        let mut all = self.0.lock();
+        if let Some((_, acked)) = all.iter().find(|(name, _)| name == cluster) {
+            return acked.clone();
+        }
+        let acked = Arc::new(AckedOffsets::default());
+        all.push((cluster.clone(), acked.clone()));
+        acked
+    }
+
+    /// Like [`on`](Self::on), but starts afresh if no client uses the cluster's offsets. They are from an earlier stay on
+    /// that cluster, and the topic may have been recreated since.
+    pub(super) fn for_new_client(&self, cluster: &ClusterName) -> Arc<AckedOffsets> {
+        self.0.lock().retain(|(name, acked)| name != cluster || Arc::strong_count(acked) > 1);
+        self.on(cluster)
+    }
+
+    pub(crate) fn rotate(&self) {
+        self.0.lock().iter().for_each(|(_, acked)| acked.rotate());
+    }
 }
 
-/// Offsets stand in chunks that double in size and are never moved, so that noting one is a single atomic maximum. Made with
-/// the first one: most topics of a large estate are known and never sent to.
-type Lot = OnceLock<Box<[Chunk; CHUNKS]>>;
+/// For each partition, the highest recently acknowledged offset plus one, or 0 if there is none.
+///
+/// Old offsets are forgotten: their records are visible or lost by now, and a topic that was recreated since would
+/// never reach them. There are two generations, and [`rotate`](Self::rotate) clears the older one.
+#[derive(Default)]
+pub(crate) struct AckedOffsets {
+    generations: [Generation; 2],
+    current: AtomicUsize,
+}
+
+/// Offsets are stored in chunks that double in size and never move, so that recording one is a single atomic maximum.
+/// They are allocated on first use, because most topics of a large deployment are never sent to.
+type Generation = OnceLock<Box<[Chunk; CHUNKS]>>;
 
 type Chunk = OnceLock<Box<[AtomicI64]>>;
 
 /// Enough for a million partitions.
 const CHUNKS: usize = 20;
 
-impl Acked {
-    /// Notes an acknowledgement. Seen by whoever has seen that its message is in flight no more, if it is noted before
-    /// that.
-    pub(crate) fn note(&self, partition: i32, offset: i64) {
-        let Some((chunk, place)) = place_of(partition) else { return };
-        let lot = &self.lots[self.present.load(Ordering::Relaxed)];
-        let chunks = lot.get_or_init(|| Box::new(array::from_fn(|_| OnceLock::new())));
+impl AckedOffsets {
+    /// Records an acknowledgement. Call this before the record's in-flight count ends, which publishes it to other
+    /// threads.
+    pub(crate) fn record(&self, partition: i32, offset: i64) {
+        let Some((chunk, index)) = locate(partition) else { return };
+        let generation = &self.generations[self.current.load(Ordering::Relaxed)];
+        let chunks = generation.get_or_init(|| Box::new(array::from_fn(|_| OnceLock::new())));
         let chunk = chunks[chunk].get_or_init(|| (0..1 << chunk).map(|_| AtomicI64::new(0)).collect());
-        chunk[place].fetch_max(offset.saturating_add(1), Ordering::Relaxed);
+        chunk[index].fetch_max(offset.saturating_add(1), Ordering::Relaxed);
     }
 
-    /// All of it, up to the last partition that has any.
+    /// Returns the offsets, up to the last partition that has one.
     pub(crate) fn offsets(&self) -> Vec<i64> {
-        let [mut offsets, others] = self.lots.each_ref().map(offsets_of);
+        let [mut offsets, others] = self.generations.each_ref().map(offsets_of);
         offsets.resize(offsets.len().max(others.len()), 0);
         for (offset, other) in offsets.iter_mut().zip(others) {
             *offset = other.max(*offset);
@@ -51,20 +81,20 @@ impl Acked {
         offsets
     }
 
-    /// Forgets what was noted before the last call of this.
-    pub(crate) fn turn(&self) {
-        let next = 1 - self.present.load(Ordering::Relaxed);
-        let chunks = self.lots[next].get().into_iter().flat_map(|chunks| chunks.iter());
+    /// Forgets the offsets that were recorded before the previous rotation.
+    pub(crate) fn rotate(&self) {
+        let next = 1 - self.current.load(Ordering::Relaxed);
+        let chunks = self.generations[next].get().into_iter().flat_map(|chunks| chunks.iter());
         for offset in chunks.filter_map(OnceLock::get).flatten() {
             offset.store(0, Ordering::Relaxed);
         }
-        self.present.store(next, Ordering::Relaxed);
+        self.current.store(next, Ordering::Relaxed);
     }
 }
 
-fn offsets_of(lot: &Lot) -> Vec<i64> {
+fn offsets_of(generation: &Generation) -> Vec<i64> {
     let mut offsets = Vec::new();
-    for (number, chunk) in lot.get().into_iter().flat_map(|chunks| chunks.iter()).enumerate() {
+    for (number, chunk) in generation.get().into_iter().flat_map(|chunks| chunks.iter()).enumerate() {
         match chunk.get() {
             Some(chunk) => offsets.extend(chunk.iter().map(|offset| offset.load(Ordering::Relaxed))),
             None => offsets.resize(offsets.len() + (1 << number), 0),
@@ -73,8 +103,8 @@ fn offsets_of(lot: &Lot) -> Vec<i64> {
     offsets
 }
 
-/// Chunk `n` begins with partition `2^n - 1`.
-fn place_of(partition: i32) -> Option<(usize, usize)> {
+/// Returns a partition's chunk and its index there. Chunk `n` starts with partition `2^n - 1`.
+fn locate(partition: i32) -> Option<(usize, usize)> {
     let number = usize::try_from(partition).ok()? + 1;
     let chunk = usize::try_from(number.ilog2()).ok().filter(|chunk| *chunk < CHUNKS)?;
     Some((chunk, number - (1 << chunk)))
@@ -86,31 +116,31 @@ mod tests {
 
     #[test]
     fn the_highest_offset_of_each_partition_is_kept() {
-        let acked = Acked::default();
+        let acked = AckedOffsets::default();
         assert_eq!(acked.offsets(), Vec::<i64>::new());
         for (partition, offset) in [(3, 7), (0, 4), (3, 2), (-1, 9), (i32::MAX, 9)] {
-            acked.note(partition, offset);
+            acked.record(partition, offset);
         }
         assert_eq!(acked.offsets(), [5, 0, 0, 8]);
         for partition in 0..1_000 {
-            acked.note(partition, i64::from(partition));
+            acked.record(partition, i64::from(partition));
         }
         let expected: Vec<i64> = (0..1_000).map(|partition| i64::from(partition) + 1).collect();
         assert_eq!(acked.offsets()[4..], expected[4..]);
     }
 
     #[test]
-    fn what_was_acknowledged_long_ago_is_forgotten() {
-        let acked = Acked::default();
-        acked.note(1, 100);
-        acked.turn();
-        acked.note(0, 7);
+    fn two_rotations_forget_an_offset() {
+        let acked = AckedOffsets::default();
+        acked.record(1, 100);
+        acked.rotate();
+        acked.record(0, 7);
         assert_eq!(acked.offsets(), [8, 101]);
-        acked.turn();
-        acked.note(1, 3);
+        acked.rotate();
+        acked.record(1, 3);
         assert_eq!(acked.offsets(), [8, 4]);
-        acked.turn();
-        acked.turn();
+        acked.rotate();
+        acked.rotate();
         assert_eq!(acked.offsets(), Vec::<i64>::new());
     }
 }

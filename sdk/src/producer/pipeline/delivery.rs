@@ -1,7 +1,7 @@
-//! From the client's report back to the caller: everything that a message held is returned, then the result given.
+//! Records in flight, and the handling of their delivery reports.
 //!
-//! Reports come many at a time, and what all of them touch, the pool's lock and the counts of messages in flight, is
-//! touched once for all: the sending threads use it meanwhile.
+//! Reports arrive in batches. Each batch takes the buffer pool's lock and updates the in-flight counts once, because the
+//! sending threads contend for both. A record releases everything it holds before its caller gets the result.
 
 use std::{
     any::Any,
@@ -12,253 +12,207 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::oneshot, time::Instant};
-use zms_core::metadata::name::ClusterName;
+use tokio::time::Instant;
+use zms_core::routing::route::TopicRoute;
 
 use super::{
-    first_route::RouteWait,
-    topic::{ActiveRoute, ClientBinding, Topic},
-};
-use crate::producer::{
-    buffer::quota::BufferPermit,
-    cutover::rejected::refused_for_good,
-    flush::CompletionGuard,
-    status::{
-        error::SendError,
-        stats::Counters,
-        topic_metrics::{Reports, SizeBucket},
-        waits::{Knowledge, Reported},
-    },
+    record::{PendingRecord, PreviousAttempt, SendContext},
+    reply::{Callback, Reply},
+    route::{ActiveRoute, ClientBinding},
+    topic::{CompletionGuard, TopicPipeline},
 };
 use crate::{
-    engine::{Batch, Completion, DeferredWork, EngineError, FailureKind, Outcome},
+    engine::{Batch, Completion, DeferredWork, EngineError, FailureKind, Outcome, Ticket},
     message::{Message, Receipt},
-    trace,
+    producer::{
+        buffer::BufferPermit,
+        options::ClientLimits,
+        status::{DeliveryRecorder, SendError, SendOutcome, SizeBucket, TopicRecorder},
+    },
     util::{object_pool::ObjectPool, panic::panic_message, prefetch::prefetch},
 };
 
-pub(crate) type SendResult = Result<Receipt, SendError>;
-
-/// Who learns how a send ended.
-pub(crate) enum Reply {
-    Future(oneshot::Sender<SendResult>),
-    Callback(Box<dyn Callback>),
-    Nobody,
+/// A record that a client has and has not reported yet.
+pub(super) struct InFlightRecord {
+    guard: InFlightGuard,
+    context: SendContext,
+    partition: Option<i32>,
 }
 
-/// A callback, gone once it was called; then its box can be used for the next.
-pub(crate) trait Callback: Any + Send {
-    fn call(&mut self, result: SendResult);
-}
-
-struct Once<F>(Option<F>);
-
-impl<F: FnOnce(SendResult) + Send + 'static> Callback for Once<F> {
-    fn call(&mut self, result: SendResult) {
-        if let Some(callback) = self.0.take() {
-            callback(result);
-        }
-    }
-}
-
-/// Boxes kept for the next callbacks, of all topics of a handle. A service mostly sends with one kind of them.
-pub(crate) type CallbackPool = ObjectPool<Box<dyn Callback>>;
-
-impl Reply {
-    /// Calls back, by a used box if there is one that fits.
-    pub(crate) fn callback<F>(callback: F, spares: &CallbackPool) -> Self
-    where
-        F: FnOnce(SendResult) + Send + 'static,
-    {
-        let mut spare = spares.take(|| Box::new(Once::<F>(None)));
-        let any: &mut dyn Any = &mut *spare;
-        if let Some(once) = any.downcast_mut::<Once<F>>() {
-            once.0 = Some(callback);
-            return Self::Callback(spare);
-        }
-        Self::Callback(Box::new(Once(Some(callback))))
+impl InFlightRecord {
+    /// Prepares a record that the gate has counted for the client of `active`.
+    #[inline]
+    pub(super) fn start(record: PendingRecord, active: &Arc<ActiveRoute>) -> (Message, Ticket) {
+        let PendingRecord { message, context, .. } = record;
+        let guard = InFlightGuard::new(active.clone(), context.produced_at(), SizeBucket::of(&message));
+        let mut completion = active.completions.take(|| Box::new(PooledCompletion(None)));
+        completion.0 = Some(Self { guard, context, partition: message.partition });
+        (message, Ticket::new(completion))
     }
 
-    /// Counts the result and gives it to whoever waits for it.
-    pub(crate) fn give(self, result: SendResult, counters: &Counters) {
-        drop(self.give_and_keep(result, counters));
+    /// Recovers the record from a ticket that [`start`](Self::start) made.
+    pub(super) fn from_ticket(ticket: Ticket) -> Option<Self> {
+        let completion: Box<dyn Any> = ticket.into_completion()?;
+        completion.downcast::<PooledCompletion>().ok()?.0
     }
 
-    /// The same; the box of a callback is left.
-    fn give_and_keep(self, result: SendResult, counters: &Counters) -> Option<Box<dyn Callback>> {
-        Counters::count(match &result {
-            Ok(_) => &counters.delivered,
-            Err(SendError::Unknown { .. }) => &counters.unknown,
-            Err(_) => &counters.not_sent,
-        });
-        match self {
-            // A caller that dropped its future does not want to know.
-            Self::Future(caller) => drop(caller.send(result)),
-            Self::Callback(mut callback) => {
-                if let Err(panic) = catch_unwind(AssertUnwindSafe(|| callback.call(result))) {
-                    Counters::count(&counters.callback_panics);
-                    panic_message(panic);
-                }
-                return Some(callback);
+    /// Ends the in-flight count of a record that was certainly not sent.
+    pub(super) fn into_context(self) -> SendContext {
+        self.context
+    }
+
+    /// Marks a recalled record as possibly persisted. It counts as in flight until the guard is dropped.
+    pub(super) fn into_doubtful_context(self) -> (SendContext, InFlightGuard) {
+        let Self { guard, mut context, .. } = self;
+        let reason = "no response before the record was recalled".to_owned();
+        let error = EngineError { kind: FailureKind::Unreachable, reason };
+        let cluster = guard.active.cluster().clone();
+        context.previous =
+            Some(Box::new(PreviousAttempt { cluster, error, is_in_doubt: true, is_refreshed: false }));
+        (context, guard)
+    }
+
+    /// Fails a record that the client did not accept. A denied record is kept, because the route may be out of date.
+    pub(super) fn reject(self, error: EngineError, mut message: Message) {
+        let failed = if error.kind == FailureKind::Denied {
+            self.try_requeue(&error, &mut message)
+        } else {
+            Some(self)
+        };
+        let Some(Self { guard, context: SendContext { permit, reply, .. }, partition }) = failed else {
+            return;
+        };
+        let active = guard.active.clone();
+        drop((permit, guard));
+        let error = if error.kind == FailureKind::TooLarge {
+            SendError::TooLarge {
+                topic: active.topic.clone(),
+                cluster: Some(active.cluster().clone()),
+                size: message.size(),
+                limit: active.limits.max_message,
+                limited_by: ClientLimits::MAX_MESSAGE_SOURCE,
+                message: message.into(),
             }
-            Self::Nobody => {
-                if result.is_err() {
-                    Counters::count(&counters.dropped_oneway);
-                }
-            }
+        } else {
+            active.not_sent(partition, error, Some(message))
+        };
+        active.meter.record_failure();
+        reply.complete(Err(error), &active.counters);
+    }
+
+    /// Queues a rejected record for another attempt, and only then ends its in-flight count. Returns the record if it has
+    /// to fail.
+    fn try_requeue(self, error: &EngineError, message: &mut Message) -> Option<Self> {
+        let Self { guard, mut context, partition } = self;
+        // A record that another cluster may have persisted stays in doubt, whatever this cluster says.
+        if context.previous.as_ref().is_none_or(|attempt| !attempt.is_in_doubt) {
+            let (cluster, error) = (guard.active.cluster().clone(), error.clone());
+            let is_refreshed =
+                context.previous.is_some_and(|attempt| attempt.is_refreshed && attempt.cluster == cluster);
+            context.previous =
+                Some(Box::new(PreviousAttempt { cluster, error, is_in_doubt: false, is_refreshed }));
+        } else if error.kind == FailureKind::Denied {
+            return Some(Self { guard, context, partition });
         }
-        None
+        let mut record = PendingRecord::new(mem::take(message), context);
+        if let Some(pipeline) = guard.active.pipeline.upgrade() {
+            record = pipeline.requeue_rejected(record)?;
+        }
+        *message = record.message;
+        Some(Self { guard, context: record.context, partition })
     }
-}
 
-/// A message accepted and not yet handed to a client.
-pub(crate) struct PendingRecord {
-    pub(crate) message: Message,
-    pub(crate) claim: SendContext,
-    /// Set while a send by name waits for the topic's first route.
-    pub(crate) route_wait: Option<Box<RouteWait>>,
-}
-
-impl PendingRecord {
-    pub(crate) fn new(message: Message, claim: SendContext) -> Self {
-        Self { message, claim, route_wait: None }
-    }
-}
-
-/// What became of a message on a cluster that it was sent to before.
-pub(crate) struct PreviousAttempt {
-    pub(crate) cluster: ClusterName,
-    pub(crate) error: EngineError,
-    /// That cluster may have persisted it all the same.
-    pub(crate) maybe_there: bool,
-    /// The client's metadata was refreshed after a denial, so the next denial comes from the brokers.
-    pub(crate) is_refreshed: bool,
-}
-
-impl PreviousAttempt {
-    /// What became of the message altogether, when this became of it on the last cluster.
-    fn whole(&self, outcome: Outcome) -> Outcome {
-        match outcome {
-            Outcome::NotSent(error) | Outcome::Returned(error, _) if self.maybe_there => {
-                Outcome::Unknown(error)
-            }
+    /// Passes the result to the caller. Returns the emptied box of a callback, for reuse.
+    fn complete(&mut self, outcome: Outcome) -> Option<Box<dyn Callback>> {
+        let Self { guard, context, partition } = self;
+        let (active, accepted_at, partition) = (&guard.active, context.accepted_at, *partition);
+        let is_in_doubt = context.previous.as_ref().is_some_and(|attempt| attempt.is_in_doubt);
+        let outcome = match outcome {
+            Outcome::NotSent(error) | Outcome::Returned(error, _) if is_in_doubt => Outcome::Unknown(error),
             outcome => outcome,
+        };
+        let result = match outcome {
+            Outcome::Delivered { partition, offset, timestamp_ms } => Ok(Receipt {
+                cluster: active.cluster().clone(),
+                topic: active.topic.clone(),
+                partition,
+                offset,
+                timestamp_ms,
+            }),
+            Outcome::NotSent(error) => {
+                active.on_error(&error);
+                Err(active.not_sent(partition, with_age(error, accepted_at), None))
+            }
+            Outcome::Returned(error, message) => {
+                let error = with_age(explain_rejection(&active.route, &error, message.size()), accepted_at);
+                Err(active.not_sent(partition, error, Some(*message)))
+            }
+            Outcome::Unknown(error) => {
+                active.on_error(&error);
+                Err(active.unknown(partition, with_age(error, accepted_at)))
+            }
+        };
+        if result.is_err() {
+            active.meter.record_failure();
         }
+        context.trace.end(&result, |error| error.outcome() == SendOutcome::Unknown);
+        mem::replace(&mut context.reply, Reply::OneWay).complete(result, &active.counters)
     }
 }
 
-/// What an accepted message holds and owes, whatever becomes of it.
-pub(crate) struct SendContext {
-    pub(crate) room: BufferPermit,
-    pub(crate) reply: Reply,
-    pub(crate) accepted: Instant,
-    /// How long it was held since then.
-    pub(crate) held: Duration,
-    /// Boxed, because hardly any message was.
-    pub(crate) tried: Option<Box<PreviousAttempt>>,
-    /// Of the send; one that is dropped was not sent.
-    pub(crate) trace: trace::SendSpan,
-}
-
-impl SendContext {
-    /// For a message accepted now.
-    pub(crate) fn new(room: BufferPermit, reply: Reply, trace: trace::SendSpan) -> Self {
-        Self { room, reply, accepted: Instant::now(), held: Duration::ZERO, tried: None, trace }
-    }
-
-    /// When it was handed to a client.
-    pub(crate) fn handed(&self) -> Instant {
-        self.accepted + self.held
-    }
-}
-
-/// A message counted in its topic's gate and on the client that it goes to, until that is ended or dropped.
-pub(crate) struct InFlightGuard {
+/// Counts a record in its topic's gate and on its client until it is dropped.
+pub(super) struct InFlightGuard {
     active: Arc<ActiveRoute>,
-    counted: bool,
-    to: Knowledge,
-    weight: SizeBucket,
+    is_counted: bool,
+    /// Whether the client had the topic's metadata when it got the record.
+    had_metadata: bool,
+    size: SizeBucket,
 }
 
 impl InFlightGuard {
-    /// For a message that the gate has just counted, handed over `at` this moment: counts it on the client as well.
-    pub(crate) fn on(active: Arc<ActiveRoute>, at: Instant, weight: SizeBucket) -> Self {
-        if active.link.in_flight.fetch_add(1, Ordering::AcqRel) == 0 {
-            active.link.pulse.begins(&active.counters.waits, at);
+    /// Takes over a count of the gate, and counts the record on the client as well.
+    fn new(active: Arc<ActiveRoute>, now: Instant, size: SizeBucket) -> Self {
+        if active.binding.in_flight.fetch_add(1, Ordering::AcqRel) == 0 {
+            active.binding.activity.mark_busy(&active.counters.waits, now);
         }
-        let to = active.link.knowledge();
-        Self { active, counted: true, to, weight }
+        Self { had_metadata: active.binding.has_metadata(), active, is_counted: true, size }
     }
 
-    pub(crate) fn active(&self) -> &Arc<ActiveRoute> {
-        &self.active
-    }
-
-    /// Ends the counts of many, those of one route at once.
-    fn end_all<'a>(messages: impl IntoIterator<Item = &'a mut Self>) {
-        let mut same: Option<(&Arc<ActiveRoute>, usize)> = None;
-        for Self { active, counted, .. } in messages {
-            let count = usize::from(mem::take(counted));
-            match &mut same {
+    /// Ends many counts, with one update for each run of records on the same route.
+    fn end_all<'a>(guards: impl IntoIterator<Item = &'a mut Self>) {
+        let mut run: Option<(&Arc<ActiveRoute>, usize)> = None;
+        for Self { active, is_counted, .. } in guards {
+            let count = usize::from(mem::take(is_counted));
+            match &mut run {
                 Some((route, sum)) if Arc::ptr_eq(route, active) => *sum += count,
                 _ => {
-                    if let Some((route, sum)) = same.replace((active, count)) {
-                        route.ended(sum);
+                    if let Some((route, sum)) = run.replace((active, count)) {
+                        route.end_in_flight(sum);
                     }
                 }
             }
         }
-        if let Some((route, sum)) = same {
-            route.ended(sum);
+        if let Some((route, sum)) = run {
+            route.end_in_flight(sum);
         }
     }
 }
 
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        if self.counted {
-            self.active.ended(1);
-        }
+        self.active.end_in_flight(usize::from(self.is_counted));
     }
 }
 
-/// A message handed over, waiting for its report.
-pub(crate) struct InFlightRecord {
-    pub(crate) in_flight: InFlightGuard,
-    pub(crate) claim: SendContext,
-    pub(crate) partition: Option<i32>,
-}
-
-/// The box that a message in flight goes round in; empty between two of them. It lies in as few lines of a CPU's cache as
-/// it can.
+/// The reusable box in which a client keeps an [`InFlightRecord`]. Aligned to span as few cache lines as possible.
 #[repr(align(64))]
 pub(crate) struct PooledCompletion(Option<InFlightRecord>);
 
-/// Slips kept for the next messages, of all topics of a handle.
 pub(crate) type CompletionPool = ObjectPool<Box<PooledCompletion>>;
 
-/// As many as may be in flight at once by a buffer of some size. They are given back when nothing is.
-const SLIPS: usize = 1 << 16;
-
 impl PooledCompletion {
-    pub(crate) fn spares() -> (CompletionPool, CallbackPool) {
-        (ObjectPool::new(SLIPS), ObjectPool::new(SLIPS))
-    }
-
-    #[allow(clippy::unnecessary_box_returns, reason = "the box is what is used again")]
-    pub(crate) fn of(sent: InFlightRecord, spares: &CompletionPool) -> Box<Self> {
-        let mut slip = spares.take(|| Box::new(Self(None)));
-        slip.0 = Some(sent);
-        slip
-    }
-
-    pub(crate) fn into_sent(self) -> Option<InFlightRecord> {
-        self.0
-    }
-
-    /// Whether its message goes by this link.
-    pub(crate) fn is_on(&self, link: &Arc<ClientBinding>) -> bool {
-        self.0.as_ref().is_some_and(|sent| Arc::ptr_eq(&sent.in_flight.active.link, link))
+    pub(super) fn is_on(&self, binding: &Arc<ClientBinding>) -> bool {
+        self.0.as_ref().is_some_and(|record| Arc::ptr_eq(&record.guard.active.binding, binding))
     }
 }
 
@@ -269,238 +223,163 @@ impl Completion for PooledCompletion {
 
     fn complete_in(self: Box<Self>, outcome: Outcome, batch: &mut Batch) {
         prefetch(&*self);
-        batch.put_off::<Ended>().slips.push((self, outcome));
+        batch.put_off::<ReportBatch>().reports.push((self, outcome));
     }
 }
 
-/// Messages that have their reports.
+/// The delivery reports of one poll of a client.
 #[derive(Default)]
-struct Ended {
-    slips: Vec<(Box<PooledCompletion>, Outcome)>,
-    #[expect(clippy::vec_box, reason = "the boxes themselves go round")]
-    empty: Vec<Box<PooledCompletion>>,
-    called: Vec<Box<dyn Callback>>,
+struct ReportBatch {
+    reports: Vec<(Box<PooledCompletion>, Outcome)>,
+    #[expect(clippy::vec_box, reason = "the boxes are reused")]
+    used_completions: Vec<Box<PooledCompletion>>,
+    used_callbacks: Vec<Box<dyn Callback>>,
 }
 
-thread_local! {
-    /// Whether this thread is one that reports now.
-    static REPORTING: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Whether this thread tells senders their results: whoever waits on it for one waits for ever.
-pub(crate) fn is_reporting() -> bool {
-    REPORTING.get()
-}
-
-/// Marks the thread until it is dropped, also by a panic.
-struct Reporting(bool);
-
-impl Reporting {
-    fn begin() -> Self {
-        Self(REPORTING.replace(true))
-    }
-}
-
-impl Drop for Reporting {
-    fn drop(&mut self) {
-        REPORTING.set(self.0);
-    }
-}
-
-impl DeferredWork for Ended {
+impl DeferredWork for ReportBatch {
     fn settle(&mut self) {
-        let _reporting = Reporting::begin();
+        let _scope = ReportScope::enter();
         let _completing = self.guard_topics();
-        self.note();
-        BufferPermit::return_all(
-            self.slips.iter_mut().filter_map(|(slip, _)| Some(&mut slip.0.as_mut()?.claim.room)),
-        );
-        InFlightGuard::end_all(
-            self.slips.iter_mut().filter_map(|(slip, _)| Some(&mut slip.0.as_mut()?.in_flight)),
-        );
-        observe(self.slips.iter().filter_map(|(slip, outcome)| Some((slip.0.as_ref()?, outcome))));
-        for (mut slip, outcome) in self.slips.drain(..) {
-            // Callbacks are guarded anyway. Whatever else panics takes no other result with it.
-            let given =
-                catch_unwind(AssertUnwindSafe(|| slip.0.as_mut().and_then(|sent| sent.give(outcome))));
-            match given {
-                Ok(called) => self.called.extend(called),
-                Err(panic) => drop(panic_message(panic)),
-            }
-            self.empty.push(slip);
-        }
-        let active = self.empty.iter().find_map(|slip| Some(slip.0.as_ref()?.in_flight.active.clone()));
-        // One right after the other: senders count references to the same things meanwhile, and each time that one thread does
-        // after another costs as much as all of these.
-        self.empty.iter_mut().for_each(|slip| slip.0 = None);
-        if let Some(active) = active {
-            active.slips.recycle(&mut self.empty);
-            active.callbacks.recycle(&mut self.called);
-        }
+        self.record_outcomes();
+        BufferPermit::release_all(self.records().map(|record| &mut record.context.permit));
+        InFlightGuard::end_all(self.records().map(|record| &mut record.guard));
+        self.record_latencies();
+        self.complete_all();
+        self.recycle();
     }
 }
 
-impl Ended {
-    /// One guard for each run of messages of the same topic.
-    fn guard_topics(&self) -> Vec<CompletionGuard<Arc<Topic>>> {
+impl ReportBatch {
+    fn records(&mut self) -> impl Iterator<Item = &mut InFlightRecord> {
+        self.reports.iter_mut().filter_map(|(completion, _)| completion.0.as_mut())
+    }
+
+    /// Returns one guard for each run of records of the same topic.
+    fn guard_topics(&mut self) -> Vec<CompletionGuard<Arc<TopicPipeline>>> {
         let mut previous = None;
-        self.slips
-            .iter()
-            .filter_map(|(slip, _)| Some(slip.0.as_ref()?.in_flight.active()))
+        self.records()
+            .map(|record| &record.guard.active)
             .filter(|active| previous.replace(Arc::as_ptr(active)) != Some(Arc::as_ptr(active)))
-            .filter_map(|active| active.topic().map(CompletionGuard::new))
+            .filter_map(|active| active.pipeline.upgrade().map(CompletionGuard::new))
             .collect()
     }
 
-    /// What has to be seen by whoever sees that the counts have ended: how far the cluster has acknowledged, and what it
-    /// refused and has to be sent once more.
-    fn note(&mut self) {
-        for (slip, outcome) in &mut self.slips {
-            let Some(sent) = slip.0.as_ref() else { continue };
-            if let Reply::Callback(callback) = &sent.claim.reply {
+    /// Records acknowledged offsets and requeues rejected records. This comes before the in-flight counts fall, so that a
+    /// task that sees the topic idle sees both.
+    fn record_outcomes(&mut self) {
+        for (completion, outcome) in &mut self.reports {
+            let Some(record) = completion.0.as_ref() else { continue };
+            if let Reply::Callback(callback) = &record.context.reply {
                 prefetch(&**callback);
             }
             match outcome {
                 Outcome::Delivered { partition, offset: Some(offset), .. } => {
-                    sent.in_flight.active.link.acked.note(*partition, *offset);
+                    record.guard.active.binding.acked.record(*partition, *offset);
                 }
                 Outcome::Returned(error, message) => {
-                    slip.0 = slip.0.take().and_then(|sent| sent.keep(error, message));
+                    completion.0 = completion.0.take().and_then(|record| record.try_requeue(error, message));
                 }
                 _ => {}
             }
         }
     }
-}
 
-/// Counts how long messages had to wait for the reports that they have now.
-fn observe<'a>(reported: impl IntoIterator<Item = (&'a InFlightRecord, &'a Outcome)>) {
-    let now = Instant::now();
-    let mut same: Option<(&Arc<ActiveRoute>, Reported<'_>, Reports<'_>)> = None;
-    for (InFlightRecord { in_flight, claim, .. }, outcome) in reported {
-        let active = &in_flight.active;
-        if same.as_ref().is_none_or(|(route, ..)| !Arc::ptr_eq(route, active)) {
-            same = Some((active, active.reported(now), active.figures.reports()));
-        }
-        let Some((_, waits, figures)) = &mut same else { continue };
-        waits.count(claim.handed(), in_flight.to);
-        figures.count(now.saturating_duration_since(claim.accepted), in_flight.weight);
-        if matches!(outcome, Outcome::Delivered { .. }) {
-            figures.delivered();
-            if in_flight.to == Knowledge::Unknown {
-                active.note_metadata();
+    fn record_latencies(&self) {
+        let now = Instant::now();
+        let mut run: Option<(&Arc<ActiveRoute>, DeliveryRecorder<'_>, TopicRecorder<'_>)> = None;
+        for (completion, outcome) in &self.reports {
+            let Some(InFlightRecord { guard, context, .. }) = &completion.0 else { continue };
+            let active = &guard.active;
+            if run.as_ref().is_none_or(|(route, ..)| !Arc::ptr_eq(route, active)) {
+                let ClientBinding { lease, activity, .. } = &*active.binding;
+                let waits = DeliveryRecorder::new(now, &active.counters.waits, lease.meter(), activity);
+                run = Some((active, waits, active.meter.recorder()));
+            }
+            let Some((_, waits, topic)) = &mut run else { continue };
+            waits.record(context.produced_at(), guard.had_metadata);
+            topic.record(now.saturating_duration_since(context.accepted_at), guard.size);
+            if matches!(outcome, Outcome::Delivered { .. }) {
+                topic.record_delivered();
+                if !guard.had_metadata {
+                    active.on_metadata();
+                }
             }
         }
     }
-}
 
-impl InFlightRecord {
-    /// Keeps what was refused for another try, and then ends its counts; it comes back if it has to end here.
-    fn keep(self, error: &EngineError, message: &mut Message) -> Option<Self> {
-        let Self { in_flight, mut claim, partition } = self;
-        let active = in_flight.active();
-        // One that may be on another cluster already stays so, whatever this one says.
-        if claim.tried.as_ref().is_none_or(|tried| !tried.maybe_there) {
-            let (cluster, error) = (active.cluster().clone(), error.clone());
-            let is_refreshed =
-                claim.tried.is_some_and(|tried| tried.is_refreshed && tried.cluster == cluster);
-            claim.tried =
-                Some(Box::new(PreviousAttempt { cluster, error, maybe_there: false, is_refreshed }));
-        } else if error.kind == FailureKind::Denied {
-            return Some(Self { in_flight, claim, partition });
+    fn complete_all(&mut self) {
+        for (mut completion, outcome) in self.reports.drain(..) {
+            // `Reply` catches the panics of callbacks. Any other panic must not lose the remaining results either.
+            let complete = || completion.0.as_mut().and_then(|record| record.complete(outcome));
+            match catch_unwind(AssertUnwindSafe(complete)) {
+                Ok(callback) => self.used_callbacks.extend(callback),
+                Err(panic) => drop(panic_message(panic)),
+            }
+            self.used_completions.push(completion);
         }
-        let parcel = PendingRecord::new(mem::take(message), claim);
-        let back = match active.topic() {
-            Some(topic) => topic.take_back(parcel).err(),
-            None => Some(parcel),
-        };
-        back.map(|back| {
-            *message = back.message;
-            Self { in_flight, claim: back.claim, partition }
-        })
     }
 
-    /// Gives the result, when all that the message held was returned. The box of a callback is left.
-    fn give(&mut self, outcome: Outcome) -> Option<Box<dyn Callback>> {
-        let Self { in_flight, claim, partition } = self;
-        let (active, accepted, partition) = (in_flight.active(), claim.accepted, *partition);
-        let outcome = match &claim.tried {
-            Some(tried) => tried.whole(outcome),
-            None => outcome,
-        };
-        let result = match outcome {
-            Outcome::Delivered { partition, offset, timestamp_ms } => Ok(Receipt {
-                cluster: active.cluster().clone(),
-                topic: active.topic_name.clone(),
-                partition,
-                offset,
-                timestamp_ms,
-            }),
-            Outcome::NotSent(error) => {
-                active.note_failure(&error);
-                Err(active.destination(partition).not_sent(with_age(error, accepted), None))
-            }
-            Outcome::Returned(error, message) => {
-                let error = with_age(refused_for_good(&active.route, &error, message.size()), accepted);
-                Err(active.destination(partition).not_sent(error, Some(*message)))
-            }
-            Outcome::Unknown(error) => {
-                active.note_failure(&error);
-                Err(active.destination(partition).unknown(with_age(error, accepted)))
-            }
-        };
-        if result.is_err() {
-            active.figures.fail();
+    /// Returns the boxes to their pools.
+    fn recycle(&mut self) {
+        let completions = &mut self.used_completions;
+        let active =
+            completions.iter().find_map(|completion| Some(completion.0.as_ref()?.guard.active.clone()));
+        // The records are dropped back to back. Sending threads update the same reference counts, and moving that cache
+        // line between threads once costs as much as all of these decrements.
+        for completion in completions.iter_mut() {
+            completion.0 = None;
         }
-        claim.trace.end(&result, |error| error.outcome() == crate::producer::SendOutcome::Unknown);
-        mem::replace(&mut claim.reply, Reply::Nobody).give_and_keep(result, &active.counters)
-    }
-
-    /// Takes back what was refused: its claim, which goes on.
-    pub(crate) fn into_claim(self) -> SendContext {
-        self.claim
-    }
-
-    /// The same of what may be on the cluster already. Its counts end with the other part.
-    pub(crate) fn into_doubtful_claim(self) -> (SendContext, InFlightGuard) {
-        let Self { in_flight, mut claim, .. } = self;
-        let reason = "it was given up before it answered".to_owned();
-        let error = EngineError { kind: FailureKind::Unreachable, reason };
-        let cluster = in_flight.active().cluster().clone();
-        claim.tried =
-            Some(Box::new(PreviousAttempt { cluster, error, maybe_there: true, is_refreshed: false }));
-        (claim, in_flight)
-    }
-
-    /// Fails a record that the client did not accept. A denied record is kept, because a write fence may be the cause.
-    pub(crate) fn refused(self, error: EngineError, mut message: Message) {
-        let failed =
-            if error.kind == FailureKind::Denied { self.keep(&error, &mut message) } else { Some(self) };
-        let Some(Self { in_flight, claim: SendContext { room, reply, .. }, partition }) = failed else {
-            return;
-        };
-        let active = in_flight.active().clone();
-        drop(room);
-        drop(in_flight);
-        let result = if error.kind == FailureKind::TooLarge {
-            SendError::TooLarge {
-                topic: active.topic_name.clone(),
-                cluster: Some(active.cluster().clone()),
-                size: message.size(),
-                limit: active.bounds.max_message,
-                limited_by: "message.max.bytes of the producer's settings; the topic on the broker has its own limit",
-                message: message.into(),
-            }
-        } else {
-            active.destination(partition).not_sent(error, Some(message))
-        };
-        active.figures.fail();
-        reply.give(Err(result), &active.counters);
+        if let Some(active) = active {
+            active.completions.recycle(completions);
+            active.callbacks.recycle(&mut self.used_callbacks);
+        }
     }
 }
 
-fn with_age(mut error: EngineError, accepted: Instant) -> EngineError {
-    let age = Duration::from_millis(u64::try_from(accepted.elapsed().as_millis()).unwrap_or(u64::MAX));
+thread_local! {
+    static IN_DELIVERY_REPORT: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns whether this thread is handling delivery reports. Blocking it on a send would deadlock.
+pub(crate) fn in_delivery_report() -> bool {
+    IN_DELIVERY_REPORT.get()
+}
+
+/// Sets [`in_delivery_report`] until it is dropped.
+struct ReportScope {
+    previous: bool,
+}
+
+impl ReportScope {
+    fn enter() -> Self {
+        Self { previous: IN_DELIVERY_REPORT.replace(true) }
+    }
+}
+
+impl Drop for ReportScope {
+    fn drop(&mut self) {
+        IN_DELIVERY_REPORT.set(self.previous);
+    }
+}
+
+/// Adds the likely causes to a rejection by the cluster that the topic is routed to.
+pub(super) fn explain_rejection(route: &TopicRoute, error: &EngineError, size: usize) -> EngineError {
+    if matches!(error.kind, FailureKind::Other | FailureKind::Denied) {
+        // The size of this record is not the cause.
+        return error.clone();
+    }
+    let (topic, cluster) = (&route.topic, &route.cluster.name);
+    let reason = format!(
+        "{}; the topic is routed to {cluster}, so either the message of {size} bytes exceeds the topic's \
+         max.message.bytes there, or the topic is fenced by mistake: check with `zmsctl doctor` and `zmsctl topic show \
+         {topic}`",
+        error.reason
+    );
+    EngineError { kind: error.kind, reason }
+}
+
+fn with_age(mut error: EngineError, accepted_at: Instant) -> EngineError {
+    let age = Duration::from_millis(u64::try_from(accepted_at.elapsed().as_millis()).unwrap_or(u64::MAX));
     error.reason = format!("{} (after {age:?})", error.reason);
     error
 }

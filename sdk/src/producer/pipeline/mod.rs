@@ -1,5 +1,27 @@
-pub(super) mod acked;
-pub(super) mod delivery;
-pub(super) mod first_route;
-pub(super) mod hold;
-pub(super) mod topic;
+//! The data path of one topic, from an accepted record to its result.
+//!
+//! [`TopicPipeline`] sends each record on the [`ActiveRoute`], or queues it while the topic is held. The pipeline never
+//! decides where records go: the `cutover` module holds it, swaps its route and releases it.
+
+mod acked;
+mod delivery;
+mod first_route;
+mod hold;
+mod record;
+mod reply;
+mod retry;
+mod route;
+mod shared;
+mod topic;
+
+pub(super) use self::{
+    delivery::in_delivery_report,
+    first_route::{FailedAttempt, RouteWait},
+    hold::HoldReason,
+    record::{PendingRecord, SendContext},
+    reply::{Reply, SendResult},
+    retry::{DenialRetry, RejectionListener},
+    route::{ActiveRoute, ClientBinding},
+    shared::ProducerShared,
+    topic::TopicPipeline,
+};

@@ -1,382 +1,765 @@
-//! One topic: its gate and its route, and the way of a message through them.
+//! A topic's pipeline: sends records on the active route, or holds them in order until it is released.
 
 use std::{
     any::Any,
+    mem,
+    ops::Deref,
     sync::{
-        Arc, Mutex, PoisonError, Weak,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
-use arc_swap::ArcSwapOption;
-use tokio::{runtime::Handle, sync::Notify, time::Instant};
+use arc_swap::{ArcSwapOption, Guard};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep_until, timeout},
+};
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
-    migration::ProducerParticipant,
-    producer::gate::TopicGate,
+    producer::{gate::TopicGate, hold::Held},
     routing::route::TopicRoute,
 };
 
 use super::{
-    acked::Acked,
-    delivery::{
-        CallbackPool, CompletionPool, InFlightGuard, InFlightRecord, PendingRecord, PooledCompletion,
-    },
-    hold::{HoldReason, HoldState},
+    acked::AckedByCluster,
+    delivery::{InFlightRecord, PooledCompletion, explain_rejection},
+    first_route::FailedAttempt,
+    hold::{CloseState, HoldReason, HoldState},
+    record::{PendingRecord, SendContext},
+    reply::Reply,
+    retry::{DenialRetry, RejectionListener},
+    route::{ActiveRoute, ClientBinding},
+    shared::ProducerShared,
 };
-use crate::engine::{EngineError, FailureKind, Refused, Ticket};
-use crate::producer::{
-    buffer::quota::{AcquireError, BufferPermit, Pool, TopicQuota},
-    clients::cache::{ClientCache, ClientLease},
-    cutover::{connector::RejectedClient, route_swap::CutoverState},
-    options::{builder::ProducerConfig, client_config::ClientLimits},
-    status::{
-        error::Destination,
-        stats::Counters,
-        topic_metrics::{SizeBucket, TopicMeter},
-        waits::{Knowledge, LastActivity, Reported},
+use crate::{
+    engine::{Completion, EngineError, FailureKind, Refused},
+    producer::{
+        buffer::{TopicQuota, footprint},
+        clients::ClientLease,
+        status::{HeldTopic, SendError, TopicMeter, micros},
     },
+    routing::ResolveError,
+    util::timeout::bounded,
 };
 
-/// What all topics share.
-pub(crate) struct ProducerShared {
-    pub(crate) config: ProducerConfig,
-    pub(crate) pool: Arc<Pool>,
-    pub(crate) clients: ClientCache,
-    pub(crate) counters: Arc<Counters>,
-    /// What messages in flight are kept in.
-    pub(crate) slips: Arc<CompletionPool>,
-    pub(crate) callbacks: Arc<CallbackPool>,
-    /// Wakes whoever replaces failed clients.
-    pub(crate) attention: Arc<Notify>,
-    /// Wakes whoever waits until no send is held.
-    pub(crate) released: Notify,
-    /// Wakes the [monitor](super::recreation::monitor) of recreated topics.
-    pub(crate) first_use: Arc<Notify>,
-    pub(crate) runtime: Handle,
-}
+/// The least and the most time between two checks for expired records.
+const MIN_EXPIRY_INTERVAL: Duration = Duration::from_millis(10);
+const MAX_EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a flush checks its topic. Delivery reports wake it earlier only while the topic is held.
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A topic of this handle.
-pub(crate) struct Topic {
-    pub(crate) name: TopicName,
-    pub(crate) core: Arc<ProducerShared>,
-    pub(crate) gate: TopicGate,
-    /// The first route has arrived. Set under the `holding` lock.
-    pub(crate) is_resolved: AtomicBool,
-    /// Where sends go. Read only by sends that the gate has counted.
-    pub(crate) active: ArcSwapOption<ActiveRoute>,
-    /// Wakes, while the gate holds, whoever waits for reports.
-    pub(crate) reports: Notify,
-    /// Routes whose turn it is next.
-    pub(crate) newer: AtomicUsize,
-    pub(crate) account: TopicQuota,
-    /// Whether a one-way message was dropped and that was logged.
-    pub(crate) drop_logged: AtomicBool,
-    /// Held by the one that changes the route.
-    pub(crate) turn: tokio::sync::Mutex<CutoverState>,
-    pub(crate) holding: Mutex<HoldState>,
-    pub(crate) figures: Arc<TopicMeter>,
-    /// How often the topic was found deleted and created again.
-    pub(crate) generation: AtomicUsize,
-    pub(crate) rejected: Mutex<Option<RejectedClient>>,
-    /// How far each cluster has acknowledged. Short: looked up when a client is taken.
-    acked: Mutex<Vec<(ClusterName, Arc<Acked>)>>,
-}
-
-/// A route and the client that serves it.
+/// The data path of one topic.
 ///
-/// Messages in flight keep it, and by it all that they need at their end: so a send counts one reference. What is
-/// read of it lies apart from that count, which senders and reports change all the time.
-#[repr(align(128))]
-pub(crate) struct ActiveRoute {
-    pub(crate) topic_name: TopicName,
-    pub(crate) counters: Arc<Counters>,
-    pub(crate) figures: Arc<TopicMeter>,
-    pub(crate) slips: Arc<CompletionPool>,
-    pub(crate) callbacks: Arc<CallbackPool>,
-    pub(crate) route: Arc<TopicRoute>,
-    pub(crate) bounds: ClientLimits,
-    pub(crate) link: Arc<ClientBinding>,
-    /// Gone when the last handle of it is, while messages are still in flight: then nobody looks at its counts.
-    topic: Weak<Topic>,
+/// Producers call [`submit`](Self::submit), which takes no lock while the topic is open. A route is changed in four steps,
+/// by one task at a time: [`hold`](Self::hold), [`wait_idle`](Self::wait_idle), [`swap`](Self::swap) and
+/// [`release`](Self::release). A new pipeline is held until it has its first route.
+///
+/// Every submitted record completes exactly once.
+pub(crate) struct TopicPipeline {
+    pub(crate) name: TopicName,
+    pub(crate) shared: Arc<ProducerShared>,
+    pub(crate) quota: TopicQuota,
+    pub(crate) meter: Arc<TopicMeter>,
+    pub(crate) acked: AckedByCluster,
+    /// Whether a dropped one-way message has been logged.
+    pub(crate) drop_logged: AtomicBool,
+    gate: TopicGate,
+    /// A send reads this only after the gate has counted it. See [`TopicGate`] for the race that this prevents.
+    active: ArcSwapOption<ActiveRoute>,
+    /// Set under the `state` lock.
+    has_route: AtomicBool,
+    /// Notified, while the topic is held, whenever records complete.
+    progress: Notify,
+    /// Never locked across an await or a call to a client.
+    state: Mutex<HoldState>,
+    listener: Weak<dyn RejectionListener>,
 }
 
-/// A topic's use of one client, with its messages in flight there.
-pub(crate) struct ClientBinding {
-    pub(crate) cluster: ClusterName,
-    pub(crate) lease: ClientLease,
-    pub(crate) in_flight: AtomicUsize,
-    /// Of the cluster, whatever clients it was reached by.
-    pub(crate) acked: Arc<Acked>,
-    pub(crate) pulse: LastActivity,
-    /// Whether the client has its metadata, as far as is known here.
-    known: AtomicBool,
-    /// Whether the client has recorded the topic's id.
-    pub(crate) is_identified: AtomicBool,
+/// The end of the hold queue at which a record is added.
+#[derive(Clone, Copy)]
+enum QueueEnd {
+    Back,
+    Front,
 }
 
-impl ClientBinding {
-    pub(crate) fn new(lease: ClientLease, acked: Arc<Acked>) -> Self {
-        Self {
-            cluster: lease.cluster().clone(),
-            lease,
-            in_flight: AtomicUsize::new(0),
-            acked,
-            pulse: LastActivity::default(),
-            known: AtomicBool::new(false),
-            is_identified: AtomicBool::new(false),
-        }
-    }
-
-    pub(crate) fn in_flight(&self) -> usize {
-        self.in_flight.load(Ordering::Acquire)
-    }
-
-    /// Nothing of the topic is in flight by it.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.in_flight() == 0
-    }
-
-    pub(crate) fn knowledge(&self) -> Knowledge {
-        if self.known.load(Ordering::Relaxed) { Knowledge::Known } else { Knowledge::Unknown }
-    }
-}
-
-/// No room for a message, after a wait.
-#[derive(Debug)]
-pub(crate) struct Denied {
-    pub(crate) no_room: AcquireError,
-    pub(crate) waited: Duration,
-}
-
-impl Topic {
-    pub(crate) fn new(name: TopicName, core: Arc<ProducerShared>) -> Self {
-        let part = ProducerParticipant::new(name.clone(), core.config.settings.bounds.delivery_timeout);
+impl TopicPipeline {
+    pub(crate) fn new(
+        name: TopicName,
+        shared: Arc<ProducerShared>,
+        listener: Weak<dyn RejectionListener>,
+    ) -> Self {
         Self {
             name,
-            account: TopicQuota::open(&core.pool),
-            core,
-            gate: TopicGate::held(),
-            is_resolved: AtomicBool::new(false),
-            active: ArcSwapOption::empty(),
-            reports: Notify::new(),
-            newer: AtomicUsize::new(0),
+            quota: TopicQuota::open(&shared.pool),
+            shared,
+            meter: Arc::new(TopicMeter::new()),
+            acked: AckedByCluster::default(),
             drop_logged: AtomicBool::new(false),
-            turn: tokio::sync::Mutex::new(CutoverState::new(part)),
-            holding: Mutex::new(HoldState::new()),
-            figures: Arc::new(TopicMeter::new()),
-            generation: AtomicUsize::new(0),
-            rejected: Mutex::default(),
-            acked: Mutex::default(),
+            gate: TopicGate::held(),
+            active: ArcSwapOption::empty(),
+            has_route: AtomicBool::new(false),
+            progress: Notify::new(),
+            state: Mutex::default(),
+            listener,
         }
     }
 
-    /// How far a cluster has acknowledged the topic's messages.
-    pub(crate) fn acked(&self, cluster: &ClusterName) -> Arc<Acked> {
-        let mut all = self.acked.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, acked)) = all.iter().find(|(name, _)| name == cluster) {
-            return acked.clone();
-        }
-        let acked = Arc::new(Acked::default());
-        all.push((cluster.clone(), acked.clone()));
-        acked
-    }
+    // Sending
 
-    /// The same for a new client: nobody has any use for what was acknowledged in an earlier stay on the cluster, after which the
-    /// topic may have been made anew there.
-    pub(crate) fn acked_anew(&self, cluster: &ClusterName) -> Arc<Acked> {
-        let is_in_use =
-            |(name, acked): &(ClusterName, Arc<Acked>)| name != cluster || Arc::strong_count(acked) > 1;
-        self.acked.lock().unwrap_or_else(PoisonError::into_inner).retain(is_in_use);
-        self.acked(cluster)
-    }
-
-    /// Time has passed: forgets what clusters acknowledged long ago.
-    pub(crate) fn forget_acked(&self) {
-        for (_, acked) in &*self.acked.lock().unwrap_or_else(PoisonError::into_inner) {
-            acked.turn();
-        }
-    }
-
-    /// Waits for room in the pool, until `max_block` has passed.
-    ///
-    /// Dropping the future gives back what it had.
-    pub(crate) async fn admit(&self, bytes: usize) -> Result<BufferPermit, Denied> {
-        // Most sends do not wait, and need no clock.
-        let mut began = None;
-        let patience = self.core.config.options.max_block;
-        let room = self.account.take_by(bytes, || *began.insert(Instant::now()) + patience).await;
-        room.map_err(|no_room| Denied { no_room, waited: began.map_or(Duration::ZERO, |it| it.elapsed()) })
-    }
-
-    /// Sends an accepted message, or holds it if the topic is held. Its claim is settled exactly once.
-    pub(crate) fn submit(self: &Arc<Self>, mut parcel: PendingRecord) {
+    /// Sends a record, or queues it if the topic is held.
+    pub(crate) fn submit(self: &Arc<Self>, mut record: PendingRecord) {
         loop {
             if self.gate.enter() {
-                match self.hand_over(parcel) {
-                    Ok(()) => return,
-                    Err(back) => parcel = back,
-                }
+                let Some(unsent) = self.produce(record) else { return };
+                record = unsent;
             }
-            match self.hold_back(parcel) {
-                None => return,
-                Some(back) => parcel = back,
-            }
+            let Some(unqueued) = self.enqueue(record, QueueEnd::Back) else { return };
+            record = unqueued;
         }
     }
 
-    /// Hands a message that the gate has counted to the client of the route. It comes back, counted no more, when that
-    /// client cannot be used any more; the topic is held then.
-    #[expect(
-        clippy::result_large_err,
-        reason = "the message goes on to wait; boxing it would cost every send"
-    )]
-    pub(crate) fn hand_over(self: &Arc<Self>, parcel: PendingRecord) -> Result<(), PendingRecord> {
+    /// Submits several records in order.
+    pub(crate) fn submit_all(self: &Arc<Self>, records: Vec<PendingRecord>) {
+        let unsent = if self.gate.enter_all(records.len()) { self.produce_all(records) } else { records };
+        for record in unsent {
+            self.submit(record);
+        }
+    }
+
+    /// Hands a record that the gate has counted to the client. If the client has failed, holds the topic and returns the
+    /// record, which is then no longer counted.
+    fn produce(&self, record: PendingRecord) -> Option<PendingRecord> {
         let active = self.active.load();
         let Some(active) = &*active else {
-            // An open gate has a route; without one there is only waiting.
+            // An open gate always has a route. Should it not, waiting is the only safe choice.
             self.hold(HoldReason::NoRoute);
-            self.left(1);
-            return Err(parcel);
+            self.leave_gate(1);
+            return Some(record);
         };
-        let PendingRecord { message, claim, .. } = parcel;
-        let in_flight = InFlightGuard::on(active.clone(), claim.handed(), SizeBucket::of(&message));
-        let sent = InFlightRecord { partition: message.partition, in_flight, claim };
-        let ticket = Ticket::new(PooledCompletion::of(sent, &self.core.slips));
-        let refused = active.link.lease.client().produce(&self.name, message, ticket);
-        let Err(Refused { error, message, ticket }) = refused else { return Ok(()) };
-        let Some(sent) = own_completion(ticket) else { return Ok(()) };
+        let (message, ticket) = InFlightRecord::start(record, active);
+        let refused = active.binding.lease.client().produce(&self.name, message, ticket).err()?;
+        self.on_enqueue_error(&active.binding, refused)
+    }
+
+    /// Like [`produce`](Self::produce), for several records. Those returned are the last ones, in order.
+    fn produce_all(&self, records: Vec<PendingRecord>) -> Vec<PendingRecord> {
+        let active = self.active.load();
+        let Some(active) = &*active else {
+            self.hold(HoldReason::NoRoute);
+            self.leave_gate(records.len());
+            return records;
+        };
+        let records = records.into_iter().map(|record| InFlightRecord::start(record, active)).collect();
+        let refused = active.binding.lease.client().produce_all(&self.name, records);
+        refused.into_iter().filter_map(|refused| self.on_enqueue_error(&active.binding, refused)).collect()
+    }
+
+    /// Handles a record that the client did not accept. Returns it if it has to wait for another client.
+    fn on_enqueue_error(&self, binding: &Arc<ClientBinding>, refused: Refused) -> Option<PendingRecord> {
+        let Refused { error, message, ticket } = refused;
+        let record = InFlightRecord::from_ticket(ticket)?;
         if matches!(error.kind, FailureKind::Fatal | FailureKind::Purged) {
-            self.client_failed(active);
-            return Err(PendingRecord::new(message, sent.into_claim()));
+            self.on_client_failure(binding);
+            return Some(PendingRecord::new(message, record.into_context()));
         }
-        sent.refused(error, message);
-        Ok(())
+        record.reject(error, message);
+        None
     }
 
-    /// Sends accepted messages in order, as [`submit`](Self::submit) does each.
-    pub(crate) fn submit_all(self: &Arc<Self>, parcels: Vec<PendingRecord>) {
-        let rest = if self.gate.enter_all(parcels.len()) { self.hand_over_all(parcels) } else { parcels };
-        for parcel in rest {
-            self.submit(parcel);
+    /// Marks a client as failed, and holds the topic if that client is the active one.
+    pub(super) fn on_client_failure(&self, binding: &Arc<ClientBinding>) {
+        binding.lease.mark_failed();
+        let mut state = self.state.lock();
+        if self.active.load().as_ref().is_some_and(|active| Arc::ptr_eq(&active.binding, binding)) {
+            if matches!(state.reason, HoldReason::Open | HoldReason::Switching(_)) {
+                state.set_reason(HoldReason::ClientFailed);
+            }
+            self.gate.hold();
+        }
+        drop(state);
+        self.shared.client_failed.notify_one();
+    }
+
+    pub(super) fn leave_gate(&self, count: usize) {
+        if self.gate.leave_all(count) {
+            self.progress.notify_waiters();
         }
     }
 
-    /// Hands messages that the gate has counted to the client of the route, as [`hand_over`](Self::hand_over) does each.
-    /// Those that come back are the last ones, in order.
-    pub(crate) fn hand_over_all(self: &Arc<Self>, parcels: Vec<PendingRecord>) -> Vec<PendingRecord> {
-        let active = self.active.load();
-        let Some(active) = &*active else {
-            self.hold(HoldReason::NoRoute);
-            self.left(parcels.len());
-            return parcels;
+    // Changing the route
+
+    /// Holds new sends. `reason` replaces any earlier one.
+    pub(crate) fn hold(&self, reason: HoldReason) {
+        let mut state = self.state.lock();
+        state.set_reason(reason);
+        self.gate.hold();
+    }
+
+    /// Waits until no record is in flight, except on the `ignored` clients. The topic must be held.
+    ///
+    /// Returns the number of records in flight, which is zero unless `stop` returned `true` for it. `stop` is called at
+    /// the start, after each batch of delivery reports, and after [`wake_waiters`](Self::wake_waiters).
+    pub(crate) async fn wait_idle(
+        &self,
+        ignored: &[Arc<ClientBinding>],
+        mut stop: impl FnMut(usize) -> bool,
+    ) -> usize {
+        loop {
+            // Created before the counts are read, so that no notification is missed.
+            let progress = self.progress.notified();
+            // The gate must be read first: see `ActiveRoute::end_in_flight`.
+            let total = self.gate.in_flight();
+            let in_flight = total.saturating_sub(ignored.iter().map(|binding| binding.in_flight()).sum());
+            if in_flight == 0 || stop(in_flight) {
+                return in_flight;
+            }
+            progress.await;
+        }
+    }
+
+    /// Makes every [`wait_idle`](Self::wait_idle) check its stop condition again.
+    pub(crate) fn wake_waiters(&self) {
+        self.progress.notify_waiters();
+    }
+
+    /// Makes `next` the active route.
+    pub(crate) fn swap(&self, next: ActiveRoute) {
+        self.quota.assign_cluster(next.cluster());
+        if self.active.load().is_none() {
+            self.charge_held_to_cluster();
+        }
+        self.active.store(Some(Arc::new(next)));
+    }
+
+    /// Sends the held records, oldest first, and then opens the topic, so that no new record overtakes a held one.
+    ///
+    /// Dropping the future leaves the remaining records held.
+    pub(crate) async fn release(self: &Arc<Self>) {
+        self.send_held(true).await;
+    }
+
+    /// Like [`release`](Self::release), but rejected and recalled records stay queued.
+    pub(crate) async fn release_without_retries(self: &Arc<Self>) {
+        self.send_held(false).await;
+    }
+
+    async fn send_held(self: &Arc<Self>, with_retries: bool) {
+        let _completing = CompletionGuard::new(&**self);
+        self.state.lock().retries.begin_release();
+        while !self.hold_if_denied() {
+            let records = self.dequeue_or_open(with_retries);
+            if records.is_empty() {
+                return;
+            }
+            let count = records.len();
+            let unsent = self.produce_all(records);
+            let has_client_failed = !unsent.is_empty();
+            self.requeue(unsent);
+            // Not earlier: `close` waits for this count to reach zero, and then closes the clients.
+            self.shared.uncount_held(count);
+            if has_client_failed {
+                return;
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    // The hold queue
+
+    /// Queues a record, or fails it if the topic accepts none. Returns it if the topic has been released meanwhile.
+    fn enqueue(self: &Arc<Self>, mut record: PendingRecord, end: QueueEnd) -> Option<PendingRecord> {
+        let mut state = self.state.lock();
+        if self.has_route() {
+            record.route_wait = None;
+        }
+        let reason = if state.failed_attempt.as_ref().is_some_and(|failure| failure.fails(&record)) {
+            Some(state.reason.clone())
+        } else if state.close_state != CloseState::Open {
+            None
+        } else if matches!(state.reason, HoldReason::Unusable { .. }) {
+            Some(state.reason.clone())
+        } else if self.gate.is_held() {
+            let deadline = self.deadline(&record);
+            match end {
+                QueueEnd::Back => state.queue.push(record, deadline),
+                QueueEnd::Front => state.queue.put_back(Held { item: record, deadline }),
+            }
+            self.count_held(&mut state);
+            return None;
+        } else {
+            return Some(record);
         };
-        let ticketed = |PendingRecord { message, claim, .. }| {
-            let in_flight = InFlightGuard::on(active.clone(), claim.handed(), SizeBucket::of(&message));
-            let sent = InFlightRecord { partition: message.partition, in_flight, claim };
-            (message, Ticket::new(PooledCompletion::of(sent, &self.core.slips)))
-        };
-        let records = parcels.into_iter().map(ticketed).collect();
-        let mut back = Vec::new();
-        for Refused { error, message, ticket } in active.link.lease.client().produce_all(&self.name, records)
-        {
-            let Some(sent) = own_completion(ticket) else { continue };
-            if matches!(error.kind, FailureKind::Fatal | FailureKind::Purged) {
-                if back.is_empty() {
-                    self.client_failed(active);
-                }
-                back.push(PendingRecord::new(message, sent.into_claim()));
-            } else {
-                sent.refused(error, message);
+        drop(state);
+        self.fail(record, reason.as_ref());
+        None
+    }
+
+    /// Returns records that could not be sent to the front of the queue, in order.
+    fn requeue(self: &Arc<Self>, records: Vec<PendingRecord>) {
+        let unqueued: Vec<_> =
+            records.into_iter().rev().filter_map(|record| self.enqueue(record, QueueEnd::Front)).collect();
+        unqueued.into_iter().rev().for_each(|record| self.submit(record));
+    }
+
+    /// Takes the next records to send out of the queues. Opens the topic if there are none.
+    fn dequeue_or_open(&self, with_retries: bool) -> Vec<PendingRecord> {
+        let mut state = self.state.lock();
+        let mut records = state.pop_chunk(with_retries);
+        if records.is_empty() {
+            state.set_reason(HoldReason::Open);
+            if state.close_state == CloseState::Open {
+                self.gate.open();
             }
         }
-        back
+        // Counted under the lock, so that a record is always either held or in flight.
+        for _ in &records {
+            self.gate.enter_held();
+        }
+        self.shared.counters.record_stall(state.longest_stall(&records));
+        drop(state);
+        self.record_hold_times(&mut records);
+        records
     }
 
-    /// Ends the count of messages in the gate.
-    fn left(&self, count: usize) {
-        if self.gate.leave_all(count) {
-            self.reports.notify_waiters();
+    /// Counts a record that was just queued, and starts the expiry task if it is not running.
+    fn count_held(self: &Arc<Self>, state: &mut HoldState) {
+        self.shared.counters.held_now.fetch_add(1, Ordering::Relaxed);
+        if !mem::replace(&mut state.has_expiry_task, true) {
+            self.shared.runtime.spawn(self.clone().expire_held());
         }
+    }
+
+    /// Fails held records at their deadlines, until the queues are empty.
+    async fn expire_held(self: Arc<Self>) {
+        loop {
+            let deadline = {
+                let mut state = self.state.lock();
+                let deadline = state.next_deadline();
+                state.has_expiry_task = deadline.is_some();
+                deadline
+            };
+            let Some(deadline) = deadline else { return };
+            let now = Instant::now();
+            sleep_until(deadline.clamp(now + MIN_EXPIRY_INTERVAL, now + MAX_EXPIRY_INTERVAL)).await;
+            let _completing = CompletionGuard::new(&*self);
+            let (expired, reason) = {
+                let mut state = self.state.lock();
+                let expired = state.expire(Instant::now());
+                self.shared.counters.record_stall(state.longest_stall(&expired));
+                (expired, state.reason.clone())
+            };
+            self.fail_dequeued(expired, Some(&reason));
+        }
+    }
+
+    /// Returns when `record` expires if it is held.
+    fn deadline(&self, record: &PendingRecord) -> std::time::Instant {
+        let timeout = match (&record.route_wait, &*self.active.load()) {
+            // The resolver ends the wait for a first route.
+            (Some(_), _) => bounded(Duration::MAX),
+            (None, Some(active)) => active.limits.delivery_timeout,
+            (None, None) => self.shared.config.delivery_timeout(),
+        };
+        (record.context.accepted_at + timeout).into_std()
+    }
+
+    fn record_hold_times(&self, records: &mut [PendingRecord]) {
+        if records.is_empty() {
+            return;
+        }
+        let (now, mut times) = (Instant::now(), self.shared.counters.waits.held.run());
+        for PendingRecord { context, .. } in records {
+            context.held_for = now.saturating_duration_since(context.accepted_at);
+            times.count(micros(context.held_for));
+        }
+    }
+
+    // Rejected and recalled records
+
+    /// Queues a record that its cluster has rejected, holds the topic, and tells the listener. Returns the record if
+    /// waiting cannot help it.
+    pub(super) fn requeue_rejected(self: &Arc<Self>, record: PendingRecord) -> Option<PendingRecord> {
+        let deadline = self.deadline(&record);
+        let Some(attempt) = record.context.previous.as_deref() else { return Some(record) };
+        let mut state = self.state.lock();
+        if state.retries.is_confirmed(attempt, record.message.size())
+            || state.close_state == CloseState::Closed
+            || matches!(state.reason, HoldReason::Unusable { .. })
+            || Instant::now().into_std() >= deadline
+            || self.listener.strong_count() == 0
+        {
+            return Some(record);
+        }
+        if attempt.is_denial() {
+            state.retries.denied_by = Some(attempt.cluster.clone());
+        }
+        if matches!(state.reason, HoldReason::Open | HoldReason::Switching(_) | HoldReason::ClientFailed) {
+            state.set_reason(HoldReason::Rejected(attempt.cluster.clone()));
+        }
+        state.retries.records.push(record, deadline);
+        self.gate.hold();
+        self.count_held(&mut state);
+        self.shared.counters.returned.increment();
+        if self.start_review(state) {
+            tracing::warn!(topic = %self.name, "the cluster rejected a record; checking whether the topic has migrated");
+        }
+        None
+    }
+
+    /// Stops a release at its first denial, because the client would reject every further record at once.
+    fn hold_if_denied(&self) -> bool {
+        let mut state = self.state.lock();
+        let Some(cluster) = state.retries.denied_by.clone() else { return false };
+        state.set_reason(HoldReason::Rejected(cluster));
+        self.start_review(state);
+        true
+    }
+
+    /// Calls the listener, outside the lock. Returns `false` if a review is running already.
+    fn start_review(&self, mut state: MutexGuard<'_, HoldState>) -> bool {
+        let is_new = !mem::replace(&mut state.retries.is_under_review, true);
+        drop(state);
+        if is_new && let Some(listener) = self.listener.upgrade() {
+            listener.on_rejected();
+        }
+        is_new
+    }
+
+    /// Ends the review if no record waits for it, or if only a new route can help. Returns whether it has ended.
+    pub(crate) fn try_end_review(&self) -> bool {
+        let mut state = self.state.lock();
+        let is_settled = state.retries.records.is_empty() && !matches!(state.reason, HoldReason::Rejected(_));
+        state.retries.is_under_review = !is_settled && !state.reason.needs_new_route();
+        !state.retries.is_under_review
+    }
+
+    /// Holds the topic for one retry of the records that the cluster of `active` has denied.
+    pub(crate) fn prepare_denial_retry(&self, active: &ActiveRoute) -> DenialRetry {
+        let mut state = self.state.lock();
+        if !matches!(state.reason, HoldReason::Rejected(_) | HoldReason::Open) {
+            return DenialRetry::No;
+        }
+        if state.retries.denied_by.as_ref() == Some(active.cluster()) && !active.binding.is_idle() {
+            return DenialRetry::Later;
+        }
+        if !state.retries.mark_denied_for_retry(active.cluster()) {
+            return DenialRetry::No;
+        }
+        state.set_reason(HoldReason::Rejected(active.cluster().clone()));
+        self.gate.hold();
+        DenialRetry::Now
+    }
+
+    /// Fails the records that the cluster of `route` has rejected, unless the topic waits for a new route.
+    pub(crate) fn fail_rejected(&self, route: &TopicRoute) {
+        let _completing = CompletionGuard::new(self);
+        let rejected = {
+            let mut state = self.state.lock();
+            if state.reason.needs_new_route() {
+                return;
+            }
+            state.retries.confirm(&route.cluster.name)
+        };
+        self.shared.uncount_held(rejected.len());
+        for PendingRecord { message, context, .. } in rejected {
+            let Some(attempt) = &context.previous else { continue };
+            let EngineError { kind, reason } = explain_rejection(route, &attempt.error, message.size());
+            let (topic, cluster, partition) =
+                (self.name.clone(), route.cluster.name.clone(), message.partition);
+            let message = message.into();
+            self.complete_failed(
+                context,
+                SendError::NotSent { topic, cluster, partition, kind, reason, message },
+            );
+        }
+    }
+
+    /// Makes the next denial start a review, even if one was just confirmed.
+    pub(crate) fn forget_confirmed_denial(&self) {
+        self.state.lock().retries.forget_confirmed_denial();
+    }
+
+    /// Takes the topic's unacknowledged records back from a client, and queues them ahead of all new ones. Their delivery
+    /// reports from that client are ignored. Returns their number. The topic must be held.
+    pub(crate) fn recall(self: &Arc<Self>, binding: &Arc<ClientBinding>) -> usize {
+        let is_ours = |completion: &dyn Completion| {
+            let any: &dyn Any = completion;
+            any.downcast_ref::<PooledCompletion>().is_some_and(|completion| completion.is_on(binding))
+        };
+        let recalled = binding.lease.client().recall(&is_ours);
+        let count = recalled.len();
+        for (message, ticket) in recalled {
+            let Some(record) = InFlightRecord::from_ticket(ticket) else { continue };
+            // The record counts as in flight until it has been queued.
+            let (context, _in_flight) = record.into_doubtful_context();
+            let record = PendingRecord::new(message, context);
+            let deadline = self.deadline(&record);
+            let mut state = self.state.lock();
+            if state.close_state == CloseState::Closed {
+                drop(state);
+                self.fail(record, None);
+            } else {
+                state.retries.records.push(record, deadline);
+                self.count_held(&mut state);
+            }
+            self.shared.counters.recalled.increment();
+        }
+        count
+    }
+
+    // The first route
+
+    pub(crate) fn has_route(&self) -> bool {
+        self.has_route.load(Ordering::Acquire)
+    }
+
+    /// Starts the delivery timeout of the records that waited for the first route.
+    pub(crate) fn mark_resolved(&self) {
+        if self.has_route() {
+            return;
+        }
+        self.discard_cancelled();
+        let mut state = self.state.lock();
+        self.has_route.store(true, Ordering::Release);
+        let now = Instant::now();
+        for mut record in state.queue.drain() {
+            if record.route_wait.take().is_some() {
+                record.context.accepted_at = now;
+            }
+            let deadline = self.deadline(&record);
+            state.queue.push(record, deadline);
+        }
+    }
+
+    /// Moves the buffer memory of held records to the topic's first cluster, as far as the cluster's ceiling allows.
+    fn charge_held_to_cluster(&self) {
+        let mut state = self.state.lock();
+        for record in state.queue.iter_mut().filter(|record| !record.context.permit.is_in_block()) {
+            let Ok(permit) = self.quota.try_acquire(footprint(&record.message)) else { break };
+            record.context.permit = permit;
+        }
+    }
+
+    /// Fails the records whose last attempt this was, including any that are submitted late.
+    pub(crate) fn fail_unresolved(&self, failure: &FailedAttempt) {
+        self.discard_cancelled();
+        let _completing = CompletionGuard::new(self);
+        let reason = HoldReason::Unresolved(failure.error.to_string());
+        let failed = {
+            let mut state = self.state.lock();
+            state.failed_attempt = Some(Box::new(failure.clone()));
+            if state.reason.is_unresolved() {
+                state.set_reason(reason.clone());
+            }
+            state.queue.extract_if(|record| failure.fails(record))
+        };
+        let count = failed.len();
+        for record in failed {
+            self.fail(record, Some(&reason));
+        }
+        // Last: the topic may have left the table, and then `close` sees its records only in this count.
+        self.shared.uncount_held(count);
+    }
+
+    /// Drops the records of awaited sends that were cancelled before the first route.
+    pub(crate) fn discard_cancelled(&self) {
+        let cancelled = self.state.lock().queue.extract_if(|record| {
+            record.route_wait.is_some()
+                && matches!(&record.context.reply, Reply::Future(caller) if caller.is_closed())
+        });
+        self.shared.uncount_held(cancelled.len());
+    }
+
+    // Flushing, closing and failing
+
+    /// Waits until no record is held or in flight and all callbacks have returned.
+    pub(crate) async fn flush(&self) {
+        let is_flushed = || {
+            // All counts are read under the lock, so that a record that a callback sends is not missed.
+            let state = self.state.lock();
+            state.len() == 0 && state.completing == 0 && self.gate.in_flight() == 0
+        };
+        while !is_flushed() {
+            let _elapsed_or_notified = timeout(FLUSH_POLL_INTERVAL, self.progress.notified()).await;
+        }
+    }
+
+    /// Fails new sends. Held records are still sent if the topic is released before [`abort`](Self::abort).
+    pub(crate) fn close(&self) {
+        let mut state = self.state.lock();
+        if state.close_state == CloseState::Open {
+            state.close_state = CloseState::Closing;
+        }
+        self.gate.hold();
+    }
+
+    /// Closes the pipeline and fails the held records. Returns their number.
+    pub(crate) fn abort(&self) -> usize {
+        self.close();
+        self.state.lock().close_state = CloseState::Closed;
+        self.fail_held(None)
+    }
+
+    /// Fails held records and new sends until the next release, because no client can be opened.
+    pub(crate) fn mark_unusable(&self, cluster: &ClusterName, reason: String) {
+        let reason = HoldReason::Unusable { cluster: cluster.clone(), reason };
+        self.hold(reason.clone());
+        self.fail_held(Some(&reason));
+    }
+
+    fn fail_held(&self, reason: Option<&HoldReason>) -> usize {
+        let _completing = CompletionGuard::new(self);
+        let records = self.state.lock().drain();
+        let count = records.len();
+        self.fail_dequeued(records, reason);
+        count
+    }
+
+    fn fail_dequeued(&self, mut records: Vec<PendingRecord>, reason: Option<&HoldReason>) {
+        self.shared.uncount_held(records.len());
+        self.record_hold_times(&mut records);
+        for record in records {
+            self.fail(record, reason);
+        }
+    }
+
+    /// Fails a record that cannot wait any longer. No `reason` means that the topic is closed.
+    fn fail(&self, record: PendingRecord, reason: Option<&HoldReason>) {
+        let resolve_error = record.route_wait.is_some().then(|| {
+            let state = self.state.lock();
+            let failure = state.failed_attempt.as_ref().filter(|failure| failure.fails(&record));
+            failure.map_or(ResolveError::Closed, |failure| failure.error.clone())
+        });
+        let PendingRecord { message, context, route_wait } = record;
+        drop(route_wait);
+        let mut detail = reason.map_or_else(|| "the handle is closed".to_owned(), ToString::to_string);
+        if let Some(attempt) = &context.previous {
+            detail = format!("{detail}; last error from cluster {}: {}", attempt.cluster, attempt.error);
+        }
+        let topic = self.name.clone();
+        let error = match (resolve_error, &context.previous, reason) {
+            (Some(source), ..) => {
+                if matches!(context.reply, Reply::OneWay) {
+                    self.shared.counters.log_unrouted_oneway(topic.as_str(), &source);
+                }
+                SendError::unresolved(topic.as_str(), source, message)
+            }
+            (_, Some(attempt), _) if attempt.is_in_doubt => {
+                let (cluster, kind) = (attempt.cluster.clone(), attempt.error.kind);
+                SendError::Unknown { topic, cluster, partition: message.partition, kind, reason: detail }
+            }
+            (.., None) => SendError::Closed { topic, cluster: self.cluster(), message: message.into() },
+            (.., Some(HoldReason::Unusable { cluster, reason })) => {
+                let (cluster, reason) = (cluster.clone(), reason.clone());
+                SendError::Unusable { topic, cluster, reason, message: message.into() }
+            }
+            (.., Some(_)) => {
+                let (cluster, waited) = (self.cluster(), context.accepted_at.elapsed());
+                SendError::Held { topic, cluster, reason: detail, waited, message: message.into() }
+            }
+        };
+        self.complete_failed(context, error);
+    }
+
+    fn complete_failed(&self, context: SendContext, error: SendError) {
+        drop(context.permit);
+        self.meter.record_failure();
+        context.reply.complete(Err(error), &self.shared.counters);
+    }
+
+    // Metadata
+
+    /// Prefetches the topic's metadata with the client of `route`, so that the first send does not wait for it. A failure
+    /// is only logged.
+    pub(crate) async fn warm_up(&self, route: &ActiveRoute) {
+        if self.skips_warm_up(&route.binding.lease) {
+            return;
+        }
+        match self.fetch_metadata(&route.binding.lease).await {
+            Ok(()) => route.on_metadata(),
+            Err(EngineError { reason, .. }) => {
+                tracing::warn!(topic = %self.name, cluster = %route.cluster(), reason, "cannot fetch the topic's metadata");
+            }
+        }
+    }
+
+    /// Returns whether this is an unused topic on a client with many topics. librdkafka keeps 8 KiB for every topic that
+    /// it was ever asked about, and scans all of them periodically.
+    pub(crate) fn skips_warm_up(&self, lease: &ClientLease) -> bool {
+        lease.has_many_topics() && !self.meter.has_results() && self.gate.in_flight() == 0
+    }
+
+    pub(crate) async fn fetch_metadata(&self, lease: &ClientLease) -> Result<(), EngineError> {
+        let timeout = self.shared.config.options.metadata_timeout;
+        lease.fetch_metadata(&self.name, timeout, &self.shared.runtime).await
+    }
+
+    // Inspection
+
+    /// Returns the active route. Do not keep the guard across an await: use [`active_owned`](Self::active_owned).
+    pub(crate) fn active(&self) -> Guard<Option<Arc<ActiveRoute>>> {
+        self.active.load()
+    }
+
+    pub(crate) fn active_owned(&self) -> Option<Arc<ActiveRoute>> {
+        self.active.load_full()
+    }
+
+    pub(crate) fn binding(&self) -> Option<Arc<ClientBinding>> {
+        self.active().as_ref().map(|active| active.binding.clone())
     }
 
     pub(crate) fn cluster(&self) -> Option<ClusterName> {
-        self.active.load().as_ref().map(|active| active.cluster().clone())
+        self.active().as_ref().map(|active| active.cluster().clone())
+    }
+
+    /// Returns the number of records that clients have and have not reported yet.
+    pub(crate) fn in_flight(&self) -> usize {
+        self.gate.in_flight()
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.gate.is_held()
+    }
+
+    pub(crate) fn hold_reason(&self) -> HoldReason {
+        self.state.lock().reason.clone()
+    }
+
+    /// Describes the held records, if there are any.
+    pub(crate) fn held_stats(&self, now: Instant) -> Option<HeldTopic> {
+        let state = self.state.lock();
+        let oldest = now.saturating_duration_since(state.oldest()?.context.accepted_at);
+        Some(HeldTopic {
+            topic: self.name.clone(),
+            reason: state.reason.to_string(),
+            messages: state.len(),
+            oldest,
+        })
     }
 }
 
-impl ActiveRoute {
-    pub(crate) fn new(
-        topic: &Arc<Topic>,
-        route: Arc<TopicRoute>,
-        bounds: ClientLimits,
-        link: Arc<ClientBinding>,
-    ) -> Self {
-        Self {
-            topic_name: topic.name.clone(),
-            counters: topic.core.counters.clone(),
-            figures: topic.figures.clone(),
-            slips: topic.core.slips.clone(),
-            callbacks: topic.core.callbacks.clone(),
-            route,
-            bounds,
-            link,
-            topic: Arc::downgrade(topic),
-        }
-    }
+/// Keeps a flush waiting while results are passed to callers.
+///
+/// A record leaves the gate or the hold queue before its callback runs, so that a slow callback delays no change of route.
+/// Create the guard before the record leaves, and drop it after the callback.
+pub(super) struct CompletionGuard<T: Deref<Target = TopicPipeline>>(T);
 
-    pub(crate) fn cluster(&self) -> &ClusterName {
-        &self.route.cluster.name
-    }
-
-    pub(crate) fn topic(&self) -> Option<Arc<Topic>> {
-        self.topic.upgrade()
-    }
-
-    pub(crate) fn destination(&self, partition: Option<i32>) -> Destination {
-        Destination { topic: self.topic_name.clone(), cluster: self.cluster().clone(), partition }
-    }
-
-    /// Notes that the client has the topic's metadata.
-    pub(crate) fn note_metadata(&self) {
-        if !self.link.known.swap(true, Ordering::Relaxed)
-            && let Some(topic) = self.topic()
-        {
-            topic.core.first_use.notify_one();
-        }
-    }
-
-    /// To count messages with that have their reports.
-    pub(crate) fn reported(&self, now: Instant) -> Reported<'_> {
-        Reported::at(now, &self.counters.waits, self.link.lease.meter(), &self.link.pulse)
-    }
-
-    /// Ends the counts of messages. The link's falls before the gate's: a message that still shows on the link shows in
-    /// the gate too, so the gate's count less the old links' counts is never too small.
-    pub(crate) fn ended(&self, count: usize) {
-        if count == 0 {
-            return;
-        }
-        self.link.in_flight.fetch_sub(count, Ordering::AcqRel);
-        if let Some(topic) = self.topic.upgrade() {
-            topic.left(count);
-        }
-    }
-
-    /// Notes that the client cannot go on, and has it replaced.
-    pub(crate) fn note_failure(self: &Arc<Self>, error: &EngineError) {
-        if error.kind == FailureKind::Fatal {
-            match self.topic.upgrade() {
-                Some(topic) => topic.client_failed(self),
-                None => self.link.lease.fail(),
-            }
-        }
+impl<T: Deref<Target = TopicPipeline>> CompletionGuard<T> {
+    pub(super) fn new(pipeline: T) -> Self {
+        pipeline.state.lock().completing += 1;
+        Self(pipeline)
     }
 }
 
-/// The completion inside a ticket made here.
-pub(crate) fn own_completion(ticket: Ticket) -> Option<InFlightRecord> {
-    let completion: Box<dyn Any> = ticket.into_completion()?;
-    completion.downcast::<PooledCompletion>().ok()?.into_sent()
+impl<T: Deref<Target = TopicPipeline>> Drop for CompletionGuard<T> {
+    fn drop(&mut self) {
+        self.0.state.lock().completing -= 1;
+        if self.0.is_held() {
+            self.0.wake_waiters();
+        }
+    }
 }

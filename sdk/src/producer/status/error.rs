@@ -1,4 +1,4 @@
-//! Why a message was not acknowledged.
+//! The errors of a send.
 
 use std::{fmt, io, time::Duration};
 
@@ -7,29 +7,28 @@ use zms_core::{
     producer::pool::Cause as FullCause,
 };
 
-use crate::{
-    engine::{EngineError, FailureKind},
-    message::Message,
-    routing::ResolveError,
-};
+use crate::{engine::FailureKind, message::Message, routing::ResolveError};
 
-/// Why a send did not end with a [`Receipt`](crate::Receipt). [`outcome`](Self::outcome) tells whether the message
-/// may have arrived, [`is_retryable`](Self::is_retryable) whether the same send may succeed later, and
-/// [`into_message`](Self::into_message) gives a message back that was not handed over.
+/// The error of a send that did not end with a [`Receipt`](crate::Receipt).
+///
+/// [`outcome`](Self::outcome) tells whether the message may have arrived, [`is_retryable`](Self::is_retryable) tells
+/// whether the same send may succeed later, and [`into_message`](Self::into_message) returns a message that no client
+/// got.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
-    /// The topic does not lead to a cluster. Register it, or restore the registry.
+    /// The topic could not be resolved to a cluster. Register it, or restore the registry.
     #[error("{source}")]
     Unresolved {
         /// The topic.
         topic: String,
-        /// Why.
+        /// The cause.
         source: ResolveError,
         /// The message, which was not sent.
         message: Returned,
     },
-    /// The send buffer had no room within `max_block`: messages are made faster than the cluster takes them.
+    /// The send buffer had no memory within `max_block`: messages are produced faster than the cluster acknowledges
+    /// them.
     #[error(
         "topic {topic}: no room for {size} bytes in the send buffer{}: {cause} ({free} of {total} bytes free); slow \
          down, or raise `buffer` or `max_block`",
@@ -38,66 +37,66 @@ pub enum SendError {
     BufferFull {
         /// The topic.
         topic: TopicName,
-        /// The cluster that it is on, where known.
+        /// The topic's cluster, if known.
         cluster: Option<ClusterName>,
-        /// Bytes asked for.
+        /// The bytes requested.
         size: usize,
-        /// What there was to wait for.
+        /// The limit that the send was waiting on.
         cause: Box<FullCause>,
-        /// Bytes of the whole buffer.
+        /// The size of the buffer in bytes.
         total: usize,
-        /// Bytes that one topic may have of it.
+        /// The bytes that one topic may use.
         topic_cap: usize,
-        /// Bytes of the whole buffer that were free when the wait ended.
+        /// The bytes of the buffer that were free when the wait ended.
         free: usize,
-        /// How long the send waited; zero for one that never does.
+        /// How long the send waited. Zero for a call that never waits.
         waited: Duration,
         /// The message, which was not sent.
         message: Returned,
     },
-    /// The message is larger than can ever be sent. Split it, or raise the limit.
+    /// The message exceeds a size limit. Split it, or raise the limit.
     #[error("topic {topic}: the message takes {size} bytes, more than the limit of {limit} ({limited_by})")]
     TooLarge {
         /// The topic.
         topic: TopicName,
-        /// The cluster that it is on, where known.
+        /// The topic's cluster, if known.
         cluster: Option<ClusterName>,
-        /// Bytes of the message, as they count against the limit.
+        /// The message's size in bytes, as it counts against the limit.
         size: usize,
         /// The limit.
         limit: usize,
-        /// Which one it is: `message.max.bytes`, or a part of the send buffer.
+        /// Which limit it is: `message.max.bytes`, or a share of the send buffer.
         limited_by: &'static str,
         /// The message, which was not sent.
         message: Returned,
     },
-    /// No client can be opened for the topic's cluster, so nothing is sent. Correct the cluster's or topic's entry; it
-    /// is tried again every few seconds.
+    /// No client can be opened for the topic's cluster. Correct the cluster's or the topic's registry entry; the
+    /// producer retries every few seconds.
     #[error("topic {topic}: no client can be opened for cluster {cluster}: {reason}")]
     Unusable {
         /// The topic.
         topic: TopicName,
         /// The cluster.
         cluster: ClusterName,
-        /// Why.
+        /// The cause.
         reason: String,
         /// The message, which was not sent.
         message: Returned,
     },
-    /// The message certainly was not persisted: safe to send again.
+    /// The message was certainly not persisted, so it is safe to send again.
     #[error("topic {topic} on cluster {cluster}{}: not sent: {reason}{}", At(*.partition), Remedy(.kind, .topic, .cluster, *.partition))]
     NotSent {
         /// The topic.
         topic: TopicName,
         /// The cluster.
         cluster: ClusterName,
-        /// The partition, where the message named one.
+        /// The partition, if the message specified one.
         partition: Option<i32>,
-        /// What kind of failure it was.
+        /// The kind of failure.
         kind: FailureKind,
-        /// The client's words.
+        /// The client's error message.
         reason: String,
-        /// The message, unless it had been handed to the client already.
+        /// The message, unless a client had accepted it.
         message: Returned,
     },
     /// The message may have been persisted: sending it again may duplicate it.
@@ -110,44 +109,43 @@ pub enum SendError {
         topic: TopicName,
         /// The cluster.
         cluster: ClusterName,
-        /// The partition, where the message named one.
+        /// The partition, if the message specified one.
         partition: Option<i32>,
-        /// What kind of failure it was.
+        /// The kind of failure.
         kind: FailureKind,
-        /// The client's words.
+        /// The client's error message.
         reason: String,
     },
-    /// The topic's sends were held until the delivery deadline. Nothing is wrong with the message: send it again.
+    /// The topic was held until the delivery timeout expired. The message itself is valid: send it again.
     #[error(
         "topic {topic} was held for {waited:?} ({reason}), past the delivery deadline; not sent, send it again"
     )]
     Held {
         /// The topic.
         topic: TopicName,
-        /// The cluster that it was on before, where there was one.
+        /// The cluster that the topic was on before the hold, if any.
         cluster: Option<ClusterName>,
         /// Why sends were held.
         reason: String,
-        /// How long this one was.
+        /// How long this message was held.
         waited: Duration,
         /// The message, which was not sent.
         message: Returned,
     },
-    /// The payload was not written: its serializer failed. The same value fails again.
+    /// The payload's serializer failed. The same value will fail again.
     #[error("topic {topic}: the payload was not written: {source}; not sent")]
     NotWritten {
         /// The topic.
         topic: TopicName,
-        /// The cluster that it is on, where known.
+        /// The topic's cluster, if known.
         cluster: Option<ClusterName>,
         /// The serializer's error.
         source: io::Error,
         /// The message as it was given, without a payload.
         message: Returned,
     },
-    /// A send that blocks its thread was called on a thread of an async runtime, or in a callback: either would have
-    /// stopped what the send waits for. Await [`send`](crate::Zms::send) there, or in a callback use
-    /// [`try_send`](crate::Zms::try_send).
+    /// A blocking send was called on a thread of an async runtime, or in a callback, where it could deadlock. Await
+    /// [`send`](crate::Zms::send) in async code, and use [`try_send`](crate::Zms::try_send) in a callback.
     #[error(
         "topic {topic}: a blocking send was called on a thread of an async runtime, or in a callback, which it would \
          stop; await `send` there, or call it on a thread of your own; not sent"
@@ -158,12 +156,12 @@ pub enum SendError {
         /// The message, which was not sent.
         message: Returned,
     },
-    /// The handle was closed before the message was handed over.
+    /// The handle was closed before the message was handed to a client.
     #[error("topic {topic}: the handle is closed; not sent")]
     Closed {
         /// The topic.
         topic: TopicName,
-        /// The cluster that it was on, where known.
+        /// The topic's cluster, if known.
         cluster: Option<ClusterName>,
         /// The message, which was not sent.
         message: Returned,
@@ -172,21 +170,21 @@ pub enum SendError {
 
 crate::util::error::debug_as_display!(SendError);
 
-/// Whether a message whose send failed may have arrived all the same.
+/// Whether a message may have arrived although its send failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SendOutcome {
-    /// It certainly was not persisted: safe to send again.
+    /// The message was certainly not persisted, so it is safe to send again.
     NotSent,
-    /// It may have been persisted: sending it again may duplicate it.
+    /// The message may have been persisted, so sending it again may duplicate it.
     Unknown,
 }
 
-/// A message on its way back to its owner. `Debug` shows none of its content.
+/// An unsent message inside a [`SendError`]. `Debug` shows none of its content.
 #[derive(Default)]
 pub struct Returned(Option<Box<Message>>);
 
 impl Returned {
-    /// The message, where it is still there.
+    /// Returns the message, if the producer still had it.
     pub fn into_inner(self) -> Option<Message> {
         self.0.map(|message| *message)
     }
@@ -212,7 +210,7 @@ impl SendError {
         Self::Unresolved { topic: topic.to_owned(), source, message: message.into() }
     }
 
-    /// Whether the message may have arrived.
+    /// Returns whether the message may have arrived.
     pub fn outcome(&self) -> SendOutcome {
         match self {
             Self::Unknown { .. } => SendOutcome::Unknown,
@@ -220,8 +218,8 @@ impl SendError {
         }
     }
 
-    /// Whether the same message, sent again by the same call, may succeed without anybody changing anything, and
-    /// without duplicating it. Never so for [`Unknown`](Self::Unknown).
+    /// Returns whether the same call may succeed later without any change and without duplicating the message. Always
+    /// `false` for [`Unknown`](Self::Unknown).
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::BufferFull { .. } | Self::Held { .. } => true,
@@ -245,7 +243,7 @@ impl SendError {
         }
     }
 
-    /// The topic.
+    /// Returns the topic's name.
     pub fn topic(&self) -> &str {
         match self {
             Self::Unresolved { topic, .. } | Self::AsyncThread { topic, .. } => topic,
@@ -260,7 +258,7 @@ impl SendError {
         }
     }
 
-    /// The cluster, where one was known.
+    /// Returns the cluster, if one was known.
     pub fn cluster(&self) -> Option<&ClusterName> {
         match self {
             Self::Unresolved { .. } | Self::AsyncThread { .. } => None,
@@ -275,8 +273,8 @@ impl SendError {
         }
     }
 
-    /// The message, unchanged, if it was not handed to a client. `None` after that: keep a clone (it shares the
-    /// payload) to send it again.
+    /// Returns the message unchanged, or `None` if a client had accepted it. To resend in that case, keep a clone,
+    /// which shares the payload.
     pub fn into_message(self) -> Option<Message> {
         match self {
             Self::Unresolved { message, .. }
@@ -293,28 +291,7 @@ impl SendError {
     }
 }
 
-/// Where a message was going, for errors.
-#[derive(Clone)]
-pub(crate) struct Destination {
-    pub(crate) topic: TopicName,
-    pub(crate) cluster: ClusterName,
-    pub(crate) partition: Option<i32>,
-}
-
-impl Destination {
-    pub(crate) fn not_sent(self, error: EngineError, message: Option<Message>) -> SendError {
-        let Self { topic, cluster, partition } = self;
-        let message = message.map(Returned::from).unwrap_or_default();
-        SendError::NotSent { topic, cluster, partition, kind: error.kind, reason: error.reason, message }
-    }
-
-    pub(crate) fn unknown(self, error: EngineError) -> SendError {
-        let Self { topic, cluster, partition } = self;
-        SendError::Unknown { topic, cluster, partition, kind: error.kind, reason: error.reason }
-    }
-}
-
-/// What to do about a failure, where that can be told.
+/// Formats the fix for a failure, if one is known.
 struct Remedy<'a>(&'a FailureKind, &'a TopicName, &'a ClusterName, Option<i32>);
 
 impl fmt::Display for Remedy<'_> {
@@ -323,11 +300,11 @@ impl fmt::Display for Remedy<'_> {
         match kind {
             FailureKind::UnknownTopic => {
                 if let Some(partition) = partition {
-                    write!(f, "; if the topic is there, it has no partition {partition}")?;
+                    write!(f, "; if the topic exists, it has no partition {partition}")?;
                 }
                 write!(
                     f,
-                    "; if the topic is not there, create it with `zmsctl topic create {topic} --cluster {cluster} --partitions <number>`"
+                    "; if the topic does not exist, create it with `zmsctl topic create {topic} --cluster {cluster} --partitions <number>`"
                 )
             }
             _ => Ok(()),
@@ -335,7 +312,7 @@ impl fmt::Display for Remedy<'_> {
     }
 }
 
-/// ` within 10s`, or nothing for a send that did not wait.
+/// Formats ` within 10s`, or nothing for a send that did not wait.
 struct Within(Duration);
 
 impl fmt::Display for Within {
@@ -344,7 +321,7 @@ impl fmt::Display for Within {
     }
 }
 
-/// ` partition 3`, or nothing.
+/// Formats ` partition 3`, or nothing.
 struct At(Option<i32>);
 
 impl fmt::Display for At {

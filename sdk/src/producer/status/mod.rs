@@ -1,4 +1,20 @@
-pub(super) mod error;
-pub(super) mod stats;
-pub(super) mod topic_metrics;
-pub(super) mod waits;
+//! Send errors, statistics, and the counters behind them.
+
+mod error;
+mod stats;
+mod topic_metrics;
+mod waits;
+
+pub use zms_core::producer::pool::ClusterUse;
+
+pub(crate) use self::topic_metrics::TopicMetrics;
+pub use self::{
+    error::{Returned, SendError, SendOutcome},
+    stats::{ClientStats, HeldTopic, PoolStats, ProducerStats},
+    waits::{SendWaits, WaitTimes},
+};
+pub(super) use self::{
+    stats::Counters,
+    topic_metrics::{SizeBucket, TopicMeter, TopicRecorder},
+    waits::{ClientMeter, DeliveryRecorder, LastActivity, WaitGuard, micros},
+};

@@ -1,4 +1,4 @@
-//! Counters of sending.
+//! The producer's counters, and their public snapshots.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
@@ -7,99 +7,114 @@ use std::{
 
 use serde::{Serialize, Serializer};
 use tokio::time::Instant;
-pub use zms_core::producer::pool::ClusterUse;
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
-    producer::pool::Usage,
+    producer::pool::{ClusterUse, Usage},
 };
 
-use super::waits::{SendWaits, WaitMeters, WaitTimes};
-use crate::producer::buffer::quota::Pool;
-use crate::util::serialize;
+use super::waits::{SendWaits, WaitMeters, WaitTimes, micros};
+use crate::util::{counter::Counter, serialize};
 
-/// Counted since the start; `*_now` and the bytes are gauges.
+/// The live values behind [`ProducerStats`]. The `*_now` fields are gauges.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
-    pub(crate) delivered: AtomicU64,
-    pub(crate) not_sent: AtomicU64,
-    pub(crate) unknown: AtomicU64,
-    pub(crate) dropped_oneway: AtomicU64,
+    pub(crate) delivered: Counter,
+    pub(crate) not_sent: Counter,
+    pub(crate) unknown: Counter,
+    pub(crate) dropped_oneway: Counter,
     unrouted_oneway_logged: AtomicBool,
-    pub(crate) callback_panics: AtomicU64,
-    pub(crate) switches: AtomicU64,
-    pub(crate) late_switches: AtomicU64,
-    pub(crate) left_behind: AtomicU64,
-    pub(crate) unusable: AtomicU64,
-    pub(crate) replaced_clients: AtomicU64,
-    pub(crate) returned: AtomicU64,
-    pub(crate) recalled: AtomicU64,
-    pub(crate) ended_rounds: AtomicU64,
+    pub(crate) callback_panics: Counter,
+    pub(crate) switches: Counter,
+    pub(crate) late_switches: Counter,
+    pub(crate) left_behind: Counter,
+    pub(crate) unusable: Counter,
+    pub(crate) replaced_clients: Counter,
+    pub(crate) returned: Counter,
+    pub(crate) recalled: Counter,
+    pub(crate) ended_rounds: Counter,
     /// In microseconds.
-    pub(crate) longest_stall: AtomicU64,
+    longest_stall: AtomicU64,
     pub(crate) held_now: AtomicUsize,
     pub(crate) clients_now: AtomicUsize,
     pub(crate) waits: WaitMeters,
 }
 
 impl Counters {
-    pub(crate) fn count(counter: &AtomicU64) {
-        counter.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Logs the first one-way message that is dropped for want of a route.
+    /// Logs the first one-way message that is dropped because its topic has no route.
     pub(crate) fn log_unrouted_oneway(&self, topic: &str, reason: &dyn std::fmt::Display) {
         if !self.unrouted_oneway_logged.swap(true, Ordering::Relaxed) {
             tracing::warn!(topic, %reason, "a one-way message was dropped; further ones are only counted");
         }
     }
 
-    /// A move held a send for so long.
-    pub(crate) fn note_stall(&self, stall: Duration) {
-        let micros = u64::try_from(stall.as_micros()).unwrap_or(u64::MAX);
-        self.longest_stall.fetch_max(micros, Ordering::Relaxed);
+    /// Records how long a change of route has held a send.
+    pub(crate) fn record_stall(&self, stall: Option<Duration>) {
+        self.longest_stall.fetch_max(stall.map_or(0, micros), Ordering::Relaxed);
+    }
+
+    /// Fills in the fields that come from these counters, and leaves the others at their defaults.
+    pub(crate) fn snapshot(&self) -> ProducerStats {
+        ProducerStats {
+            delivered: self.delivered.value(),
+            not_sent: self.not_sent.value(),
+            unknown: self.unknown.value(),
+            dropped_oneway: self.dropped_oneway.value(),
+            callback_panics: self.callback_panics.value(),
+            switches: self.switches.value(),
+            late_switches: self.late_switches.value(),
+            left_behind: self.left_behind.value(),
+            unusable: self.unusable.value(),
+            replaced_clients: self.replaced_clients.value(),
+            returned: self.returned.value(),
+            recalled: self.recalled.value(),
+            ended_rounds: self.ended_rounds.value(),
+            longest_stall: Duration::from_micros(self.longest_stall.load(Ordering::Relaxed)),
+            held: self.held_now.load(Ordering::Relaxed),
+            clients: self.clients_now.load(Ordering::Relaxed),
+            ..ProducerStats::default()
+        }
     }
 }
 
-/// What sending has come to, as a snapshot.
+/// A snapshot of the producer's statistics. Counts are since the handle connected.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ProducerStats {
     /// Messages acknowledged.
     pub delivered: u64,
-    /// Sends that ended as certainly not sent, refused ones included.
+    /// Sends that failed and were certainly not persisted, including those that were never accepted.
     pub not_sent: u64,
-    /// Sends of which nobody knows whether they arrived.
+    /// Sends that failed and may have been persisted.
     pub unknown: u64,
-    /// One-way messages dropped, because there was no room or nowhere to send them.
+    /// One-way messages that were dropped or failed.
     pub dropped_oneway: u64,
     /// Panics caught in callbacks.
     pub callback_panics: u64,
-    /// Times that a topic changed its client: another cluster, other properties, or a failed client replaced.
+    /// Times that a topic changed its client, because of a new cluster, new properties, or a client failure.
     pub switches: u64,
-    /// Those of them that did not wait for all messages in flight on the old client.
+    /// Switches that did not wait for all messages in flight on the old client.
     pub late_switches: u64,
     /// Messages that were in flight on the old client at late switches.
     pub left_behind: u64,
     /// Times that no client could be opened for a topic's route.
     pub unusable: u64,
-    /// Clients that failed for good and were replaced.
+    /// Clients that were replaced after a fatal error.
     pub replaced_clients: u64,
-    /// Messages that a cluster refused for good because their topic had left it, and that were sent where it lives now;
-    /// also those that turned out to be too large for their topic.
+    /// Messages that a cluster rejected and that were queued for a check of the route. Each was then resent to the
+    /// topic's new cluster, or failed if the topic had not migrated.
     pub returned: u64,
-    /// Messages that were taken back from a dead cluster and sent to the one that their topic moved to, or resent
-    /// because their topic was deleted and created again.
+    /// Messages that were recalled from a dead cluster and sent to the migration's target, or resent because their
+    /// topic was deleted and created again.
     pub recalled: u64,
-    /// Rounds of moves that this handle ended, because it had held sends for as long as it may.
+    /// Migration rounds that this handle ended because its hold timeout expired.
     pub ended_rounds: u64,
-    /// The longest time since the start that a send was held by a move of its topic; as JSON `longestStallMs`, in
-    /// milliseconds.
+    /// The longest time that a change of route has held a send. In JSON, `longestStallMs`, in milliseconds.
     #[serde(rename = "longestStallMs", serialize_with = "serialize::millis")]
     pub longest_stall: Duration,
     /// Messages held now.
     pub held: usize,
-    /// Sends that wait for room now.
+    /// Sends that are waiting for buffer memory now.
     pub waiting: usize,
     /// Bytes of the send buffer free now.
     pub free_bytes: usize,
@@ -107,11 +122,11 @@ pub struct ProducerStats {
     pub clients: usize,
     /// The send buffer.
     pub pool: PoolStats,
-    /// Why sends wait: what for, how many now, and how long until now.
+    /// The number and duration of waits, by cause.
     pub waits: SendWaits,
     /// Topics that hold messages now, and why.
     pub held_topics: Vec<HeldTopic>,
-    /// The clients open now, in the order of their clusters.
+    /// The open clients, ordered by cluster.
     pub open_clients: Vec<ClientStats>,
 }
 
@@ -123,74 +138,75 @@ pub struct HeldTopic {
     /// The topic.
     #[serde(serialize_with = "serialize::text")]
     pub topic: TopicName,
-    /// Why, in words.
+    /// The reason for the hold.
     pub reason: String,
-    /// How many it holds.
+    /// The number of held messages.
     pub messages: usize,
-    /// How long ago the first of them was accepted; as JSON `oldestMs`, in milliseconds.
+    /// The age of the oldest held message. In JSON, `oldestMs`, in milliseconds.
     #[serde(rename = "oldestMs", serialize_with = "serialize::millis")]
     pub oldest: Duration,
 }
 
-/// One client: topics of one cluster with equal settings share it.
+/// Statistics of one client. Topics with the same cluster and settings share a client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ClientStats {
-    /// Its cluster.
+    /// The client's cluster.
     #[serde(serialize_with = "serialize::text")]
     pub cluster: ClusterName,
-    /// `acks` where it is set, to tell the clients of one cluster apart.
+    /// The value of `acks`, if set. It helps to tell the clients of one cluster apart.
     pub acks: Option<String>,
-    /// `linger.ms` where it is set, for the same.
+    /// The value of `linger.ms`, if set.
     pub linger_ms: Option<String>,
-    /// Topics that use it.
+    /// The number of topics that use the client.
     pub topics: usize,
-    /// From the hand-over of messages to their reports, but for those that waited for the topic's metadata; `now` counts
-    /// all that are in flight.
+    /// The time from handing a message to the client until its delivery report, excluding messages that waited for
+    /// the topic's metadata. `now` counts all messages in flight.
     pub reports: WaitTimes,
-    /// For how long a topic of it has had messages in flight and no report, the longest of all its topics; as JSON
-    /// `silentForMs`. Some linger and a round trip are usual; seconds say that the cluster does not answer.
+    /// The longest time that one of the client's topics has currently had messages in flight without a delivery
+    /// report. In JSON, `silentForMs`. The linger time plus a round trip is normal; seconds mean that the cluster is
+    /// not responding.
     #[serde(rename = "silentForMs", serialize_with = "serialize::millis")]
     pub silent_for: Duration,
-    /// The longest such silence since the client was opened, this one included; as JSON `longestStallMs`.
+    /// The highest value of `silent_for` since the client was opened. In JSON, `longestStallMs`.
     #[serde(rename = "longestStallMs", serialize_with = "serialize::millis")]
     pub longest_stall: Duration,
 }
 
-/// The send buffer as a snapshot; all but the counts since the start are gauges.
+/// A snapshot of the send buffer.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct PoolStats {
-    /// Bytes shared by all messages accepted and not yet reported.
+    /// The size of the buffer in bytes.
     pub total: usize,
-    /// Bytes free; 0 also while more is out than there is, after the buffer was made smaller.
+    /// Free bytes. Also 0 while usage exceeds the total after the buffer has shrunk.
     pub free: usize,
-    /// Bytes that one topic may have.
+    /// Bytes that one topic may use.
     pub topic_cap: usize,
-    /// Sends that wait for room.
+    /// Sends that are waiting for memory.
     pub waiting: usize,
-    /// How long the one has waited that has waited longest, zero when none waits; as JSON `longestWaitMs`, in
-    /// milliseconds.
+    /// How long the oldest waiting send has waited, or zero. In JSON, `longestWaitMs`, in milliseconds.
     #[serde(rename = "longestWaitMs", serialize_with = "serialize::millis")]
     pub longest_wait: Duration,
-    /// Sends since the start for which there was no room at once.
+    /// Sends since the start that found no memory at once.
     pub exhaustions: u64,
     /// Sends since the start that took more than a block.
     pub oversize: u64,
-    /// Blocks of memory kept for reuse; they count as free.
+    /// Blocks that are kept for reuse. They count as free.
     pub idle_blocks: usize,
-    /// Each cluster in use, and without a name what waits for its topic's first route: what its messages have, what is kept for it, and the most that it may have.
+    /// The usage, floor and ceiling of each cluster in use. The entry without a name is for messages that wait for
+    /// their topic's first route.
     #[serde(serialize_with = "clusters")]
     pub clusters: Vec<ClusterUse>,
 }
 
 fn clusters<S: Serializer>(clusters: &[ClusterUse], to: S) -> Result<S::Ok, S::Error> {
-    to.collect_seq(clusters.iter().map(ClusterView::of))
+    to.collect_seq(clusters.iter().map(ClusterView::new))
 }
 
-/// A [`ClusterUse`] as it is serialised: the core knows no serde.
+/// The serialized form of a [`ClusterUse`].
 #[derive(Serialize)]
 struct ClusterView<'a> {
     cluster: Option<&'a str>,
@@ -200,52 +216,20 @@ struct ClusterView<'a> {
 }
 
 impl<'a> ClusterView<'a> {
-    fn of(of: &'a ClusterUse) -> Self {
-        let ClusterUse { cluster, used, floor, ceiling } = of;
+    fn new(usage: &'a ClusterUse) -> Self {
+        let ClusterUse { cluster, used, floor, ceiling } = usage;
         let cluster = cluster.as_ref().map(ClusterName::as_str);
         Self { cluster, used: *used, floor: *floor, ceiling: *ceiling }
     }
 }
 
 impl PoolStats {
-    pub(crate) fn of(pool: &Pool) -> Self {
-        let (usage, since) = pool.usage();
+    pub(crate) fn new(usage: Usage, oldest_waiter: Option<Instant>) -> Self {
         let Usage { total, free, topic_cap, waiting, exhaustions, oversize, idle_blocks, mut clusters } =
             usage;
-        // What has no cluster yet is of interest while it has something.
-        clusters.retain(|of| of.cluster.is_some() || of.used > 0);
-        let now = Instant::now();
-        let longest_wait = since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since));
+        // The entry for unresolved topics is shown only while they use memory.
+        clusters.retain(|usage| usage.cluster.is_some() || usage.used > 0);
+        let longest_wait = oldest_waiter.map_or(Duration::ZERO, |since| since.elapsed());
         Self { total, free, topic_cap, waiting, longest_wait, exhaustions, oversize, idle_blocks, clusters }
-    }
-}
-
-impl Counters {
-    pub(crate) fn snapshot(&self) -> ProducerStats {
-        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        ProducerStats {
-            delivered: count(&self.delivered),
-            not_sent: count(&self.not_sent),
-            unknown: count(&self.unknown),
-            dropped_oneway: count(&self.dropped_oneway),
-            callback_panics: count(&self.callback_panics),
-            switches: count(&self.switches),
-            late_switches: count(&self.late_switches),
-            left_behind: count(&self.left_behind),
-            unusable: count(&self.unusable),
-            replaced_clients: count(&self.replaced_clients),
-            returned: count(&self.returned),
-            recalled: count(&self.recalled),
-            ended_rounds: count(&self.ended_rounds),
-            longest_stall: Duration::from_micros(count(&self.longest_stall)),
-            held: self.held_now.load(Ordering::Relaxed),
-            clients: self.clients_now.load(Ordering::Relaxed),
-            waiting: 0,
-            free_bytes: 0,
-            pool: PoolStats::default(),
-            waits: SendWaits::default(),
-            held_topics: Vec::new(),
-            open_clients: Vec::new(),
-        }
     }
 }

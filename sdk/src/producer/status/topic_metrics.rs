@@ -1,6 +1,6 @@
-//! What the sends of one topic come to, for those who report about topics.
+//! Per-topic send metrics, for telemetry.
 //!
-//! Counted with the reports, many at a time, so that a message costs some additions on memory of its own thread.
+//! They are updated once per batch of delivery reports, so that a record costs only a few thread-local additions.
 
 use std::{
     sync::{
@@ -13,6 +13,7 @@ use std::{
 use tokio::time::Instant;
 use zms_core::{
     metadata::{StatisticsLogger, name::TopicName},
+    routing::route::TopicRoute,
     stats::{
         histogram::{Histogram, HistogramRecorder},
         statistics::{Distribution, ProducerTotals, Scale, Totals},
@@ -21,9 +22,8 @@ use zms_core::{
 
 use super::waits::micros;
 use crate::message::Message;
-use crate::producer::pipeline::topic::Topic;
 
-/// What a topic's sends have come to.
+/// A snapshot of one topic's send metrics.
 #[derive(Debug)]
 pub(crate) struct TopicMetrics {
     pub(crate) topic: TopicName,
@@ -33,30 +33,30 @@ pub(crate) struct TopicMetrics {
     pub(crate) sends: ProducerTotals,
 }
 
-/// Counts since the topic was first used here. Most topics of a large estate are known and never sent to: memory for
-/// times is taken with the first report.
+/// Counts a topic's sends. The histograms are allocated with the first delivery report, because most topics of a
+/// large deployment are never sent to.
 #[derive(Debug)]
 pub(crate) struct TopicMeter {
     began: Instant,
     failed: AtomicU64,
-    reported: OnceLock<Box<Reported>>,
+    histograms: OnceLock<Box<Histograms>>,
 }
 
 #[derive(Debug, Default)]
-struct Reported {
+struct Histograms {
     delivered: AtomicU64,
     times: Histogram,
     latencies: Distribution,
     sizes: Distribution,
 }
 
-/// How large a payload is, as far as reports tell.
+/// The bucket of a payload in the size distribution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SizeBucket(u8);
 
-/// Messages that have their reports at the same moment; counted when it is dropped.
-pub(crate) struct Reports<'a> {
-    of: &'a Reported,
+/// Accumulates a batch of delivery reports, and adds it to the meter when dropped.
+pub(crate) struct TopicRecorder<'a> {
+    histograms: &'a Histograms,
     times: HistogramRecorder<'a>,
     delivered: u64,
     latencies: [u64; 8],
@@ -65,46 +65,51 @@ pub(crate) struct Reports<'a> {
 
 impl TopicMeter {
     pub(crate) fn new() -> Self {
-        Self { began: Instant::now(), failed: AtomicU64::new(0), reported: OnceLock::new() }
+        Self { began: Instant::now(), failed: AtomicU64::new(0), histograms: OnceLock::new() }
     }
 
-    /// A message was not delivered, whatever the reason.
-    pub(crate) fn fail(&self) {
+    pub(crate) fn record_failure(&self) {
         self.failed.fetch_add(1, Relaxed);
     }
 
-    /// Whether a message has had its end.
-    pub(crate) fn has_any(&self) -> bool {
-        self.reported.get().is_some() || self.failed.load(Relaxed) > 0
+    /// Returns whether any send has completed.
+    pub(crate) fn has_results(&self) -> bool {
+        self.histograms.get().is_some() || self.failed.load(Relaxed) > 0
     }
 
-    pub(crate) fn reports(&self) -> Reports<'_> {
-        let of = self.reported.get_or_init(Box::default);
-        Reports { of, times: of.times.run(), delivered: 0, latencies: [0; 8], sizes: [0; 8] }
+    pub(crate) fn recorder(&self) -> TopicRecorder<'_> {
+        let histograms = self.histograms.get_or_init(Box::default);
+        TopicRecorder {
+            histograms,
+            times: histograms.times.run(),
+            delivered: 0,
+            latencies: [0; 8],
+            sizes: [0; 8],
+        }
     }
 
-    /// `None` before the first message has its end.
-    fn sends(&self) -> Option<ProducerTotals> {
-        if !self.has_any() {
+    /// Returns `None` until a send has completed.
+    pub(crate) fn snapshot(&self, route: &TopicRoute) -> Option<TopicMetrics> {
+        if !self.has_results() {
             return None;
         }
         let failed = self.failed.load(Relaxed);
-        let of = self.reported.get_or_init(Box::default);
-        let totals = Totals { succeeded: of.delivered.load(Relaxed), failed, times: of.times.counted() };
-        Some(ProducerTotals { totals, latencies: of.latencies.counted(), sizes: of.sizes.counted() })
-    }
-}
-
-impl Topic {
-    /// `None` where nothing was sent, and nowhere to.
-    pub(crate) fn figures(&self) -> Option<TopicMetrics> {
-        let active = self.active.load();
-        let route = &active.as_ref()?.route;
+        let histograms = self.histograms.get_or_init(Box::default);
+        let totals = Totals {
+            succeeded: histograms.delivered.load(Relaxed),
+            failed,
+            times: histograms.times.counted(),
+        };
+        let sends = ProducerTotals {
+            totals,
+            latencies: histograms.latencies.counted(),
+            sizes: histograms.sizes.counted(),
+        };
         Some(TopicMetrics {
-            topic: self.name.clone(),
+            topic: route.topic.clone(),
             logger: route.statistics.clone(),
-            began: self.figures.began,
-            sends: self.figures.sends()?,
+            began: self.began,
+            sends,
         })
     }
 }
@@ -115,25 +120,23 @@ impl SizeBucket {
     }
 }
 
-impl Reports<'_> {
-    /// One that was under way for so long.
-    pub(crate) fn count(&mut self, time: Duration, weight: SizeBucket) {
+impl TopicRecorder<'_> {
+    pub(crate) fn record(&mut self, time: Duration, size: SizeBucket) {
         let time = micros(time);
         self.times.count(time);
         self.latencies[usize::from(Scale::Time.step(time))] += 1;
-        self.sizes[usize::from(weight.0)] += 1;
+        self.sizes[usize::from(size.0)] += 1;
     }
 
-    /// It is there.
-    pub(crate) fn delivered(&mut self) {
+    pub(crate) fn record_delivered(&mut self) {
         self.delivered += 1;
     }
 }
 
-impl Drop for Reports<'_> {
+impl Drop for TopicRecorder<'_> {
     fn drop(&mut self) {
-        self.of.delivered.fetch_add(self.delivered, Relaxed);
-        self.of.latencies.add(self.latencies);
-        self.of.sizes.add(self.sizes);
+        self.histograms.delivered.fetch_add(self.delivered, Relaxed);
+        self.histograms.latencies.add(self.latencies);
+        self.histograms.sizes.add(self.sizes);
     }
 }

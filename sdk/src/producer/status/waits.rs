@@ -1,4 +1,4 @@
-//! What sends wait for, and how long: counted where they wait, read by whoever asks why.
+//! Measures what sends wait for, and for how long.
 
 use std::{
     sync::atomic::{AtomicU64, AtomicUsize, Ordering},
@@ -14,64 +14,64 @@ use zms_core::{
 
 use crate::util::serialize;
 
-/// What sends wait for, from the call to the result, each part by itself. `now` tells what is the matter at the moment,
-/// the times what it was since the start.
+/// The time that sends spend waiting, by cause. In each part, `now` shows the current state and the times cover all
+/// waits since the start.
 ///
-/// A send waits for its topic's route, then for room, then while the topic is held, then for the cluster: mostly only for
-/// the last one.
+/// A send waits in turn for its topic's route, for buffer memory, while the topic is held, and for the cluster. Most
+/// sends wait only for the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct SendWaits {
-    /// For the first route of a topic that this handle has not sent to before: the registry.
+    /// Waits for the registry to provide a topic's first route.
     pub route: WaitTimes,
-    /// For room, because the topic itself has as much of the send buffer as it may have.
+    /// Waits for memory because the topic has reached its cap.
     pub topic_share: WaitTimes,
-    /// For room, because the topics of its cluster have as much of it as they may have.
+    /// Waits for memory because the topic's cluster has reached its ceiling.
     pub cluster_share: WaitTimes,
-    /// For room, because the buffer is full, or larger requests wait before.
+    /// Waits for memory because the buffer is full, or larger requests are queued ahead.
     pub buffer: WaitTimes,
-    /// Held: the topic changes cluster or settings, or its record says so.
+    /// Waits while the topic is held for a migration or a change of cluster or settings.
     pub held: WaitTimes,
-    /// For the report of a message that was handed to a client which did not know the topic yet: connecting and metadata
-    /// come first then.
+    /// Waits for the delivery report of a message whose client first had to connect and fetch the topic's metadata.
     pub metadata: WaitTimes,
-    /// For the report of all others: the linger, the broker, and what it takes to reach it.
+    /// Waits for all other delivery reports: the linger time, the network and the broker.
     pub broker: WaitTimes,
 }
 
-/// Times of one kind, as a snapshot. Percentiles are up to an eighth above the true ones, and zero without any time.
-/// Serialised, all are in microseconds and say so (`p99Us`).
+/// A snapshot of the durations of one kind of wait. Percentiles are up to an eighth too high, and zero if there was
+/// no wait. They are serialized in microseconds, with keys such as `p99Us`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct WaitTimes {
-    /// How many wait now.
+    /// The number of waits in progress.
     pub now: usize,
-    /// How many have waited, and do not any more, whatever it ended with.
+    /// The number of waits that have ended, with any outcome.
     pub ended: u64,
-    /// The mean of these.
+    /// The mean duration.
     #[serde(rename = "meanUs", serialize_with = "serialize::micros")]
     pub mean: Duration,
     /// The median.
     #[serde(rename = "p50Us", serialize_with = "serialize::micros")]
     pub p50: Duration,
-    /// What one of ten exceeds.
+    /// The 90th percentile.
     #[serde(rename = "p90Us", serialize_with = "serialize::micros")]
     pub p90: Duration,
-    /// What one of a hundred exceeds.
+    /// The 99th percentile.
     #[serde(rename = "p99Us", serialize_with = "serialize::micros")]
     pub p99: Duration,
-    /// What one of a thousand exceeds.
+    /// The 99.9th percentile.
     #[serde(rename = "p999Us", serialize_with = "serialize::micros")]
     pub p999: Duration,
-    /// The longest, exactly.
+    /// The exact maximum.
     #[serde(rename = "longestUs", serialize_with = "serialize::micros")]
     pub longest: Duration,
 }
 
 impl WaitTimes {
-    pub(crate) fn of(counted: &HistogramSnapshot, now: usize) -> Self {
+    pub(crate) fn new(histogram: &Histogram, now: usize) -> Self {
+        let counted = histogram.counted();
         let time = |share| Duration::from_micros(counted.per_mille(share));
         Self {
             now,
@@ -86,7 +86,7 @@ impl WaitTimes {
     }
 }
 
-/// What [`SendWaits`] is read from.
+/// The live values behind [`SendWaits`].
 #[derive(Debug)]
 pub(crate) struct WaitMeters {
     pub(crate) route: WaitMeter,
@@ -99,21 +99,21 @@ pub(crate) struct WaitMeters {
     since: Instant,
 }
 
-/// One kind of wait that somebody sits through.
+/// Counts and times one kind of wait.
 #[derive(Debug, Default)]
 pub(crate) struct WaitMeter {
     now: AtomicUsize,
     times: Histogram,
 }
 
-/// Somebody who waits; dropped when that is over, however it ended.
+/// A wait in progress. Dropping the guard records its duration.
 #[derive(Debug)]
 pub(crate) struct WaitGuard<'a> {
     meter: &'a WaitMeter,
     since: Instant,
 }
 
-/// How long the messages of one client wait for their reports.
+/// The delivery latencies of one client.
 #[derive(Debug, Default)]
 pub(crate) struct ClientMeter {
     pub(crate) reports: Histogram,
@@ -121,19 +121,19 @@ pub(crate) struct ClientMeter {
     longest_stall: AtomicU64,
 }
 
-/// When messages of one topic on one client went and came, in microseconds since the meters began.
+/// The last activity of one topic on one client, in microseconds since the meters were created.
 #[derive(Debug, Default)]
 pub(crate) struct LastActivity {
-    /// When there was one in flight after there had been none.
+    /// When the in-flight count last rose from zero.
     busy_since: AtomicU64,
     last_report: AtomicU64,
 }
 
-/// Messages of one topic on one client that are reported at the same moment.
-pub(crate) struct Reported<'a> {
+/// Records a batch of delivery reports of one topic on one client.
+pub(crate) struct DeliveryRecorder<'a> {
     meters: &'a WaitMeters,
     client: &'a ClientMeter,
-    pulse: &'a LastActivity,
+    activity: &'a LastActivity,
     broker: HistogramRecorder<'a>,
     metadata: HistogramRecorder<'a>,
     now: Instant,
@@ -156,8 +156,8 @@ impl Default for WaitMeters {
 }
 
 impl WaitMeters {
-    /// Where waits for room are counted, by what there was to wait for when they began.
-    pub(crate) fn room(&self, cause: &Cause) -> &WaitMeter {
+    /// Returns the meter for a wait for buffer memory that began with this cause.
+    pub(crate) fn memory(&self, cause: &Cause) -> &WaitMeter {
         match cause {
             Cause::Topic { .. } => &self.topic_share,
             Cause::Cluster { .. } => &self.cluster_share,
@@ -165,21 +165,21 @@ impl WaitMeters {
         }
     }
 
-    /// `held`, `metadata` and `broker` wait now.
+    /// The arguments are the numbers of records that are currently in each of these waits.
     pub(crate) fn snapshot(&self, held: usize, metadata: usize, broker: usize) -> SendWaits {
         SendWaits {
             route: self.route.snapshot(),
             topic_share: self.topic_share.snapshot(),
             cluster_share: self.cluster_share.snapshot(),
             buffer: self.buffer.snapshot(),
-            held: WaitTimes::of(&self.held.counted(), held),
-            metadata: WaitTimes::of(&self.metadata.counted(), metadata),
-            broker: WaitTimes::of(&self.broker.counted(), broker),
+            held: WaitTimes::new(&self.held, held),
+            metadata: WaitTimes::new(&self.metadata, metadata),
+            broker: WaitTimes::new(&self.broker, broker),
         }
     }
 
-    /// All times so far, by the names of [`SendWaits`].
-    pub(crate) fn counted(&self) -> Vec<(&'static str, HistogramSnapshot)> {
+    /// Returns the histograms under the JSON names of the fields of [`SendWaits`].
+    pub(crate) fn histograms(&self) -> Vec<(&'static str, HistogramSnapshot)> {
         let all = [
             ("route", &self.route.times),
             ("topicShare", &self.topic_share.times),
@@ -198,7 +198,6 @@ impl WaitMeters {
 }
 
 impl WaitMeter {
-    /// Somebody begins to wait.
     pub(crate) fn wait(&self) -> WaitGuard<'_> {
         WaitGuard { meter: self, since: self.begin() }
     }
@@ -215,7 +214,7 @@ impl WaitMeter {
     }
 
     fn snapshot(&self) -> WaitTimes {
-        WaitTimes::of(&self.times.counted(), self.now.load(Ordering::Relaxed))
+        WaitTimes::new(&self.times, self.now.load(Ordering::Relaxed))
     }
 }
 
@@ -232,59 +231,52 @@ impl ClientMeter {
 }
 
 impl LastActivity {
-    /// How long messages have been in flight without a break, if any are.
+    /// Returns how long records have been in flight without a break. Meaningful only if some are.
     pub(crate) fn busy_for(&self, meters: &WaitMeters, now: Instant) -> Duration {
         Duration::from_micros(meters.since_start(now).saturating_sub(self.busy_since.load(Ordering::Relaxed)))
     }
 
-    /// A message goes, and none was in flight.
-    pub(crate) fn begins(&self, meters: &WaitMeters, at: Instant) {
+    /// Call this when the in-flight count rises from zero.
+    pub(crate) fn mark_busy(&self, meters: &WaitMeters, at: Instant) {
         self.busy_since.store(meters.since_start(at), Ordering::Relaxed);
     }
 
-    /// For how long there has been something in flight, and no report.
+    /// Returns how long records have been in flight without a delivery report. Meaningful only if some are.
     pub(crate) fn silent_for(&self, meters: &WaitMeters, now: Instant) -> Duration {
-        let heard = self.last_report.load(Ordering::Relaxed).max(self.busy_since.load(Ordering::Relaxed));
-        Duration::from_micros(meters.since_start(now).saturating_sub(heard))
+        let last = self.last_report.load(Ordering::Relaxed).max(self.busy_since.load(Ordering::Relaxed));
+        Duration::from_micros(meters.since_start(now).saturating_sub(last))
     }
 }
 
-impl<'a> Reported<'a> {
-    pub(crate) fn at(
+impl<'a> DeliveryRecorder<'a> {
+    pub(crate) fn new(
         now: Instant,
         meters: &'a WaitMeters,
         client: &'a ClientMeter,
-        pulse: &'a LastActivity,
+        activity: &'a LastActivity,
     ) -> Self {
         let (broker, metadata) = (meters.broker.run_with(&client.reports), meters.metadata.run());
-        Self { meters, client, pulse, broker, metadata, now, earliest: now }
+        Self { meters, client, activity, broker, metadata, now, earliest: now }
     }
 
-    /// One that was handed over then, to a client that knew the topic or did not.
-    pub(crate) fn count(&mut self, handed: Instant, to: Knowledge) {
-        let time = micros(self.now.saturating_duration_since(handed));
-        match to {
-            Knowledge::Known => self.broker.count(time),
-            Knowledge::Unknown => self.metadata.count(time),
+    pub(crate) fn record(&mut self, produced_at: Instant, had_metadata: bool) {
+        let time = micros(self.now.saturating_duration_since(produced_at));
+        if had_metadata {
+            self.broker.count(time);
+        } else {
+            self.metadata.count(time);
         }
-        self.earliest = self.earliest.min(handed);
+        self.earliest = self.earliest.min(produced_at);
     }
 }
 
-impl Drop for Reported<'_> {
+impl Drop for DeliveryRecorder<'_> {
     fn drop(&mut self) {
         let now = self.meters.since_start(self.now);
-        let before = self.pulse.last_report.swap(now, Ordering::Relaxed);
+        let before = self.activity.last_report.swap(now, Ordering::Relaxed);
         let stall = now.saturating_sub(before.max(self.meters.since_start(self.earliest)));
         self.client.longest_stall.fetch_max(stall, Ordering::Relaxed);
     }
-}
-
-/// Whether a client has met a topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Knowledge {
-    Known,
-    Unknown,
 }
 
 pub(crate) fn micros(time: Duration) -> u64 {

@@ -1,4 +1,4 @@
-//! Clusters whose every report is up to the test.
+//! A fake engine whose delivery reports are triggered by the test.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -20,7 +20,7 @@ use crate::{
     message::Message,
 };
 
-/// A record as some cluster took it.
+/// A record that a cluster has persisted.
 #[derive(Debug, Clone)]
 pub(super) struct Delivered {
     pub(super) cluster: String,
@@ -30,23 +30,23 @@ pub(super) struct Delivered {
 #[derive(Debug, Default)]
 pub(super) struct FakeEngine {
     clusters: Mutex<BTreeMap<String, Arc<FakeCluster>>>,
-    /// What all clusters took, in one order.
+    /// The records of all clusters, in the order in which they were persisted.
     log: Arc<Mutex<Vec<Delivered>>>,
     pub(super) opened: AtomicUsize,
-    pub(super) together: Arc<Meeting>,
-    /// Opening is refused with these words.
+    pub(super) together: Arc<TimedBarrier>,
+    /// Opening a client fails with this message.
     pub(super) refuse_open: Mutex<Option<String>>,
 }
 
-/// Where threads wait for one another, with patience.
+/// A barrier with a timeout.
 #[derive(Debug, Default)]
-pub(super) struct Meeting {
+pub(super) struct TimedBarrier {
     arrived: Mutex<usize>,
     changed: Condvar,
 }
 
-impl Meeting {
-    /// Whether `count` threads came.
+impl TimedBarrier {
+    /// Returns whether `count` threads arrived in time.
     fn meet(&self, count: usize) -> bool {
         let mut arrived = lock(&self.arrived);
         *arrived += 1;
@@ -63,28 +63,28 @@ type Hook = Box<dyn FnOnce() + Send>;
 pub(super) struct FakeCluster {
     name: String,
     log: Arc<Mutex<Vec<Delivered>>>,
-    /// Nothing is reported any more, but by closing a client.
+    /// The cluster sends no delivery reports, except when a client is closed.
     pub(super) dead: AtomicBool,
     /// Clients with this bootstrap address get no metadata.
     pub(super) unreachable_address: Mutex<Option<&'static str>>,
     /// The next check finds its topic created again.
     pub(super) recreated: AtomicBool,
-    /// The topics are closed: every record is refused when it gets there.
+    /// The topics are fenced: the broker rejects every record.
     pub(super) refusing: AtomicBool,
-    /// Records above this are refused when they get there.
+    /// The broker rejects records above this size.
     pub(super) largest: AtomicUsize,
-    /// The next records are refused with these.
+    /// The client rejects the next records with these errors.
     pub(super) refusals: Mutex<VecDeque<EngineError>>,
     clients: Mutex<Vec<Weak<FakeClient>>>,
     warmed: Mutex<Vec<String>>,
     warming: AtomicUsize,
-    /// The most that were warmed at the same time.
+    /// The highest number of concurrent metadata requests.
     pub(super) warming_most: AtomicUsize,
     pub(super) slow_to_warm: Mutex<Duration>,
     /// Runs inside the next hand-over, once the record is queued.
     pub(super) on_produce: Mutex<Option<Hook>>,
-    /// Where closing waits, and for how many.
-    close_with: Mutex<Option<(Arc<Meeting>, usize)>>,
+    /// The barrier at which `close` waits, and its number of parties.
+    close_with: Mutex<Option<(Arc<TimedBarrier>, usize)>>,
     met: AtomicBool,
     pub(super) closed: AtomicUsize,
 }
@@ -94,7 +94,7 @@ pub(super) struct FakeClient {
     bootstrap: String,
     cluster: Arc<FakeCluster>,
     queue: Mutex<VecDeque<(TopicName, Message, Ticket)>>,
-    /// What was recalled, and goes out all the same.
+    /// Recalled records, which still reach the cluster.
     ghosts: Mutex<VecDeque<Message>>,
     delivering: Mutex<()>,
     outstanding: AtomicUsize,
@@ -141,7 +141,7 @@ impl FakeEngine {
         self.opened.load(Ordering::SeqCst)
     }
 
-    /// Reports whatever living clusters have.
+    /// Delivers the queued records of all live clusters.
     pub(super) fn pump(&self) {
         let clusters: Vec<_> = lock(&self.clusters).values().cloned().collect();
         for cluster in clusters {
@@ -157,7 +157,7 @@ impl FakeCluster {
         }
     }
 
-    /// Ends the oldest record of each client by an outcome.
+    /// Completes the oldest record of each client with an outcome.
     pub(super) fn report_first(&self, outcome: &Outcome) {
         for client in self.clients() {
             if let Some((_, _, ticket)) = client.next() {
@@ -166,7 +166,7 @@ impl FakeCluster {
         }
     }
 
-    /// Forgets every record without a report.
+    /// Drops every record without a report.
     pub(super) fn lose_all(&self) {
         for client in self.clients() {
             while let Some((_, _, ticket)) = client.next() {
@@ -190,7 +190,7 @@ impl FakeCluster {
         }
     }
 
-    pub(super) fn close_with(&self, meeting: &Arc<Meeting>, count: usize) {
+    pub(super) fn close_with(&self, meeting: &Arc<TimedBarrier>, count: usize) {
         *lock(&self.close_with) = Some((meeting.clone(), count));
     }
 
@@ -223,7 +223,7 @@ impl fmt::Debug for FakeCluster {
 
 impl FakeClient {
     fn deliver_all(&self) {
-        // One at a time: who takes a record out of the queue also logs it before the next is taken.
+        // Serialized, so that records are logged in the order in which they leave the queue.
         let _turn = lock(&self.delivering);
         while let Some(message) = lock(&self.ghosts).pop_front() {
             self.outstanding.fetch_sub(1, Ordering::SeqCst);

@@ -1,4 +1,4 @@
-//! The same on librdkafka's mock clusters.
+//! Tests the producer against librdkafka's mock clusters.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{
     testing::{FAST_GROUP_PROPERTIES, MockCluster},
 };
 
-/// Clusters `a` and `b` with the same topics, and producers on them.
+/// Clusters `a` and `b` with the same topics, and the producers for them.
 struct Pair {
     a: MockCluster,
     b: MockCluster,
@@ -45,7 +45,7 @@ impl Pair {
         self.producers.lookup(topic).unwrap()
     }
 
-    /// All records of a topic on a cluster, partition by partition in the order of their offsets.
+    /// Reads all records of a topic on a cluster, by partition and offset.
     async fn read(&self, topic: &str, cluster: &str) -> Vec<OwnRecord> {
         let (spec, topic) = (self.spec(cluster), TopicName::new(topic).unwrap());
         tokio::task::spawn_blocking(move || read_all(spec, topic)).await.unwrap()
@@ -89,8 +89,8 @@ fn read_all(cluster: Arc<ClusterSpec>, topic: TopicName) -> Vec<OwnRecord> {
     records.into_values().collect()
 }
 
-/// One task's messages, numbered and under its own key, the last quarter when it is `time`; the cluster that
-/// acknowledged each.
+/// Sends numbered messages under the task's own key, the last quarter only once it is `time`. Returns the cluster
+/// that acknowledged each.
 async fn send_numbered(
     producer: Producer,
     key: usize,
@@ -118,7 +118,7 @@ async fn send_numbered(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn while_the_route_goes_to_and_fro_everything_acknowledged_is_there_in_order() {
+async fn repeated_switches_keep_every_acknowledged_message_in_order() {
     const TASKS: usize = 8;
     const EACH: usize = 1_250;
     let pair = Pair::start(&["orders"], ProducerOptions::new().switch_stall(Duration::from_secs(60)));
@@ -165,7 +165,7 @@ async fn while_the_route_goes_to_and_fro_everything_acknowledged_is_there_in_ord
 async fn twenty_topics_leave_a_dead_cluster_together_and_at_once() {
     let names: Vec<_> = (0..20).map(|n| format!("topic-{n}")).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
-    // One after the other they would take a minute; the stuck messages must not end before that.
+    // Sequential switches would take a minute. The stuck messages must not time out before that.
     let options = ProducerOptions::new().switch_stall(Duration::from_secs(3));
     let pair = Pair::start(&names, options.property("message.timeout.ms", "300000"));
     let mut stuck = Vec::new();
@@ -194,7 +194,7 @@ async fn twenty_topics_leave_a_dead_cluster_together_and_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn closing_flushes_what_lingers() {
+async fn closing_flushes_lingering_messages() {
     let pair = Pair::start(&["orders"], ProducerOptions::new().property("linger.ms", "10000"));
     let producer = pair.adopt("orders", "a").await;
     let tasks: Vec<_> = (0..10).map(|n| send(&producer, &n.to_string())).collect();
@@ -242,7 +242,7 @@ async fn a_message_above_the_limit_fails_alone_and_the_others_arrive_unchanged()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_profile_is_one_that_the_client_library_takes() {
+async fn librdkafka_accepts_every_profile() {
     let pair = Pair::start(&["orders"], ProducerOptions::new());
     for profile in ["durable", "throughput", "latency", "custom"] {
         let mut route = TopicRoute { cluster: pair.spec("a"), ..route("orders", "a") };
@@ -256,7 +256,7 @@ async fn every_profile_is_one_that_the_client_library_takes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn senders_that_wait_for_room_end_the_linger_of_what_fills_it() {
+async fn a_send_that_waits_for_memory_cuts_the_linger_short() {
     // Waiting for the linger, twenty messages would take ten minutes. The two that fit the buffer fill no batch.
     let options =
         ProducerOptions::new().property("linger.ms", "60000").property("message.timeout.ms", "300000");
@@ -282,7 +282,7 @@ async fn senders_that_wait_for_room_end_the_linger_of_what_fills_it() {
     let blocking = std::thread::spawn(move || thread.send_blocking(message(20)));
     let begun = || pair.producers.stats().delivered + u64::try_from(producer.in_flight()).unwrap();
     until(|| begun() == 21).await;
-    // Nobody waits for room any more: these two are for the close.
+    // No send waits for memory any more, so only the close flushes the last two.
     assert_eq!(within(Duration::from_secs(60), pair.producers.close(Duration::from_secs(50))).await, 0);
     blocking.join().unwrap().unwrap();
     for result in sendings {
@@ -308,7 +308,7 @@ async fn settings_that_change_under_load_lose_and_reorder_nothing() {
     let changes = profiles.map(|profile| ("profile", profile)).into_iter().cycle().take(3 * profiles.len());
     let changes: Vec<_> = changes.chain([("linger", "40ms"), ("batchSize", "20000")]).collect();
     for (name, value) in &changes {
-        // Only so that sends lie between: the last quarter of them comes after the last change in any case.
+        // This only spreads the changes among the sends. The last quarter follows the last change in any case.
         sleep(Duration::from_millis(50)).await;
         let mut route = TopicRoute { cluster: pair.spec("a"), ..route("orders", "a") };
         route.producer.insert((*name).to_owned(), (*value).to_owned());
@@ -327,7 +327,7 @@ async fn settings_that_change_under_load_lose_and_reorder_nothing() {
     assert_eq!(next.into_values().collect::<Vec<_>>(), [EACH; TASKS]);
     let stats = pair.producers.stats();
     assert_eq!((stats.switches, stats.late_switches), (changes.len() as u64, 0));
-    // Those of equal settings are used again.
+    // Clients with equal settings are reused.
     assert_eq!(stats.clients, 6, "{:?}", stats.open_clients);
     assert_eq!(pair.producers.close(Duration::from_secs(60)).await, 0);
 }

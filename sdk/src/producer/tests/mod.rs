@@ -1,19 +1,19 @@
-//! Behaviour of sending, against clusters whose every report is up to the test.
+//! Tests the producer against fake clusters, whose delivery reports each test controls.
 
+mod buffer;
 mod clients;
 mod closing;
-mod endings;
+mod completion;
 mod fake;
+mod migration;
 #[cfg(feature = "testing")]
 mod mock;
-mod moving;
-mod pool;
-mod profile;
+mod options;
 mod replacement;
+mod send_methods;
 mod sending;
 mod switching;
 mod waits;
-mod ways;
 
 use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
@@ -26,7 +26,7 @@ use zms_core::{
     routing::route::{Source, TopicRoute, Traffic},
 };
 
-use super::{Producer, ProducerOptions, Producers, SendError, handle::OVERHEAD};
+use super::{Producer, ProducerOptions, Producers, SendError, buffer::RECORD_OVERHEAD};
 use crate::message::{Message, Receipt};
 use crate::routing::sink::TopicSink;
 use fake::FakeEngine;
@@ -34,12 +34,12 @@ use fake::FakeEngine;
 type SendTask = JoinHandle<Result<Receipt, SendError>>;
 
 /// Producers on fake clusters.
-struct Bench {
+struct Fixture {
     engine: Arc<FakeEngine>,
     producers: Arc<Producers>,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         Self::with(ProducerOptions::new())
     }
@@ -54,7 +54,7 @@ impl Bench {
         self.producers.clone().adopt(Arc::new(route)).await;
     }
 
-    /// The producer of a topic that lives on a cluster.
+    /// Routes a topic to a cluster and returns its producer.
     async fn producer(&self, topic: &str, cluster: &str) -> Producer {
         self.adopt(route(topic, cluster)).await;
         self.producers.lookup(topic).unwrap()
@@ -70,8 +70,8 @@ impl Bench {
         self.producers.stats().pool.total
     }
 
-    /// Reports everything, again and again, until the bench is gone.
-    fn pump_for_ever(&self, pace: Duration) {
+    /// Keeps delivering all records until the fixture is dropped.
+    fn pump_forever(&self, pace: Duration) {
         let engine = Arc::downgrade(&self.engine);
         tokio::spawn(async move {
             while let Some(engine) = engine.upgrade() {
@@ -109,7 +109,10 @@ fn route(topic: &str, cluster_name: &str) -> TopicRoute {
 }
 
 fn held(topic: &str, cluster: &str) -> TopicRoute {
-    TopicRoute { traffic: Traffic::Held { reason: "a move is on".to_owned() }, ..route(topic, cluster) }
+    TopicRoute {
+        traffic: Traffic::Held { reason: "a migration is running".to_owned() },
+        ..route(topic, cluster)
+    }
 }
 
 fn message(text: &str) -> Message {
@@ -122,15 +125,15 @@ fn send(producer: &Producer, text: &str) -> SendTask {
 }
 
 /// Sends and waits until the message is with the client or held.
-async fn start(bench: &Bench, producer: &Producer, text: &str) -> SendTask {
-    let count = |bench: &Bench| producer.in_flight() + bench.producers.stats().held;
-    let before = count(bench);
+async fn start(fixture: &Fixture, producer: &Producer, text: &str) -> SendTask {
+    let count = |fixture: &Fixture| producer.in_flight() + fixture.producers.stats().held;
+    let before = count(fixture);
     let task = send(producer, text);
-    until(|| count(bench) == before + 1).await;
+    until(|| count(fixture) == before + 1).await;
     task
 }
 
-/// Waits for a condition, giving background work all the time it wants.
+/// Polls until the condition holds.
 async fn until(mut condition: impl FnMut() -> bool) {
     within(Duration::from_secs(600), async {
         while !condition() {
@@ -141,10 +144,15 @@ async fn until(mut condition: impl FnMut() -> bool) {
 }
 
 async fn within<T>(limit: Duration, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(limit, future).await.expect("it never happened")
+    tokio::time::timeout(limit, future).await.expect("timed out")
 }
 
-fn texts(bench: &Bench) -> Vec<String> {
+fn texts(fixture: &Fixture) -> Vec<String> {
     let text = |message: &Message| String::from_utf8(message.payload().unwrap().to_vec()).unwrap();
-    bench.engine.log().iter().map(|delivered| text(&delivered.message)).collect()
+    fixture.engine.log().iter().map(|delivered| text(&delivered.message)).collect()
+}
+
+/// Prefetches the topic's metadata, as `Zms::producer` does.
+async fn warm_up(producer: &Producer) {
+    producer.topic.warm_up(&producer.topic.active_owned().unwrap()).await;
 }

@@ -13,11 +13,11 @@ use crate::{
 };
 
 #[tokio::test(start_paused = true)]
-async fn a_receipt_tells_where_the_message_lies() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    let sent = start(&bench, &producer, "1").await;
-    bench.engine.pump();
+async fn a_receipt_names_the_cluster_partition_and_offset() {
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    let sent = start(&fixture, &producer, "1").await;
+    fixture.engine.pump();
     let receipt = sent.await.unwrap().unwrap();
     assert_eq!((receipt.cluster.as_str(), receipt.topic.as_str()), ("a", "orders"));
     assert_eq!((receipt.partition, receipt.offset), (0, Some(1)));
@@ -25,17 +25,17 @@ async fn a_receipt_tells_where_the_message_lies() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: ./dev test full"]
-async fn every_ending_returns_the_room_once() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    let a = bench.engine.cluster("a");
+async fn every_outcome_releases_the_memory_once() {
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    let a = fixture.engine.cluster("a");
     let delivered = Outcome::Delivered { partition: 0, offset: None, timestamp_ms: None };
     let timed_out = Outcome::NotSent(failure(FailureKind::Unreachable, "timed out"));
     let lost = Outcome::Unknown(failure(FailureKind::Unreachable, "timed out in flight"));
     let results = Arc::new(AtomicUsize::new(0));
     for _ in 0..1_000 {
         for outcome in [&delivered, &timed_out, &lost] {
-            let sent = start(&bench, &producer, "x").await;
+            let sent = start(&fixture, &producer, "x").await;
             a.report_first(outcome);
             assert_eq!(sent.await.unwrap().is_ok(), matches!(outcome, Outcome::Delivered { .. }));
             let counted = results.clone();
@@ -47,9 +47,12 @@ async fn every_ending_returns_the_room_once() {
             a.report_first(outcome);
             producer.send_oneway(message("x"));
             a.report_first(outcome);
-            let caller_gone = start(&bench, &producer, "x").await;
+            let caller_gone = start(&fixture, &producer, "x").await;
             caller_gone.abort();
-            assert!(bench.producers.stats().free_bytes < bench.producers_total(), "the client still has it");
+            assert!(
+                fixture.producers.stats().free_bytes < fixture.producers_total(),
+                "the client still has it"
+            );
             a.report_first(outcome);
         }
         for kind in [FailureKind::QueueFull, FailureKind::TooLarge] {
@@ -58,61 +61,61 @@ async fn every_ending_returns_the_room_once() {
         }
     }
     assert_eq!(results.load(Ordering::SeqCst), 3_000, "each callback ran once");
-    assert_eq!(bench.producers.stats().callback_panics, 3_000);
+    assert_eq!(fixture.producers.stats().callback_panics, 3_000);
     assert_eq!(producer.in_flight(), 0);
-    bench.assert_everything_returned();
+    fixture.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_larger_than_a_share_fails_at_once() {
-    let bench = Bench::with(ProducerOptions::new().buffer(4_000_000));
-    let producer = bench.producer("orders", "a").await;
+async fn a_message_above_the_topic_cap_fails_at_once() {
+    let fixture = Fixture::with(ProducerOptions::new().buffer(4_000_000));
+    let producer = fixture.producer("orders", "a").await;
     let error = producer.send(Message::new(vec![0; 2_000_000])).await.unwrap_err();
     assert!(
-        matches!(error, SendError::TooLarge { size, limit: 2_000_000, .. } if size == 2_000_000 + OVERHEAD),
+        matches!(error, SendError::TooLarge { size, limit: 2_000_000, .. } if size == 2_000_000 + RECORD_OVERHEAD),
         "{error}"
     );
     assert!(!error.is_retryable());
     assert_eq!(error.into_message().unwrap().size(), 2_000_000);
-    bench.assert_everything_returned();
+    fixture.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_message_too_large_fails_alone() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    let before = start(&bench, &producer, "before").await;
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    let before = start(&fixture, &producer, "before").await;
     let refusal = failure(FailureKind::TooLarge, "message size too large");
-    bench.engine.cluster("a").refusals.lock().unwrap().push_back(refusal);
+    fixture.engine.cluster("a").refusals.lock().unwrap().push_back(refusal);
     let error = producer.send(message("large")).await.unwrap_err();
     assert!(matches!(error, SendError::TooLarge { limit: 1_000_000, .. }), "{error}");
-    let after = start(&bench, &producer, "after").await;
-    bench.engine.pump();
+    let after = start(&fixture, &producer, "after").await;
+    fixture.engine.pump();
     assert!(before.await.unwrap().is_ok() && after.await.unwrap().is_ok());
-    assert_eq!(texts(&bench), ["before", "after"]);
+    assert_eq!(texts(&fixture), ["before", "after"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_message_comes_back_as_it_was_and_arrives_so() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
+async fn a_rejected_message_is_returned_intact_and_can_be_resent() {
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
     let original = Message::tombstone("k").header("h", "1").null_header("h").timestamp_ms(7).partition(3);
-    bench.engine.cluster("a").refusals.lock().unwrap().push_back(failure(FailureKind::QueueFull, "full"));
+    fixture.engine.cluster("a").refusals.lock().unwrap().push_back(failure(FailureKind::QueueFull, "full"));
     let error = producer.send(original.clone()).await.unwrap_err();
     assert!(error.is_retryable() && error.outcome() == SendOutcome::NotSent);
     assert!(error.to_string().contains("partition 3"), "{error}");
     let back = error.into_message().unwrap();
     assert_eq!(back, original);
     producer.send_oneway(back);
-    bench.engine.pump();
-    assert_eq!(bench.engine.log()[0].message, original);
+    fixture.engine.pump();
+    assert_eq!(fixture.engine.log()[0].message, original);
 }
 
 #[tokio::test(start_paused = true)]
 async fn errors_show_no_content_of_messages() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    bench.engine.cluster("a").refusals.lock().unwrap().push_back(failure(FailureKind::QueueFull, "full"));
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    fixture.engine.cluster("a").refusals.lock().unwrap().push_back(failure(FailureKind::QueueFull, "full"));
     let error = producer.send(message("top secret")).await.unwrap_err();
     assert!(!format!("{error:?} {error}").contains("secret"));
 }
@@ -125,65 +128,65 @@ fn configuration_shows_no_values_of_properties() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_buffer_makes_senders_wait_and_then_fail_with_the_numbers() {
-    let bench = Bench::with(ProducerOptions::new().buffer(4_000_000));
-    let producer = bench.producer("orders", "a").await;
+async fn a_full_buffer_blocks_sends_and_then_fails_with_its_usage() {
+    let fixture = Fixture::with(ProducerOptions::new().buffer(4_000_000));
+    let producer = fixture.producer("orders", "a").await;
     let text = "x".repeat(900_000);
-    let sent = [start(&bench, &producer, &text).await, start(&bench, &producer, &text).await];
+    let sent = [start(&fixture, &producer, &text).await, start(&fixture, &producer, &text).await];
     let error = producer.send(message(&text)).await.unwrap_err();
     assert!(matches!(error, SendError::BufferFull { total: 4_000_000, topic_cap: 2_000_000, waited, .. }
         if waited >= Duration::from_secs(10)));
     assert!(error.is_retryable());
     producer.send_oneway(message(&text));
-    assert_eq!(bench.producers.stats().dropped_oneway, 1);
+    assert_eq!(fixture.producers.stats().dropped_oneway, 1);
     let waits = send(&producer, &text);
-    until(|| bench.producers.stats().waiting == 1).await;
-    bench.engine.pump();
+    until(|| fixture.producers.stats().waiting == 1).await;
+    fixture.engine.pump();
     for task in sent {
         assert!(task.await.unwrap().is_ok());
     }
-    until(|| bench.engine.cluster("a").queued() == 1).await;
-    bench.engine.pump();
+    until(|| fixture.engine.cluster("a").queued() == 1).await;
+    fixture.engine.pump();
     assert!(waits.await.unwrap().is_ok());
-    bench.assert_everything_returned();
+    fixture.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
-async fn dropping_a_send_before_it_has_room_sends_nothing() {
-    let bench = Bench::with(ProducerOptions::new().buffer(4_000_000));
-    let producer = bench.producer("orders", "a").await;
+async fn dropping_a_send_before_it_has_memory_sends_nothing() {
+    let fixture = Fixture::with(ProducerOptions::new().buffer(4_000_000));
+    let producer = fixture.producer("orders", "a").await;
     let text = "x".repeat(900_000);
-    let sent = [start(&bench, &producer, &text).await, start(&bench, &producer, &text).await];
+    let sent = [start(&fixture, &producer, &text).await, start(&fixture, &producer, &text).await];
     let waits = send(&producer, &text);
-    until(|| bench.producers.stats().waiting == 1).await;
+    until(|| fixture.producers.stats().waiting == 1).await;
     waits.abort();
-    until(|| bench.producers.stats().waiting == 0).await;
-    bench.engine.pump();
+    until(|| fixture.producers.stats().waiting == 0).await;
+    fixture.engine.pump();
     for task in sent {
         assert!(task.await.unwrap().is_ok());
     }
-    assert_eq!(bench.engine.log().len(), 2);
-    bench.assert_everything_returned();
+    assert_eq!(fixture.engine.log().len(), 2);
+    fixture.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_cluster_leaves_room_for_the_topics_of_others() {
-    let bench = Bench::with(ProducerOptions::new().buffer(4_000_000));
-    let stuck = bench.producer("stuck", "a").await;
-    let lively = bench.producer("lively", "b").await;
-    bench.engine.cluster("a").dead.store(true, Ordering::SeqCst);
+async fn a_dead_cluster_leaves_memory_for_other_clusters() {
+    let fixture = Fixture::with(ProducerOptions::new().buffer(4_000_000));
+    let stuck = fixture.producer("stuck", "a").await;
+    let lively = fixture.producer("lively", "b").await;
+    fixture.engine.cluster("a").dead.store(true, Ordering::SeqCst);
     for _ in 0..10 {
         stuck.send_oneway(Message::new(vec![0; 500_000]));
     }
     for n in 0..100 {
-        let sent = start(&bench, &lively, &n.to_string()).await;
-        bench.engine.pump();
+        let sent = start(&fixture, &lively, &n.to_string()).await;
+        fixture.engine.pump();
         assert!(sent.await.unwrap().is_ok());
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_name_that_leads_nowhere_gives_the_message_back() {
+async fn an_unresolved_topic_returns_the_message() {
     let source = ResolveError::UnknownTopic { topic: "ordes".to_owned(), waited: Duration::from_secs(3) };
     let error = SendError::unresolved("ordes", source, message("1"));
     assert_eq!((error.topic(), error.outcome()), ("ordes", SendOutcome::NotSent));
@@ -192,13 +195,13 @@ async fn a_name_that_leads_nowhere_gives_the_message_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn warming_asks_the_cluster_and_bears_its_silence() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    let a = bench.engine.cluster("a");
-    producer.warm().await;
+async fn warm_up_fetches_metadata_and_tolerates_a_timeout() {
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    let a = fixture.engine.cluster("a");
+    warm_up(&producer).await;
     a.dead.store(true, Ordering::SeqCst);
-    producer.warm().await;
+    warm_up(&producer).await;
     assert_eq!(a.warmed(), ["orders", "orders"]);
 }
 
@@ -227,14 +230,15 @@ fn op() -> impl Strategy<Value = Op> {
 
 const CLUSTERS: [&str; 3] = ["a", "b", "c"];
 
-/// Runs a history; whatever it was, each send not aborted has one result, and everything is returned.
+/// Runs a history, and checks that each send that was not aborted has one result and that all memory is released.
 async fn run(ops: Vec<Op>) {
-    let bench = Bench::with(ProducerOptions::new().buffer(4_000_000));
-    let producer = bench.producer("orders", "a").await;
+    let fixture = Fixture::with(ProducerOptions::new().buffer(4_000_000));
+    let producer = fixture.producer("orders", "a").await;
     let mut tasks = std::collections::VecDeque::new();
     let adoptions = Mutex::new(Vec::new());
-    let adopt =
-        |route| adoptions.lock().unwrap().push(tokio::spawn(bench.producers.clone().adopt(Arc::new(route))));
+    let adopt = |route| {
+        adoptions.lock().unwrap().push(tokio::spawn(fixture.producers.clone().adopt(Arc::new(route))));
+    };
     for op in ops {
         match op {
             Op::Send(size) => tasks.push_back(send(&producer, &"x".repeat(size))),
@@ -252,7 +256,7 @@ async fn run(ops: Vec<Op>) {
                     _ => Outcome::Unknown(error),
                 };
                 for name in CLUSTERS {
-                    bench.engine.cluster(name).report_first(&outcome);
+                    fixture.engine.cluster(name).report_first(&outcome);
                 }
             }
             Op::Adopt(n) => adopt(route("orders", CLUSTERS[usize::from(n)])),
@@ -261,12 +265,12 @@ async fn run(ops: Vec<Op>) {
         }
         tokio::task::yield_now().await;
     }
-    bench.producers.close(Duration::from_secs(4)).await;
+    fixture.producers.close(Duration::from_secs(4)).await;
     for task in tasks {
         let _one_result = within(Duration::from_secs(1), task).await.unwrap();
     }
     assert_eq!(producer.in_flight(), 0);
-    bench.assert_everything_returned();
+    fixture.assert_everything_returned();
 }
 
 proptest! {

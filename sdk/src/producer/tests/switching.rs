@@ -9,13 +9,14 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sends_during_switches_all_end_well_and_in_order() {
+async fn sends_during_switches_all_arrive_in_order() {
     const TASKS: usize = 8;
     const EACH: usize = 1_250;
-    let bench = Bench::with(ProducerOptions::new().switch_stall(Duration::from_secs(60)));
-    let producer = bench.producer("orders", "a").await;
-    bench.pump_for_ever(Duration::from_millis(1));
-    // The last quarter comes after the last switch, so that whatever takes long all switches fall among the sends.
+    let fixture = Fixture::with(ProducerOptions::new().switch_stall(Duration::from_secs(60)));
+    let producer = fixture.producer("orders", "a").await;
+    fixture.pump_forever(Duration::from_millis(1));
+    // The last quarter is sent after the last switch, so that all switches fall among the sends however slow they
+    // are.
     let time = tokio::sync::watch::Sender::new(false);
     let senders: Vec<_> = (0..TASKS)
         .map(|task| {
@@ -43,10 +44,10 @@ async fn sends_during_switches_all_end_well_and_in_order() {
             })
         })
         .collect();
-    until(|| !bench.engine.log().is_empty()).await;
+    until(|| !fixture.engine.log().is_empty()).await;
     for cluster in ["b", "a", "b"] {
         tokio::time::sleep(Duration::from_millis(10)).await;
-        bench.adopt(route("orders", cluster)).await;
+        fixture.adopt(route("orders", cluster)).await;
     }
     time.send_replace(true);
     let mut acknowledged = BTreeMap::<String, usize>::new();
@@ -57,7 +58,7 @@ async fn sends_during_switches_all_end_well_and_in_order() {
     }
     let mut delivered = BTreeMap::<String, usize>::new();
     let mut next = BTreeMap::<Vec<u8>, usize>::new();
-    for record in bench.engine.log() {
+    for record in fixture.engine.log() {
         *delivered.entry(record.cluster).or_default() += 1;
         let next = next.entry(record.message.key_bytes().unwrap().to_vec()).or_default();
         assert_eq!(record.message.payload().unwrap(), next.to_string().as_bytes(), "order of a key");
@@ -66,17 +67,17 @@ async fn sends_during_switches_all_end_well_and_in_order() {
     assert_eq!(acknowledged, delivered);
     assert_eq!(acknowledged.len(), 2, "the switches fell among the sends");
     assert_eq!(acknowledged.values().sum::<usize>(), TASKS * EACH);
-    let stats = bench.producers.stats();
+    let stats = fixture.producers.stats();
     assert_eq!((stats.switches, stats.late_switches), (3, 0));
-    bench.assert_everything_returned();
+    fixture.assert_everything_returned();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn order_survives_holds_switches_and_failing_clients_in_any_mixture() {
     let patient = ProducerOptions::new().switch_stall(Duration::from_secs(60));
-    let bench = Bench::with(patient);
-    let producer = bench.producer("orders", "a").await;
-    bench.pump_for_ever(Duration::from_millis(1));
+    let fixture = Fixture::with(patient);
+    let producer = fixture.producer("orders", "a").await;
+    fixture.pump_forever(Duration::from_millis(1));
     let stop = Arc::new(AtomicBool::new(false));
     let results = Arc::new(AtomicUsize::new(0));
     let senders: Vec<_> = (0..4)
@@ -102,229 +103,233 @@ async fn order_survives_holds_switches_and_failing_clients_in_any_mixture() {
         .collect();
     for cluster in ["b", "a", "b"] {
         let current = producer.cluster().unwrap();
-        bench.engine.cluster(current.as_str()).fail_clients();
-        bench.adopt(route("orders", cluster)).await;
-        bench.adopt(held("orders", cluster)).await;
-        until(|| bench.producers.stats().held > 0).await;
-        bench.adopt(route("orders", cluster)).await;
-        let before = bench.engine.log().len();
-        until(|| bench.engine.log().len() > before + 100).await;
-        bench.engine.cluster(cluster).fail_clients();
-        let replaced = bench.producers.stats().replaced_clients;
-        until(|| bench.producers.stats().replaced_clients > replaced).await;
+        fixture.engine.cluster(current.as_str()).fail_clients();
+        fixture.adopt(route("orders", cluster)).await;
+        fixture.adopt(held("orders", cluster)).await;
+        until(|| fixture.producers.stats().held > 0).await;
+        fixture.adopt(route("orders", cluster)).await;
+        let before = fixture.engine.log().len();
+        until(|| fixture.engine.log().len() > before + 100).await;
+        fixture.engine.cluster(cluster).fail_clients();
+        let replaced = fixture.producers.stats().replaced_clients;
+        until(|| fixture.producers.stats().replaced_clients > replaced).await;
     }
     stop.store(true, Ordering::SeqCst);
     let mut sent = 0;
     for sender in senders {
         sent += sender.await.unwrap();
     }
-    bench.producers.close(Duration::from_secs(10)).await;
+    fixture.producers.close(Duration::from_secs(10)).await;
     assert_eq!(results.load(Ordering::SeqCst), sent, "one result each");
     let mut last = BTreeMap::<Vec<u8>, usize>::new();
-    for record in bench.engine.log() {
+    for record in fixture.engine.log() {
         let n: usize = std::str::from_utf8(record.message.payload().unwrap()).unwrap().parse().unwrap();
         let before = last.insert(record.message.key_bytes().unwrap().to_vec(), n);
         assert!(before < Some(n), "{before:?} before {n}");
     }
-    assert_eq!(bench.producers.stats().late_switches, 0);
-    bench.assert_everything_returned();
+    assert_eq!(fixture.producers.stats().late_switches, 0);
+    fixture.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_switch_waits_for_the_reports_of_the_old_cluster() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    let first = start(&bench, &producer, "1").await;
-    let switching = tokio::spawn(bench.producers.clone().adopt(Arc::new(route("orders", "b"))));
-    until(|| bench.producers.lookup("orders").unwrap().topic.gate.is_held()).await;
-    let second = start(&bench, &producer, "2").await;
-    let third = start(&bench, &producer, "3").await;
-    assert_eq!(bench.engine.cluster("b").queued(), 0, "nothing overtakes what is on the old cluster");
-    bench.engine.pump();
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    let first = start(&fixture, &producer, "1").await;
+    let switching = tokio::spawn(fixture.producers.clone().adopt(Arc::new(route("orders", "b"))));
+    until(|| fixture.producers.lookup("orders").unwrap().topic.is_held()).await;
+    let second = start(&fixture, &producer, "2").await;
+    let third = start(&fixture, &producer, "3").await;
+    assert_eq!(fixture.engine.cluster("b").queued(), 0, "nothing overtakes what is on the old cluster");
+    fixture.engine.pump();
     switching.await.unwrap();
-    bench.engine.pump();
+    fixture.engine.pump();
     let receipts =
         [first, second, third].map(|task| async { task.await.unwrap().unwrap().cluster.to_string() });
     assert_eq!(futures_util::future::join_all(receipts).await, ["a", "b", "b"]);
-    assert_eq!(texts(&bench), ["1", "2", "3"]);
+    assert_eq!(texts(&fixture), ["1", "2", "3"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn leaving_a_dead_cluster_takes_a_second_or_two_whatever_the_number_of_topics() {
-    let bench = Bench::new();
+    let fixture = Fixture::new();
     let names: Vec<_> = (0..20).map(|n| format!("topic-{n}")).collect();
     let mut stuck = Vec::new();
-    bench.engine.cluster("a").dead.store(true, Ordering::SeqCst);
+    fixture.engine.cluster("a").dead.store(true, Ordering::SeqCst);
     for name in &names {
-        let producer = bench.producer(name, "a").await;
-        stuck.push(start(&bench, &producer, "stuck").await);
+        let producer = fixture.producer(name, "a").await;
+        stuck.push(start(&fixture, &producer, "stuck").await);
     }
     let started = Instant::now();
-    let switches = names.iter().map(|name| bench.adopt(route(name, "b")));
+    let switches = names.iter().map(|name| fixture.adopt(route(name, "b")));
     futures_util::future::join_all(switches).await;
     for name in &names {
-        let sent = send(&bench.producers.lookup(name).unwrap(), "fresh");
-        until(|| bench.engine.cluster("b").queued() > 0).await;
-        bench.engine.pump();
+        let sent = send(&fixture.producers.lookup(name).unwrap(), "fresh");
+        until(|| fixture.engine.cluster("b").queued() > 0).await;
+        fixture.engine.pump();
         assert_eq!(sent.await.unwrap().unwrap().cluster.as_str(), "b");
     }
     assert!(started.elapsed() < Duration::from_secs(3), "{:?} of virtual time", started.elapsed());
-    let stats = bench.producers.stats();
+    let stats = fixture.producers.stats();
     assert_eq!((stats.switches, stats.late_switches, stats.left_behind), (20, 20, 20));
-    bench.producers.close(Duration::from_secs(1)).await;
+    fixture.producers.close(Duration::from_secs(1)).await;
     for task in stuck {
         let error = task.await.unwrap().unwrap_err();
         assert!(matches!(error, SendError::NotSent { .. } | SendError::Unknown { .. }), "{error}");
         assert_eq!(error.cluster().unwrap().as_str(), "a");
     }
-    bench.assert_everything_returned();
+    fixture.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_left_behind_neither_take_the_room_of_later_ones_nor_delay_the_next_switch() {
-    let bench = Bench::with(ProducerOptions::new().buffer(8 << 20));
-    let producer = bench.producer("orders", "a").await;
-    bench.engine.cluster("a").dead.store(true, Ordering::SeqCst);
+async fn abandoned_messages_block_neither_later_sends_nor_the_next_switch() {
+    let fixture = Fixture::with(ProducerOptions::new().buffer(8 << 20));
+    let producer = fixture.producer("orders", "a").await;
+    fixture.engine.cluster("a").dead.store(true, Ordering::SeqCst);
     let big = "x".repeat(1 << 20);
     for _ in 0..3 {
-        drop(start(&bench, &producer, &big).await);
+        drop(start(&fixture, &producer, &big).await);
     }
     let waits = send(&producer, &big);
-    until(|| bench.producers.stats().waiting == 1).await;
-    bench.adopt(route("orders", "b")).await;
-    until(|| bench.engine.cluster("b").queued() == 1).await;
-    bench.engine.pump();
+    until(|| fixture.producers.stats().waiting == 1).await;
+    fixture.adopt(route("orders", "b")).await;
+    until(|| fixture.engine.cluster("b").queued() == 1).await;
+    fixture.engine.pump();
     assert_eq!(waits.await.unwrap().unwrap().cluster.as_str(), "b");
-    bench.adopt(route("orders", "c")).await;
-    let stats = bench.producers.stats();
+    fixture.adopt(route("orders", "c")).await;
+    let stats = fixture.producers.stats();
     assert_eq!((stats.switches, stats.late_switches), (2, 1));
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_client_of_a_cluster_that_was_left_late_is_closed_when_its_messages_have_ended() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    let a = bench.engine.cluster("a");
+async fn an_abandoned_client_is_closed_when_its_messages_complete() {
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    let a = fixture.engine.cluster("a");
     a.dead.store(true, Ordering::SeqCst);
-    let stuck = start(&bench, &producer, "stuck").await;
-    bench.adopt(route("orders", "b")).await;
-    assert_eq!(bench.producers.stats().late_switches, 1);
+    let stuck = start(&fixture, &producer, "stuck").await;
+    fixture.adopt(route("orders", "b")).await;
+    assert_eq!(fixture.producers.stats().late_switches, 1);
     a.dead.store(false, Ordering::SeqCst);
-    bench.engine.pump();
+    fixture.engine.pump();
     assert!(stuck.await.unwrap().is_ok());
     until(|| a.closed() == 1).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_cluster_acknowledged_in_an_earlier_stay_holds_up_no_later_move() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
+async fn acked_offsets_are_reset_when_a_topic_returns_to_a_cluster() {
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
     let on_a = ClusterName::new("a").unwrap();
-    producer.topic.acked(&on_a).note(0, 100);
-    bench.adopt(route("orders", "b")).await;
-    assert_eq!(producer.topic.acked(&on_a).offsets(), [101], "a move from there may still ask");
-    // The topic may have been made anew there meanwhile.
-    bench.adopt(route("orders", "a")).await;
-    assert_eq!(producer.topic.acked(&on_a).offsets(), Vec::<i64>::new());
+    producer.topic.acked.on(&on_a).record(0, 100);
+    fixture.adopt(route("orders", "b")).await;
+    assert_eq!(
+        producer.topic.acked.on(&on_a).offsets(),
+        [101],
+        "a migration from that cluster may still need it"
+    );
+    // The topic may have been recreated there meanwhile.
+    fixture.adopt(route("orders", "a")).await;
+    assert_eq!(producer.topic.acked.on(&on_a).offsets(), Vec::<i64>::new());
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_cluster_acknowledged_long_ago_holds_up_no_move() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    let acked = producer.topic.acked(&ClusterName::new("a").unwrap());
-    acked.note(0, 100);
+async fn old_acked_offsets_are_forgotten() {
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    let acked = producer.topic.acked.on(&ClusterName::new("a").unwrap());
+    acked.record(0, 100);
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(acked.offsets(), [101]);
-    // The topic may have been made anew there meanwhile.
+    // The topic may have been recreated there meanwhile.
     tokio::time::sleep(Duration::from_secs(300)).await;
     assert_eq!(acked.offsets(), Vec::<i64>::new());
 }
 
 #[tokio::test(start_paused = true)]
-async fn reports_that_keep_coming_keep_a_switch_waiting_up_to_its_limit() {
-    let bench = Bench::with(ProducerOptions::new().property("message.timeout.ms", "60000"));
-    let producer = bench.producer("orders", "a").await;
+async fn steady_reports_delay_a_switch_up_to_the_switch_limit() {
+    let fixture = Fixture::with(ProducerOptions::new().property("message.timeout.ms", "60000"));
+    let producer = fixture.producer("orders", "a").await;
     for n in 0..20 {
-        drop(start(&bench, &producer, &n.to_string()).await);
+        drop(start(&fixture, &producer, &n.to_string()).await);
     }
     let started = Instant::now();
-    let switching = tokio::spawn(bench.producers.clone().adopt(Arc::new(route("orders", "b"))));
-    let a = bench.engine.cluster("a");
+    let switching = tokio::spawn(fixture.producers.clone().adopt(Arc::new(route("orders", "b"))));
+    let a = fixture.engine.cluster("a");
     while !switching.is_finished() {
         tokio::time::sleep(Duration::from_millis(500)).await;
         a.report_first(&Outcome::Delivered { partition: 0, offset: None, timestamp_ms: None });
     }
     assert!(started.elapsed() >= Duration::from_secs(5), "{:?} of virtual time", started.elapsed());
     assert!(started.elapsed() < Duration::from_secs(8), "{:?} of virtual time", started.elapsed());
-    assert_eq!(bench.producers.stats().late_switches, 1);
+    assert_eq!(fixture.producers.stats().late_switches, 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn held_sends_go_out_in_order_and_before_new_ones() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    bench.adopt(held("orders", "a")).await;
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    fixture.adopt(held("orders", "a")).await;
     let mut tasks = Vec::new();
     for n in 0..1_000 {
-        tasks.push(start(&bench, &producer, &n.to_string()).await);
+        tasks.push(start(&fixture, &producer, &n.to_string()).await);
     }
-    assert_eq!(bench.producers.stats().held, 1_000);
-    bench.adopt(route("orders", "b")).await;
-    tasks.push(start(&bench, &producer, "1000").await);
-    bench.engine.pump();
+    assert_eq!(fixture.producers.stats().held, 1_000);
+    fixture.adopt(route("orders", "b")).await;
+    tasks.push(start(&fixture, &producer, "1000").await);
+    fixture.engine.pump();
     for task in tasks {
         assert_eq!(task.await.unwrap().unwrap().cluster.as_str(), "b");
     }
-    assert_eq!(texts(&bench), (0..=1_000).map(|n| n.to_string()).collect::<Vec<_>>());
-    bench.assert_everything_returned();
+    assert_eq!(texts(&fixture), (0..=1_000).map(|n| n.to_string()).collect::<Vec<_>>());
+    fixture.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_send_in_the_midst_of_the_release_goes_behind_the_held_ones() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    bench.adopt(held("orders", "a")).await;
+async fn a_send_during_the_release_follows_the_held_ones() {
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    fixture.adopt(held("orders", "a")).await;
     for n in 0..3 {
-        drop(start(&bench, &producer, &n.to_string()).await);
+        drop(start(&fixture, &producer, &n.to_string()).await);
     }
     let late = producer.clone();
     let hook = move || late.send_oneway(message("new"));
-    *bench.engine.cluster("a").on_produce.lock().unwrap() = Some(Box::new(hook));
-    bench.adopt(route("orders", "a")).await;
-    bench.engine.pump();
-    assert_eq!(texts(&bench), ["0", "1", "2", "new"]);
+    *fixture.engine.cluster("a").on_produce.lock().unwrap() = Some(Box::new(hook));
+    fixture.adopt(route("orders", "a")).await;
+    fixture.engine.pump();
+    assert_eq!(texts(&fixture), ["0", "1", "2", "new"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_send_held_past_its_deadline_ends_as_not_sent_and_comes_back() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    bench.adopt(held("orders", "a")).await;
+async fn a_send_held_past_its_deadline_fails_and_returns_the_message() {
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    fixture.adopt(held("orders", "a")).await;
     let error = send(&producer, "late").await.unwrap().unwrap_err();
     assert!(matches!(&error, SendError::Held { reason, waited, .. }
-        if reason == "a move is on" && *waited >= Duration::from_secs(30)));
+        if reason == "a migration is running" && *waited >= Duration::from_secs(30)));
     assert_eq!(error.outcome(), SendOutcome::NotSent);
     assert!(error.is_retryable());
     assert_eq!(error.into_message(), Some(message("late")));
-    bench.assert_everything_returned();
+    fixture.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_held_topic_leaves_room_for_the_others() {
-    let bench = Bench::with(ProducerOptions::new().buffer(4 << 20));
-    let stuck = bench.producer("stuck", "a").await;
-    let lively = bench.producer("lively", "a").await;
-    bench.adopt(held("stuck", "a")).await;
+async fn a_held_topic_leaves_memory_for_the_others() {
+    let fixture = Fixture::with(ProducerOptions::new().buffer(4 << 20));
+    let stuck = fixture.producer("stuck", "a").await;
+    let lively = fixture.producer("lively", "a").await;
+    fixture.adopt(held("stuck", "a")).await;
     for _ in 0..4 {
         stuck.send_oneway(Message::new(vec![0; 1_000_000]));
     }
-    let stats = bench.producers.stats();
+    let stats = fixture.producers.stats();
     assert_eq!((stats.held, stats.dropped_oneway), (2, 2), "half of the buffer is the most it gets");
     let waiter = send(&stuck, &"x".repeat(1_000_000));
-    until(|| bench.producers.stats().waiting == 1).await;
-    let sent = start(&bench, &lively, "on").await;
-    bench.engine.pump();
+    until(|| fixture.producers.stats().waiting == 1).await;
+    let sent = start(&fixture, &lively, "on").await;
+    fixture.engine.pump();
     assert!(sent.await.unwrap().is_ok());
     let error = waiter.await.unwrap().unwrap_err();
     assert!(
@@ -335,106 +340,106 @@ async fn a_held_topic_leaves_room_for_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn adopting_the_same_route_again_changes_nothing() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    drop(start(&bench, &producer, "in flight").await);
-    bench.adopt(route("orders", "a")).await;
-    bench.adopt(TopicRoute { changed: ChangeId(2), ..route("orders", "a") }).await;
-    assert_eq!(bench.producers.stats().switches, 0);
-    assert_eq!(bench.engine.opened(), 1);
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    drop(start(&fixture, &producer, "in flight").await);
+    fixture.adopt(route("orders", "a")).await;
+    fixture.adopt(TopicRoute { changed: ChangeId(2), ..route("orders", "a") }).await;
+    assert_eq!(fixture.producers.stats().switches, 0);
+    assert_eq!(fixture.engine.opened(), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_adoption_that_nobody_waits_for_is_finished() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    let in_flight = start(&bench, &producer, "1").await;
-    let adoption = bench.producers.clone().adopt(Arc::new(route("orders", "b")));
+async fn an_adoption_finishes_when_its_future_is_dropped() {
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    let in_flight = start(&fixture, &producer, "1").await;
+    let adoption = fixture.producers.clone().adopt(Arc::new(route("orders", "b")));
     assert!(tokio::time::timeout(Duration::from_millis(100), adoption).await.is_err());
-    bench.engine.pump();
+    fixture.engine.pump();
     assert!(in_flight.await.unwrap().is_ok());
     until(|| producer.cluster().unwrap().as_str() == "b").await;
-    let sent = start(&bench, &producer, "2").await;
-    bench.engine.pump();
+    let sent = start(&fixture, &producer, "2").await;
+    fixture.engine.pump();
     assert_eq!(sent.await.unwrap().unwrap().cluster.as_str(), "b");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_failed_for_good_is_replaced_and_no_caller_notices() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    bench.engine.cluster("a").fail_clients();
+async fn a_failed_client_is_replaced_without_failing_a_send() {
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    fixture.engine.cluster("a").fail_clients();
     let tasks: Vec<_> = (0..10).map(|n| send(&producer, &n.to_string())).collect();
-    until(|| bench.engine.cluster("a").queued() == 10).await;
-    bench.engine.pump();
+    until(|| fixture.engine.cluster("a").queued() == 10).await;
+    fixture.engine.pump();
     for task in tasks {
         assert!(task.await.unwrap().is_ok());
     }
-    assert_eq!(bench.engine.opened(), 2);
-    assert_eq!(bench.producers.stats().replaced_clients, 1);
-    until(|| bench.engine.cluster("a").closed() == 1).await;
+    assert_eq!(fixture.engine.opened(), 2);
+    assert_eq!(fixture.producers.stats().replaced_clients, 1);
+    until(|| fixture.engine.cluster("a").closed() == 1).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn held_sends_keep_their_order_when_the_client_fails_under_them() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    bench.adopt(held("orders", "a")).await;
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    fixture.adopt(held("orders", "a")).await;
     let mut tasks = Vec::new();
     for n in 0..10 {
-        tasks.push(start(&bench, &producer, &n.to_string()).await);
+        tasks.push(start(&fixture, &producer, &n.to_string()).await);
     }
-    bench.engine.cluster("a").refusals.lock().unwrap().push_back(failure(FailureKind::Fatal, "fenced"));
-    bench.adopt(route("orders", "a")).await;
-    until(|| bench.engine.cluster("a").queued() == 10).await;
-    bench.engine.pump();
+    fixture.engine.cluster("a").refusals.lock().unwrap().push_back(failure(FailureKind::Fatal, "fenced"));
+    fixture.adopt(route("orders", "a")).await;
+    until(|| fixture.engine.cluster("a").queued() == 10).await;
+    fixture.engine.pump();
     for task in tasks {
         assert!(task.await.unwrap().is_ok());
     }
-    assert_eq!(texts(&bench), (0..10).map(|n| n.to_string()).collect::<Vec<_>>());
+    assert_eq!(texts(&fixture), (0..10).map(|n| n.to_string()).collect::<Vec<_>>());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_fatal_report_ends_its_own_send_and_has_the_client_replaced() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    let first = start(&bench, &producer, "1").await;
-    bench.engine.cluster("a").report_first(&Outcome::Unknown(failure(FailureKind::Fatal, "fenced")));
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    let first = start(&fixture, &producer, "1").await;
+    fixture.engine.cluster("a").report_first(&Outcome::Unknown(failure(FailureKind::Fatal, "fenced")));
     let error = first.await.unwrap().unwrap_err();
     assert_eq!(error.outcome(), SendOutcome::Unknown);
     let second = send(&producer, "2");
-    until(|| bench.engine.cluster("a").queued() == 1).await;
-    bench.engine.pump();
+    until(|| fixture.engine.cluster("a").queued() == 1).await;
+    fixture.engine.pump();
     assert!(second.await.unwrap().is_ok());
-    assert_eq!(bench.engine.opened(), 2);
+    assert_eq!(fixture.engine.opened(), 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_that_no_client_can_be_opened_for_refuses_sends_until_it_can() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
-    *bench.engine.refuse_open.lock().unwrap() = Some("no such property: lingr".to_owned());
-    bench.adopt(route("orders", "b")).await;
+async fn sends_fail_until_a_client_can_be_opened() {
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    *fixture.engine.refuse_open.lock().unwrap() = Some("no such property: lingr".to_owned());
+    fixture.adopt(route("orders", "b")).await;
     let error = producer.send(message("1")).await.unwrap_err();
     assert!(error.to_string().contains("lingr") && error.cluster().unwrap().as_str() == "b", "{error}");
     assert_eq!(error.into_message(), Some(message("1")));
-    *bench.engine.refuse_open.lock().unwrap() = None;
+    *fixture.engine.refuse_open.lock().unwrap() = None;
     until(|| producer.cluster().unwrap().as_str() == "b").await;
-    let sent = start(&bench, &producer, "2").await;
-    bench.engine.pump();
+    let sent = start(&fixture, &producer, "2").await;
+    fixture.engine.pump();
     assert_eq!(sent.await.unwrap().unwrap().cluster.as_str(), "b");
-    bench.assert_everything_returned();
+    fixture.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
 async fn settings_that_cannot_work_leave_the_client_of_the_same_cluster_in_use() {
-    let bench = Bench::new();
-    let producer = bench.producer("orders", "a").await;
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
     let mut broken = route("orders", "a");
     broken.producer.insert("linger".to_owned(), "40s".to_owned());
-    bench.adopt(broken).await;
-    let sent = start(&bench, &producer, "1").await;
-    bench.engine.pump();
+    fixture.adopt(broken).await;
+    let sent = start(&fixture, &producer, "1").await;
+    fixture.engine.pump();
     assert!(sent.await.unwrap().is_ok());
-    assert_eq!(bench.producers.stats().unusable, 1);
+    assert_eq!(fixture.producers.stats().unusable, 1);
 }

@@ -1,4 +1,12 @@
-pub(super) mod recreation;
-pub(super) mod resolver;
-pub(super) mod table;
-pub(super) mod topic_ref;
+//! The topics of a handle: their table, the lookup of their first route, and their periodic maintenance.
+
+mod maintenance;
+mod recreation;
+mod resolver;
+mod table;
+mod topic_ref;
+
+pub(crate) use self::resolver::{Demand, Resolver};
+pub(super) use self::{
+    maintenance::maintain, recreation::detect_recreation, table::TopicTable, topic_ref::TopicRef,
+};

@@ -1,4 +1,4 @@
-//! Moves a topic to another client after it was deleted and created again.
+//! Detects that a topic was deleted and created again, and switches it to another client.
 //!
 //! librdkafka keeps the leader epochs of the deleted topic and ignores metadata with lower ones, so it can send to the old
 //! leader for ever. Only a client that has never seen the topic is free of that state. Other topics keep their client.
@@ -17,10 +17,7 @@ use tokio::{
 use zms_core::metadata::name::TopicName;
 
 use super::table::TopicTable;
-use crate::producer::{
-    pipeline::topic::{ClientBinding, Topic},
-    status::waits::Knowledge,
-};
+use crate::producer::{cutover::Cutover, pipeline::ClientBinding};
 
 /// The longest and the shortest pause between two scans of all topics.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
@@ -32,59 +29,53 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// Short, because checks run one at a time and a runtime that shuts down waits for the current one.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Checks topics until the handle is dropped. `first_use` fires when a client has learned a topic's metadata.
-pub(crate) async fn monitor(first_use: Arc<Notify>, topics: Weak<TopicTable>) {
+/// Checks topics until the handle is dropped. `metadata_fetched` fires when a client has learned a topic's metadata.
+pub(crate) async fn detect_recreation(metadata_fetched: Arc<Notify>, topics: Weak<TopicTable>) {
     let mut last_checks: HashMap<TopicName, Instant> = HashMap::new();
     loop {
-        let _either_way = timeout(MAX_PAUSE, first_use.notified()).await;
-        let Some(all) = topics.upgrade().map(|topics| topics.all()) else { return };
+        let _elapsed_or_notified = timeout(MAX_PAUSE, metadata_fetched.notified()).await;
+        let Some(cutovers) = topics.upgrade().map(|topics| topics.cutovers()) else { return };
         last_checks.retain(|_, at| at.elapsed() < INTERVAL);
         // An unreachable cluster costs one timeout per scan, not one per topic.
         let mut failed_clusters = HashSet::new();
-        for topic in all {
-            let Some(link) = link_to_check(&topic) else { continue };
-            if last_checks.contains_key(&topic.name) || failed_clusters.contains(&link.cluster) {
+        for cutover in cutovers {
+            let Some(binding) = binding_to_check(&cutover) else { continue };
+            if last_checks.contains_key(&cutover.pipeline.name) || failed_clusters.contains(binding.cluster())
+            {
                 continue;
             }
-            let (client, name) = (link.lease.client().clone(), topic.name.clone());
+            let (client, name) = (binding.lease.client().clone(), cutover.pipeline.name.clone());
             match spawn_blocking(move || client.was_recreated(&name, CHECK_TIMEOUT)).await {
-                Ok(Ok(true)) => replace_client(&topic, &link),
+                Ok(Ok(true)) => replace_client(&cutover, &binding),
                 Ok(Ok(false)) => {
                     // The first check only records the topic's id, and does not delay the next.
-                    if !link.is_identified.swap(true, Ordering::Relaxed) {
+                    if !binding.has_topic_id.swap(true, Ordering::Relaxed) {
                         continue;
                     }
                 }
                 Ok(Err(_)) | Err(_) => {
-                    failed_clusters.insert(link.cluster.clone());
+                    failed_clusters.insert(binding.cluster().clone());
                 }
             }
-            last_checks.insert(topic.name.clone(), Instant::now());
+            last_checks.insert(cutover.pipeline.name.clone(), Instant::now());
         }
         sleep(MIN_PAUSE).await;
     }
 }
 
-fn link_to_check(topic: &Topic) -> Option<Arc<ClientBinding>> {
-    let active = topic.active.load();
-    let link = &active.as_ref()?.link;
-    let is_new = link.knowledge() == Knowledge::Known && !link.is_identified.load(Ordering::Relaxed);
-    let is_busy = !link.is_idle() && link.pulse.busy_for(&topic.core.counters.waits, Instant::now()) >= BUSY;
-    ((is_new || is_busy) && !topic.is_stale(link)).then(|| link.clone())
+fn binding_to_check(cutover: &Cutover) -> Option<Arc<ClientBinding>> {
+    cutover.pipeline.binding().filter(|binding| {
+        let is_new = binding.has_metadata() && !binding.has_topic_id.load(Ordering::Relaxed);
+        let is_busy = binding.busy_for(&cutover.pipeline.shared.counters, Instant::now()) >= BUSY;
+        (is_new || is_busy) && !cutover.connector.is_stale(binding)
+    })
 }
 
-fn replace_client(topic: &Arc<Topic>, link: &ClientBinding) {
+fn replace_client(cutover: &Arc<Cutover>, binding: &ClientBinding) {
     tracing::warn!(
-        topic = %topic.name, cluster = %link.cluster,
+        topic = %cutover.pipeline.name, cluster = %binding.cluster(),
         "the topic was deleted and created again; replacing its producer client"
     );
-    topic.generation.fetch_add(1, Ordering::AcqRel);
-    topic.core.runtime.spawn(topic.clone().recover());
-}
-
-impl Topic {
-    /// Whether the topic was created again since it started to use this client.
-    pub(crate) fn is_stale(&self, link: &ClientBinding) -> bool {
-        link.lease.key().generation != self.generation.load(Ordering::Acquire)
-    }
+    cutover.connector.mark_recreated();
+    cutover.pipeline.shared.runtime.spawn(cutover.clone().recover());
 }

@@ -7,42 +7,45 @@
 
 use std::{
     collections::HashMap,
-    hash::{BuildHasher, RandomState},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::timeout,
 };
 use zms_core::{backoff::Backoff, metadata::name::TopicName};
 
-use super::topic_ref::{LazyTopic, TopicRef};
-use crate::producer::{
-    Producer, Producers,
-    handle::cost,
-    pipeline::{first_route::FailedAttempt, topic::Topic},
+use super::{
+    table::TopicTable,
+    topic_ref::{LazyTopic, TopicRef},
 };
 use crate::{
     message::Message,
-    routing::{ResolveError, Router, TopicLease},
+    producer::{
+        buffer::footprint,
+        pipeline::{FailedAttempt, TopicPipeline},
+    },
+    routing::{ResolveError, Router, TopicLease, sink::TopicSink},
 };
 
 /// Topics that [`Resolver::open`] watches at once. Further topics are watched from their first message.
 const EAGER_TOPICS: usize = 100;
-/// Names that calls without back-pressure may have under resolution at a time.
+/// The number of names that calls without backpressure may have under resolution at a time.
 const BACKGROUND_NAMES: usize = 1_000;
 /// Sends that can wait use an eighth of the send buffer before their topics have routes. No cluster's ceiling applies to
 /// those bytes yet, so more would let unknown topics or a dead cluster fill the buffer.
 const UNROUTED_DIVISOR: usize = 8;
-/// Between attempts for a lazy topic.
+/// The backoff between attempts for a lazy topic.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 
-/// Resolves topic names to producers, and keeps the registry leases of the resolved topics.
+/// Resolves topic names, and keeps the registry leases of the resolved topics.
 pub(crate) struct Resolver {
     router: Arc<Router>,
-    producers: Arc<Producers>,
+    sink: Arc<dyn TopicSink>,
+    table: Arc<TopicTable>,
     /// Requests are added and unresolved topics removed under this lock, so no request joins a lookup that has ended.
     topics: Mutex<HashMap<TopicName, TopicEntry>>,
     background_names: Arc<Semaphore>,
@@ -56,18 +59,18 @@ enum TopicEntry {
 /// How long a request keeps its lookup running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Demand {
-    /// Until the request fails or its producer is dropped.
+    /// Until the request fails or its [`TopicRef`] is dropped.
     Awaited,
     /// Until the request fails.
     Detached,
-    /// As `Detached`, but refused when too many names are being resolved for such requests.
+    /// Like `Detached`, but fails when too many names are being resolved for such requests.
     Background,
     /// Until the topic has a route.
     Persistent,
 }
 
 struct Lookup {
-    topic: Arc<Topic>,
+    pipeline: Arc<TopicPipeline>,
     state: watch::Sender<LookupState>,
     /// A FIFO queue of the sends that wait for the route outside the send buffer.
     overflow: tokio::sync::Mutex<()>,
@@ -95,74 +98,76 @@ pub(crate) struct RouteRequest {
 }
 
 impl Resolver {
-    pub(crate) fn new(router: Arc<Router>, producers: Arc<Producers>) -> Arc<Self> {
+    pub(crate) fn new(router: Arc<Router>, sink: Arc<dyn TopicSink>, table: Arc<TopicTable>) -> Arc<Self> {
         let background_names = Arc::new(Semaphore::new(BACKGROUND_NAMES));
-        Arc::new(Self { router, producers, topics: Mutex::default(), background_names })
+        Arc::new(Self { router, sink, table, topics: Mutex::default(), background_names })
     }
 
-    /// Returns a producer for one call, without waiting. Takes no lock once the topic has a route.
-    pub(crate) fn producer(self: &Arc<Self>, topic: &str, demand: Demand) -> Result<Producer, ResolveError> {
-        match self.producers.lookup(topic) {
-            Some(producer) => Ok(producer),
+    /// Returns the topic for one call, without waiting. Takes no lock once the topic has a route.
+    pub(crate) fn resolve(self: &Arc<Self>, topic: &str, demand: Demand) -> Result<TopicRef, ResolveError> {
+        match self.table.get_routed(topic) {
+            Some(pipeline) => Ok(TopicRef::Resolved(pipeline)),
             None => self.request(&TopicName::new(topic)?, demand),
         }
     }
 
-    /// As [`producer`](Self::producer), for a call that can wait. Waits for the route if `messages` exceed the part of the
-    /// send buffer that is open to topics without one.
-    pub(crate) async fn producer_for(
+    /// Like [`resolve`](Self::resolve), for a call that can wait. Waits for the route if `messages` exceed the part
+    /// of the send buffer that is open to topics without one.
+    pub(crate) async fn resolve_for(
         self: &Arc<Self>,
         topic: &str,
         messages: &[Message],
         demand: Demand,
-    ) -> Result<Producer, ResolveError> {
-        let producer = self.producer(topic, demand)?;
-        if let TopicRef::Pending(request) = &producer.topic {
+    ) -> Result<TopicRef, ResolveError> {
+        let topic = self.resolve(topic, demand)?;
+        if let TopicRef::Pending(request) = &topic {
             // Boxed to keep the future of every send small.
             Box::pin(request.wait_unless_buffered(messages)).await?;
         }
-        Ok(producer)
+        Ok(topic)
     }
 
-    /// The same for a thread outside a runtime.
-    pub(crate) fn producer_blocking(
+    /// Like [`resolve_for`](Self::resolve_for), for a thread outside a runtime.
+    pub(crate) fn resolve_blocking(
         self: &Arc<Self>,
         topic: &str,
         messages: &[Message],
-    ) -> Result<Producer, ResolveError> {
-        match self.producers.lookup(topic) {
-            Some(producer) => Ok(producer),
-            None => self.producers.core.runtime.block_on(self.producer_for(topic, messages, Demand::Awaited)),
+    ) -> Result<TopicRef, ResolveError> {
+        match self.table.get_routed(topic) {
+            Some(pipeline) => Ok(TopicRef::Resolved(pipeline)),
+            None => self.table.shared.runtime.block_on(self.resolve_for(topic, messages, Demand::Awaited)),
         }
     }
 
-    /// Returns a producer that the application may keep, once the topic is known to have a route.
-    pub(crate) async fn open(self: &Arc<Self>, name: &TopicName) -> Result<Producer, ResolveError> {
-        let may_be_lazy = self.len() >= EAGER_TOPICS && !self.topics().contains_key(name);
-        if may_be_lazy && self.router.is_resolvable(name, Arc::clone(&self.producers) as _).await {
-            let lazy = LazyTopic::new(name.clone(), &self.producers, Arc::downgrade(self));
-            return Ok(Producer { topic: TopicRef::Lazy(Arc::new(lazy)) });
+    /// Returns the topic for a producer that the application may keep, once it is known to have a route.
+    pub(crate) async fn open(self: &Arc<Self>, name: &TopicName) -> Result<TopicRef, ResolveError> {
+        let may_be_lazy = self.len() >= EAGER_TOPICS && !self.topics.lock().contains_key(name);
+        if may_be_lazy && self.router.is_resolvable(name, Arc::clone(&self.sink)).await {
+            let lazy = LazyTopic::new(name.clone(), Arc::clone(&self.table), Arc::downgrade(self));
+            return Ok(TopicRef::Lazy(Arc::new(lazy)));
         }
         let requested = self.request(name, Demand::Awaited)?;
-        if let TopicRef::Pending(request) = &requested.topic {
-            let _wait = self.producers.core.counters.waits.route.wait();
+        if let TopicRef::Pending(request) = &requested {
+            let _wait = self.table.shared.counters.waits.route.wait();
             request.finished().await?;
         }
-        let producer = Producer::new(Arc::clone(&requested.topic));
-        producer.warm().await;
-        Ok(producer)
+        if let Some(active) = requested.active_owned() {
+            requested.warm_up(&active).await;
+        }
+        Ok(TopicRef::Resolved(Arc::clone(&requested)))
     }
 
-    /// The number of topics that are resolved or being resolved.
+    /// Returns the number of topics that are resolved or being resolved.
     pub(crate) fn len(&self) -> usize {
-        self.topics().len()
+        self.topics.lock().len()
     }
 
-    fn request(self: &Arc<Self>, name: &TopicName, demand: Demand) -> Result<Producer, ResolveError> {
-        let mut topics = self.topics();
+    fn request(self: &Arc<Self>, name: &TopicName, demand: Demand) -> Result<TopicRef, ResolveError> {
+        let mut topics = self.topics.lock();
+        let pipeline = || Arc::clone(&self.table.get_or_insert(name).pipeline);
         match topics.get(name) {
-            Some(TopicEntry::Resolved { .. }) => return Ok(Producer::new(self.producers.topic(name))),
-            _ if self.producers.is_closing() => return Err(ResolveError::Closed),
+            Some(TopicEntry::Resolved { .. }) => return Ok(TopicRef::Resolved(pipeline())),
+            _ if self.table.shared.is_closing.load(Ordering::Acquire) => return Err(ResolveError::Closed),
             Some(TopicEntry::Pending(lookup)) => return Ok(lookup.join(demand)),
             None => {}
         }
@@ -171,41 +176,37 @@ impl Resolver {
             .transpose()
             .map_err(|_| ResolveError::NotYet { topic: name.to_string() })?;
         let state = watch::Sender::new(LookupState::default());
-        let lookup = Arc::new(Lookup {
-            topic: self.producers.topic(name),
-            state,
-            overflow: tokio::sync::Mutex::new(()),
-        });
-        let producer = lookup.join(demand);
+        let lookup = Arc::new(Lookup { pipeline: pipeline(), state, overflow: tokio::sync::Mutex::new(()) });
+        let topic = lookup.join(demand);
         topics.insert(name.clone(), TopicEntry::Pending(Arc::clone(&lookup)));
         // A runtime that has shut down drops the task inside `spawn`, and the task takes this lock when it is dropped.
         drop(topics);
         let task = LookupTask { resolver: Arc::downgrade(self), lookup, is_finished: false, _permit: permit };
-        self.producers.core.runtime.spawn(task.run(Arc::clone(self)));
-        Ok(producer)
+        self.table.shared.runtime.spawn(task.run(Arc::clone(self)));
+        Ok(topic)
     }
 
     /// Makes one attempt. Returns whether the lookup is over.
     async fn attempt(&self, lookup: &Lookup) -> Result<bool, HandleClosed> {
-        let Lookup { topic, state, .. } = lookup;
+        let Lookup { pipeline, state, .. } = lookup;
         state.send_modify(|state| state.attempt += 1);
-        let sink = Arc::clone(&self.producers) as _;
-        match self.router.topic_unless(&topic.name, sink, lookup.until(LookupState::is_abandoned)).await {
+        let sink = Arc::clone(&self.sink);
+        match self.router.topic_unless(&pipeline.name, sink, lookup.until(LookupState::is_abandoned)).await {
             Ok(Some(lease)) => {
-                self.topics().insert(topic.name.clone(), TopicEntry::Resolved { _lease: lease });
+                self.topics.lock().insert(pipeline.name.clone(), TopicEntry::Resolved { _lease: lease });
                 state.send_modify(|state| state.is_resolved = true);
                 Ok(true)
             }
             Ok(None) => {
                 let is_over = self.remove_if(lookup, LookupState::is_abandoned);
-                topic.discard_cancelled();
+                pipeline.discard_cancelled();
                 Ok(is_over)
             }
             Err(ResolveError::Closed) => Err(HandleClosed),
             Err(error) => {
                 let LookupState { attempt, is_persistent, .. } = *state.borrow();
                 if is_persistent {
-                    tracing::warn!(topic = %topic.name, %error, "cannot resolve the topic; retrying");
+                    tracing::warn!(topic = %pipeline.name, %error, "cannot resolve the topic; retrying");
                 }
                 // Removed first, so that a caller that sees the error no longer finds the topic in the status.
                 let is_over = self.remove_if(lookup, |state| !state.is_persistent && !state.is_requested());
@@ -216,24 +217,20 @@ impl Resolver {
     }
 
     fn remove_if(&self, lookup: &Lookup, is_unused: impl Fn(&LookupState) -> bool) -> bool {
-        let mut topics = self.topics();
+        let mut topics = self.topics.lock();
         let is_unused = is_unused(&lookup.state.borrow());
         if is_unused {
-            topics.remove(&lookup.topic.name);
-            self.producers.topics.remove(&lookup.topic.name);
+            topics.remove(&lookup.pipeline.name);
+            self.table.remove(&lookup.pipeline.name);
         }
         is_unused
-    }
-
-    fn topics(&self) -> MutexGuard<'_, HashMap<TopicName, TopicEntry>> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 struct HandleClosed;
 
 impl Lookup {
-    fn join(self: &Arc<Self>, demand: Demand) -> Producer {
+    fn join(self: &Arc<Self>, demand: Demand) -> TopicRef {
         let mut last_attempt = 0;
         self.state.send_if_modified(|state| {
             last_attempt = state.attempt + 1;
@@ -245,13 +242,11 @@ impl Lookup {
             }
             std::mem::replace(&mut state.requested, last_attempt) != last_attempt
         });
-        Producer {
-            topic: TopicRef::Pending(Arc::new(RouteRequest { lookup: Arc::clone(self), last_attempt })),
-        }
+        TopicRef::Pending(Arc::new(RouteRequest { lookup: Arc::clone(self), last_attempt }))
     }
 
     fn fail(&self, failure: FailedAttempt) {
-        self.topic.fail_unresolved(&failure);
+        self.pipeline.fail_unresolved(&failure);
         self.state.send_modify(|state| state.failure = Some(failure));
     }
 
@@ -277,19 +272,19 @@ impl LookupState {
 }
 
 impl RouteRequest {
-    pub(crate) fn topic(&self) -> &Arc<Topic> {
-        &self.lookup.topic
+    pub(crate) fn pipeline(&self) -> &Arc<TopicPipeline> {
+        &self.lookup.pipeline
     }
 
     async fn wait_unless_buffered(&self, messages: &[Message]) -> Result<(), ResolveError> {
-        let core = &self.topic().core;
-        let (usage, _) = core.pool.usage();
+        let shared = &self.pipeline().shared;
+        let (usage, _) = shared.pool.usage();
         let unrouted = usage.clusters.iter().find(|it| it.cluster.is_none()).map_or(0, |it| it.used);
-        let needed = messages.iter().map(cost).fold(unrouted, usize::saturating_add);
+        let needed = messages.iter().map(footprint).fold(unrouted, usize::saturating_add);
         if needed <= usage.total / UNROUTED_DIVISOR && self.lookup.overflow.try_lock().is_ok() {
             return Ok(());
         }
-        let _wait = core.counters.waits.route.wait();
+        let _wait = shared.counters.waits.route.wait();
         let _first_in_queue = self.lookup.overflow.lock().await;
         self.finished().await
     }
@@ -328,7 +323,7 @@ impl LookupTask {
             }
             // The retries for a lazy topic must not keep a dropped handle alive.
             drop(resolver);
-            let delay = RETRY.delay(failures, RandomState::new().hash_one(failures));
+            let delay = RETRY.delay(failures, fastrand::u64(..));
             let _elapsed_or_requested = timeout(delay, self.lookup.until(LookupState::is_requested)).await;
             let Some(alive) = self.resolver.upgrade() else { return };
             resolver = alive;
@@ -341,12 +336,11 @@ impl Drop for LookupTask {
         if self.is_finished {
             return;
         }
-        let topic = &self.lookup.topic;
+        let pipeline = &self.lookup.pipeline;
         if let Some(resolver) = self.resolver.upgrade() {
-            resolver.remove_if(&self.lookup, |_| !topic.has_route());
+            resolver.remove_if(&self.lookup, |_| !pipeline.has_route());
         }
         self.lookup.fail(FailedAttempt { attempt: u64::MAX, error: ResolveError::Closed });
-        topic.close();
-        topic.close_held();
+        pipeline.abort();
     }
 }

@@ -1,76 +1,93 @@
-//! Topics by name: found without a lock and without allocating.
+//! The topics of a handle, by name.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use zms_core::metadata::name::TopicName;
 
-use crate::producer::pipeline::topic::Topic;
+use crate::producer::{
+    cutover::Cutover,
+    pipeline::{ProducerShared, TopicPipeline},
+};
 
 const SHARDS: usize = 16;
 
-type Shard = HashMap<TopicName, Arc<Topic>>;
+type Shard = HashMap<TopicName, Topic>;
 
-/// A map that readers see whole and writers copy, a shard at a time: lookups far outnumber changes.
+/// Stores the pipeline beside its cutover, which saves each send by name one dereference.
+#[derive(Clone)]
+struct Topic {
+    pipeline: Arc<TopicPipeline>,
+    cutover: Arc<Cutover>,
+}
+
+/// A sharded copy-on-write map. Lookups take no lock and do not allocate, and they far outnumber changes.
 pub(crate) struct TopicTable {
+    pub(crate) shared: Arc<ProducerShared>,
     shards: [ArcSwap<Shard>; SHARDS],
-    /// Taken by writers only, who may wait for one another.
-    writing: Mutex<bool>,
+    /// This lock also serializes writers.
+    is_closed: Mutex<bool>,
 }
 
 impl TopicTable {
-    pub(crate) fn new() -> Self {
-        Self { shards: std::array::from_fn(|_| ArcSwap::default()), writing: Mutex::new(false) }
+    pub(crate) fn new(shared: Arc<ProducerShared>) -> Self {
+        Self { shared, shards: Default::default(), is_closed: Mutex::new(false) }
     }
 
-    pub(crate) fn find(&self, name: &str) -> Option<Arc<Topic>> {
-        self.shard(name).load().get(name).cloned()
+    pub(crate) fn get(&self, name: &str) -> Option<Arc<TopicPipeline>> {
+        self.shard(name).load().get(name).map(|topic| topic.pipeline.clone())
     }
 
-    /// The topic, made if it is new.
-    pub(crate) fn find_or_add(&self, name: &TopicName, make: impl FnOnce() -> Topic) -> Arc<Topic> {
-        if let Some(topic) = self.find(name.as_str()) {
-            return topic;
+    /// Returns the topic only if it has a route.
+    pub(crate) fn get_routed(&self, name: &str) -> Option<Arc<TopicPipeline>> {
+        self.get(name).filter(|pipeline| pipeline.has_route())
+    }
+
+    /// Returns the topic, adding it without a route if it is new.
+    pub(crate) fn get_or_insert(&self, name: &TopicName) -> Arc<Cutover> {
+        let (is_closed, shard) = (self.is_closed.lock(), self.shard(name.as_str()));
+        if let Some(topic) = shard.load().get(name) {
+            return topic.cutover.clone();
         }
-        let sealed = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(topic) = self.find(name.as_str()) {
-            return topic;
+        let cutover = Cutover::new(name.clone(), self.shared.clone());
+        if *is_closed {
+            cutover.pipeline.close();
         }
-        let topic = Arc::new(make());
-        if *sealed {
-            topic.close();
-        }
-        let shard = self.shard(name.as_str());
         let mut copy = Shard::clone(&shard.load());
-        copy.insert(name.clone(), topic.clone());
+        copy.insert(name.clone(), Topic { pipeline: cutover.pipeline.clone(), cutover: cutover.clone() });
         shard.store(Arc::new(copy));
-        topic
+        cutover
     }
 
     /// Removes a topic that never had a route.
-    pub(crate) fn remove(&self, name: &TopicName) {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let shard = self.shard(name.as_str());
+    pub(super) fn remove(&self, name: &TopicName) {
+        let (_writing, shard) = (self.is_closed.lock(), self.shard(name.as_str()));
         let mut copy = Shard::clone(&shard.load());
         copy.remove(name);
         shard.store(Arc::new(copy));
     }
 
-    /// Closes all topics, and those that come later.
+    /// Closes all topics, including those that are added later.
     pub(crate) fn close(&self) {
-        let mut sealed = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        *sealed = true;
-        self.all().iter().for_each(|topic| topic.close());
+        let mut is_closed = self.is_closed.lock();
+        *is_closed = true;
+        self.pipelines().iter().for_each(|pipeline| pipeline.close());
     }
 
-    pub(crate) fn all(&self) -> Vec<Arc<Topic>> {
-        self.shards.iter().flat_map(|shard| shard.load().values().cloned().collect::<Vec<_>>()).collect()
+    pub(crate) fn pipelines(&self) -> Vec<Arc<TopicPipeline>> {
+        self.collect(|topic| topic.pipeline.clone())
     }
 
-    /// Names differ mostly at their end.
+    pub(crate) fn cutovers(&self) -> Vec<Arc<Cutover>> {
+        self.collect(|topic| topic.cutover.clone())
+    }
+
+    fn collect<T>(&self, part: impl Fn(&Topic) -> T) -> Vec<T> {
+        self.shards.iter().flat_map(|shard| shard.load().values().map(&part).collect::<Vec<_>>()).collect()
+    }
+
+    /// Topic names differ mostly at their end.
     fn shard(&self, name: &str) -> &ArcSwap<Shard> {
         let last = name.as_bytes().last().copied().map_or(0, usize::from);
         &self.shards[(last + name.len()) % SHARDS]

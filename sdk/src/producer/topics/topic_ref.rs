@@ -1,10 +1,9 @@
-//! From a producer to its topic, which may not be in use yet.
+//! A producer's reference to its topic, which may not be resolved yet.
 //!
-//! A service may know ten thousand topics and send to a few hundred of them. What nobody has sent to costs a name here, and
-//! neither a watch nor a registration in the registry.
+//! A service may know ten thousand topics and send to a few hundred of them. A lazy topic costs only its name until the
+//! first send: it has no watch and no registration in the registry.
 
 use std::{
-    fmt,
     ops::Deref,
     sync::{Arc, OnceLock, Weak},
 };
@@ -15,31 +14,20 @@ use super::{
     resolver::{Demand, Resolver, RouteRequest},
     table::TopicTable,
 };
-use crate::producer::{
-    Producers,
-    pipeline::topic::{ProducerShared, Topic},
-};
+use crate::producer::{cutover::Cutover, pipeline::TopicPipeline};
 
-/// A producer's topic. One that is not in use is taken into use by the first look through this, as a `LazyLock` makes its
-/// value: messages are held from then on until there is a route.
+/// Dereferences to the topic's pipeline. Like a `LazyLock`, a lazy topic is initialized by its first dereference: that
+/// starts the lookup, and records are held until the route arrives.
 #[derive(Clone)]
 pub(crate) enum TopicRef {
-    Open(Arc<Topic>),
+    Resolved(Arc<TopicPipeline>),
     /// For one send by name, while the topic is being resolved.
     Pending(Arc<RouteRequest>),
     Lazy(Arc<LazyTopic>),
 }
 
-/// A topic that was looked up once, and is watched from its first message.
-pub(crate) struct LazyTopic {
-    name: TopicName,
-    core: Arc<ProducerShared>,
-    topics: Arc<TopicTable>,
-    resolver: Weak<Resolver>,
-    topic: OnceLock<Arc<Topic>>,
-}
-
 impl TopicRef {
+    /// Returns the name without initializing a lazy topic.
     pub(crate) fn name(&self) -> &TopicName {
         match self {
             Self::Lazy(lazy) => &lazy.name,
@@ -47,49 +35,50 @@ impl TopicRef {
         }
     }
 
-    /// The topic, if any producer or send by name uses it.
-    pub(crate) fn in_use(&self) -> Option<Arc<Topic>> {
+    /// Returns the pipeline if any producer or send by name uses the topic, without initializing a lazy topic.
+    pub(crate) fn in_use(&self) -> Option<Arc<TopicPipeline>> {
         match self {
-            Self::Lazy(lazy) => lazy.topic.get().cloned().or_else(|| lazy.topics.find(lazy.name.as_str())),
+            Self::Lazy(lazy) => lazy.pipeline.get().cloned().or_else(|| lazy.table.get(lazy.name.as_str())),
             _ => Some(Arc::clone(self)),
         }
     }
 }
 
 impl Deref for TopicRef {
-    type Target = Arc<Topic>;
+    type Target = Arc<TopicPipeline>;
 
-    fn deref(&self) -> &Arc<Topic> {
+    fn deref(&self) -> &Arc<TopicPipeline> {
         match self {
-            Self::Open(topic) => topic,
-            Self::Pending(request) => request.topic(),
-            Self::Lazy(lazy) => lazy.topic.get_or_init(|| lazy.resolve()),
+            Self::Resolved(pipeline) => pipeline,
+            Self::Pending(request) => request.pipeline(),
+            Self::Lazy(lazy) => lazy.pipeline.get_or_init(|| lazy.resolve()),
         }
     }
+}
+
+/// A topic that is known to exist, and is watched from its first message.
+pub(crate) struct LazyTopic {
+    name: TopicName,
+    table: Arc<TopicTable>,
+    resolver: Weak<Resolver>,
+    pipeline: OnceLock<Arc<TopicPipeline>>,
 }
 
 impl LazyTopic {
-    pub(crate) fn new(name: TopicName, producers: &Producers, resolver: Weak<Resolver>) -> Self {
-        let (core, topics) = (producers.core.clone(), producers.topics.clone());
-        Self { name, core, topics, resolver, topic: OnceLock::new() }
+    pub(super) fn new(name: TopicName, table: Arc<TopicTable>, resolver: Weak<Resolver>) -> Self {
+        Self { name, table, resolver, pipeline: OnceLock::new() }
     }
 
     #[cold]
-    fn resolve(&self) -> Arc<Topic> {
+    fn resolve(&self) -> Arc<TopicPipeline> {
         if let Some(resolver) = self.resolver.upgrade()
-            && let Ok(producer) = resolver.producer(self.name.as_str(), Demand::Persistent)
+            && let Ok(topic) = resolver.resolve(self.name.as_str(), Demand::Persistent)
         {
-            return Arc::clone(&producer.topic);
+            return Arc::clone(&topic);
         }
         // The handle is closed or dropped.
-        let topic = Topic::new(self.name.clone(), self.core.clone());
-        topic.close();
-        Arc::new(topic)
-    }
-}
-
-impl fmt::Debug for TopicRef {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.name().fmt(f)
+        let pipeline = Cutover::new(self.name.clone(), self.table.shared.clone()).pipeline.clone();
+        pipeline.close();
+        pipeline
     }
 }

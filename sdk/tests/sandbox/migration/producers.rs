@@ -220,7 +220,7 @@ async fn accidentally_closed_topic_is_distinguished_from_a_migrated_one() {
     let error =
         tokio::time::timeout(TIMEOUT, spawn_send(&zms)).await.expect("a send hangs").unwrap().unwrap_err();
     let words = error.to_string();
-    assert!(words.contains("cluster a") && words.contains("closed for writing by mistake"), "{words}");
+    assert!(words.contains("cluster a") && words.contains("fenced by mistake"), "{words}");
     assert_eq!(error.into_message(), Some(Message::new("x")));
     source.heal_requests(Api::Produce);
     assert_eq!(receipt(spawn_send(&zms)).await.cluster.as_str(), "a");

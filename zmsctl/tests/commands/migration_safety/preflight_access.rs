@@ -103,7 +103,9 @@ fn a_producer_without_write_on_the_target_stays_on_the_source() {
     let log = std::io::BufRead::lines(std::io::BufReader::new(producer.child().stderr.take().unwrap()));
     let (found, warned) = std::sync::mpsc::sync_channel(1);
     std::thread::spawn(move || {
-        for line in log.map_while(Result::ok).filter(|line| line.contains("not ready for the target")) {
+        for line in
+            log.map_while(Result::ok).filter(|line| line.contains("cannot prepare the migration's target"))
+        {
             let _ = found.try_send(line);
         }
     });

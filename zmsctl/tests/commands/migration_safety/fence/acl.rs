@@ -211,7 +211,7 @@ fn a_producer_that_missed_the_cutover_reroutes_denied_sends_in_order() {
     let sent: Vec<_> = (0..COUNT).map(|number| number.to_string()).collect();
     writeln!(input, "{}", sent.join("\n")).unwrap();
     drop(input);
-    assert!(log.any(|line| line.unwrap().contains("looking where the topic lives now")));
+    assert!(log.any(|line| line.unwrap().contains("checking whether the topic has migrated")));
     proxy.restore().unwrap();
     end(producer).expect(0);
     let target = ClientConfig::new().set("bootstrap.servers", Shared::get().b().bootstrap()).clone();

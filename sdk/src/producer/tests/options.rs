@@ -1,4 +1,4 @@
-//! Profiles and properties, checked before anything is opened.
+//! Validation of profiles and properties, before any client is opened.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -6,7 +6,7 @@ use zms_core::metadata::property::{Scope, check, parse_duration};
 
 use crate::producer::{
     Limits, ProducerConfigError, Profile, check_overrides, limits,
-    options::client_config::{EffectiveConfig, RequestedConfig},
+    options::{EffectiveConfig, RequestedConfig},
 };
 
 const SHARE: usize = 16 << 20;
@@ -15,10 +15,10 @@ fn overrides(entries: &[(&str, &str)]) -> BTreeMap<String, String> {
     entries.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect()
 }
 
-fn settle(entries: &[(&str, &str)]) -> Result<EffectiveConfig, ProducerConfigError> {
+fn resolve(entries: &[(&str, &str)]) -> Result<EffectiveConfig, ProducerConfigError> {
     RequestedConfig::default()
         .with_overrides(&overrides(entries), |name| panic!("unknown {name}"))?
-        .settle(&BTreeMap::new(), SHARE)
+        .resolve(&BTreeMap::new(), SHARE)
 }
 
 fn property<'a>(settings: &'a EffectiveConfig, name: &str) -> Option<&'a str> {
@@ -27,32 +27,32 @@ fn property<'a>(settings: &'a EffectiveConfig, name: &str) -> Option<&'a str> {
 
 #[test]
 fn the_default_is_durable() {
-    let settings = settle(&[]).unwrap();
+    let settings = resolve(&[]).unwrap();
     assert_eq!(property(&settings, "acks"), Some("all"));
     assert_eq!(property(&settings, "enable.idempotence"), Some("true"));
-    assert_eq!(settings.bounds.delivery_timeout, Duration::from_secs(30));
+    assert_eq!(settings.limits.delivery_timeout, Duration::from_secs(30));
 }
 
 #[test]
 fn every_profile_is_free_of_contradictions() {
     for profile in ["durable", "throughput", "latency", "custom"] {
-        let settings = settle(&[("profile", profile)]).unwrap();
+        let settings = resolve(&[("profile", profile)]).unwrap();
         assert_eq!(profile.parse::<Profile>().unwrap().to_string(), profile);
-        assert!(settings.bounds.linger < settings.bounds.delivery_timeout);
+        assert!(settings.limits.linger < settings.limits.delivery_timeout);
     }
 }
 
 #[test]
-fn equal_results_are_equal_whatever_way_they_were_asked_for() {
-    assert_eq!(settle(&[("linger", "5ms")]).unwrap(), settle(&[]).unwrap());
-    let mut wish = RequestedConfig::default();
-    wish.set("queue.buffering.max.ms", "20").unwrap();
-    assert_eq!(wish.settle(&BTreeMap::new(), SHARE).unwrap(), settle(&[("linger", "20ms")]).unwrap());
+fn equivalent_requests_give_equal_configs() {
+    assert_eq!(resolve(&[("linger", "5ms")]).unwrap(), resolve(&[]).unwrap());
+    let mut requested = RequestedConfig::default();
+    requested.set("queue.buffering.max.ms", "20").unwrap();
+    assert_eq!(requested.resolve(&BTreeMap::new(), SHARE).unwrap(), resolve(&[("linger", "20ms")]).unwrap());
 }
 
 #[test]
 fn contradictions_are_refused_with_their_numbers() {
-    let error = |entries: &[(&str, &str)]| settle(entries).unwrap_err().to_string();
+    let error = |entries: &[(&str, &str)]| resolve(entries).unwrap_err().to_string();
     let text = error(&[("linger", "40s")]);
     assert!(text.contains("40000 ms") && text.contains("30000 ms"), "{text}");
     let text = error(&[("request.timeout.ms", "30000")]);
@@ -60,54 +60,55 @@ fn contradictions_are_refused_with_their_numbers() {
     let text = error(&[("batchSize", "2000000")]);
     assert!(text.contains("2000000 bytes") && text.contains("1000000 bytes"), "{text}");
     let own = |profile: Profile, name: &str, value: &str| {
-        let mut wish = RequestedConfig { profile, ..RequestedConfig::default() };
-        wish.set(name, value).unwrap();
-        wish.settle(&BTreeMap::new(), SHARE)
+        let mut requested = RequestedConfig { profile, ..RequestedConfig::default() };
+        requested.set(name, value).unwrap();
+        requested.resolve(&BTreeMap::new(), SHARE)
     };
     let text = own(Profile::Durable, "message.max.bytes", "99000000").unwrap_err().to_string();
     assert!(text.contains("99000000 bytes") && text.contains("16777216 bytes"), "{text}");
     let text = own(Profile::Durable, "max.in.flight", "10").unwrap_err().to_string();
     assert!(text.contains("is 10") && text.contains("1 to 5"), "{text}");
     assert!(own(Profile::Custom, "max.in.flight", "10").is_ok());
-    let mut wish = RequestedConfig::default();
-    wish.set("acks", "1").unwrap();
+    let mut requested = RequestedConfig::default();
+    requested.set("acks", "1").unwrap();
     assert!(matches!(
-        wish.settle(&BTreeMap::new(), SHARE),
+        requested.resolve(&BTreeMap::new(), SHARE),
         Err(ProducerConfigError::Conflict { left: "acks", .. })
     ));
 }
 
 #[test]
-fn values_that_are_none_and_names_that_are_reserved_are_refused() {
-    assert!(matches!(settle(&[("linger", "soon")]), Err(ProducerConfigError::Invalid { .. })));
-    assert!(matches!(settle(&[("profile", "fast")]), Err(ProducerConfigError::Invalid { .. })));
-    assert!(matches!(settle(&[("deliveryTimeout", "0s")]), Err(ProducerConfigError::Invalid { .. })));
+fn invalid_values_and_reserved_names_are_rejected() {
+    assert!(matches!(resolve(&[("linger", "soon")]), Err(ProducerConfigError::Invalid { .. })));
+    assert!(matches!(resolve(&[("profile", "fast")]), Err(ProducerConfigError::Invalid { .. })));
+    assert!(matches!(resolve(&[("deliveryTimeout", "0s")]), Err(ProducerConfigError::Invalid { .. })));
     let reserved = RequestedConfig::default().set("metadata.broker.list", "x:1").unwrap_err();
     assert!(matches!(reserved, ProducerConfigError::Reserved { .. }));
 }
 
 #[test]
-fn producers_are_idempotent_unless_they_are_custom_and_nothing_weakens_that_unnoticed() {
+fn only_the_custom_profile_can_weaken_idempotence() {
     for profile in ["durable", "throughput", "latency"] {
-        let settings = settle(&[("profile", profile)]).unwrap();
+        let settings = resolve(&[("profile", profile)]).unwrap();
         assert_eq!(property(&settings, "enable.idempotence"), Some("true"), "{profile}");
         assert_eq!(property(&settings, "acks"), Some("all"), "{profile}");
     }
-    assert_eq!(property(&settle(&[("profile", "custom")]).unwrap(), "enable.idempotence"), None);
+    assert_eq!(property(&resolve(&[("profile", "custom")]).unwrap(), "enable.idempotence"), None);
     for (name, value) in [("acks", "1"), ("max.in.flight", "6")] {
-        let mut wish = RequestedConfig::default();
-        wish.set(name, value).unwrap();
-        assert!(wish.settle(&BTreeMap::new(), SHARE).is_err(), "{name}={value}");
+        let mut requested = RequestedConfig::default();
+        requested.set(name, value).unwrap();
+        assert!(requested.resolve(&BTreeMap::new(), SHARE).is_err(), "{name}={value}");
     }
 }
 
 #[test]
-fn transactions_cannot_be_had_from_the_registry_either() {
+fn the_registry_cannot_enable_transactions() {
     let mut named = Vec::new();
     let found = overrides(&[("transactional.id", "t"), ("transaction.timeout.ms", "1000")]);
-    let wish = RequestedConfig::default().with_overrides(&found, |name| named.push(name.to_owned())).unwrap();
+    let requested =
+        RequestedConfig::default().with_overrides(&found, |name| named.push(name.to_owned())).unwrap();
     assert_eq!(named, ["transaction.timeout.ms", "transactional.id"]);
-    let settings = wish.settle(&BTreeMap::new(), SHARE).unwrap();
+    let settings = requested.resolve(&BTreeMap::new(), SHARE).unwrap();
     assert_eq!(property(&settings, "transactional.id"), None);
     for scope in [Scope::Cluster, Scope::Producer] {
         let refused = check(scope, "transactional.id").unwrap_err();
@@ -118,21 +119,22 @@ fn transactions_cannot_be_had_from_the_registry_either() {
 #[test]
 fn limits_of_the_cluster_are_taken_into_account() {
     let cluster = overrides(&[("message.max.bytes", "3000000")]);
-    let settings = RequestedConfig::default().settle(&cluster, SHARE).unwrap();
-    assert_eq!(settings.bounds.max_message, 3_000_000);
+    let settings = RequestedConfig::default().resolve(&cluster, SHARE).unwrap();
+    assert_eq!(settings.limits.max_message, 3_000_000);
     assert_eq!(property(&settings, "message.max.bytes"), None, "the cluster's own property says it");
-    assert!(RequestedConfig::default().settle(&cluster, 2_000_000).is_err());
+    assert!(RequestedConfig::default().resolve(&cluster, 2_000_000).is_err());
 }
 
 #[test]
-fn overrides_that_the_registry_may_not_set_are_named_and_passed_over() {
+fn forbidden_overrides_are_reported_and_ignored() {
     let mut named = Vec::new();
     let found =
         overrides(&[("acks", "0"), ("lingr", "5ms"), ("linger", "7ms"), ("plugin.library.paths", "evil.so")]);
-    let wish = RequestedConfig::default().with_overrides(&found, |name| named.push(name.to_owned())).unwrap();
+    let requested =
+        RequestedConfig::default().with_overrides(&found, |name| named.push(name.to_owned())).unwrap();
     assert_eq!(named, ["acks", "lingr", "plugin.library.paths"]);
-    let settings = wish.settle(&BTreeMap::new(), SHARE).unwrap();
-    assert_eq!(settings.bounds.linger, Duration::from_millis(7));
+    let settings = requested.resolve(&BTreeMap::new(), SHARE).unwrap();
+    assert_eq!(settings.limits.linger, Duration::from_millis(7));
     assert_eq!(property(&settings, "acks"), Some("all"));
     assert_eq!(property(&settings, "plugin.library.paths"), None);
 }
@@ -156,7 +158,7 @@ fn overrides_are_checked_over_the_properties_of_their_cluster() {
 }
 
 #[test]
-fn values_that_are_refused_are_those_that_no_producer_can_be_created_with() {
+fn rejected_values_match_those_that_librdkafka_rejects() {
     for (name, value, works) in [
         ("compression", "snappy", true),
         ("compression", "gzipp", false),
@@ -173,14 +175,14 @@ fn values_that_are_refused_are_those_that_no_producer_can_be_created_with() {
         assert_eq!(check_overrides(&found, &BTreeMap::new()).is_ok(), works, "{name}={value}");
         let mut config = rdkafka::ClientConfig::new();
         config.set_log_level(rdkafka::config::RDKafkaLogLevel::Emerg);
-        config.extend(settle(&[(name, value)]).unwrap().properties);
+        config.extend(resolve(&[(name, value)]).unwrap().properties);
         let created: Result<rdkafka::producer::BaseProducer, _> = config.create();
         assert_eq!(created.is_ok(), works, "{name}={value}: {:?}", created.err());
     }
 }
 
 #[test]
-fn limits_are_those_of_the_entries() {
+fn limits_come_from_the_registry_entries() {
     let none = BTreeMap::new();
     let Limits { message, batch, compression } = limits(&none, &none).unwrap();
     assert_eq!((message, batch, compression.as_str()), (1_000_000, 1_000_000, "none"));
@@ -208,6 +210,6 @@ fn a_profile_from_the_registry_keeps_the_security_properties_of_the_service() {
         properties: overrides(&[("security.protocol", "SSL"), ("linger.ms", "7")]),
         ..RequestedConfig::default()
     };
-    let wish = own.with_overrides(&overrides(&[("profile", "throughput")]), |_| ()).unwrap();
-    assert_eq!(wish.properties, overrides(&[("security.protocol", "SSL")]));
+    let requested = own.with_overrides(&overrides(&[("profile", "throughput")]), |_| ()).unwrap();
+    assert_eq!(requested.properties, overrides(&[("security.protocol", "SSL")]));
 }

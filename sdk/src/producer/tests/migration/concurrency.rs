@@ -1,16 +1,16 @@
-//! Handles that leave in the middle, and many senders through many moves.
+//! Handles that close during a migration, and many tasks that send through many migrations.
 
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_close_during_a_fence_ends_in_time_and_leaves_the_registry_with_nothing_in_flight() {
-    let estate = Estate::on("a").await;
-    let in_flight = estate.start("1").await;
-    estate.write(record("fence", 1)).await;
-    estate.holds().await;
-    let held = estate.start("2").await;
+async fn a_close_during_a_fence_ends_in_time_and_deregisters_when_drained() {
+    let fixture = MigrationFixture::on("a").await;
+    let in_flight = fixture.start("1").await;
+    fixture.write(record("fence", 1)).await;
+    fixture.holds().await;
+    let held = fixture.start("2").await;
     let closing = tokio::spawn({
-        let (producers, router) = (estate.bench.producers.clone(), estate.router.clone());
+        let (producers, router) = (fixture.fixture.producers.clone(), fixture.router.clone());
         async move {
             producers.close(Duration::from_secs(4)).await;
             router.close(Duration::from_secs(4)).await;
@@ -20,24 +20,24 @@ async fn a_close_during_a_fence_ends_in_time_and_leaves_the_registry_with_nothin
     assert!(matches!(error, SendError::Closed { .. }), "{error}");
     assert_eq!(cluster_of(in_flight).await, "a", "flushed");
     closing.await.unwrap();
-    assert_eq!(estate.operator.children(TOPIC).await.unwrap(), Some(Vec::new()));
-    assert_eq!(texts(&estate.bench), ["1"]);
+    assert_eq!(fixture.operator.children(TOPIC).await.unwrap(), Some(Vec::new()));
+    assert_eq!(texts(&fixture.fixture), ["1"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_handle_dropped_in_a_fence_stays_registered_until_nothing_is_in_flight() {
-    let estate = Estate::on("a").await;
-    let in_flight = estate.start("1").await;
-    estate.write(record("fence", 1)).await;
-    estate.holds().await;
-    let held = estate.start("2").await;
-    let Estate { bench, operator, lease, producer, .. } = estate;
-    let engine = bench.engine.clone();
-    drop((lease, producer, bench));
+    let fixture = MigrationFixture::on("a").await;
+    let in_flight = fixture.start("1").await;
+    fixture.write(record("fence", 1)).await;
+    fixture.holds().await;
+    let held = fixture.start("2").await;
+    let MigrationFixture { fixture, operator, lease, producer, .. } = fixture;
+    let engine = fixture.engine.clone();
+    drop((lease, producer, fixture));
     let error = held.await.unwrap().unwrap_err();
     assert!(matches!(error, SendError::Closed { .. }), "{error}");
     tokio::time::sleep(Duration::from_secs(2)).await;
-    assert_eq!(operator.children(TOPIC).await.unwrap().unwrap().len(), 1, "it is still on its way");
+    assert_eq!(operator.children(TOPIC).await.unwrap().unwrap().len(), 1, "the message is still in flight");
     engine.pump();
     assert_eq!(cluster_of(in_flight).await, "a");
     within(Duration::from_secs(600), async {
@@ -49,14 +49,14 @@ async fn a_handle_dropped_in_a_fence_stays_registered_until_nothing_is_in_flight
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sixty_four_tasks_send_through_ten_moves_there_and_back_and_lose_no_order_and_no_result() {
+async fn sixty_four_tasks_keep_order_and_results_through_ten_migrations() {
     const TASKS: usize = 64;
-    let estate = Estate::on("a").await;
-    estate.bench.pump_for_ever(Duration::from_millis(1));
+    let fixture = MigrationFixture::on("a").await;
+    fixture.fixture.pump_forever(Duration::from_millis(1));
     let stop = Arc::new(AtomicUsize::new(0));
     let senders: Vec<_> = (0..TASKS)
         .map(|task| {
-            let (producer, stop) = (estate.producer.clone(), stop.clone());
+            let (producer, stop) = (fixture.producer.clone(), stop.clone());
             tokio::spawn(async move {
                 let mut sent = 0_usize;
                 while stop.load(Ordering::SeqCst) == 0 {
@@ -83,29 +83,32 @@ async fn sixty_four_tasks_send_through_ten_moves_there_and_back_and_lose_no_orde
             )
         };
         let moved = |text: String| text.replace("m1", &format!("m{number}"));
-        let before = estate.engine().log().len();
-        until(|| estate.engine().log().len() > before + TASKS).await;
+        let before = fixture.engine().log().len();
+        until(|| fixture.engine().log().len() > before + TASKS).await;
         for (phase, round, acked) in [("prepare", 0, AckPhase::Prepare), ("fence", 1, AckPhase::Fence)] {
-            estate.write(moved(record(phase, round))).await;
+            fixture.write(moved(record(phase, round))).await;
             let ack = Ack { round: Round { id: format!("m{number}"), round }, phase: acked };
             within(Duration::from_secs(600), async {
-                while estate.said().await.and_then(|said| said.ack) != Some(ack.clone()) {
+                while fixture.registration().await.and_then(|registration| registration.ack)
+                    != Some(ack.clone())
+                {
                     tokio::time::sleep(Duration::from_millis(1)).await;
                 }
             })
             .await;
         }
         // From here on nothing reaches the source any more.
-        let on_source =
-            |estate: &Estate| estate.engine().log().iter().filter(|record| record.cluster == from).count();
-        let fenced = on_source(&estate);
-        estate.flip(moved(record("drain", 1)), to).await;
-        estate.sends_to(to).await;
-        let before = estate.engine().log().len();
-        until(|| estate.engine().log().len() > before + TASKS).await;
-        assert_eq!(on_source(&estate), fenced);
+        let on_source = |fixture: &MigrationFixture| {
+            fixture.engine().log().iter().filter(|record| record.cluster == from).count()
+        };
+        let fenced = on_source(&fixture);
+        fixture.cut_over(moved(record("drain", 1)), to).await;
+        fixture.sends_to(to).await;
+        let before = fixture.engine().log().len();
+        until(|| fixture.engine().log().len() > before + TASKS).await;
+        assert_eq!(on_source(&fixture), fenced);
         for phase in ["closing", "idle"] {
-            estate.write(moved(record(phase, 1))).await;
+            fixture.write(moved(record(phase, 1))).await;
         }
         sides.reverse();
     }
@@ -114,7 +117,7 @@ async fn sixty_four_tasks_send_through_ten_moves_there_and_back_and_lose_no_orde
     for sender in senders {
         sent += sender.await.unwrap();
     }
-    let log = estate.engine().log();
+    let log = fixture.engine().log();
     assert_eq!(log.len(), sent, "each once");
     let mut next = BTreeMap::<Vec<u8>, usize>::new();
     for record in log {
@@ -123,7 +126,7 @@ async fn sixty_four_tasks_send_through_ten_moves_there_and_back_and_lose_no_orde
         assert_eq!(number, *expected);
         *expected += 1;
     }
-    let stats = estate.bench.producers.stats();
+    let stats = fixture.fixture.producers.stats();
     assert_eq!((stats.switches, stats.late_switches, stats.not_sent, stats.unknown), (10, 0, 0, 0));
-    estate.bench.assert_everything_returned();
+    fixture.fixture.assert_everything_returned();
 }

@@ -1,7 +1,7 @@
-//! A topic that moves under its producers: a registry in memory, written by hand, and clusters whose reports are up to
-//! the test.
+//! Producers during a migration. Each test plays the coordinator in an in-memory registry, and controls the delivery
+//! reports.
 
-mod crowd;
+mod concurrency;
 mod dead_source;
 mod denied;
 mod phases;
@@ -23,9 +23,9 @@ use crate::{
 const RECORD: &str = "/zms/migration/orders";
 const TOPIC: &str = "/zms/topic/orders";
 
-/// A handle that sends to `orders`, and the operator who moves it.
-struct Estate {
-    bench: Bench,
+/// A handle that sends to `orders`, and the registry in which the test migrates that topic.
+struct MigrationFixture {
+    fixture: Fixture,
     operator: MemoryRegistry,
     session: MemoryRegistry,
     router: Arc<Router>,
@@ -33,13 +33,13 @@ struct Estate {
     producer: Producer,
 }
 
-impl Estate {
+impl MigrationFixture {
     async fn on(cluster: &str) -> Self {
         Self::with(ProducerOptions::new(), cluster, None).await
     }
 
     async fn with(options: ProducerOptions, cluster: &str, record: Option<String>) -> Self {
-        let bench = Bench::with(options);
+        let fixture = Fixture::with(options);
         let operator = MemoryRegistry::new();
         for name in ["a", "b"] {
             put(&operator, &format!("/zms/cluster/{name}"), format!("bootAddr={name}:9092")).await;
@@ -55,25 +55,25 @@ impl Estate {
         };
         let router = Router::start(session.shared(), config);
         let name = TopicName::new("orders").unwrap();
-        let lease = router.topic(&name, bench.producers.clone()).await.unwrap();
-        let producer = bench.producers.lookup("orders").unwrap();
-        Self { bench, operator, session, router, lease, producer }
+        let lease = router.topic(&name, fixture.producers.clone()).await.unwrap();
+        let producer = fixture.producers.lookup("orders").unwrap();
+        Self { fixture, operator, session, router, lease, producer }
     }
 
     fn engine(&self) -> &FakeEngine {
-        &self.bench.engine
+        &self.fixture.engine
     }
 
     fn held(&self) -> usize {
-        self.bench.producers.stats().held
+        self.fixture.producers.stats().held
     }
 
     async fn write(&self, record: String) {
         put(&self.operator, RECORD, record).await;
     }
 
-    /// As the coordinator flips: the topic's node together with the record.
-    async fn flip(&self, record: String, cluster: &str) {
+    /// Writes the topic's znode together with the migration record, as the coordinator does at the cutover.
+    async fn cut_over(&self, record: String, cluster: &str) {
         use crate::registry::port::Op;
         let mut ops = Vec::new();
         if self.operator.read(RECORD).await.unwrap().is_none() {
@@ -91,7 +91,7 @@ impl Estate {
         (Record::parse(RECORD, &node.data).unwrap().unwrap(), node.version)
     }
 
-    async fn said(&self) -> Option<RegistrationData> {
+    async fn registration(&self) -> Option<RegistrationData> {
         let name = self.operator.children(TOPIC).await.unwrap()?.pop()?;
         let node = self.operator.read(&format!("{TOPIC}/{name}")).await.unwrap()?;
         RegistrationData::parse(&node.data)
@@ -101,8 +101,8 @@ impl Estate {
         let ack = Ack { round: Round { id: "m1".to_owned(), round }, phase };
         within(Duration::from_secs(600), async {
             loop {
-                match self.said().await {
-                    Some(said) if said.ack.as_ref() == Some(&ack) => return said,
+                match self.registration().await {
+                    Some(registration) if registration.ack.as_ref() == Some(&ack) => return registration,
                     _ => tokio::time::sleep(Duration::from_millis(5)).await,
                 }
             }
@@ -110,22 +110,22 @@ impl Estate {
         .await
     }
 
-    /// Nothing more happens by itself.
+    /// Lets all background work finish.
     async fn settle(&self) {
         tokio::time::sleep(Duration::from_secs(3)).await;
     }
 
     async fn holds(&self) {
-        until(|| self.producer.topic.gate.is_held()).await;
+        until(|| self.producer.topic.is_held()).await;
     }
 
     async fn sends_to(&self, cluster: &str) {
-        until(|| !self.producer.topic.gate.is_held() && self.producer.cluster().unwrap().as_str() == cluster)
+        until(|| !self.producer.topic.is_held() && self.producer.cluster().unwrap().as_str() == cluster)
             .await;
     }
 
     async fn start(&self, text: &str) -> SendTask {
-        start(&self.bench, &self.producer, text).await
+        start(&self.fixture, &self.producer, text).await
     }
 }
 

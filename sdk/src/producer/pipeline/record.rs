@@ -1,0 +1,68 @@
+//! A record between its admission to the send buffer and its hand-over to a client.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use zms_core::metadata::name::ClusterName;
+
+use super::{first_route::RouteWait, reply::Reply};
+use crate::{
+    engine::{EngineError, FailureKind},
+    message::Message,
+    producer::buffer::BufferPermit,
+    trace,
+};
+
+/// An accepted record that no client has at the moment.
+pub(crate) struct PendingRecord {
+    pub(super) message: Message,
+    pub(super) context: SendContext,
+    /// Set while a send by name waits for the topic's first route.
+    pub(crate) route_wait: Option<Box<RouteWait>>,
+}
+
+impl PendingRecord {
+    pub(crate) fn new(message: Message, context: SendContext) -> Self {
+        Self { message, context, route_wait: None }
+    }
+}
+
+/// The state that stays with a record until its send completes.
+pub(crate) struct SendContext {
+    pub(super) permit: BufferPermit,
+    pub(super) reply: Reply,
+    pub(super) accepted_at: Instant,
+    /// Time from `accepted_at` until the record last left a hold queue.
+    pub(super) held_for: Duration,
+    /// Boxed because few records are ever sent twice.
+    pub(super) previous: Option<Box<PreviousAttempt>>,
+    /// Dropping the span marks the record as not sent.
+    pub(super) trace: trace::SendSpan,
+}
+
+impl SendContext {
+    pub(crate) fn new(permit: BufferPermit, reply: Reply, trace: trace::SendSpan) -> Self {
+        Self { permit, reply, accepted_at: Instant::now(), held_for: Duration::ZERO, previous: None, trace }
+    }
+
+    /// Returns when the record was handed to a client, without reading the clock again.
+    pub(super) fn produced_at(&self) -> Instant {
+        self.accepted_at + self.held_for
+    }
+}
+
+/// The outcome of an earlier attempt to send a record.
+pub(super) struct PreviousAttempt {
+    pub(super) cluster: ClusterName,
+    pub(super) error: EngineError,
+    /// Whether that cluster may have persisted the record.
+    pub(super) is_in_doubt: bool,
+    /// Whether the client's metadata was refreshed after a denial. If so, the next denial comes from the brokers.
+    pub(super) is_refreshed: bool,
+}
+
+impl PreviousAttempt {
+    pub(super) fn is_denial(&self) -> bool {
+        self.error.kind == FailureKind::Denied
+    }
+}

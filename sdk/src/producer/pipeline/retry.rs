@@ -1,0 +1,110 @@
+//! Records that came back from a client and wait to be sent again.
+//!
+//! A record comes back when its cluster rejects it with a non-retriable error, or when it is recalled from a client that
+//! does not respond. A rejection may mean that the route is out of date, so the pipeline keeps the record and tells its
+//! [`RejectionListener`], which then either releases or fails it.
+
+use std::{mem, sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+use zms_core::{
+    metadata::name::ClusterName,
+    producer::hold::{Held, HoldQueue},
+};
+
+use super::record::{PendingRecord, PreviousAttempt};
+
+/// After a rejection is confirmed, records of at least that size fail without another check for this long.
+const CONFIRMED_REJECTION_TTL: Duration = Duration::from_secs(5);
+/// After a denial is confirmed, further denials fail without another check for this long.
+const CONFIRMED_DENIAL_TTL: Duration = Duration::from_secs(1);
+
+/// Decides what happens to the records that a cluster has rejected.
+pub(crate) trait RejectionListener: Send + Sync {
+    /// Starts a review. The pipeline does not call this again until `TopicPipeline::try_end_review` has succeeded.
+    ///
+    /// Must not block: it runs on the thread that delivers reports.
+    fn on_rejected(self: Arc<Self>);
+}
+
+/// Whether records that were denied by the current cluster are to be sent once more.
+pub(crate) enum DenialRetry {
+    /// There are none, or their retry was denied too.
+    No,
+    /// Earlier sends are still in flight. They will be denied too, and must not be overtaken.
+    Later,
+    /// The topic is held for the retry. Refresh the client's metadata, then release it.
+    Now,
+}
+
+/// A topic's rejected and recalled records.
+#[derive(Default)]
+pub(super) struct RetryQueue {
+    pub(super) records: HoldQueue<PendingRecord>,
+    /// The cluster that has denied a send since the last release began.
+    pub(super) denied_by: Option<ClusterName>,
+    pub(super) is_under_review: bool,
+    confirmed: Option<ConfirmedRejection>,
+}
+
+/// A rejection by the cluster that the latest route leads to.
+struct ConfirmedRejection {
+    cluster: ClusterName,
+    /// Size of the smallest rejected record.
+    size: usize,
+    is_denial: bool,
+    until: Instant,
+}
+
+impl RetryQueue {
+    /// Returns whether a confirmed rejection already explains why a record of `size` bytes was rejected.
+    pub(super) fn is_confirmed(&self, attempt: &PreviousAttempt, size: usize) -> bool {
+        self.confirmed.as_ref().is_some_and(|known| {
+            let is_alike = known.is_denial == attempt.is_denial() && (known.is_denial || size >= known.size);
+            known.cluster == attempt.cluster && is_alike && Instant::now() < known.until
+        })
+    }
+
+    /// Removes the records that `cluster` has rejected, and remembers the rejection as confirmed.
+    pub(super) fn confirm(&mut self, cluster: &ClusterName) -> Vec<PendingRecord> {
+        let rejected = self.records.extract_if(|record| {
+            let previous = record.context.previous.as_deref();
+            previous.is_some_and(|attempt| !attempt.is_in_doubt && attempt.cluster == *cluster)
+        });
+        if let Some(size) = rejected.iter().map(|record| record.message.size()).min() {
+            let mut attempts = rejected.iter().filter_map(|record| record.context.previous.as_deref());
+            let is_denial = attempts.any(PreviousAttempt::is_denial);
+            let ttl = if is_denial { CONFIRMED_DENIAL_TTL } else { CONFIRMED_REJECTION_TTL };
+            let until = Instant::now() + ttl;
+            self.confirmed = Some(ConfirmedRejection { cluster: cluster.clone(), size, is_denial, until });
+        }
+        rejected
+    }
+
+    pub(super) fn forget_confirmed_denial(&mut self) {
+        self.confirmed.take_if(|known| known.is_denial);
+    }
+
+    /// Marks the records that `cluster` has denied for one retry. Returns `false` if there are none, or if a retry has
+    /// been denied already.
+    pub(super) fn mark_denied_for_retry(&mut self, cluster: &ClusterName) -> bool {
+        let (mut has_denials, mut was_retried) = (false, false);
+        for attempt in self.records.iter_mut().filter_map(|record| record.context.previous.as_mut()) {
+            if attempt.is_denial() && attempt.cluster == *cluster {
+                has_denials = true;
+                was_retried |= mem::replace(&mut attempt.is_refreshed, true);
+            }
+        }
+        has_denials && !was_retried
+    }
+
+    /// Restores the send order. After a denial the client rejects new sends before it reports those in flight.
+    pub(super) fn begin_release(&mut self) {
+        self.denied_by = None;
+        let mut records = self.records.take_all();
+        records.sort_by_key(|held| held.item.context.accepted_at);
+        for Held { item, deadline } in records {
+            self.records.push(item, deadline);
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Resources that all topics of a handle share.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use tokio::{runtime::Handle, sync::Notify};
+
+use super::{delivery::CompletionPool, reply::CallbackPool};
+use crate::{
+    engine::Engine,
+    producer::{buffer::BufferPool, clients::ClientCache, options::ProducerConfig, status::Counters},
+    util::object_pool::ObjectPool,
+};
+
+/// Capacity of each object pool: about as many small records as the default send buffer holds.
+const POOLED_OBJECTS: usize = 1 << 16;
+
+/// The configuration, send buffer, clients and counters of one handle.
+pub(crate) struct ProducerShared {
+    pub(crate) config: ProducerConfig,
+    pub(crate) pool: Arc<BufferPool>,
+    pub(crate) clients: ClientCache,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) completions: Arc<CompletionPool>,
+    pub(crate) callbacks: Arc<CallbackPool>,
+    /// Notified when a client has had a fatal error.
+    pub(crate) client_failed: Arc<Notify>,
+    /// Notified when a client has fetched a topic's metadata for the first time.
+    pub(crate) metadata_fetched: Arc<Notify>,
+    /// Notified when the last held record of the handle has left its queue.
+    none_held: Notify,
+    pub(crate) is_closing: AtomicBool,
+    pub(crate) runtime: Handle,
+}
+
+impl ProducerShared {
+    /// Background work runs on the current runtime.
+    pub(crate) fn new(engine: Arc<dyn Engine>, config: ProducerConfig) -> Self {
+        let (options, counters) = (&config.options, Arc::new(Counters::default()));
+        Self {
+            pool: Arc::new(BufferPool::new(options.buffer, options.block_size, config.shares)),
+            clients: ClientCache::new(
+                engine,
+                options.client_id.clone().unwrap_or_default(),
+                counters.clone(),
+            ),
+            counters,
+            completions: Arc::new(ObjectPool::new(POOLED_OBJECTS)),
+            callbacks: Arc::new(ObjectPool::new(POOLED_OBJECTS)),
+            client_failed: Arc::default(),
+            metadata_fetched: Arc::default(),
+            none_held: Notify::new(),
+            is_closing: AtomicBool::new(false),
+            runtime: Handle::current(),
+            config,
+        }
+    }
+
+    /// Frees the pooled allocations if no send is in progress.
+    pub(crate) fn trim_object_pools(&self) {
+        let level = self.pool.level();
+        if level.free == level.total {
+            self.completions.clear();
+            self.callbacks.clear();
+        }
+    }
+
+    /// Waits until no topic holds a record.
+    pub(crate) async fn wait_none_held(&self) {
+        loop {
+            let notified = self.none_held.notified();
+            if self.counters.held_now.load(Ordering::Acquire) == 0 {
+                return;
+            }
+            notified.await;
+        }
+    }
+
+    /// Records that `count` records have left a hold queue.
+    pub(super) fn uncount_held(&self, count: usize) {
+        if count > 0 && self.counters.held_now.fetch_sub(count, Ordering::AcqRel) == count {
+            self.none_held.notify_waiters();
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! Sends that the client refuses because the brokers have denied the topic.
+
+use super::*;
+
+fn deny(fixture: &MigrationFixture, times: usize) {
+    let denials = vec![failure(FailureKind::Denied, "TopicAuthorizationFailed"); times];
+    fixture.engine().cluster("a").refusals.lock().unwrap().extend(denials);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_denial_that_the_client_has_cached_is_retried() {
+    let fixture = MigrationFixture::on("a").await;
+    deny(&fixture, 1);
+    let send = fixture.start("one").await;
+    fixture.settle().await;
+    fixture.engine().cluster("a").pump();
+    assert_eq!(cluster_of(send).await, "a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_permission_fails_after_one_retry() {
+    let fixture = MigrationFixture::on("a").await;
+    deny(&fixture, 3);
+    let error = fixture.producer.send(Message::new("one")).await.unwrap_err();
+    assert!(matches!(error, SendError::NotSent { kind: FailureKind::Denied, .. }), "{error}");
+    assert_eq!(fixture.engine().cluster("a").refusals.lock().unwrap().len(), 1);
+    fixture.sends_to("a").await;
+}
