@@ -21,8 +21,8 @@ use super::{
 };
 use crate::{
     consumer::{
-        Answering, Configured, Ending, GroupBinding, Membership, Pending, RegistryProbe, SubscribeError,
-        Subscriber,
+        Configured, Ending, GroupBinding, Membership, Pending, RegistrationHandle, RegistryProbe,
+        SubscribeError, Subscriber,
     },
     engine::Engine,
     producer::{ProducerConfigError, Producers, Resolver},
@@ -220,8 +220,11 @@ impl Zms {
             RegistrationData { proto: COPY_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
         let lease = self.inner.router.member(&group, registration).await?;
         let peers = Some(lease.peers());
-        let answering =
-            Some(Answering { voice: Arc::clone(&lease.writer), runtime: Handle::current(), broadcast });
+        let answering = Some(RegistrationHandle {
+            writer: Arc::clone(&lease.writer),
+            runtime: Handle::current(),
+            broadcast,
+        });
         Ok(GroupBinding { answering, peers, ..self.binding(group, guard, lease) })
     }
 

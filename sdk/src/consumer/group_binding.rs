@@ -14,7 +14,7 @@ use super::{
         context::{Context, Dropped, Phase, RegistryProbe},
         stop::StopDeadline,
     },
-    cutover::Answering,
+    cutover::RegistrationHandle,
     handler::dead_letter::DeadLetterSink,
     options::mode::ModeOptions,
     status::{
@@ -34,7 +34,7 @@ pub(crate) struct GroupBinding {
     /// The group's route, as a latest value.
     pub(crate) route: watch::Receiver<Arc<GroupRoute>>,
     /// How moves of the topic are answered; `None` where routes are only told.
-    pub(crate) answering: Option<Answering>,
+    pub(crate) answering: Option<RegistrationHandle>,
     /// What sends dead letters, where there is something.
     pub(crate) dead_letters: Option<Arc<dyn DeadLetterSink>>,
     /// `None` without a registry.

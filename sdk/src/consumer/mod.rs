@@ -34,7 +34,7 @@ mod subscription;
 mod worker;
 
 pub(crate) use self::control::context::Dropped;
-pub(crate) use self::cutover::Answering;
+pub(crate) use self::cutover::RegistrationHandle;
 pub(crate) use self::options::configured::Configured;
 pub(crate) use self::{
     control::context::RegistryProbe,

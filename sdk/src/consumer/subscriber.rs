@@ -17,10 +17,7 @@ use zms_core::{
 
 use super::{
     control::context::Context,
-    cutover::{
-        PrimaryConsumer,
-        driver::{ClosedAtLast, Driver},
-    },
+    cutover::{ClientDriver, CloseGuard, CutoverDriver},
     group_binding::{Ending, GroupBinding, Pending},
     handler::{
         batch::{Batch, IntoOutcomes},
@@ -491,16 +488,16 @@ fn start(
     let context = Arc::new(Context::new(Arc::new(shared), Arc::new(sizer), &first, registry));
     membership.began(Ending(Arc::clone(&context)));
     let drop_limit = options.drain_limit * 2;
-    let driver = Driver::new(Arc::clone(&context), engine, (options, pool_config), route, peers);
-    let home = PrimaryConsumer::new(driver, answering);
-    let last = ClosedAtLast::of(&context);
+    let client = ClientDriver::new(Arc::clone(&context), engine, options, pool_config, peers);
+    let driver = CutoverDriver::new(client, route, answering);
+    let last = CloseGuard { context: Arc::clone(&context), running: 0 };
     thread::Builder::new()
         .name(format!("zms-{group}-poll"))
         .spawn(move || {
             // A caller that sees the subscription end may resubscribe immediately, so the registration must be released
             // first. The bindings also drop in this order if the thread panics.
             let (mut last, membership) = (last, membership);
-            last.running(home.run());
+            last.running = driver.run();
             drop(membership);
             drop(last);
         })

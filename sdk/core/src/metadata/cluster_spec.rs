@@ -17,7 +17,7 @@ pub struct SecretsMark(pub u64);
 ///
 /// Property values may be references such as `${env:KAFKA_PW}`. They are resolved only when a client is created, so
 /// this type holds no secrets.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ClusterSpec {
     /// The cluster's name in the registry.
     pub name: ClusterName,

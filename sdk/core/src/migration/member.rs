@@ -1,130 +1,125 @@
-//! A member's part in a move.
+//! The consumer's side of the migration protocol: its placement, its acknowledgements and the switch of its group.
 
 use super::{
-    Ack, AckPhase, COPY_PROTO, GroupRecord, GroupState, GroupView, Phase, Placement, Record, StartRule,
-    Versioned, Write, WriteOp, Written,
+    ack::{Ack, AckPhase},
     coordinator::{Safeguard, without},
-    member_plan,
+    copy::COPY_PROTO,
+    group_record::{GroupRecord, GroupState},
+    phase::Phase,
+    record::Record,
+    registration::{RegistrationData, Role},
+    view::{GroupView, Placement, member_plan},
+    write::{Versioned, Write, WriteOp, Written},
 };
 use crate::{
+    consumer::start_offset::StartRule,
     metadata::{
         GroupMeta,
         name::{ClusterName, GroupName},
         path,
     },
-    migration::registration::{RegistrationData, Role},
 };
 
 /// How the members of a group share its topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Membership {
-    /// Each partition has one owner, and the broker keeps the group's positions.
+    /// Each partition has one owner, and the broker stores the group's offsets.
     Shared,
-    /// Every member handles every partition and keeps its own positions.
+    /// Every member consumes every partition and keeps its own offsets.
     Broadcast,
 }
 
-/// What a member's driver has to do now. In the order given.
+/// An instruction from a [`ConsumerParticipant`]. Effects must be performed in order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum MemberEffect {
-    /// Join this cluster. `start` says how positions are found at every assignment there, from now on until the next
-    /// [`MemberEffect::Join`] of it or until it is left. On a cluster that is joined already it only replaces the rule,
-    /// and applies it to what is assigned now. Nothing is handled there before [`MemberEffect::Handle`]. Once joined,
-    /// with an assignment (also an empty one) whose positions are committed, say [`ConsumerParticipant::joined`] if a move is
-    /// stated.
+    /// Join the group on a cluster, and deliver nothing until [`MemberEffect::Handle`]. If the member has joined already,
+    /// replace the start rule and apply it to the current assignment.
     Join {
         /// The cluster.
         cluster: ClusterName,
-        /// The rule of a move; `None`: as without one.
+        /// Determines the start offsets at every assignment. `None` outside a migration.
         start: Option<StartRule>,
     },
-    /// Handle what comes from this cluster.
+    /// Deliver the records of a cluster.
     Handle {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// Stay joined and poll, but deliver nothing: pause every partition, now and at every assignment, and wait for
-    /// handlers that run. Only then say [`ConsumerParticipant::joined`].
+    /// Keep polling, but pause every partition, including those assigned later, and wait for running handlers.
     Pause {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// Get the positions of owned partitions up to these marks (exclusive), as [`ClusterPlacement::marks`](super::ClusterPlacement::marks)
-    /// says. `None`: no more.
+    /// Commit the assigned partitions up to these offsets; see [`ClusterPlacement::marks`](super::ClusterPlacement::marks).
     CommitMarks {
         /// The cluster.
         cluster: ClusterName,
-        /// The marks, for each partition.
+        /// The exclusive offset of each partition. `None` cancels the instruction.
         upto: Option<Vec<i64>>,
     },
-    /// Leave this cluster: finish what runs, commit, close.
+    /// Wait for running handlers, commit, and close the client.
     Leave {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// Handle nothing anywhere until told again; stay joined where it is joined.
+    /// Stay joined, but deliver nothing from any cluster until the next [`MemberEffect::Handle`].
     HoldAll {
-        /// Why, in words for logs.
+        /// The cause, for logs.
         reason: String,
     },
-    /// What the registration says has changed: write [`ConsumerParticipant::data`] of the current session there. Repeat until
-    /// it stands or is replaced.
+    /// Write [`ConsumerParticipant::data`] to the registration of the current session. Retry until it is stored or
+    /// superseded.
     Acknowledge,
-    /// Commit this, then say [`ConsumerParticipant::wrote`].
+    /// Commit the write, then call [`ConsumerParticipant::wrote`].
     Write(Write),
     /// Read the view again and adopt it.
     ReadAgain,
 }
 
-/// What a member looks at to find out when its group can move.
+/// The offsets that a group must have committed before it switches to the target.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Watch {
-    /// The group's committed positions here …
+    /// The source cluster.
     pub from: ClusterName,
-    /// … have to reach these marks …
+    /// The cutover offsets on the source.
     pub drain_to: Vec<i64>,
-    /// … and those here …
+    /// The target cluster.
     pub to: ClusterName,
-    /// … have to be at least these, in every partition.
+    /// The start offsets on the target. Every partition needs a commit.
     pub start_at: Vec<i64>,
 }
 
-/// One member's part in the moves of its group's topic: one for each subscription.
+/// One subscription's participation in the migrations of its topic.
 ///
-/// | the driver says | when |
-/// |---|---|
-/// | [`adopt`](Self::adopt) | a view was read, see the module's rules; also the first, and unchanged ones |
-/// | [`joined`](Self::joined) | joined on the target, paused, positions of what is assigned there committed |
-/// | [`committed`](Self::committed) | the group's positions were read on both clusters, as [`watch`](Self::watch) asks |
-/// | [`drained`](Self::drained) | a broadcast member is done with the source up to its marks |
-/// | [`finished`](Self::finished) | a broadcast member is done with the tail up to its final end |
-/// | [`wrote`](Self::wrote) | a write has ended |
+/// It tracks the placement that the protocol prescribes, what the member has acknowledged, and when the group can switch.
+/// [`ConsumerCutover`](crate::routing::cutover::ConsumerCutover) builds on it to place the subscription's clients.
 ///
-/// Each answers effects, which are the differences between [`standing`](Self::standing) before and after. Losing the
-/// session changes nothing by itself.
+/// Losing the registry session changes nothing by itself.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ConsumerParticipant {
     group: GroupName,
     membership: Membership,
     view: Option<GroupView>,
-    standing: Placement,
-    /// The move whose target is joined and paused.
+    placement: Placement,
+    /// The migration whose target the member has joined and paused.
     joined: Option<String>,
-    /// Broadcast: the move whose source is handled up to its marks.
+    /// The migration whose source a broadcast member has consumed up to the cutover offsets.
     drained: Option<String>,
-    /// Broadcast: the move whose tail is handled up to its final end.
+    /// The migration whose tail a broadcast member has consumed up to the final offsets.
     finished: Option<String>,
+    /// The last acknowledgement, and its session.
     acked: Option<(u64, Ack)>,
 }
 
 impl ConsumerParticipant {
-    /// The part of a member of `group`.
+    /// Creates the participant for a member of `group`.
     pub fn new(group: GroupName, membership: Membership) -> Self {
+        let placement = Placement::default();
         Self {
             group,
             membership,
             view: None,
-            standing: Placement::default(),
+            placement,
             joined: None,
             drained: None,
             finished: None,
@@ -132,218 +127,255 @@ impl ConsumerParticipant {
         }
     }
 
-    /// A view was read.
+    /// Adopts a view, and returns the resulting changes to [`standing`](Self::standing). Call it for every view that is
+    /// read, even an unchanged one.
     pub fn adopt(&mut self, view: GroupView) -> Vec<MemberEffect> {
-        let standing = member_plan(&view);
-        self.view = Some(view);
-        let mut effects = Vec::new();
-        self.stand(standing, &mut effects);
-        self.acknowledge(&mut effects);
+        let before = self.placement.clone();
+        self.set_view(view.cluster.clone(), Some(view));
+        let mut effects = changes(&before, &self.placement);
+        effects.extend(self.acknowledge());
         effects
     }
 
-    /// The member is joined on the target of move `id` and handles nothing there; the positions of all partitions that
-    /// are assigned to it there are committed.
+    /// Reports that the member has joined and paused the target of migration `id`, and has committed the start offsets of
+    /// its assignment, which may be empty.
     pub fn joined(&mut self, id: &str) -> Vec<MemberEffect> {
-        // Paused, and of this move: the target may have been joined for an earlier one, and handled.
-        let is_so = self.record().is_some_and(|record| {
-            let guest = record.value.to.as_ref().and_then(|to| self.standing.on(to));
-            record.value.id == id && guest.is_some_and(|guest| !guest.handled)
-        });
-        if is_so {
-            self.joined = Some(id.to_owned());
-        }
-        self.acknowledge_now()
+        self.complete(AckPhase::Prepare, id);
+        self.acknowledge()
     }
 
-    /// What the member has to look at, now and then, to find out when its group can move; `None` when there is nothing
-    /// to find out. Then say [`committed`](Self::committed).
+    /// Reports that a broadcast member has consumed the source of migration `id` up to the cutover offsets, and has its
+    /// start offsets on the target.
+    pub fn drained(&mut self, id: &str) -> Vec<MemberEffect> {
+        self.complete(AckPhase::Drain, id);
+        self.acknowledge()
+    }
+
+    /// Reports that a broadcast member has consumed the tail of migration `id` up to the final offsets.
+    pub fn finished(&mut self, id: &str) -> Vec<MemberEffect> {
+        self.complete(AckPhase::Closing, id);
+        self.acknowledge()
+    }
+
+    /// Returns the offsets that the group is waiting for, if any. The driver polls the brokers for them and calls
+    /// [`committed`](Self::committed).
     pub fn watch(&self) -> Option<Watch> {
         let view = self.view.as_ref()?;
-        let (record, marks, part) = (&view.running()?.value, view.current_marks()?, view.current_part()?);
-        let (from, to) = (record.from.clone()?, record.to.clone()?);
+        let (record, offsets, group) = (&view.running()?.value, view.current_marks()?, view.current_part()?);
+        let (from, to) = (record.from.as_ref()?, record.to.as_ref()?);
         let is_due = record.phase == Phase::Drain
             && self.membership == Membership::Shared
             && view.session.is_some()
-            && view.node.value.cluster == from
-            && !part.value.is_pending()
-            && !marks.drain_to.is_empty();
-        let start_at = part.value.start_at.clone();
-        is_due.then(|| Watch { from, drain_to: marks.drain_to.clone(), to, start_at })
+            && view.node.value.cluster == *from
+            && !group.value.is_pending()
+            && !offsets.drain_to.is_empty();
+        is_due.then(|| Watch {
+            from: from.clone(),
+            drain_to: offsets.drain_to.clone(),
+            to: to.clone(),
+            start_at: group.value.start_at.clone(),
+        })
     }
 
-    /// The group's committed positions, as read from the brokers for this `watch`: on its `from`, and on its `to`. The
-    /// group moves when they have come far enough, by a write that also holds the record to what was read.
+    /// Reports the group's committed offsets on the source and the target. Returns the write that switches the group once
+    /// they satisfy `watch`.
     pub fn committed(
         &mut self,
         watch: &Watch,
         from: &[Option<i64>],
         to: &[Option<i64>],
     ) -> Vec<MemberEffect> {
-        let is_current = self.watch().as_ref() == Some(watch);
-        if !is_current || !reaches(from, &watch.drain_to) || !covers(to, &watch.start_at) {
-            return Vec::new();
-        }
-        self.group_moves().map(MemberEffect::Write).into_iter().collect()
+        self.group_switch(watch, from, to).map(MemberEffect::Write).into_iter().collect()
     }
 
-    /// A broadcast member has handled the source of move `id` up to its marks, and has its position on the target.
-    pub fn drained(&mut self, id: &str) -> Vec<MemberEffect> {
-        self.drained = Some(id.to_owned());
-        self.acknowledge_now()
-    }
-
-    /// A broadcast member has handled the tail of move `id` up to its final end.
-    pub fn finished(&mut self, id: &str) -> Vec<MemberEffect> {
-        self.finished = Some(id.to_owned());
-        self.acknowledge_now()
-    }
-
-    /// A write has ended, however.
+    /// Reports the outcome of a write.
     pub fn wrote(&mut self, _outcome: Written) -> Vec<MemberEffect> {
         vec![MemberEffect::ReadAgain]
     }
 
-    /// What the registration of `session` has to say now.
+    /// Returns the registration data for `session`.
     pub fn data(&self, session: u64) -> RegistrationData {
         let ack = self.acked.as_ref().filter(|(of, _)| *of == session).map(|(_, ack)| ack.clone());
         RegistrationData { proto: COPY_PROTO, ack, ..RegistrationData::new(Role::Member) }
     }
 
-    /// Where the member stands, as the effects so far have said.
+    /// Returns the placement that the protocol prescribes. While it is held, it keeps the clusters that it had before.
     pub fn standing(&self) -> &Placement {
-        &self.standing
+        &self.placement
     }
 
-    /// What was acknowledged last, of whatever session; for status.
+    /// Returns the last acknowledgement of any session.
     pub fn acknowledged(&self) -> Option<&Ack> {
         self.acked.as_ref().map(|(_, ack)| ack)
     }
 
-    fn record(&self) -> Option<&Versioned<Record>> {
-        self.view.as_ref()?.running()
+    pub(crate) fn membership(&self) -> Membership {
+        self.membership
     }
 
-    /// Says the differences to where the member stood.
-    fn stand(&mut self, standing: Placement, effects: &mut Vec<MemberEffect>) {
-        if let Some(reason) = &standing.held {
-            if self.standing.held.is_none() {
-                effects.push(MemberEffect::HoldAll { reason: reason.clone() });
-            }
-            self.standing.held = standing.held;
-            return;
+    /// Changes the membership. The member's progress in a running migration must then be reported again.
+    pub(crate) fn set_membership(&mut self, membership: Membership) {
+        if self.membership != membership {
+            *self = Self { placement: self.placement.clone(), ..Self::new(self.group.clone(), membership) };
         }
-        let was_held = self.standing.held.is_some();
-        // First what stops, then what begins.
-        for guest in &standing.guests {
-            let before = self.standing.on(&guest.cluster);
-            let joins = before.is_none_or(|before| before.start != guest.start);
-            if before.is_some() && !guest.handled && (before.is_some_and(|before| before.handled) || joins) {
-                effects.push(MemberEffect::Pause { cluster: guest.cluster.clone() });
-            }
-        }
-        let gone = self.standing.guests.iter().filter(|guest| standing.on(&guest.cluster).is_none());
-        effects.extend(gone.map(|guest| MemberEffect::Leave { cluster: guest.cluster.clone() }));
-        for guest in &standing.guests {
-            let cluster = guest.cluster.clone();
-            let before = self.standing.on(&cluster);
-            if before.is_none_or(|before| before.start != guest.start) {
-                effects.push(MemberEffect::Join { cluster: cluster.clone(), start: guest.start.clone() });
-            }
-            if before.and_then(|before| before.marks.as_ref()) != guest.marks.as_ref() {
-                effects
-                    .push(MemberEffect::CommitMarks { cluster: cluster.clone(), upto: guest.marks.clone() });
-            }
-            if guest.handled && (was_held || before.is_none_or(|before| !before.handled)) {
-                effects.push(MemberEffect::Handle { cluster });
-            } else if !guest.handled && before.is_none() {
-                effects.push(MemberEffect::Pause { cluster });
-            }
-        }
-        self.standing = standing;
     }
 
-    fn acknowledge_now(&mut self) -> Vec<MemberEffect> {
-        let mut effects = Vec::new();
-        self.acknowledge(&mut effects);
-        effects
+    /// Replaces the view. A consumer without one is placed on `cluster`.
+    pub(crate) fn set_view(&mut self, cluster: ClusterName, view: Option<GroupView>) {
+        match view.as_ref().map_or_else(|| Placement::at(cluster), member_plan) {
+            Placement { held: held @ Some(_), .. } => self.placement.held = held,
+            placement => self.placement = placement,
+        }
+        self.view = view;
     }
 
-    /// Acknowledges what is so under the session of the view, if it does not stand there yet.
-    fn acknowledge(&mut self, effects: &mut Vec<MemberEffect>) {
-        let Some(due) = self.due_ack() else { return };
-        if self.acked.as_ref() != Some(&due) {
-            self.acked = Some(due);
-            effects.push(MemberEffect::Acknowledge);
+    /// Records that the member has done its work for a phase of migration `id`.
+    pub(crate) fn complete(&mut self, phase: AckPhase, id: &str) {
+        let completed = match phase {
+            AckPhase::Prepare if self.has_paused_target_of(id) => &mut self.joined,
+            AckPhase::Drain => &mut self.drained,
+            AckPhase::Closing => &mut self.finished,
+            _ => return,
+        };
+        *completed = Some(id.to_owned());
+    }
+
+    /// Updates the acknowledgement. Returns the session whose registration must be written, if it has changed.
+    pub(crate) fn update_ack(&mut self) -> Option<u64> {
+        let due = self.due_ack().filter(|due| self.acked.as_ref() != Some(due))?;
+        Some(self.acked.insert(due).0)
+    }
+
+    /// Returns the write that switches the group, if `watch` is current and the committed offsets satisfy it.
+    pub(crate) fn group_switch(
+        &self,
+        watch: &Watch,
+        from: &[Option<i64>],
+        to: &[Option<i64>],
+    ) -> Option<Write> {
+        let is_current = self.watch().as_ref() == Some(watch);
+        if !is_current || !reaches(from, &watch.drain_to) || !covers(to, &watch.start_at) {
+            return None;
         }
+        let view = self.view.as_ref()?;
+        switch_group(&self.group, &view.node, view.running()?, view.current_part()?, GroupState::Moved)
+    }
+
+    fn record(&self) -> Option<&Record> {
+        Some(&self.view.as_ref()?.running()?.value)
+    }
+
+    /// A member can still be consuming the target, because it joined it in an earlier migration.
+    fn has_paused_target_of(&self, id: &str) -> bool {
+        let target = self.record().filter(|record| record.id == id).and_then(|record| record.to.as_ref());
+        target.and_then(|to| self.placement.on(to)).is_some_and(|target| !target.handled)
+    }
+
+    fn acknowledge(&mut self) -> Vec<MemberEffect> {
+        self.update_ack().map(|_| MemberEffect::Acknowledge).into_iter().collect()
     }
 
     fn due_ack(&self) -> Option<(u64, Ack)> {
-        let session = self.view.as_ref()?.session?;
-        let record = &self.record()?.value;
-        let is_of = |id: &Option<String>| id.as_ref() == Some(&record.id);
-        let is_broadcast = self.membership == Membership::Broadcast;
-        let (phase, is_so) = match record.phase {
-            Phase::Prepare | Phase::Fence => (AckPhase::Prepare, is_of(&self.joined)),
-            Phase::Drain => (AckPhase::Drain, is_broadcast && is_of(&self.drained)),
-            Phase::Closing => (AckPhase::Closing, is_broadcast && is_of(&self.finished)),
+        let (session, record) = (self.view.as_ref()?.session?, self.record()?);
+        let (phase, completed) = match (&record.phase, self.membership) {
+            (Phase::Prepare | Phase::Fence, _) => (AckPhase::Prepare, &self.joined),
+            (Phase::Drain, Membership::Broadcast) => (AckPhase::Drain, &self.drained),
+            (Phase::Closing, Membership::Broadcast) => (AckPhase::Closing, &self.finished),
             _ => return None,
         };
-        is_so.then(|| (session, Ack::of(record, phase)))
-    }
-
-    fn group_moves(&self) -> Option<Write> {
-        let view = self.view.as_ref()?;
-        let (record, part) = (view.running()?, view.current_part()?);
-        group_moves(&self.group, &view.node, GroupMoves { record, part, state: GroupState::Moved })
+        (completed.as_ref() == Some(&record.id)).then(|| (session, Ack::of(record, phase)))
     }
 }
 
-/// Whether every mark is reached. A partition of which nothing was ever committed has nothing below its mark only if
-/// that is the very beginning.
-pub(super) fn reaches(positions: &[Option<i64>], marks: &[i64]) -> bool {
-    let position = |partition: usize| positions.get(partition).copied().flatten();
-    let mut marks = marks.iter().enumerate();
-    marks.all(|(partition, mark)| position(partition).map_or(*mark <= 0, |position| position >= *mark))
+/// Expresses the difference between two placements as effects. Those that stop delivery come first.
+fn changes(before: &Placement, after: &Placement) -> Vec<MemberEffect> {
+    if let Some(reason) = &after.held {
+        let hold = before.held.is_none().then(|| MemberEffect::HoldAll { reason: reason.clone() });
+        return hold.into_iter().collect();
+    }
+    let (mut stops, mut starts) = (Vec::new(), Vec::new());
+    for new in &after.guests {
+        let (old, cluster) = (before.on(&new.cluster), || new.cluster.clone());
+        let joins = old.is_none_or(|old| old.start != new.start);
+        if joins {
+            starts.push(MemberEffect::Join { cluster: cluster(), start: new.start.clone() });
+        }
+        if old.and_then(|old| old.marks.as_ref()) != new.marks.as_ref() {
+            starts.push(MemberEffect::CommitMarks { cluster: cluster(), upto: new.marks.clone() });
+        }
+        match (old.map(|old| old.handled), new.handled) {
+            (Some(true), true) if before.held.is_none() => {}
+            (_, true) => starts.push(MemberEffect::Handle { cluster: cluster() }),
+            (None, false) => starts.push(MemberEffect::Pause { cluster: cluster() }),
+            (Some(false), false) if !joins => {}
+            (Some(_), false) => stops.push(MemberEffect::Pause { cluster: cluster() }),
+        }
+    }
+    let left = before.guests.iter().filter(|old| after.on(&old.cluster).is_none());
+    stops.extend(left.map(|old| MemberEffect::Leave { cluster: old.cluster.clone() }));
+    stops.extend(starts);
+    stops
 }
 
-/// Whether every partition has a commit, and at least at its start: a client without one would begin elsewhere.
-pub(super) fn covers(positions: &[Option<i64>], starts: &[i64]) -> bool {
-    let position = |partition: usize| positions.get(partition).copied().flatten();
-    let mut starts = starts.iter().enumerate();
-    starts.all(|(partition, start)| position(partition).is_some_and(|position| position >= *start))
+/// Returns whether every partition is committed up to its offset. One without a commit only reaches offset 0.
+fn reaches(committed: &[Option<i64>], offsets: &[i64]) -> bool {
+    let committed = |partition: usize| committed.get(partition).copied().flatten();
+    offsets.iter().enumerate().all(|(partition, offset)| committed(partition).unwrap_or(0) >= *offset)
 }
 
-/// What the write is decided on by which a group moves.
-#[derive(Clone, Copy)]
-pub(super) struct GroupMoves<'a> {
-    pub(super) record: &'a Versioned<Record>,
-    pub(super) part: &'a Versioned<GroupRecord>,
-    pub(super) state: GroupState,
+/// Returns whether every partition has a commit at or above its start offset. Without a commit, a Java consumer would
+/// start elsewhere.
+pub(super) fn covers(committed: &[Option<i64>], starts: &[i64]) -> bool {
+    let committed = |partition: usize| committed.get(partition).copied().flatten();
+    starts.iter().enumerate().all(|(partition, start)| committed(partition) >= Some(*start))
 }
 
-/// The write by which a group goes to the target: its node, its part, and the record as read.
-pub(super) fn group_moves(
+/// Returns the write that points a group at the target. It fails if the migration record has changed since it was read.
+pub(super) fn switch_group(
     group: &GroupName,
     node: &Versioned<GroupMeta>,
-    on: GroupMoves<'_>,
+    record: &Versioned<Record>,
+    group_record: &Versioned<GroupRecord>,
+    state: GroupState,
 ) -> Option<Write> {
-    let GroupMoves { record, part, state } = on;
     let topic = &node.value.topic;
     let mut meta = node.value.clone();
     meta.cluster = record.value.to.clone()?;
-    let moved = GroupRecord { state, ..part.value.clone() };
+    let data = GroupRecord { state, ..group_record.value.clone() }.encode();
     let mut ops = vec![
         WriteOp::Check { path: path::migration(topic), version: record.version },
         WriteOp::Set { path: path::group(group), data: meta.encode(), version: node.version },
-        WriteOp::Set {
-            path: path::migration_group(topic, group),
-            data: moved.encode(),
-            version: part.version,
-        },
+        WriteOp::Set { path: path::migration_group(topic, group), data, version: group_record.version },
     ];
     if without(Safeguard::CheckedGroupMove) {
         ops.remove(0);
     }
-    Some(Write { purpose: format!("group {group} goes to {}", meta.cluster), ops })
+    Some(Write { purpose: format!("switch group {group} to {}", meta.cluster), ops })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{MemberEffect::*, *};
+    use crate::migration::ClusterPlacement;
+
+    #[test]
+    fn placement_changes_are_reported_with_stops_first() {
+        let [a, b] = ["a", "b"].map(|name| move || ClusterName::new(name).unwrap());
+        let on_a = Placement::at(a());
+        let paused = ClusterPlacement { handled: false, ..ClusterPlacement::active(b()) };
+        let draining = ClusterPlacement { marks: Some(vec![7]), ..ClusterPlacement::active(a()) };
+        let both = Placement { guests: vec![draining, paused], held: None };
+        let held = Placement { held: Some("why".to_owned()), ..on_a.clone() };
+
+        let marks = CommitMarks { cluster: a(), upto: Some(vec![7]) };
+        assert_eq!(
+            changes(&on_a, &both),
+            [marks, Join { cluster: b(), start: None }, Pause { cluster: b() }]
+        );
+        assert_eq!(changes(&both, &both), []);
+        assert_eq!(changes(&both, &Placement::at(b())), [Leave { cluster: a() }, Handle { cluster: b() }]);
+        assert_eq!(changes(&Placement::at(b()), &both)[0], Pause { cluster: b() });
+        assert_eq!(changes(&on_a, &held), [HoldAll { reason: "why".to_owned() }]);
+        assert_eq!(changes(&held, &on_a), [Handle { cluster: a() }]);
+    }
 }

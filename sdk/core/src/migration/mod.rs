@@ -85,7 +85,6 @@ pub use write_fence::{AclFence, ConfigFence, FenceKind, FenceSupport, WriteFence
 
 #[cfg(all(test, not(loom)))]
 pub(crate) use coordinator::take_away;
-#[cfg(all(test, not(loom)))]
 pub(crate) use coordinator::{Safeguard, without};
 pub(crate) use view::{names_no_clusters, not_understood};
 

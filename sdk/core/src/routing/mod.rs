@@ -1,4 +1,5 @@
 //! Routes of topics and groups, and their resolution from registry entries.
 
+pub mod cutover;
 pub mod resolve;
 pub mod route;

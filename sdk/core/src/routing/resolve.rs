@@ -256,7 +256,7 @@ mod tests {
         else {
             panic!("not held");
         };
-        assert_eq!(reason, "move m1 is in phase fence, round 2");
+        assert_eq!(reason, "migration m1 is in phase fence, round 2");
     }
 
     #[test]

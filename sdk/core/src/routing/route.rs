@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The origin of a route.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Source {
     /// Read from the registry in this process.
     Registry,
@@ -68,7 +68,7 @@ impl TopicRoute {
 }
 
 /// The route of a consumer group.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct GroupRoute {
     /// The group.
     pub group: GroupName,

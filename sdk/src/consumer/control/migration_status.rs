@@ -1,11 +1,8 @@
-//! What can be seen of a move.
+//! The state of a running migration, as `inspect()` and `health()` report it.
 
 use std::sync::Arc;
 
-use zms_core::{
-    metadata::name::ClusterName,
-    migration::{ActiveMigration, Phase},
-};
+use zms_core::{consumer::commit_metadata::StartTag, metadata::name::ClusterName};
 
 use super::context::Context;
 use crate::consumer::{
@@ -13,57 +10,57 @@ use crate::consumer::{
     status::inspection::{MigrationView, MigrationWait, SecondaryView},
 };
 
-/// A move that is under way, and the second client that a subscription has for it.
+/// The running migration and the subscription's secondary client, as the poll thread last published them.
 #[derive(Clone, Default)]
 pub(crate) struct MigrationStatus {
-    pub(crate) moving: Option<Arc<ActiveMigration>>,
-    pub(crate) beside: Option<Arc<Context>>,
+    /// The view lacks the state of the clients, which is added on each inspection.
+    pub(crate) migration: Option<(MigrationView, Awaited)>,
+    pub(crate) secondary: Option<Arc<Context>>,
+}
+
+/// The work that a migration expects from the subscription.
+#[derive(Clone)]
+pub(crate) enum Awaited {
+    Nothing,
+    /// Joining the target, and committing start offsets with this tag.
+    Start(Option<StartTag>),
+    /// Consuming a cluster up to these offsets.
+    Offsets(ClusterName, Vec<i64>),
 }
 
 impl MigrationStatus {
-    pub(super) fn view(&self, home: Option<&AssignedPartitions>) -> Option<MigrationView> {
-        let moving = self.moving.as_ref().filter(|moving| moving.record.value.is_running())?;
-        let record = &moving.record.value;
-        let beside = self.beside.as_ref().map(|beside| {
-            let seen = beside.inspect();
+    pub(super) fn view(&self, primary: Option<&AssignedPartitions>) -> Option<MigrationView> {
+        let (view, awaited) = self.migration.as_ref()?;
+        let beside = self.secondary.as_ref().map(|secondary| {
+            let seen = secondary.inspect();
             SecondaryView { cluster: seen.cluster, failure: seen.failure, partitions: seen.partitions }
         });
-        let there = self.beside.as_ref().and_then(|beside| beside.view().assigned.clone());
-        Some(MigrationView {
-            id: record.id.clone(),
-            phase: record.phase.to_string(),
-            from: record.from.clone()?,
-            to: record.to.clone()?,
-            waits_for: waits_for(moving, [home, there.as_deref()]),
-            beside,
-        })
+        let secondary = self.secondary.as_ref().and_then(|secondary| secondary.view().assigned.clone());
+        let on = |cluster: &ClusterName| {
+            primary.into_iter().chain(secondary.as_deref()).find(|it| it.origin.cluster == *cluster)
+        };
+        let waits_for = match awaited {
+            Awaited::Nothing => MigrationWait::Nothing,
+            Awaited::Start(tag) => {
+                let is_ready =
+                    on(&view.to).zip(tag.as_ref()).is_some_and(|(client, tag)| client.has_started(tag));
+                if is_ready { MigrationWait::Nothing } else { MigrationWait::Target }
+            }
+            Awaited::Offsets(cluster, offsets) => {
+                let partitions = on(cluster).map(|client| client.drain_lag(offsets)).unwrap_or_default();
+                if partitions.is_empty() {
+                    MigrationWait::Nothing
+                } else {
+                    MigrationWait::Messages { partitions }
+                }
+            }
+        };
+        Some(MigrationView { waits_for, beside, ..view.clone() })
     }
 
-    /// Why the second client does not work, if it does not.
+    /// Returns the secondary's cluster and failure, if it has one.
     pub(super) fn failure(&self) -> Option<(ClusterName, String)> {
-        let beside = self.beside.as_ref()?.view();
-        Some((beside.cluster.clone(), beside.failure.clone()?))
-    }
-}
-
-fn waits_for(moving: &ActiveMigration, clients: [Option<&AssignedPartitions>; 2]) -> MigrationWait {
-    let (record, marks) = (&moving.record.value, moving.current_marks());
-    let on = |cluster: &Option<ClusterName>| {
-        clients.into_iter().flatten().find(|client| Some(&client.origin.cluster) == cluster.as_ref())
-    };
-    let behind = |cluster, marks: Option<&Vec<i64>>| {
-        let partitions =
-            on(cluster).zip(marks).map(|(client, marks)| client.drain_lag(marks)).unwrap_or_default();
-        if partitions.is_empty() { MigrationWait::Nothing } else { MigrationWait::Messages { partitions } }
-    };
-    match record.phase {
-        Phase::Prepare | Phase::Fence => {
-            let is_ready =
-                on(&record.to).zip(record.tag()).is_some_and(|(there, tag)| there.has_started(&tag));
-            if is_ready { MigrationWait::Nothing } else { MigrationWait::Target }
-        }
-        Phase::Drain => behind(&record.from, marks.map(|marks| &marks.drain_to)),
-        Phase::Closing => behind(&record.tail, marks.map(|marks| &marks.final_to)),
-        _ => MigrationWait::Nothing,
+        let secondary = self.secondary.as_ref()?.view();
+        Some((secondary.cluster.clone(), secondary.failure.clone()?))
     }
 }

@@ -1,26 +1,21 @@
-//! A subscription whose topic moves as a record in the registry says.
+//! Keeps a subscription's clients on the clusters that [`ConsumerCutover`] chooses.
 //!
-//! While it does, the subscription has two clients: one on the cluster that the group is on, its *home*, which the
-//! subscription's own thread drives, and a *companion* on the other cluster, on a thread of its own. The companion waits, and
-//! fetches nothing, until the group goes there; then the two change places, which takes no time that a group needs to form.
-//! What is left on the cluster that was home is handled by the companion from then on, until the move is over.
+//! The machine in `zms-core` makes every decision about clusters. This module feeds it routes, offsets and the state of the
+//! clients, and performs its effects:
 //!
-//! Everything follows from the last route that was read: where the clients are, whether they fetch, where they begin. What
-//! has to be said and written in the registry [`Part`] finds out.
+//! - [`CutoverDriver`] runs the machine and the primary client on the subscription's poll thread.
+//! - [`ClientDriver`] opens, polls, replaces and closes one client on the cluster that it is given.
+//! - `secondary` runs the second client of a migration on its own thread.
+//! - `probe` reads the group's offsets in the background.
+//!
+//! [`ConsumerCutover`]: zms_core::routing::cutover::ConsumerCutover
 
-mod companion;
-mod delay;
-pub(crate) mod driver;
-mod gaps;
-mod home;
-pub(super) mod itinerary;
-mod lookout;
-mod observer;
-mod part;
-mod place;
+mod client;
+mod drain_lag;
+mod driver;
+mod probe;
 mod route_feed;
-mod switch;
+mod secondary;
 
-pub(crate) use home::PrimaryConsumer;
-pub(crate) use part::Answering;
-pub(crate) use place::{arrival_on, begins_anew, left_before, place_on, start_after_copy};
+pub(crate) use client::ClientDriver;
+pub(crate) use driver::{CloseGuard, CutoverDriver, RegistrationHandle};

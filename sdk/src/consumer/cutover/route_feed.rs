@@ -3,15 +3,14 @@
 //! A `watch` channel keeps only its latest value, and the poll thread can block for seconds. It would miss a switch
 //! that is reverted in that time, although producers followed it. A task therefore queues each route as it arrives.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::VecDeque, sync::Arc};
 
+use parking_lot::Mutex;
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle};
-use zms_core::routing::route::GroupRoute;
-
-use super::itinerary::{is_migrating, same_cluster};
+use zms_core::routing::{
+    cutover::{is_migrating, same_cluster},
+    route::GroupRoute,
+};
 
 pub(crate) struct RouteFeed {
     queue: Arc<Mutex<RouteQueue>>,
@@ -31,7 +30,7 @@ impl RouteFeed {
         let shared = Arc::clone(&queue);
         let collect = async move {
             while receiver.changed().await.is_ok() {
-                shared.lock().unwrap_or_else(PoisonError::into_inner).collect();
+                shared.lock().collect();
             }
         };
         Self { queue, task: Handle::try_current().ok().map(|runtime| runtime.spawn(collect)) }
@@ -39,7 +38,7 @@ impl RouteFeed {
 
     /// Takes the oldest pending route.
     pub(crate) fn next(&self) -> Option<Arc<GroupRoute>> {
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue.lock();
         queue.collect();
         queue.routes.pop_front()
     }

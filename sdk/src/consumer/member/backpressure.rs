@@ -89,7 +89,7 @@ impl Member {
                     }
                 }
                 Err(error) => {
-                    debug!(cluster = %self.route.cluster.name, partition, offset, %error, "seek failed; tried again");
+                    debug!(cluster = %self.target.route.cluster.name, partition, offset, %error, "seek failed; tried again");
                     self.questions.fail(Instant::now());
                     return;
                 }

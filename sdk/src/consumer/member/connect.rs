@@ -11,7 +11,7 @@ use zms_core::{
     backoff::Backoff,
     consumer::assignor::{ASSIGNOR_PROPERTY, Negotiation},
     metadata::property::{Scope, screen},
-    routing::route::GroupRoute,
+    routing::{cutover::ClientTarget, route::GroupRoute},
 };
 
 use super::{
@@ -20,7 +20,6 @@ use super::{
 use crate::{
     consumer::{
         control::context::Context,
-        cutover::{arrival_on, place_on, start_after_copy},
         handler::delivery::Origin,
         options::{
             Options, max_poll_interval,
@@ -39,7 +38,7 @@ pub(crate) const RECONNECT_BACKOFF: Backoff =
 
 /// No client is open; one is to be.
 pub(crate) struct Connecting {
-    pub(crate) target: Arc<GroupRoute>,
+    pub(crate) target: ClientTarget,
     /// The member comes from another cluster.
     pub(crate) moved: bool,
     /// A client was open on this very cluster before, and has not finished there.
@@ -66,7 +65,7 @@ pub(crate) struct OpenedClient {
 
 impl Connecting {
     /// Begins on a cluster.
-    pub(crate) fn towards(target: Arc<GroupRoute>, moved: bool) -> Self {
+    pub(crate) fn towards(target: ClientTarget, moved: bool) -> Self {
         let now = Instant::now();
         Self {
             target,
@@ -83,7 +82,7 @@ impl Connecting {
     }
 
     /// Another target, at once.
-    pub(crate) fn redirected(self, target: Arc<GroupRoute>) -> Self {
+    pub(crate) fn redirected(self, target: ClientTarget) -> Self {
         Self { target, failures: 0, not_before: Instant::now(), ..self }
     }
 
@@ -100,7 +99,7 @@ impl Connecting {
         options: &Options,
         context: &Context,
     ) -> Result<OpenedClient, String> {
-        let route = &self.target;
+        let route = &self.target.route;
         let told = &options.mode;
         let mode = Mode::of(told, route)?;
         let origin = Arc::new(Origin {
@@ -109,7 +108,7 @@ impl Connecting {
             topic: route.topic.clone(),
         });
         let elsewhere = told.has_offsets_only_elsewhere(&route.cluster.name);
-        let arrival = arrival_on(route);
+        let arrival = self.target.arrival_offsets();
         if elsewhere && !self.moved && arrival.is_empty() {
             warn!(topic = %route.topic, cluster = %route.cluster.name,
                   "start_at has positions on other clusters only: the topic has moved here; beginning at its oldest message");
@@ -119,8 +118,8 @@ impl Connecting {
         let arrival = self.inherited_offsets.clone().unwrap_or(arrival);
         let arrives_alone = self.moved && !self.resumes && matches!(mode, Mode::ManualAssign(_));
         let policy = StartOffsetPolicy {
-            migration: place_on(route).start,
-            after_copy: start_after_copy(route).filter(|_| arrives_alone),
+            migration: self.target.placement.start.clone(),
+            after_copy: self.target.start_after_copy().filter(|_| arrives_alone),
             consume_from,
             arrival: moved.then_some(arrival),
             explicit: told.start_at.get(route.cluster.name.as_str()).cloned().unwrap_or_default(),

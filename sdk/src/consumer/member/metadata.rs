@@ -5,7 +5,6 @@
 use std::time::Instant;
 
 use tracing::debug;
-use zms_core::migration::{Mode, Phase};
 
 use super::{Member, QUESTION_LIMIT};
 use crate::consumer::partition::timer::Timer;
@@ -25,21 +24,12 @@ impl MetadataRefresh {
 }
 
 impl Member {
-    /// Refreshes the source's metadata once in `prepare`, and any cluster's while the offsets name an unknown partition.
+    /// Refreshes the metadata once if the target asks for it, and for as long as the target expects unknown partitions.
     pub(super) fn refresh_metadata(&mut self) {
-        let Some(moving) = self.route.moving.as_ref().filter(|moving| moving.record.value.is_running())
-        else {
-            return;
-        };
-        let record = &moving.record.value;
-        let cutover = moving.current_marks().map_or(0, |marks| marks.drain_to.len());
-        let needed = cutover.max(self.place.marks.as_ref().map_or(0, Vec::len));
+        let Some((id, needed)) = self.target.expected_partitions() else { return };
         let known = self.metadata.partitions.max(self.assigned.states().len());
-        let prepares = record.phase == Phase::Prepare
-            && record.mode != Mode::Forced
-            && self.place.handled
-            && self.metadata.migration != record.id;
-        let is_wanted = prepares || needed > known;
+        let is_wanted =
+            needed > known || (self.target.wants_metadata_refresh() && self.metadata.migration != id);
         if !is_wanted || !self.metadata.retry.is_due(Instant::now()) || self.failure().is_some() {
             return;
         }
@@ -53,7 +43,7 @@ impl Member {
         match refreshed {
             Ok(partitions) if partitions >= needed => {
                 let retry = Timer::new(Instant::now());
-                self.metadata = MetadataRefresh { migration: record.id.clone(), partitions, retry };
+                self.metadata = MetadataRefresh { migration: id.to_owned(), partitions, retry };
             }
             outcome => {
                 debug!(?outcome, needed, "cannot refresh the topic's partitions; retrying");

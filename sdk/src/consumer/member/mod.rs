@@ -19,14 +19,13 @@ use std::{
 
 use crossbeam_channel::TryRecvError;
 use tracing::{debug, info, warn};
-use zms_core::{consumer::backpressure::Watermarks, migration::ClusterPlacement, routing::route::GroupRoute};
+use zms_core::{consumer::backpressure::Watermarks, routing::cutover::ClientTarget};
 
 use self::{
     connect::OpenedClient,
     start_offset_lookup::{LookupClientFactory, StartOffsetLookup},
 };
 use super::{
-    cutover::place_on,
     options::MemberLimits,
     partition::{
         assigned::AssignedPartitions,
@@ -61,9 +60,7 @@ const LAST_CHANCE: Duration = Duration::from_secs(2);
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Member {
-    pub(crate) route: Arc<GroupRoute>,
-    /// What it has to do on its cluster.
-    pub(crate) place: ClusterPlacement,
+    pub(crate) target: ClientTarget,
     /// It came from another cluster.
     pub(crate) moved: bool,
     pub(crate) assigned: Arc<AssignedPartitions>,
@@ -92,15 +89,15 @@ pub(crate) struct Member {
 
 impl Member {
     pub(crate) fn new(
-        (route, moved): (Arc<GroupRoute>, bool),
+        target: ClientTarget,
+        moved: bool,
         OpenedClient { client, assigned, lookup_clients }: OpenedClient,
         pool: Pool,
         limits: MemberLimits,
     ) -> Self {
         let now = Instant::now();
         Self {
-            place: place_on(&route),
-            route,
+            target,
             moved,
             assigned,
             pool,
@@ -122,11 +119,10 @@ impl Member {
         }
     }
 
-    /// Another route that the same client serves.
-    pub(crate) fn follow(&mut self, route: Arc<GroupRoute>) {
-        self.place = place_on(&route);
-        self.assigned.set_start_rule(self.place.start.clone());
-        self.route = route;
+    /// Applies a new route and placement that need no new client.
+    pub(crate) fn follow(&mut self, target: ClientTarget) {
+        self.assigned.set_start_rule(target.placement.start.clone());
+        self.target = target;
     }
 
     /// What the client reports now, if it reports errors, and since when.
@@ -225,7 +221,7 @@ impl Member {
             }
             self.assigned.stop_all();
         };
-        warn!(group = %self.route.group, cluster = %self.route.cluster.name, %error,
+        warn!(group = %self.target.route.group, cluster = %self.target.route.cluster.name, %error,
               "last commit failed; what was done since the one before will be handled again");
     }
 
@@ -248,7 +244,7 @@ impl Member {
     }
 
     fn note(&mut self, polled: Result<(), EngineError>) -> Result<(), EngineError> {
-        let (group, cluster) = (&self.route.group, &self.route.cluster.name);
+        let (group, cluster) = (&self.target.route.group, &self.target.route.cluster.name);
         if let Err(error) = &polled {
             if error.is_assignor_mismatch() {
                 self.rejected_at = Some(self.assigned.revision());
@@ -282,7 +278,7 @@ impl Member {
             Ok(()) => {
                 self.recovery.succeed(now);
                 if let Some((error, count)) = self.polls.end() {
-                    let (group, cluster) = (&self.route.group, &self.route.cluster.name);
+                    let (group, cluster) = (&self.target.route.group, &self.target.route.cluster.name);
                     info!(%group, %cluster, %error, count, "client works again");
                 }
             }
@@ -296,7 +292,7 @@ impl Member {
     /// Whether the topic is there and, if that was refused, the group is open to this client.
     fn ask(&self) -> Result<(), EngineError> {
         if self.client.partitions(QUESTION_LIMIT)? == 0 {
-            let reason = format!("topic {} does not exist on this cluster", self.route.topic);
+            let reason = format!("topic {} does not exist on this cluster", self.target.route.topic);
             return Err(EngineError { kind: FailureKind::UnknownTopic, reason });
         }
         match self.polls.present() {

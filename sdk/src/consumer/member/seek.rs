@@ -27,7 +27,7 @@ impl Member {
     }
 
     fn try_seek(&mut self, partition: i32, to: SeekTo, directive: PollDirective) -> Result<i64, SeekError> {
-        let group = || self.route.group.clone();
+        let group = || self.target.route.group.clone();
         let not_held = || SeekError::NotHeld { group: group(), partition };
         if !self.assigned.states().contains_key(&partition) {
             return Err(not_held());
@@ -40,7 +40,7 @@ impl Member {
         if !self.assigned.restart(partition, offset) {
             return Err(not_held());
         }
-        info!(group = %self.route.group, cluster = %self.route.cluster.name, topic = %self.route.topic, partition, offset,
+        info!(group = %self.target.route.group, cluster = %self.target.route.cluster.name, topic = %self.target.route.topic, partition, offset,
               "handling goes on elsewhere, as ordered");
         self.settle(directive);
         Ok(offset)

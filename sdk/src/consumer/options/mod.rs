@@ -16,6 +16,7 @@ use std::{
 };
 
 use zms_core::consumer::{backpressure::Load, rate::Rate};
+use zms_core::routing::cutover::DrainTimeouts;
 
 use self::{mode::ModeOptions, ordering::Ordering};
 use super::handler::{dead_letter::DeadLetterSink, retry_policy::RetryPolicy};
@@ -74,15 +75,6 @@ pub(crate) struct MemberLimits {
     pub(crate) batch: usize,
     pub(crate) ahead: usize,
     pub(crate) commit_interval: Duration,
-}
-
-/// When a manual switch stops waiting for the old cluster to drain.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct DrainTimeouts {
-    /// How long the group may make no progress.
-    pub(crate) stalled: Duration,
-    /// How long the cluster may be unreachable.
-    pub(crate) unreachable: Duration,
 }
 
 impl fmt::Debug for Options {

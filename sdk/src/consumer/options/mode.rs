@@ -164,8 +164,36 @@ impl AssignmentStrategy {
 
 #[cfg(test)]
 mod tests {
+    use zms_core::{
+        metadata::{ChangeId, ClusterSpec, SecretsMark, name::TopicName},
+        routing::route::Source,
+    };
+
     use super::*;
-    use crate::consumer::cutover::itinerary::tests::route;
+
+    fn route() -> GroupRoute {
+        let cluster = ClusterSpec {
+            name: ClusterName::new("a").unwrap(),
+            bootstrap: "h:1".to_owned(),
+            kafka_id: None,
+            properties: BTreeMap::new(),
+            secrets: SecretsMark::default(),
+            changed: ChangeId(1),
+        };
+        GroupRoute {
+            group: GroupName::new("billing").unwrap(),
+            topic: TopicName::new("orders").unwrap(),
+            cluster: cluster.into(),
+            consume_from: ConsumeFrom::Earliest,
+            broadcast: false,
+            suspended: false,
+            consumer: BTreeMap::new(),
+            moving: None,
+            session: None,
+            changed: ChangeId(1),
+            source: Source::Registry,
+        }
+    }
 
     fn options_with(change: impl FnOnce(&mut ModeOptions)) -> ModeOptions {
         let mut options = ModeOptions::default();
@@ -175,7 +203,7 @@ mod tests {
 
     #[test]
     fn the_registry_or_the_application_can_select_broadcast() {
-        let mut route = GroupRoute::clone(&route("a", None, "h:1"));
+        let mut route = route();
         assert_eq!(Mode::of(&ModeOptions::default(), &route), Ok(Mode::Member));
         let broadcast = |positions| Mode::ManualAssign(ManualAssign { partitions: None, positions });
         assert_eq!(Mode::of(&options_with(|o| o.broadcast = true), &route), Ok(broadcast(None)));
@@ -188,7 +216,7 @@ mod tests {
 
     #[test]
     fn conflicting_options_are_rejected() {
-        let route = route("a", None, "h:1");
+        let route = route();
         let refused = |change: fn(&mut ModeOptions)| options_with(change).check(&route).unwrap_err();
         assert!(refused(|o| o.partitions = Some([0].into())).contains("standalone"));
         assert!(refused(|o| (o.standalone, o.broadcast) = (true, true)).contains("broadcast"));

@@ -205,11 +205,6 @@ impl AssignedPartitions {
         }
     }
 
-    /// Like [`has_committed`](Self::has_committed), but all partitions in `targets` must be assigned.
-    pub(crate) fn has_committed_all(&self, targets: &[i64]) -> bool {
-        !targets.is_empty() && self.states().len() >= targets.len() && self.has_committed(targets)
-    }
-
     /// Returns and clears the flag that [`request_purge`](Self::request_purge) sets.
     pub(crate) fn take_purge_request(&self) -> bool {
         self.needs_purge.swap(false, Relaxed)

@@ -1,27 +1,26 @@
-//! Where a member begins on the target.
+//! The start offsets of a group on the target of a migration.
 
 use crate::consumer::commit_metadata::StartTag;
 
-/// Where a member begins on the cluster that its topic moves to: for each partition there, the greater of the group's
-/// own committed position and the start that the move has fixed.
+/// Determines where a member starts on the target: at the group's committed offset or the migration's start offset,
+/// whichever is greater.
 ///
-/// Applied at *every* assignment of the target while the move runs, before anything is handled. The position found is
-/// committed at once, with [`tag`](Self::tag) in its metadata
-/// ([`CommitMetadata::start`](crate::consumer::commit_metadata::CommitMetadata::start)), so that a later member finds it, and so that one from a move
-/// that was aborted can be told.
+/// The rule applies at every assignment of the target while the migration runs. The member commits the result at once, with
+/// [`tag`](Self::tag) in the [metadata](crate::consumer::commit_metadata::CommitMetadata::start). Later members then find
+/// it, and can recognize it if the migration is aborted.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct StartRule {
-    /// The move.
+    /// Identifies the migration.
     pub tag: StartTag,
-    /// The start that the move has fixed, for each partition.
+    /// The migration's start offset for each partition.
     pub start_at: Vec<i64>,
-    /// Earlier moves that were aborted: a commit with the tag of one of them counts as none.
+    /// The ids of earlier, aborted migrations. Commits with their tags are ignored.
     pub aborted: Vec<String>,
 }
 
 impl StartRule {
-    /// The position in `partition`, when `committed` is what the group has there, with its tag if it has one. A
-    /// partition that did not exist when the move was created begins at its beginning.
+    /// Returns the start offset of `partition`, given the group's committed offset and its tag. A partition that was
+    /// added after the migration began starts at 0.
     pub fn position(&self, partition: usize, committed: Option<(i64, Option<&StartTag>)>) -> i64 {
         let start = self.start_at.get(partition).copied().unwrap_or(0);
         match committed {
@@ -30,7 +29,7 @@ impl StartRule {
         }
     }
 
-    /// Whether a commit with this tag counts as none.
+    /// Returns whether a commit with this tag is ignored.
     pub fn voids(&self, tag: &StartTag) -> bool {
         self.aborted.iter().any(|id| id == tag.as_str())
     }
@@ -41,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_position_is_the_greater_of_commit_and_start_unless_an_aborted_move_made_the_commit() {
+    fn starts_at_the_greater_offset_and_ignores_commits_of_aborted_migrations() {
         let tag = |text| StartTag::new(text).unwrap();
         let rule = StartRule { tag: tag("m2"), start_at: vec![5, 0], aborted: vec!["m1".to_owned()] };
         assert_eq!(rule.position(0, None), 5);

@@ -5,10 +5,7 @@ use super::{
     context::{Decision, MigratingGroup, StepContext},
     memory::Memory,
 };
-use crate::migration::{
-    AckPhase, GroupState, Phase,
-    member::{GroupMoves, group_moves},
-};
+use crate::migration::{AckPhase, GroupState, Phase, member::switch_group};
 
 impl StepContext<'_> {
     pub(super) fn drain(&self, memory: &mut Memory) -> Decision {
@@ -89,8 +86,9 @@ impl StepContext<'_> {
 
     /// Returns the write that points the group at the target.
     pub(super) fn switch_write(&self, group: MigratingGroup<'_>, state: GroupState) -> Decision {
-        let moves = GroupMoves { record: self.record, part: group.record, state };
-        group_moves(group.name, group.node, moves).map(Step::Commit).ok_or_else(|| Step::Wait(Vec::new()))
+        switch_group(group.name, group.node, self.record, group.record, state)
+            .map(Step::Commit)
+            .ok_or_else(|| Step::Wait(Vec::new()))
     }
 
     fn about_to_switch(&self, group: MigratingGroup<'_>) -> Blocker {

@@ -87,6 +87,10 @@ pub(crate) enum Safeguard {
     CutTimeout,
     /// A history copy is abandoned after the hold limit when the source cannot be reopened.
     FinalCopyTimeout,
+    /// In a manual switch, a consumer stays on the old cluster until its group has no lag there.
+    DrainBeforeSwitch,
+    /// A consumer visits the target of a reverted manual switch.
+    Detour,
 }
 
 /// Returns `true` if a test has disabled the rule, which never happens in this build.

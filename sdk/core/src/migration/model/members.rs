@@ -1,26 +1,34 @@
-//! Members of the group: each a [`ConsumerParticipant`] with a driver around it, or a Java client that only follows the group's
-//! node.
+//! Group members: an SDK consumer runs [`ConsumerCutover`], and a Java consumer only follows the group's entry.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use super::{
     copy::CopyScenario,
     nodes::{GROUP, MARKS, PART, RECORD},
     producers::Status,
     scenario::Scenario,
-    state::{A, B, GAP, OLD, RecordRead, State, cluster, group_name, index},
+    state::{A, B, Broker, GAP, OLD, RecordRead, State, cluster, group_name, index, topic_name},
 };
-use crate::migration::{
-    ConsumerParticipant, GroupView, MemberEffect, Membership, Phase, Record, Safeguard, StartRule, Versioned,
-    Write, registration::RegistrationData, without,
+use crate::{
+    consumer::commit_metadata::StartTag,
+    metadata::{ChangeId, ClusterSpec, SecretsMark, name::ClusterName},
+    migration::{
+        ActiveMigration, ClusterPlacement, ConsumerParticipant, Membership, Phase, Record, Safeguard,
+        StartRule, Versioned, Write, registration::RegistrationData, without,
+    },
+    routing::{
+        cutover::{
+            ClientProgress, ClientTarget, ConsumerCutover, CutoverEffect, CutoverStatus, DrainCondition,
+            DrainTimeouts, GroupOffsets, OffsetsQuery, PartitionOffsets,
+        },
+        resolve::group_target,
+        route::{GroupRoute, Source},
+    },
 };
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Joined {
-    pub(super) handled: bool,
-    start: Option<StartRule>,
-    marks: Option<Vec<i64>>,
-}
+/// Time stands still at zero, except in the step in which a drain times out.
+const NOW: Duration = Duration::ZERO;
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 type Seen = [Option<i32>; 4];
 
@@ -28,12 +36,19 @@ type Seen = [Option<i32>; 4];
 pub(super) struct Member {
     pub(super) java: bool,
     pub(super) status: Status,
-    part: ConsumerParticipant,
+    /// `None` for a Java consumer, and before the first route.
+    cutover: Option<ConsumerCutover>,
+    /// The cluster of the primary client.
+    primary: usize,
+    /// Whether a member that starts at the latest offset has come from another cluster.
+    has_switched: bool,
+    /// Offsets that a probe has read and the machine has not received yet.
+    reading: Option<(OffsetsQuery, Vec<GroupOffsets>)>,
     session: u64,
     pub(super) registered: Option<RegistrationData>,
     seen: Seen,
     half_read: Option<RecordRead>,
-    pub(super) joined: [Option<Joined>; 2],
+    pub(super) joined: [Option<ClusterPlacement>; 2],
     pub(super) pending: Option<Write>,
 }
 
@@ -42,7 +57,10 @@ impl Member {
         Self {
             java,
             status: Status::Off,
-            part: ConsumerParticipant::new(group_name(), Membership::Shared),
+            cutover: None,
+            primary: A,
+            has_switched: false,
+            reading: None,
             session: 0,
             registered: None,
             seen: [None; 4],
@@ -56,8 +74,51 @@ impl Member {
         matches!(self.status, Status::Registered | Status::Running) && self.registered.is_some()
     }
 
+    pub(super) fn has_read_group(&self, state: &State) -> bool {
+        self.cutover.as_ref().is_some_and(|cutover| index(&cutover.route().cluster.name) == state.group_on())
+    }
+
+    pub(super) fn is_switching(&self) -> bool {
+        self.cutover.as_ref().is_some_and(ConsumerCutover::is_switching)
+    }
+
+    fn register(&mut self) {
+        self.registered = Some(ConsumerParticipant::new(group_name(), Membership::Shared).data(self.session));
+    }
+
+    fn machine(&mut self) -> &mut ConsumerCutover {
+        self.cutover.as_mut().expect("an SDK member that has read a route")
+    }
+
     fn runs(&self) -> bool {
         matches!(self.status, Status::Running | Status::Lost)
+    }
+}
+
+/// A member's client on one cluster.
+struct Client<'a> {
+    who: usize,
+    placement: &'a ClusterPlacement,
+    broker: &'a Broker,
+}
+
+impl ClientProgress for Client<'_> {
+    fn cluster(&self) -> &ClusterName {
+        &self.placement.cluster
+    }
+
+    /// The model commits start offsets in the step that assigns a partition.
+    fn has_started(&self, tag: &StartTag) -> bool {
+        self.placement.start.as_ref().is_some_and(|start| start.tag == *tag)
+    }
+
+    fn has_committed(&self, offsets: &[i64]) -> bool {
+        let mut partitions = self.broker.owners.iter().zip(self.broker.committed()).zip(offsets);
+        partitions.all(|((owner, committed), offset)| *owner != Some(self.who) || committed >= Some(*offset))
+    }
+
+    fn partition_count(&self) -> usize {
+        self.broker.owners.iter().filter(|owner| **owner == Some(self.who)).count()
     }
 }
 
@@ -72,8 +133,12 @@ pub(super) enum Does {
     Commits(usize, usize),
     /// Commits a mark, having got there.
     Marks(usize, usize),
-    /// Reads the group's positions.
-    Looks,
+    /// Reads the offsets for one of the machine's queries.
+    Probes(usize),
+    /// Passes an earlier reading to the machine.
+    ReceivesOffsets,
+    /// Waits for one of the machine's queries until the drain times out.
+    TimesOut(usize),
     Writes,
     LosesSession,
     Crashes,
@@ -94,7 +159,7 @@ impl Scenario {
                     if member.seen != state.group_seen(member.java) || member.half_read.is_some() {
                         self.member_may_read(member, &mut may);
                     }
-                    self.running_member_may(state, member, &mut may);
+                    Self::running_member_may(state, who, &mut may);
                 }
                 Status::Gone => {}
             }
@@ -108,14 +173,26 @@ impl Scenario {
         may(if member.java || !self.members_read_in_halves { Does::Reads } else { Does::ReadsHalf });
     }
 
-    fn running_member_may(&self, state: &State, member: &Member, may: &mut impl FnMut(Does)) {
-        let _ = self;
-        if let Some(watch) = member.part.watch().filter(|_| member.pending.is_none()) {
-            let from = state.brokers[index(&watch.from)].committed();
-            let to = state.brokers[index(&watch.to)].committed();
-            if !member.part.clone().committed(&watch, &from, &to).is_empty() {
-                may(Does::Looks);
+    fn running_member_may(state: &State, who: usize, may: &mut impl FnMut(Does)) {
+        let member = &state.members[who];
+        for (number, query) in state.queries(who).iter().enumerate() {
+            let at = index(&query.clusters[0].name);
+            let broker = &state.brokers[at];
+            let is_manual = matches!(query.condition, DrainCondition::StableLogEnd { .. });
+            let is_dead = is_manual && state.down && at == A;
+            if !is_dead && member.reading.is_none() {
+                may(Does::Probes(number));
             }
+            // A timeout abandons records by design, so it is modelled only where the group cannot make progress.
+            let next = |partition: usize| broker.committed()[partition].unwrap_or(0);
+            let has_records = (0..broker.logs.len()).any(|it| broker.remains(it, next(it), i64::MAX));
+            let has_lag = broker.ends().iter().enumerate().any(|(it, end)| next(it) < *end);
+            if is_dead || (is_manual && has_lag && !has_records) {
+                may(Does::TimesOut(number));
+            }
+        }
+        if member.reading.is_some() {
+            may(Does::ReceivesOffsets);
         }
         if member.pending.is_some() {
             may(Does::Writes);
@@ -166,7 +243,7 @@ impl Scenario {
             Does::Registers => {
                 let member = &mut state.members[who];
                 member.session += 1;
-                member.registered = Some(member.part.data(member.session));
+                member.register();
                 member.status = Status::Registered;
             }
             Does::Reads => {
@@ -184,19 +261,29 @@ impl Scenario {
                 let mark = joined.and_then(|joined| joined.marks.as_ref()?.get(*partition).copied());
                 state.brokers[*at].commits[*partition] = mark.map(|mark| (mark, None));
             }
-            Does::Looks => {
-                let member = &mut state.members[who];
-                let watch = member.part.watch().expect("something to watch");
-                let from = state.brokers[index(&watch.from)].committed();
-                let to = state.brokers[index(&watch.to)].committed();
-                let effects = member.part.committed(&watch, &from, &to);
-                self.member_effects(state, who, effects);
+            Does::Probes(number) => {
+                let query = state.queries(who).swap_remove(*number);
+                let offsets = state.group_offsets(&query);
+                state.members[who].reading = Some((query, offsets));
+                // A delay matters only where logs grow and drains restart; a committed offset never decreases.
+                if self.budgets.switches == 0 {
+                    self.receive_offsets(state, who);
+                }
+            }
+            Does::ReceivesOffsets => self.receive_offsets(state, who),
+            Does::TimesOut(number) => {
+                let query = state.queries(who).swap_remove(*number);
+                let is_dead = state.down && index(&query.clusters[0].name) == A;
+                let offsets = (!is_dead).then(|| state.group_offsets(&query));
+                for now in [NOW, TIMEOUT] {
+                    state.members[who].machine().handle_offsets(now, &query, offsets.as_deref());
+                }
+                self.run_machine(state, who);
             }
             Does::Writes => {
                 let write = state.members[who].pending.take().expect("a write");
-                let written = state.commit(&write);
-                let effects = state.members[who].part.wrote(written);
-                self.member_effects(state, who, effects);
+                state.commit(&write);
+                state.members[who].machine().handle_write_finished();
             }
             Does::LosesSession => {
                 state.budgets.member_losses -= 1;
@@ -204,7 +291,10 @@ impl Scenario {
                 // A Java consumer keeps watching its entry.
                 member.status = if member.java { Status::Running } else { Status::Lost };
                 member.registered = None;
-                (member.half_read, member.pending) = (None, None);
+                member.half_read = None;
+                if member.pending.take().is_some() {
+                    member.machine().handle_write_finished();
+                }
             }
             Does::Crashes => {
                 state.budgets.member_crashes -= 1;
@@ -244,16 +334,39 @@ impl Scenario {
             return self.follow(state, who, on);
         }
         member.seen[0] = record.as_ref().map(|record| record.version);
-        let view = GroupView {
+        let at = index(&group_target(record.as_ref().map(|record| &record.value), &node.value, &[]).cluster);
+        let route = Arc::new(GroupRoute {
+            group: group_name(),
+            topic: topic_name(),
+            cluster: cluster_spec(at),
+            consume_from: node.value.consume_from,
+            broadcast: false,
+            suspended: false,
+            consumer: BTreeMap::new(),
+            moving: record.map(|record| {
+                Arc::new(ActiveMigration {
+                    record: Versioned::clone(&record),
+                    marks: marks.map(|marks| marks.value.clone()),
+                    history: None,
+                    part: part.as_deref().cloned(),
+                    node: Some(Versioned::clone(&node)),
+                    specs: [A, B].map(cluster_spec).into(),
+                })
+            }),
             session: Some(member.session),
-            record,
-            marks: marks.map(|marks| Arc::new(marks.value.clone())),
-            part,
-            node,
-            cluster: cluster(on),
-        };
-        let effects = member.part.adopt(view);
-        self.member_effects(state, who, effects);
+            changed: ChangeId::default(),
+            source: Source::Registry,
+        });
+        if let Some(cutover) = &mut member.cutover {
+            cutover.handle_route(route, Membership::Shared);
+        } else {
+            let timeouts = DrainTimeouts { stalled: TIMEOUT, unreachable: TIMEOUT };
+            let cutover =
+                member.cutover.insert(ConsumerCutover::new(route, Membership::Shared, timeouts, &[]));
+            let primary = cutover.primary().clone();
+            self.open_primary(state, who, primary);
+        }
+        self.run_machine(state, who);
     }
 
     /// A Java client is where the group's node says.
@@ -262,12 +375,10 @@ impl Scenario {
         if state.members[who].joined[other].is_some() {
             self.release(state, who, (other, true));
             // Every restart registers the consumer again.
-            let member = &mut state.members[who];
-            member.registered = Some(member.part.data(member.session));
+            state.members[who].register();
         }
         if state.members[who].joined[on].is_none() {
-            state.members[who].joined[on] = Some(Joined { handled: true, start: None, marks: None });
-            self.take_free(state, who, on);
+            self.join(state, who, ClusterPlacement::active(cluster(on)));
         }
     }
 
@@ -278,64 +389,78 @@ impl Scenario {
         }
     }
 
-    fn member_effects(&self, state: &mut State, who: usize, effects: Vec<MemberEffect>) {
-        for effect in effects {
+    fn receive_offsets(&self, state: &mut State, who: usize) {
+        let (query, offsets) = state.members[who].reading.take().expect("a reading");
+        state.members[who].machine().handle_offsets(NOW, &query, Some(&offsets));
+        self.run_machine(state, who);
+    }
+
+    /// Performs the machine's effects in the order of the SDK's poll loop.
+    fn run_machine(&self, state: &mut State, who: usize) {
+        self.perform_effects(state, who);
+        state.members[who].machine().poll(NOW, CutoverStatus::default());
+        self.perform_effects(state, who);
+        let mut cutover = state.members[who].cutover.take().expect("an SDK member");
+        cutover.handle_progress(state.clients(who).each_ref().map(Option::as_ref));
+        state.members[who].cutover = Some(cutover);
+        self.perform_effects(state, who);
+    }
+
+    fn perform_effects(&self, state: &mut State, who: usize) {
+        while let Some(effect) = state.members[who].machine().next_effect() {
+            let member = &mut state.members[who];
+            let primary = member.primary;
             match effect {
-                MemberEffect::Join { cluster, start } => self.join(state, who, (index(&cluster), start)),
-                MemberEffect::Handle { cluster } => {
-                    if let Some(joined) = &mut state.members[who].joined[index(&cluster)] {
-                        joined.handled = true;
+                CutoverEffect::UpdatePrimary { target, rejoin }
+                | CutoverEffect::UpdateSecondary { target, rejoin } => {
+                    let at = index(target.cluster());
+                    if rejoin && at == primary {
+                        member.machine().handle_connection(false);
+                    }
+                    if rejoin {
+                        self.release(state, who, (at, true));
+                    }
+                    self.join(state, who, target.placement);
+                }
+                CutoverEffect::RestartPrimary(target) => {
+                    self.release(state, who, (primary, true));
+                    self.open_primary(state, who, target);
+                }
+                CutoverEffect::SwitchPrimary { target, .. } => {
+                    member.has_switched = self.latest;
+                    self.release(state, who, (primary, true));
+                    self.open_primary(state, who, target);
+                }
+                CutoverEffect::Promote(target) => {
+                    member.has_switched = self.latest;
+                    self.open_primary(state, who, target);
+                }
+                CutoverEffect::OpenSecondary(target) => self.join(state, who, target.placement),
+                CutoverEffect::CloseSecondary => self.release(state, who, (1 - primary, true)),
+                CutoverEffect::Acknowledge { session, data } => {
+                    if member.has_session() && session == member.session {
+                        member.registered = Some(data);
                     }
                 }
-                MemberEffect::Pause { cluster } => {
-                    if let Some(joined) = &mut state.members[who].joined[index(&cluster)] {
-                        joined.handled = false;
-                    }
-                }
-                MemberEffect::CommitMarks { cluster, upto } => {
-                    if let Some(joined) = &mut state.members[who].joined[index(&cluster)] {
-                        joined.marks = upto;
-                    }
-                }
-                MemberEffect::Leave { cluster } => self.release(state, who, (index(&cluster), true)),
-                MemberEffect::Acknowledge => {
-                    let member = &mut state.members[who];
-                    if member.has_session() {
-                        member.registered = Some(member.part.data(member.session));
-                    }
-                }
-                MemberEffect::Write(write) => state.members[who].pending = Some(write),
-                MemberEffect::HoldAll { .. } | MemberEffect::ReadAgain => {}
+                CutoverEffect::Write(write) => member.pending = Some(write),
+                CutoverEffect::ReportSwitchPending(_)
+                | CutoverEffect::ReportDetour { .. }
+                | CutoverEffect::ReportAbandoned { .. } => {}
             }
         }
-        self.say_joined(state, who);
+        state.members[who].machine().handle_connection(true);
     }
 
-    fn say_joined(&self, state: &mut State, who: usize) {
-        for at in [A, B] {
-            let Some(Joined { handled: false, start: Some(start), .. }) = &state.members[who].joined[at]
-            else {
-                continue;
-            };
-            let id = start.tag.as_str().to_owned();
-            let effects = state.members[who].part.joined(&id);
-            if !effects.is_empty() {
-                self.member_effects(state, who, effects);
-            }
-        }
+    fn open_primary(&self, state: &mut State, who: usize, target: ClientTarget) {
+        state.members[who].primary = index(target.cluster());
+        self.join(state, who, target.placement);
     }
 
-    fn join(&self, state: &mut State, who: usize, (at, start): (usize, Option<StartRule>)) {
-        // A consumer that has missed the start offsets opens a new client.
-        let rule = state.members[who].joined[at].as_ref().and_then(|joined| joined.start.as_ref());
-        if start.is_none() && rule.is_some_and(StartRule::is_pending) {
-            self.release(state, who, (at, false));
-        }
-        // It is nobody's to commit any more for a group that is empty there.
-        let joined = &mut state.members[who].joined[at];
-        match joined {
-            Some(joined) => joined.start = start,
-            None => *joined = Some(Joined { handled: false, start, marks: None }),
+    /// Joins the group on a cluster, or changes the placement of a client that has joined.
+    fn join(&self, state: &mut State, who: usize, placement: ClusterPlacement) {
+        let (at, start) = (index(&placement.cluster), placement.start.clone());
+        if state.members[who].joined[at].replace(placement).is_some_and(|before| before.start == start) {
+            return;
         }
         for partition in 0..state.brokers[at].logs.len() {
             if state.brokers[at].owners[partition] == Some(who) {
@@ -348,7 +473,7 @@ impl Scenario {
     /// On what is assigned already the rule can only lead on.
     fn apply_rule(&self, state: &mut State, who: usize, (at, partition): (usize, usize)) {
         let _ = self;
-        let Some(Joined { start: Some(rule), .. }) = &state.members[who].joined[at] else { return };
+        let Some(ClusterPlacement { start: Some(rule), .. }) = &state.members[who].joined[at] else { return };
         if rule.is_pending() {
             return;
         }
@@ -375,7 +500,7 @@ impl Scenario {
     fn assign(&self, state: &mut State, who: usize, (at, partition): (usize, usize)) {
         let member = &state.members[who];
         let rule = member.joined[at].as_ref().and_then(|joined| joined.start.clone());
-        let java = member.java;
+        let (java, has_switched) = (member.java, member.has_switched);
         let broker = &mut state.brokers[at];
         broker.owners[partition] = Some(who);
         if rule.as_ref().is_some_and(StartRule::is_pending) {
@@ -387,8 +512,10 @@ impl Scenario {
                 rule.position(partition, committed.as_ref().map(|(offset, tag)| (*offset, tag.as_ref())))
             }
             (None, Some((offset, _))) => *offset,
-            // ZMS's Java client goes to the very beginning even where it should not.
-            (None, None) if self.latest && !java => i64::try_from(broker.high[partition]).unwrap(),
+            // ZMS's Java client ignores `latest` here, and so does a member that comes from another cluster.
+            (None, None) if self.latest && !java && !has_switched => {
+                i64::try_from(broker.high[partition]).unwrap()
+            }
             (None, None) => 0,
         };
         broker.at[partition] = usize::try_from(position).unwrap();
@@ -487,6 +614,29 @@ impl Scenario {
 }
 
 impl State {
+    fn clients(&self, who: usize) -> [Option<Client<'_>>; 2] {
+        [A, B].map(|at| {
+            Some(Client { who, placement: self.members[who].joined[at].as_ref()?, broker: &self.brokers[at] })
+        })
+    }
+
+    fn queries(&self, who: usize) -> Vec<OffsetsQuery> {
+        let Some(cutover) = &self.members[who].cutover else { return Vec::new() };
+        cutover.queries(self.clients(who).each_ref().map(Option::as_ref))
+    }
+
+    fn group_offsets(&self, query: &OffsetsQuery) -> Vec<GroupOffsets> {
+        let read = |broker: &Broker| {
+            let partitions = broker.commits.iter().zip(broker.ends()).map(|(commit, end)| PartitionOffsets {
+                committed: commit.as_ref().map(|(offset, _)| *offset),
+                tag: commit.as_ref().and_then(|(_, tag)| tag.clone()),
+                log: Some(0..end),
+            });
+            (0..).zip(partitions).collect()
+        };
+        query.clusters.iter().map(|spec| read(&self.brokers[index(&spec.name)])).collect()
+    }
+
     fn group_seen(&self, java: bool) -> Seen {
         if java {
             return [None, None, None, self.version(GROUP)];
@@ -503,6 +653,18 @@ impl State {
             broker.at[partition] += 1;
         }
     }
+}
+
+fn cluster_spec(at: usize) -> Arc<ClusterSpec> {
+    thread_local!(static SPECS: [Arc<ClusterSpec>; 2] = [A, B].map(|at| Arc::new(ClusterSpec {
+        name: cluster(at),
+        bootstrap: String::new(),
+        kafka_id: None,
+        properties: BTreeMap::new(),
+        secrets: SecretsMark::default(),
+        changed: ChangeId::default(),
+    })));
+    SPECS.with(|specs| Arc::clone(&specs[at]))
 }
 
 /// Without the rule that a coordinator commits as a member, nothing but an empty group is asked for.

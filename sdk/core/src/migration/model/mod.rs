@@ -7,6 +7,7 @@ mod fences;
 mod invariants;
 mod java;
 mod liveness;
+mod manual_switch;
 mod members;
 mod nodes;
 mod placeholders;

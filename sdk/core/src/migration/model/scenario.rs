@@ -163,6 +163,9 @@ pub(super) enum Action {
     SwitchBack(usize),
     /// The operator points the topic at the target again.
     RestoreTopic,
+    /// The two steps of a manual switch.
+    SwitchTopic,
+    SwitchGroup,
     Rewrite,
     RequestsFail(Requests),
 }
@@ -187,9 +190,14 @@ impl Action {
             | Self::SourceDies
             | Self::Console
             | Self::SwitchBack(_)
+            | Self::SwitchTopic
             | Self::Rewrite
             | Self::RequestsFail(_) => true,
-            Self::GhostVanishes(_) | Self::Replicates(..) | Self::SourceReturns | Self::RestoreTopic => false,
+            Self::GhostVanishes(_)
+            | Self::Replicates(..)
+            | Self::SourceReturns
+            | Self::RestoreTopic
+            | Self::SwitchGroup => false,
         }
     }
 }
@@ -370,6 +378,7 @@ impl Model for Scenario {
         if state.budgets.rewrites > 0 {
             actions.push(Action::Rewrite);
         }
+        actions.extend(self.manual_switch_action(state));
         if let Some(switch) = &self.switch_back {
             actions.extend(switch.action(state));
         } else if state.budgets.foreign > 0 && state.is_unmoved() {
@@ -407,6 +416,11 @@ impl Model for Scenario {
                 next.save_entries(A, *group_on);
             }
             Action::RestoreTopic => next.save_entries(B, state.group_on()),
+            Action::SwitchTopic => {
+                next.budgets.switches -= 1;
+                next.save_entries(1 - state.topic_on(), state.group_on());
+            }
+            Action::SwitchGroup => next.save_entries(state.topic_on(), state.topic_on()),
             Action::Rewrite => {
                 next.budgets.rewrites -= 1;
                 next.save_entries(state.topic_on(), state.group_on());
@@ -437,8 +451,9 @@ impl Model for Scenario {
 impl Scenario {
     /// Returns `true` if the scenario may end in this state.
     pub(super) fn is_good(&self, state: &State) -> bool {
-        state.is_at_rest(self.messages)
+        let has_ended = state.is_at_rest(self.messages)
             || state.has_ended_without_backlog()
-            || (self.for_good && state.goes_on_without_the_source(self.messages))
+            || (self.for_good && state.goes_on_without_the_source(self.messages));
+        has_ended && self.are_switches_complete(state)
     }
 }

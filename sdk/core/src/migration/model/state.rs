@@ -50,6 +50,8 @@ pub(super) struct Budgets {
     pub(super) leaves: u8,
     pub(super) stops: u8,
     pub(super) foreign: u8,
+    /// Manual switches of the topic and its group.
+    pub(super) switches: u8,
     /// Rewrites of the topic's and the group's entry with unchanged data.
     pub(super) rewrites: u8,
     /// Failures of the source during a migration.

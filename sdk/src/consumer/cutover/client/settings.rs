@@ -6,29 +6,34 @@
 
 use std::{
     sync::Arc,
-    thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
+use crossbeam_channel::TryRecvError;
 use tracing::error;
-use zms_core::{consumer::assignor::ASSIGNOR_PROPERTY, routing::route::GroupRoute};
+use zms_core::{
+    consumer::assignor::ASSIGNOR_PROPERTY,
+    routing::{cutover::same_cluster, route::GroupRoute},
+};
 
-use super::{ClientState, Driver};
-use crate::consumer::{
-    cutover::itinerary::RouteChange,
-    member::connect::{RECONNECT_BACKOFF, consumer_spec},
-    options::{
-        mode::Mode,
-        overrides::{describe_refused, usable},
+use super::{ClientDriver, ClientState};
+use crate::{
+    consumer::{
+        member::connect::{RECONNECT_BACKOFF, consumer_spec},
+        options::{
+            mode::Mode,
+            overrides::{describe_refused, usable},
+        },
+        partition::assigned::AssignedPartitions,
+        status::health::PersistentFailureKind,
     },
-    partition::assigned::AssignedPartitions,
-    status::health::PersistentFailureKind,
+    util::background::BackgroundQuery,
 };
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// New settings that have not worked yet.
-pub(super) struct Replacement {
+pub(super) struct PendingSettings {
     /// The latest route, with the new settings.
     route: Arc<GroupRoute>,
     stage: Stage,
@@ -38,7 +43,7 @@ pub(super) struct Replacement {
 
 enum Stage {
     ProbeAt(Instant),
-    Probing(JoinHandle<Result<(), String>>),
+    Probing(BackgroundQuery<Result<(), String>>),
     /// The probe succeeded and the old client is closed.
     Joining {
         previous: Arc<GroupRoute>,
@@ -47,7 +52,7 @@ enum Stage {
     RolledBack,
 }
 
-impl Replacement {
+impl PendingSettings {
     pub(super) fn failure(&self) -> Option<String> {
         self.failure.clone()
     }
@@ -63,17 +68,18 @@ impl Replacement {
     }
 }
 
-impl Driver {
+impl ClientDriver {
     /// Returns the route to follow now: `route`, but with the current settings if its own have to be probed first.
-    pub(super) fn defer_new_settings(
+    pub(in crate::consumer::cutover) fn defer_new_settings(
         &mut self,
-        station: &ClientState,
+        state: &ClientState,
         route: Arc<GroupRoute>,
+        is_switching: bool,
     ) -> Arc<GroupRoute> {
-        let current = station.route();
-        let pending = self.replacement.take().filter(|pending| same_settings(&pending.route, &route));
-        let has_had_client = !matches!(station, ClientState::Connecting(away) if !away.resumes);
-        let is_leaving = !self.itinerary.is_empty() && RouteChange::of(current, &route) == RouteChange::Moved;
+        let current = state.route();
+        let pending = self.pending_settings.take().filter(|pending| same_settings(&pending.route, &route));
+        let has_had_client = !matches!(state, ClientState::Connecting(connecting) if !connecting.resumes);
+        let is_leaving = is_switching && !same_cluster(&current.cluster, &route.cluster);
         if !has_had_client
             || is_leaving
             || current.topic != route.topic
@@ -81,48 +87,60 @@ impl Driver {
         {
             return route;
         }
-        let pending = pending.map(|pending| Replacement { route: Arc::clone(&route), ..pending });
+        let pending = pending.map(|pending| PendingSettings { route: Arc::clone(&route), ..pending });
         if same_settings(current, &route) {
-            self.replacement = pending.filter(|pending| matches!(pending.stage, Stage::Joining { .. }));
+            self.pending_settings = pending.filter(|pending| matches!(pending.stage, Stage::Joining { .. }));
             return route;
         }
         let deferred = with_settings_of(current, &route);
-        let stage = Stage::ProbeAt(Instant::now());
-        self.replacement = pending.or(Some(Replacement { route, stage, failures: 0, failure: None }));
+        self.pending_settings = pending.or(Some(PendingSettings {
+            route,
+            stage: Stage::ProbeAt(Instant::now()),
+            failures: 0,
+            failure: None,
+        }));
         deferred
     }
 
-    /// Takes the next step of a replacement, without waiting for the probe.
-    pub(super) fn advance_replacement(&mut self, mut station: ClientState) -> ClientState {
-        let Some(mut pending) = self.replacement.take() else { return station };
-        let is_joined = station.assigned().is_some_and(AssignedPartitions::is_joined);
+    /// Advances the check of new settings without blocking. Returns the route to follow when they have passed the probe, or
+    /// have to be rolled back.
+    pub(in crate::consumer::cutover) fn poll_settings(
+        &mut self,
+        state: &ClientState,
+    ) -> Option<Arc<GroupRoute>> {
+        let mut pending = self.pending_settings.take()?;
+        let is_joined = state.assigned().is_some_and(AssignedPartitions::is_joined);
         let failure = self.context.health_monitor.present().failure;
+        let mut next = None;
         match std::mem::replace(&mut pending.stage, Stage::RolledBack) {
-            Stage::ProbeAt(due) if Instant::now() >= due => match self.probe(station.route(), &pending.route)
-            {
+            Stage::ProbeAt(due) if Instant::now() >= due => match self.probe(state.route(), &pending.route) {
                 Ok(probe) => pending.stage = Stage::Probing(probe),
                 Err(reason) => pending.fail(reason),
             },
-            Stage::Probing(probe) if probe.is_finished() => {
-                if let Err(reason) = probe.join().unwrap_or_else(|_| Err("the probe panicked".to_owned())) {
-                    self.context.shared.stats.open_failures.increment();
-                    pending.fail(reason);
-                } else {
-                    let previous = Arc::clone(station.route());
-                    station = self.apply_route(station, Arc::clone(&pending.route));
-                    if failure.is_some() || !can_roll_back(&previous, &pending.route) {
-                        return station;
-                    }
-                    (pending.stage, pending.failure) = (Stage::Joining { previous }, None);
+            Stage::Probing(probe) => match probe.try_recv() {
+                Err(TryRecvError::Empty) => pending.stage = Stage::Probing(probe),
+                Ok(Ok(())) if failure.is_some() || !can_roll_back(state.route(), &pending.route) => {
+                    return Some(pending.route);
                 }
-            }
-            Stage::Joining { .. } if is_joined => return station,
+                Ok(Ok(())) => {
+                    (pending.stage, pending.failure) =
+                        (Stage::Joining { previous: Arc::clone(state.route()) }, None);
+                    next = Some(Arc::clone(&pending.route));
+                }
+                result => {
+                    self.context.shared.stats.open_failures.increment();
+                    pending.fail(
+                        result.ok().and_then(Result::err).unwrap_or_else(|| "the probe panicked".to_owned()),
+                    );
+                }
+            },
+            Stage::Joining { .. } if is_joined => return None,
             Stage::Joining { previous } => match failure.filter(|it| it.kind != PersistentFailureKind::Ended)
             {
                 Some(failure) => {
                     pending.fail(failure.reason);
                     pending.stage = Stage::RolledBack;
-                    station = self.apply_route(station, with_settings_of(&previous, &pending.route));
+                    next = Some(with_settings_of(&previous, &pending.route));
                 }
                 None => pending.stage = Stage::Joining { previous },
             },
@@ -132,17 +150,17 @@ impl Driver {
             {
                 pending.stage = Stage::ProbeAt(Instant::now());
             }
-            stage => pending.stage = stage,
+            unchanged => pending.stage = unchanged,
         }
-        self.replacement = Some(pending);
-        station
+        self.pending_settings = Some(pending);
+        next
     }
 
     fn probe(
         &self,
         current: &GroupRoute,
         route: &GroupRoute,
-    ) -> Result<JoinHandle<Result<(), String>>, String> {
+    ) -> Result<BackgroundQuery<Result<(), String>>, String> {
         // The previous value of a mistyped setting is better than its default. A new address or password cannot wait.
         let own = &self.options.properties;
         let (known, mut refused) = (usable(current, own).1, usable(route, own).1);
@@ -154,14 +172,14 @@ impl Driver {
         }
         let spec = consumer_spec(route, &self.options, &Mode::of(&self.options.mode, route)?)?;
         let engine = Arc::clone(&self.engine);
-        thread::Builder::new()
-            .name("zms-probe".to_owned())
-            .spawn(move || engine.probe_consumer(&spec, PROBE_TIMEOUT).map_err(|error| error.reason))
-            .map_err(|error| format!("cannot start a thread to probe the settings: {error}"))
+        BackgroundQuery::once("zms-probe", move || {
+            engine.probe_consumer(&spec, PROBE_TIMEOUT).map_err(|error| error.reason)
+        })
+        .map_err(|error| format!("cannot start a thread to probe the settings: {error}"))
     }
 }
 
-fn same_settings(one: &GroupRoute, other: &GroupRoute) -> bool {
+pub(super) fn same_settings(one: &GroupRoute, other: &GroupRoute) -> bool {
     one.cluster.same_client(&other.cluster) && one.consumer == other.consumer
 }
 
@@ -176,6 +194,6 @@ fn with_settings_of(source: &GroupRoute, route: &GroupRoute) -> Arc<GroupRoute> 
 /// The coordinator refuses a new assignor until the last member with the old one has left, so a rollback would keep the
 /// group from ever changing it.
 fn can_roll_back(previous: &GroupRoute, next: &GroupRoute) -> bool {
-    RouteChange::of(previous, next) == RouteChange::Reopen
+    same_cluster(&previous.cluster, &next.cluster)
         && previous.consumer.get(ASSIGNOR_PROPERTY) == next.consumer.get(ASSIGNOR_PROPERTY)
 }

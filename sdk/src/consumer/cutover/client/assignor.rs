@@ -1,17 +1,18 @@
 //! Runs the assignor [`Negotiation`] for a client, and explains a rejection that it cannot resolve.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use tracing::{debug, error, info};
 use zms_core::{
     consumer::assignor::{ASSIGNOR_PROPERTY, Assignor, GroupFacts, Negotiation},
     routing::route::GroupRoute,
 };
 
-use super::{ClientState, Connected, Driver, LOOK};
+use super::{CONNECTING_POLL, ClientDriver, Connected};
 use crate::{
     consumer::{
         control::context::Phase,
@@ -39,10 +40,6 @@ impl AssignorHints {
     pub(super) fn new(peers: Option<PeerReader>) -> Self {
         Self { peers: peers.map(Arc::new), previous: Mutex::default() }
     }
-
-    fn previous(&self) -> MutexGuard<'_, Option<Assignor>> {
-        self.previous.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// The periodic check of one client's membership.
@@ -59,7 +56,7 @@ pub(super) struct AssignorCheck {
 enum JoinState {
     Joining,
     Rejected,
-    Connected,
+    Joined,
 }
 
 impl AssignorCheck {
@@ -81,32 +78,33 @@ impl AssignorCheck {
     }
 }
 
-impl Driver {
+impl ClientDriver {
     /// Chooses the assignor of the next client, unless it is configured. Returns `false` while the lookup is running.
-    pub(super) fn choose_assignor(&self, away: &mut Connecting) -> bool {
-        let Some(spec) = self.member_spec(&away.target).filter(negotiates) else {
-            (away.negotiation, away.lookup) = (None, None);
+    pub(super) fn choose_assignor(&self, connecting: &mut Connecting) -> bool {
+        let Some(spec) = self.member_spec(&connecting.target.route).filter(negotiates) else {
+            (connecting.negotiation, connecting.lookup) = (None, None);
             return true;
         };
-        if away.negotiation.is_some() {
+        if connecting.negotiation.is_some() {
             return true;
         }
-        let lookup = away.lookup.get_or_insert_with(|| self.look_up(&away.target, spec, None));
-        let Some(facts) = lookup.wait(LOOK) else { return false };
+        let lookup =
+            connecting.lookup.get_or_insert_with(|| self.look_up(&connecting.target.route, spec, None));
+        let Some(facts) = lookup.wait(CONNECTING_POLL) else { return false };
         let negotiation = Negotiation::new(&facts);
-        debug!(group = %away.target.group, assignor = negotiation.assignor().name(), ?facts, "chose an assignor");
-        (away.negotiation, away.lookup) = (Some(Box::new(negotiation)), None);
+        debug!(group = %self.context.group, assignor = negotiation.assignor().name(), ?facts, "chose an assignor");
+        (connecting.negotiation, connecting.lookup) = (Some(Box::new(negotiation)), None);
         true
     }
 
     /// Advances the check without blocking. Returns `true` if the client must rejoin with another assignor.
-    pub(super) fn check_assignor(&self, joined: &mut Connected) -> bool {
-        self.track_join_state(joined);
-        let (check, route) = (&mut joined.assignor, &joined.member.route);
+    pub(super) fn check_assignor(&self, connected: &mut Connected) -> bool {
+        self.track_join_state(connected);
+        let (check, route) = (&mut connected.assignor, &connected.member.target.route);
         let Some(facts) = self.poll_lookup(check, route) else { return false };
         let before = check.assignor();
         let has_failed = match (&mut check.negotiation, check.state) {
-            (Some(negotiation), JoinState::Connected) => {
+            (Some(negotiation), JoinState::Joined) => {
                 negotiation.handle_joined(&facts);
                 false
             }
@@ -123,37 +121,37 @@ impl Driver {
     }
 
     /// Replaces the client with one that offers the newly chosen assignor.
-    pub(super) fn rejoin(&mut self, joined: Connected) -> ClientState {
-        let Connected { member, assignor: check, .. } = joined;
-        info!(group = %member.route.group, cluster = %member.route.cluster.name,
+    pub(super) fn rejoin(&mut self, connected: Connected) -> Connecting {
+        let Connected { mut member, assignor: check, inherited_offsets, .. } = connected;
+        info!(group = %self.context.group, cluster = %member.target.cluster(),
               assignor = check.assignor().map(Assignor::name),
               "rejoining with the assignor that other consumers of the group need");
-        let mut away = Connecting::towards(Arc::clone(&member.route), member.moved);
+        let mut not_before = Instant::now();
         if check.has_failed() {
-            away.not_before += CHECK_INTERVAL;
+            not_before += CHECK_INTERVAL;
         } else {
             self.context.enter(Phase::Opening);
         }
-        let close_timeout = if check.state == JoinState::Connected { REJOIN_TIMEOUT } else { Duration::ZERO };
-        let pool = Some(Box::new(self.leave(member, Instant::now() + close_timeout)));
-        let (negotiation, inherited_offsets) = (check.negotiation, joined.inherited_offsets);
-        ClientState::Connecting(Connecting { resumes: true, pool, negotiation, inherited_offsets, ..away })
+        self.finish(&mut member);
+        let close_timeout = if check.state == JoinState::Joined { REJOIN_TIMEOUT } else { Duration::ZERO };
+        let negotiation = check.negotiation;
+        Connecting { inherited_offsets, negotiation, not_before, ..self.reconnect(member, close_timeout) }
     }
 
     fn track_join_state(&self, Connected { member, assignor: check, .. }: &mut Connected) {
         let state = match (member.is_rejected(), member.assigned.is_joined()) {
             (true, _) => JoinState::Rejected,
-            (false, true) => JoinState::Connected,
+            (false, true) => JoinState::Joined,
             (false, false) => JoinState::Joining,
         };
         if state == check.state {
             return;
         }
         *check = AssignorCheck { state, ..AssignorCheck::new(check.negotiation.take()) };
-        if state == JoinState::Connected {
+        if state == JoinState::Joined {
             let configured =
-                || Assignor::parse(property(&self.member_spec(&member.route)?, ASSIGNOR_PROPERTY)?);
-            *self.assignor_hints.previous() = check.assignor().or_else(configured);
+                || Assignor::parse(property(&self.member_spec(&member.target.route)?, ASSIGNOR_PROPERTY)?);
+            *self.assignor_hints.previous.lock() = check.assignor().or_else(configured);
         }
     }
 
@@ -166,7 +164,7 @@ impl Driver {
         let joined_with = match check.state {
             JoinState::Joining => return None,
             JoinState::Rejected => None,
-            JoinState::Connected => Some(check.assignor()?),
+            JoinState::Joined => Some(check.assignor()?),
         };
         if Instant::now() >= check.due {
             check.due = Instant::now() + CHECK_INTERVAL;
@@ -181,9 +179,10 @@ impl Driver {
     }
 
     fn look_up(&self, route: &GroupRoute, spec: ConsumerSpec, joined_with: Option<Assignor>) -> GroupLookup {
-        let migration = route.moving.as_ref().filter(|moving| moving.record.value.is_running());
-        let other = migration.and_then(|moving| moving.specs.iter().find(|it| it.name != route.cluster.name));
-        let previous = *self.assignor_hints.previous();
+        let migration = route.moving.as_ref().filter(|migration| migration.record.value.is_running());
+        let other =
+            migration.and_then(|migration| migration.specs.iter().find(|it| it.name != route.cluster.name));
+        let previous = *self.assignor_hints.previous.lock();
         let (engine, peers) = (Arc::clone(&self.engine), self.assignor_hints.peers.clone());
         GroupQuery { engine, spec, peers, previous, other_cluster: other.cloned(), joined_with }.start()
     }

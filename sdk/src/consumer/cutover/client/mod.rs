@@ -1,0 +1,450 @@
+//! The life cycle of one Kafka client: opening, polling, replacing and closing it.
+//!
+//! The driver replaces a client that has failed or needs other settings, but never chooses its cluster.
+
+mod assignor;
+mod settings;
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant, SystemTime},
+};
+
+use tracing::{error, info, warn};
+use zms_core::routing::{cutover::ClientTarget, route::GroupRoute};
+
+use self::{
+    assignor::{AssignorCheck, AssignorHints},
+    settings::{PendingSettings, same_settings},
+};
+use super::probe::OffsetsReader;
+use crate::{
+    consumer::{
+        control::{
+            context::{Context, Phase},
+            stop::StopDeadline,
+        },
+        member::{
+            Member, PollDirective,
+            close::{ClosingClients, REJOIN_TIMEOUT},
+            connect::Connecting,
+        },
+        options::{
+            Options,
+            mode::Mode,
+            overrides::{describe_refused, usable},
+        },
+        partition::assigned::AssignedPartitions,
+        status::{error::Fault, health::PersistentFailureKind, inspection::PauseReason},
+        worker::pool::{Pool, PoolConfig},
+    },
+    engine::{Engine, EngineError, FailureKind, Membership},
+    routing::PeerReader,
+};
+
+/// How long a poll waits while no client is open.
+const CONNECTING_POLL: Duration = Duration::from_millis(50);
+/// A client that has worked for this long resets the backoff after fatal errors.
+const BACKOFF_RESET: Duration = Duration::from_secs(60);
+
+/// Drives the client of one thread. Its methods take a [`ClientState`] and return the next one, so that the state can move
+/// to another thread when the clients swap roles.
+pub(crate) struct ClientDriver {
+    pub(super) context: Arc<Context>,
+    pub(super) engine: Arc<dyn Engine>,
+    pub(super) options: Options,
+    pub(super) closing: ClosingClients,
+    pool_config: PoolConfig,
+    /// The pools of former clusters and topics whose handlers are still running.
+    retired_pools: Vec<Pool>,
+    /// The number of consecutive clients that have had a fatal error.
+    fatal_errors: u32,
+    open_failure: Option<Duration>,
+    pending_settings: Option<PendingSettings>,
+    assignor_hints: Arc<AssignorHints>,
+}
+
+#[expect(clippy::large_enum_variant, reason = "each thread has one")]
+pub(super) enum ClientState {
+    Connecting(Connecting),
+    Connected(Box<Connected>),
+}
+
+pub(super) struct Connected {
+    member: Member,
+    since: Instant,
+    /// Why the client was opened without some of the group's settings.
+    refused_settings: Option<String>,
+    assignor: AssignorCheck,
+    /// The start offsets that the client was opened with, for a successor with another assignor.
+    inherited_offsets: Option<Vec<i64>>,
+}
+
+impl ClientState {
+    pub(super) fn target(&self) -> &ClientTarget {
+        match self {
+            Self::Connecting(connecting) => &connecting.target,
+            Self::Connected(connected) => &connected.member.target,
+        }
+    }
+
+    pub(super) fn route(&self) -> &Arc<GroupRoute> {
+        &self.target().route
+    }
+
+    pub(super) fn assigned(&self) -> Option<&AssignedPartitions> {
+        match self {
+            Self::Connecting(_) => None,
+            Self::Connected(connected) => Some(&connected.member.assigned),
+        }
+    }
+}
+
+impl ClientDriver {
+    pub(crate) fn new(
+        context: Arc<Context>,
+        engine: Arc<dyn Engine>,
+        options: Options,
+        pool_config: PoolConfig,
+        peers: Option<PeerReader>,
+    ) -> Self {
+        Self {
+            context,
+            engine,
+            options,
+            closing: ClosingClients::default(),
+            pool_config,
+            retired_pools: Vec::new(),
+            fatal_errors: 0,
+            open_failure: None,
+            pending_settings: None,
+            assignor_hints: Arc::new(AssignorHints::new(peers)),
+        }
+    }
+
+    pub(super) fn for_secondary(&self, route: &GroupRoute) -> Self {
+        let (context, engine) = (Arc::new(self.context.beside(route)), Arc::clone(&self.engine));
+        let driver = Self::new(context, engine, self.options.clone(), self.pool_config.clone(), None);
+        Self { assignor_hints: Arc::clone(&self.assignor_hints), ..driver }
+    }
+
+    /// Tries to open the client, or polls it once. `latest` is the latest route, which may name another cluster.
+    pub(super) fn poll(
+        &mut self,
+        state: ClientState,
+        latest: &GroupRoute,
+        is_switching: bool,
+    ) -> ClientState {
+        self.retired_pools.retain(Pool::is_running);
+        self.open_failure = None;
+        let state = match state {
+            ClientState::Connecting(connecting) => self.try_open(connecting),
+            ClientState::Connected(connected) => {
+                let placement = &connected.member.target.placement;
+                let suspended = latest.suspended.then_some(PauseReason::Suspended);
+                let directive = PollDirective {
+                    hold: if placement.handled { suspended } else { Some(PauseReason::Ahead) },
+                    urgent: is_switching || !placement.handled || placement.marks.is_some(),
+                };
+                self.poll_member(connected, directive)
+            }
+        };
+        self.publish(&state, latest);
+        state
+    }
+
+    /// If the last poll has failed to open the client, returns how long the driver has been trying.
+    pub(super) fn open_failure(&self) -> Option<Duration> {
+        self.open_failure
+    }
+
+    /// Applies a new route and placement on the same cluster. Replaces the client if told to, or if its settings change.
+    pub(super) fn update(&mut self, state: ClientState, target: ClientTarget, rejoin: bool) -> ClientState {
+        let mut connected = match state {
+            ClientState::Connecting(connecting) => {
+                return ClientState::Connecting(connecting.redirected(target));
+            }
+            ClientState::Connected(connected) => connected,
+        };
+        let (old, new) = (&connected.member.target.route, &target.route);
+        if !rejoin && same_settings(old, new) && old.broadcast == new.broadcast {
+            connected.member.follow(target);
+            return ClientState::Connected(connected);
+        }
+        info!(group = %new.group, cluster = %new.cluster.name, "the settings or start offsets have changed; reconnecting");
+        self.context.shared.stats.rebuilds.increment();
+        let mut member = connected.member;
+        self.finish(&mut member);
+        let inherited_offsets = self.inherited_offsets(&member, new);
+        ClientState::Connecting(Connecting {
+            target,
+            inherited_offsets,
+            ..self.reconnect(member, REJOIN_TIMEOUT)
+        })
+    }
+
+    /// Closes the client, and starts on `target` like a new subscription.
+    pub(super) fn restart(&mut self, state: ClientState, target: ClientTarget) -> ClientState {
+        let (from, to) = (&state.route().topic, &target.route.topic);
+        if from != to {
+            info!(group = %self.context.group, %from, %to, "the group is bound to another topic");
+            self.context.shared.offset_stores.clear();
+        }
+        self.retire(state, true);
+        ClientState::Connecting(Connecting::towards(target, false))
+    }
+
+    /// Closes the client, and continues on another cluster.
+    pub(super) fn switch(&mut self, state: ClientState, target: ClientTarget, commit: bool) -> ClientState {
+        let was_connected = state.assigned().is_some();
+        self.retire(state, commit);
+        if was_connected {
+            self.context.enter(Phase::Opening);
+        }
+        ClientState::Connecting(Connecting::towards(target, true))
+    }
+
+    /// Leaves the group by the deadline of the stop request. Returns the number of handlers still running.
+    pub(super) fn close(mut self, state: ClientState) -> usize {
+        let (stop, now) = (&self.context.stop, Instant::now());
+        let end = || stop.deadline().map_or(now, |deadline| deadline.end);
+        let handlers = || stop.deadline().map_or(now, |deadline| deadline.handlers);
+        let pool = match state {
+            ClientState::Connecting(connecting) => connecting.pool.map(|pool| *pool),
+            ClientState::Connected(connected) => {
+                let mut member = connected.member;
+                member.drain(handlers);
+                member.final_commit(handlers);
+                let (client, pool) = member.into_parts();
+                self.closing.close(client, end());
+                Some(pool)
+            }
+        };
+        let mut running = 0;
+        for pool in pool.into_iter().chain(self.retired_pools) {
+            running += pool.drain(handlers());
+            pool.abort();
+        }
+        if !self.closing.finish(end()) {
+            warn!(group = %self.context.group, "clients are still closing in the background");
+        }
+        running
+    }
+
+    fn try_open(&mut self, mut connecting: Connecting) -> ClientState {
+        while let Some(seek) = self.context.seeks.next() {
+            seek.refuse(&self.context.group);
+        }
+        if Instant::now() < connecting.not_before || !self.closing.has_capacity() {
+            self.context.stop.wait(CONNECTING_POLL);
+            return ClientState::Connecting(connecting);
+        }
+        if !self.choose_assignor(&mut connecting) {
+            return ClientState::Connecting(connecting);
+        }
+        let pool = connecting
+            .pool
+            .take()
+            .map_or_else(|| self.context.sizer.start(&self.pool_config), |pool| Ok(*pool));
+        let pool = match pool {
+            Ok(pool) => pool,
+            Err(error) => {
+                return self.fail_open(connecting, format!("cannot start a worker thread: {error}"));
+            }
+        };
+        let opened = match connecting.open(&self.engine, &self.options, &self.context) {
+            Ok(opened) => opened,
+            Err(reason) => {
+                return self.fail_open(Connecting { pool: Some(Box::new(pool)), ..connecting }, reason);
+            }
+        };
+        self.context.enter(Phase::Joining);
+        ClientState::Connected(Box::new(Connected {
+            refused_settings: describe_refused(&usable(&connecting.target.route, &self.options.properties).1),
+            member: Member::new(connecting.target, connecting.moved, opened, pool, self.options.limits()),
+            since: Instant::now(),
+            assignor: AssignorCheck::new(connecting.negotiation),
+            inherited_offsets: connecting.inherited_offsets,
+        }))
+    }
+
+    fn fail_open(&mut self, mut connecting: Connecting, reason: String) -> ClientState {
+        let cluster = connecting.target.cluster();
+        if connecting.failures == 0 {
+            error!(group = %self.context.group, %cluster, reason, "cannot open a consumer; retrying with backoff");
+        }
+        self.context.shared.stats.open_failures.increment();
+        self.context.health_monitor.fail(PersistentFailureKind::Refused, cluster, &reason, Instant::now());
+        self.context.view().failure = Some(reason.clone());
+        self.context.enter(Phase::Refused(reason));
+        self.open_failure = Some(connecting.since.elapsed());
+        connecting.back_off();
+        ClientState::Connecting(connecting)
+    }
+
+    fn poll_member(&mut self, mut connected: Box<Connected>, directive: PollDirective) -> ClientState {
+        while let Some(seek) = self.context.seeks.next() {
+            connected.member.seek(seek, directive);
+        }
+        ClientState::Connecting(match connected.member.poll_once(directive) {
+            Err(error) if error.kind == FailureKind::Fenced => self.stop_fenced(connected.member, error),
+            Err(error) => self.replace_failed(*connected, &error),
+            Ok(()) if connected.member.assigned.new_topic_id.get().is_some() => {
+                self.reopen_on_new_topic(connected.member)
+            }
+            Ok(()) => {
+                if self.check_assignor(&mut connected) {
+                    return ClientState::Connecting(self.rejoin(*connected));
+                }
+                if connected.member.assigned.is_joined() && !connected.member.is_rejected() {
+                    // Set before the phase, so that a caller who waits for the phase finds the subscription healthy.
+                    self.context.view().has_run = true;
+                    self.context.enter(Phase::Running);
+                }
+                return ClientState::Connected(connected);
+            }
+        })
+    }
+
+    /// A failed client cannot commit, so its successor starts at the last committed offsets.
+    fn replace_failed(&mut self, connected: Connected, error: &EngineError) -> Connecting {
+        let cluster = connected.member.target.cluster();
+        error!(group = %self.context.group, %cluster, %error, "the consumer has had a fatal error; opening another one");
+        self.context.shared.stats.rebuilds.increment();
+        self.context.health_monitor.fail(
+            PersistentFailureKind::Fatal,
+            cluster,
+            &error.reason,
+            Instant::now(),
+        );
+        self.context.view().failure = Some(error.to_string());
+        self.context.enter(Phase::Opening);
+        let failures = if connected.since.elapsed() > BACKOFF_RESET { 0 } else { self.fatal_errors };
+        let mut connecting = Connecting { failures, ..self.reconnect(connected.member, REJOIN_TIMEOUT) };
+        connecting.back_off();
+        self.fatal_errors = connecting.failures;
+        connecting
+    }
+
+    /// Another member has taken this one's instance id. Rejoining would fence that member in turn, so the subscription ends.
+    fn stop_fenced(&mut self, member: Member, error: EngineError) -> Connecting {
+        let group = &self.context.group;
+        let instance = self.options.mode.instance.clone().unwrap_or_default();
+        let fault = Fault::Fenced { group: group.clone(), instance, reason: error.reason };
+        error!(%group, cluster = %member.target.cluster(), "{fault}; the subscription ends");
+        self.context.fail(fault);
+        self.context.stop.request(StopDeadline::after(self.options.drain_limit));
+        self.reconnect(member, Duration::ZERO)
+    }
+
+    /// Replaces the client of a recreated topic. librdkafka would ignore the new leaders if their epochs are lower
+    /// than those of the deleted topic.
+    fn reopen_on_new_topic(&mut self, mut member: Member) -> Connecting {
+        self.drain(&mut member);
+        member.assigned.reset_for_new_topic(member.control());
+        self.context.shared.stats.rebuilds.increment();
+        self.context.enter(Phase::Opening);
+        self.reconnect(member, REJOIN_TIMEOUT)
+    }
+
+    /// Closes a member's client, waiting for up to `timeout`, and keeps its workers for a successor on the same cluster.
+    fn reconnect(&mut self, member: Member, timeout: Duration) -> Connecting {
+        let connecting = Connecting::towards(member.target.clone(), member.moved);
+        let (client, pool) = member.into_parts();
+        self.closing.close(client, Instant::now() + timeout);
+        Connecting { resumes: true, pool: Some(Box::new(pool)), ..connecting }
+    }
+
+    /// Closes the client in the background. Its workers get no more records, and are awaited at shutdown.
+    fn retire(&mut self, state: ClientState, commit: bool) {
+        let connecting = match state {
+            ClientState::Connecting(connecting) => connecting,
+            ClientState::Connected(mut connected) => {
+                self.drain(&mut connected.member);
+                if commit {
+                    connected.member.final_commit(self.drain_deadline());
+                }
+                self.reconnect(connected.member, Duration::ZERO)
+            }
+        };
+        self.retired_pools.extend(connecting.pool.map(|pool| *pool));
+    }
+
+    /// Waits for running handlers, and commits.
+    fn finish(&self, member: &mut Member) {
+        self.drain(member);
+        member.final_commit(self.drain_deadline());
+    }
+
+    fn drain(&self, member: &mut Member) {
+        let handlers = member.drain(self.drain_deadline());
+        if handlers > 0 {
+            self.context.shared.stats.drain_timeouts.increment();
+            warn!(group = %self.context.group, cluster = %member.target.cluster(), handlers,
+                  "leaving the cluster while handlers still run; their records are not committed");
+        }
+    }
+
+    /// The drain timeout from now, which a later stop request can shorten.
+    fn drain_deadline(&self) -> impl Fn() -> Instant {
+        let (stop, timeout) = (&self.context.stop, Instant::now() + self.options.drain_limit);
+        move || stop.deadline().map_or(timeout, |deadline| timeout.min(deadline.handlers))
+    }
+
+    /// Returns the member's offsets if `next` turns broadcast on or off. Its successor stores offsets under another name,
+    /// which may have none yet. An unknown offset is -1.
+    fn inherited_offsets(&self, member: &Member, next: &GroupRoute) -> Option<Vec<i64>> {
+        let membership =
+            |route: &GroupRoute| Mode::of(&self.options.mode, route).map(|mode| mode.membership());
+        let (group, route) = (&next.group, &member.target.route);
+        if membership(route) == membership(next) {
+            return None;
+        }
+        if membership(next) == Ok(Membership::Alone) {
+            warn!(%group, "the group is now a broadcast group; this consumer handles every record from now on");
+        } else {
+            warn!(%group, "the group is no longer a broadcast group; records that were handled while it was may be handled again");
+        }
+        let offsets = OffsetsReader::new(self, route).read_final(&member.assigned).inspect_err(|error| {
+            warn!(%group, error, "cannot read the group's offsets; partitions without one start at the earliest record");
+        });
+        Some(
+            offsets
+                .unwrap_or_default()
+                .values()
+                .map(|partition| partition.next_offset().unwrap_or(-1))
+                .collect(),
+        )
+    }
+
+    /// Publishes the client's state for `inspect()` and `health()`.
+    fn publish(&self, state: &ClientState, latest: &GroupRoute) {
+        let route = state.route();
+        let connected = match state {
+            ClientState::Connecting(_) => None,
+            ClientState::Connected(connected) => Some(connected),
+        };
+        let failure = connected.and_then(|it| it.assignor.failure().or_else(|| it.member.failure()));
+        let is_joined = state.assigned().is_some_and(AssignedPartitions::is_joined);
+        // The failure of the previous client is reported until this one has joined.
+        if failure.is_some() || is_joined {
+            self.context.health_monitor.watch(&route.cluster.name, failure, Instant::now());
+        }
+        let mut view = self.context.view();
+        view.seen = (Instant::now(), SystemTime::now());
+        view.route = latest.cluster.name.clone();
+        view.cluster = route.cluster.name.clone();
+        view.topic = route.topic.clone();
+        view.assigned = connected.map(|connected| Arc::clone(&connected.member.assigned));
+        if let Some(connected) = connected {
+            let rejected = self.pending_settings.as_ref().and_then(PendingSettings::failure);
+            view.unused_settings = rejected.or_else(|| connected.refused_settings.clone());
+            view.failure = failure.map(|(error, _)| error.to_string());
+        }
+        if is_joined {
+            (view.has_run, view.without) = (true, None);
+        } else {
+            view.without.get_or_insert_with(SystemTime::now);
+        }
+    }
+}

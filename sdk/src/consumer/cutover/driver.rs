@@ -1,0 +1,421 @@
+//! The subscription's poll thread: runs the cutover machine and performs its effects.
+
+use std::{
+    sync::Arc,
+    thread,
+    time::{Duration, Instant},
+};
+
+use crossbeam_channel::{Receiver, bounded};
+use tokio::{runtime::Handle, sync::watch};
+use tracing::{error, info, warn};
+use zms_core::{
+    consumer::commit_metadata::StartTag,
+    metadata::name::ClusterName,
+    migration::{Membership, Phase as MigrationPhase, Write, Written, registration::RegistrationData},
+    routing::{
+        cutover::{
+            AbandonCause, ClientProgress, ClientTarget, ConsumerCutover, CutoverEffect, CutoverStatus,
+            DrainOutcome, is_migrating,
+        },
+        route::GroupRoute,
+    },
+};
+
+use super::{
+    client::{ClientDriver, ClientState},
+    drain_lag::DrainLagMonitor,
+    probe::GroupOffsetsProbe,
+    route_feed::RouteFeed,
+    secondary::{Exit, SecondaryConsumer},
+};
+use crate::{
+    consumer::{
+        control::{
+            context::{Context, Phase},
+            migration_status::{Awaited, MigrationStatus},
+            stop::StopDeadline,
+            worker_monitor::WorkerMonitor,
+        },
+        member::connect::Connecting,
+        options::mode::Mode,
+        partition::assigned::AssignedPartitions,
+        status::{
+            error::Fault,
+            inspection::{MigrationView, MigrationWait},
+        },
+    },
+    routing::MigrationWriter,
+};
+
+/// How long the primary goes without a poll while the secondary hands its client over.
+const HANDOVER_WAIT: Duration = Duration::from_millis(20);
+/// The delay after a failed write.
+const WRITE_BACKOFF: Duration = Duration::from_millis(250);
+
+/// A subscription's write access to the registry.
+pub(crate) struct RegistrationHandle {
+    pub(crate) writer: Arc<dyn MigrationWriter>,
+    /// The runtime that awaits writes.
+    pub(crate) runtime: Handle,
+    /// Whether the registration declares a broadcast consumer, whatever the group's entry says.
+    pub(crate) broadcast: bool,
+}
+
+/// Runs a [`ConsumerCutover`] and the primary client.
+pub(crate) struct CutoverDriver {
+    machine: ConsumerCutover,
+    /// The origin of the machine's clock.
+    started: Instant,
+    client: ClientDriver,
+    routes: RouteFeed,
+    secondary: Option<SecondaryConsumer>,
+    /// Secondaries that are leaving their cluster.
+    closing: Vec<SecondaryConsumer>,
+    probes: Vec<GroupOffsetsProbe>,
+    drain_lag: DrainLagMonitor,
+    /// `None` if the routes do not come from a registry.
+    registration: Option<RegistrationHandle>,
+    /// Signals the end of the write in flight.
+    write: Option<Receiver<()>>,
+}
+
+impl CutoverDriver {
+    pub(crate) fn new(
+        client: ClientDriver,
+        mut routes: watch::Receiver<Arc<GroupRoute>>,
+        registration: Option<RegistrationHandle>,
+    ) -> Self {
+        let route = Arc::clone(&routes.borrow_and_update());
+        let start_clusters: Vec<_> = client.options.mode.start_at.keys().map(String::as_str).collect();
+        let membership = membership(&client, &route);
+        let driver = Self {
+            machine: ConsumerCutover::new(route, membership, client.options.departure, &start_clusters),
+            started: Instant::now(),
+            client,
+            routes: RouteFeed::new(routes),
+            secondary: None,
+            closing: Vec::new(),
+            probes: Vec::new(),
+            drain_lag: DrainLagMonitor::default(),
+            registration,
+            write: None,
+        };
+        driver.publish_status();
+        driver
+    }
+
+    /// Runs until the subscription is stopped, then leaves the group. Returns the number of handlers still running.
+    pub(crate) fn run(mut self) -> usize {
+        let first = Connecting::towards(self.machine.primary().clone(), false);
+        let mut primary =
+            ClientState::Connecting(Connecting { resumes: self.machine.is_switching(), ..first });
+        let mut workers = WorkerMonitor::new();
+        while self.client.context.stop.deadline().is_none() {
+            self.reap_secondaries();
+            while let Some(route) = self.routes.next() {
+                self.receive_route(&primary, route);
+                primary = self.perform_effects(primary);
+            }
+            self.machine.poll(self.started.elapsed(), self.status());
+            primary = self.perform_effects(primary);
+            self.report_progress(&primary);
+            primary = self.perform_effects(primary);
+
+            primary = self.client.poll(primary, self.machine.route(), self.machine.is_switching());
+            if let Some(elapsed) = self.client.open_failure() {
+                self.machine.handle_open_failure(elapsed);
+            }
+            primary = self.perform_effects(primary);
+            if let Some(route) = self.client.poll_settings(&primary) {
+                self.apply_route(route);
+                primary = self.perform_effects(primary);
+            }
+            workers.check(&self.client.context, &self.client.options);
+        }
+        self.shut_down(primary)
+    }
+
+    fn receive_route(&mut self, primary: &ClientState, route: Arc<GroupRoute>) {
+        let route = self.client.defer_new_settings(primary, route, self.machine.is_switching());
+        self.apply_route(route);
+    }
+
+    fn apply_route(&mut self, route: Arc<GroupRoute>) {
+        let membership = membership(&self.client, &route);
+        self.machine.handle_route(route, membership);
+        self.publish_status();
+    }
+
+    fn status(&self) -> CutoverStatus {
+        let context = &self.client.context;
+        let outage = is_migrating(self.machine.route()).then(|| context.registry_away()).flatten();
+        CutoverStatus {
+            is_paused: self.machine.is_switching() && context.shared.pauses.now().is_any(),
+            registry_outage: outage.unwrap_or_default(),
+        }
+    }
+
+    fn reap_secondaries(&mut self) {
+        self.closing.retain(|secondary| secondary.wait(Duration::ZERO).is_none());
+        if let Some(failed) = self.secondary.take_if(|secondary| secondary.has_panicked()) {
+            error!(group = %failed.context.group, cluster = %failed.cluster, "the secondary consumer panicked; opening another one");
+            self.machine.handle_secondary_failure(self.started.elapsed());
+            self.publish_status();
+        }
+    }
+
+    /// Tells the machine what the clients, the write and the probes have achieved, and runs the probes that it asks for.
+    fn report_progress(&mut self, primary: &ClientState) {
+        if self.write.take_if(|write| write.try_recv().is_ok()).is_some() {
+            self.machine.handle_write_finished();
+        }
+        let secondary =
+            self.secondary.as_ref().and_then(|secondary| secondary.context.view().assigned.clone());
+        let clients = [primary.assigned(), secondary.as_deref()];
+        self.machine.handle_progress(clients);
+        self.drain_lag.poll(&self.client.engine, self.machine.route(), clients);
+
+        let queries = self.machine.queries(clients);
+        self.probes.retain(|probe| queries.contains(&probe.query));
+        for query in queries {
+            if !self.probes.iter().any(|probe| probe.query == query) {
+                self.probes.push(GroupOffsetsProbe::new(&self.client, primary.route(), query));
+            }
+        }
+        for probe in &mut self.probes {
+            if let Some(offsets) = probe.poll(primary) {
+                self.machine.handle_offsets(self.started.elapsed(), &probe.query, offsets.as_deref().ok());
+            }
+        }
+    }
+
+    fn perform_effects(&mut self, mut primary: ClientState) -> ClientState {
+        while let Some(effect) = self.machine.next_effect() {
+            let group = &self.client.context.group;
+            match effect {
+                CutoverEffect::UpdatePrimary { target, rejoin } => {
+                    primary = self.client.update(primary, target, rejoin);
+                }
+                CutoverEffect::RestartPrimary(target) => primary = self.client.restart(primary, target),
+                CutoverEffect::SwitchPrimary { target, outcome, lag, returns } => {
+                    self.report_switch(primary.route(), target.cluster(), outcome, lag, returns);
+                    primary = self.client.switch(primary, target, outcome != DrainOutcome::Unreachable);
+                }
+                CutoverEffect::Promote(target) => primary = self.promote(primary, target),
+                CutoverEffect::OpenSecondary(target) => {
+                    self.start_secondary(ClientState::Connecting(Connecting::towards(target, true)));
+                }
+                CutoverEffect::UpdateSecondary { target, rejoin } => {
+                    if let Some(secondary) = &self.secondary {
+                        secondary.update(target, rejoin);
+                    }
+                }
+                CutoverEffect::CloseSecondary => self.close_secondary(),
+                CutoverEffect::Acknowledge { session, data } => {
+                    if let Some(RegistrationHandle { writer, broadcast, .. }) = &self.registration {
+                        writer.acknowledge(session, RegistrationData { broadcast: *broadcast, ..data });
+                    }
+                }
+                CutoverEffect::Write(write) => self.start_write(write),
+                CutoverEffect::ReportSwitchPending(to) => {
+                    info!(%group, from = %primary.route().cluster.name, %to, "the route names another cluster; draining the current one first");
+                }
+                CutoverEffect::ReportDetour { cluster, has_records: true } => {
+                    warn!(%group, %cluster, "a reverted switch left records on this cluster; draining it, possibly after newer records");
+                }
+                CutoverEffect::ReportDetour { cluster, has_records: false } => {
+                    info!(%group, %cluster, "the reverted switch left no records on this cluster");
+                }
+                CutoverEffect::ReportAbandoned { route, lag, cause } => {
+                    self.report_abandoned(&route, lag, cause);
+                }
+            }
+        }
+        self.machine.handle_connection(primary.assigned().is_some());
+        primary
+    }
+
+    /// Swaps the two clients. The primary keeps polling until the secondary's thread has handed its client over.
+    fn promote(&mut self, mut primary: ClientState, target: ClientTarget) -> ClientState {
+        let mut promoted = ClientState::Connecting(Connecting::towards(target, true));
+        if let Some(secondary) = self.secondary.take() {
+            secondary.recall();
+            loop {
+                match secondary.wait(HANDOVER_WAIT) {
+                    Some(Exit::Recalled(state, closing)) => {
+                        self.client.closing.take_over(closing);
+                        promoted = *state;
+                    }
+                    Some(Exit::Closed(_)) => {}
+                    None if self.client.context.stop.deadline().is_some() => self.closing.push(secondary),
+                    None => {
+                        primary = self.client.poll(primary, self.machine.route(), true);
+                        continue;
+                    }
+                }
+                break;
+            }
+        }
+        let (from, to) = (&primary.route().cluster.name, &promoted.route().cluster.name);
+        info!(group = %self.client.context.group, %from, %to, "the group has switched to the new cluster");
+        self.client.context.shared.stats.switches.increment();
+        self.start_secondary(primary);
+        // The promoted client may still be waiting for new settings to be probed.
+        self.receive_route(&promoted, Arc::clone(self.machine.route()));
+        promoted
+    }
+
+    fn start_secondary(&mut self, state: ClientState) {
+        let cluster = state.route().cluster.name.clone();
+        match SecondaryConsumer::start(&self.client, state) {
+            Ok(secondary) => self.secondary = Some(secondary),
+            Err(error) => {
+                error!(%cluster, %error, "cannot start a thread for the secondary consumer; retrying");
+                self.machine.handle_secondary_failure(self.started.elapsed());
+            }
+        }
+        self.publish_status();
+    }
+
+    fn close_secondary(&mut self) {
+        let Some(secondary) = self.secondary.take() else { return };
+        info!(group = %secondary.context.group, cluster = %secondary.cluster, "the migration no longer needs this cluster; leaving it");
+        secondary.context.stop.request(StopDeadline::after(self.client.options.drain_limit * 2));
+        self.closing.push(secondary);
+        self.publish_status();
+    }
+
+    fn start_write(&mut self, write: Write) {
+        let Some(registration) = &self.registration else { return };
+        let (finished, receiver) = bounded(1);
+        let writer = Arc::clone(&registration.writer);
+        registration.runtime.spawn(async move {
+            if writer.commit(write).await != Written::Done {
+                tokio::time::sleep(WRITE_BACKOFF).await;
+            }
+            writer.refresh().await;
+            // The subscription may have ended.
+            let _ = finished.send(());
+        });
+        self.write = Some(receiver);
+    }
+
+    fn report_switch(
+        &self,
+        route: &GroupRoute,
+        to: &ClusterName,
+        outcome: DrainOutcome,
+        lag: Option<i64>,
+        returns: bool,
+    ) {
+        self.client.context.shared.stats.switches.increment();
+        let (group, from) = (&route.group, &route.cluster.name);
+        if outcome == DrainOutcome::Drained {
+            info!(%group, %from, %to, "the old cluster is drained; switching to the new one");
+        } else if returns {
+            info!(%group, %from, %to, "leaving the cluster to drain another; the consumer returns afterwards");
+        } else {
+            self.count_abandoned(lag);
+            error!(%group, %from, %to, records = lag, "switching to the new cluster although the old one is not drained: {outcome}");
+        }
+    }
+
+    fn report_abandoned(&self, route: &GroupRoute, lag: Option<i64>, cause: AbandonCause) {
+        self.count_abandoned(lag);
+        let (group, cluster) = (&route.group, &route.cluster.name);
+        warn!(%group, %cluster, topic = %route.topic, records = lag,
+              "the cluster was not drained: {cause}; check `zmsctl group lag {group} --cluster {cluster}`");
+    }
+
+    fn count_abandoned(&self, lag: Option<i64>) {
+        let stats = &self.client.context.shared.stats;
+        stats.forced_switches.increment();
+        stats.passed_over_abandoned.add_u64(lag.map_or(0, i64::unsigned_abs));
+    }
+
+    /// Publishes the migration's state for `inspect()` and `health()`.
+    fn publish_status(&self) {
+        let secondary = self.secondary.as_ref().map(|secondary| Arc::clone(&secondary.context));
+        let migration = running_migration(self.machine.route());
+        self.client.context.view().migration = MigrationStatus { migration, secondary };
+    }
+
+    fn shut_down(mut self, primary: ClientState) -> usize {
+        self.machine.handle_shutdown();
+        let primary = self.perform_effects(primary);
+        self.probes.clear();
+        let deadline =
+            self.client.context.stop.deadline().unwrap_or_else(|| StopDeadline::after(Duration::ZERO));
+        self.closing.extend(self.secondary);
+        // The clients close in parallel, so each has the whole timeout.
+        for secondary in &self.closing {
+            secondary.context.stop.request(deadline);
+        }
+        let running = self.client.close(primary);
+        running + self.closing.into_iter().map(|secondary| secondary.join(deadline.end)).sum::<usize>()
+    }
+}
+
+impl ClientProgress for AssignedPartitions {
+    fn cluster(&self) -> &ClusterName {
+        &self.origin.cluster
+    }
+
+    fn has_started(&self, tag: &StartTag) -> bool {
+        self.has_started(tag)
+    }
+
+    fn has_committed(&self, offsets: &[i64]) -> bool {
+        self.has_committed(offsets)
+    }
+
+    fn partition_count(&self) -> usize {
+        self.states().len()
+    }
+}
+
+fn membership(client: &ClientDriver, route: &GroupRoute) -> Membership {
+    match Mode::of(&client.options.mode, route) {
+        Ok(Mode::ManualAssign(_)) => Membership::Broadcast,
+        _ => Membership::Shared,
+    }
+}
+
+fn running_migration(route: &GroupRoute) -> Option<(MigrationView, Awaited)> {
+    let migration = route.moving.as_ref().filter(|_| is_migrating(route))?;
+    let record = &migration.record.value;
+    let awaited = match (&record.phase, migration.draining()) {
+        (MigrationPhase::Prepare | MigrationPhase::Fence, _) => Awaited::Start(record.tag()),
+        (_, Some((cluster, offsets))) => Awaited::Offsets(cluster.clone(), offsets.to_vec()),
+        _ => Awaited::Nothing,
+    };
+    let view = MigrationView {
+        id: record.id.clone(),
+        phase: record.phase.to_string(),
+        from: record.from.clone()?,
+        to: record.to.clone()?,
+        waits_for: MigrationWait::Nothing,
+        beside: None,
+    };
+    Some((view, awaited))
+}
+
+/// Marks the subscription as closed when the poll thread ends, even by a panic, so that waiters wake up.
+pub(crate) struct CloseGuard {
+    pub(crate) context: Arc<Context>,
+    /// The number of handlers still running.
+    pub(crate) running: usize,
+}
+
+impl Drop for CloseGuard {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            error!(group = %self.context.group, "the poll thread panicked; the subscription has ended");
+            self.context.fail(Fault::Panicked { group: self.context.group.clone() });
+        }
+        self.context.seeks.close();
+        self.context.health_monitor.end();
+        self.context.enter(Phase::Closed(self.running));
+    }
+}

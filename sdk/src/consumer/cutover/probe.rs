@@ -1,0 +1,175 @@
+//! Reads a group's offsets on a background thread.
+
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use crossbeam_channel::TryRecvError;
+use tracing::{debug, warn};
+use zms_core::{
+    consumer::commit_metadata::CommitMetadata,
+    metadata::ClusterSpec,
+    routing::{
+        cutover::{DrainCondition, GroupOffsets, OffsetsQuery, PartitionOffsets, same_cluster},
+        route::GroupRoute,
+    },
+};
+
+use super::client::{ClientDriver, ClientState};
+use crate::{
+    consumer::{options::mode::Mode, partition::assigned::AssignedPartitions},
+    engine::{ClusterAdmin, Engine, EngineError},
+    util::background::BackgroundQuery,
+};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time between two readings of the log end offsets, which is how long they must be stable.
+const LOG_END_INTERVAL: Duration = Duration::from_millis(500);
+/// The least time between a failure and the next reading.
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
+
+/// The offsets on each cluster of a query, or the reason why they cannot be read.
+type Reading = Result<Vec<GroupOffsets>, String>;
+
+/// Answers one [`OffsetsQuery`] repeatedly, until it is dropped.
+///
+/// It uses its own connections. On those of a member, a request waits behind a fetch or, during a rebalance, behind the
+/// `JoinGroup` request that the broker holds open, and that wait would look like an unreachable cluster.
+pub(super) struct GroupOffsetsProbe {
+    pub(super) query: OffsetsQuery,
+    reader: OffsetsReader,
+    thread: Option<BackgroundQuery<Reading>>,
+    start_due: Instant,
+}
+
+impl GroupOffsetsProbe {
+    pub(super) fn new(client: &ClientDriver, route: &Arc<GroupRoute>, query: OffsetsQuery) -> Self {
+        let reads_logs = matches!(query.condition, DrainCondition::StableLogEnd { .. });
+        let reader = OffsetsReader { reads_logs, ..OffsetsReader::new(client, route) };
+        Self { query, reader, thread: None, start_due: Instant::now() }
+    }
+
+    /// Returns the next reading without blocking. The one after it begins only when this one has been taken.
+    pub(super) fn poll(&mut self, primary: &ClientState) -> Option<Reading> {
+        let mut reading = match self.thread.as_ref().map(BackgroundQuery::try_recv) {
+            Some(Ok(reading)) => reading,
+            Some(Err(TryRecvError::Empty)) => return None,
+            Some(Err(TryRecvError::Disconnected)) | None => return self.start(),
+        };
+        for (offsets, cluster) in reading.iter_mut().flatten().zip(&self.query.clusters) {
+            let assigned = primary.assigned().filter(|_| same_cluster(cluster, &primary.route().cluster));
+            self.reader.add_own_offsets(offsets, assigned);
+        }
+        Some(reading)
+    }
+
+    /// A thread that cannot be started counts as a failed reading, so that the drain can time out.
+    fn start(&mut self) -> Option<Reading> {
+        if Instant::now() < self.start_due {
+            return None;
+        }
+        self.start_due = Instant::now() + LOG_END_INTERVAL;
+        let (reader, clusters) = (self.reader.clone(), self.query.clusters.clone());
+        let started = BackgroundQuery::spawn("zms-offsets", 0, move |readings| {
+            let mut admins = vec![None; clusters.len()];
+            loop {
+                let reading: Reading =
+                    clusters.iter().zip(&mut admins).map(|(it, admin)| reader.read(it, admin)).collect();
+                let pause = match &reading {
+                    _ if reader.reads_logs => LOG_END_INTERVAL,
+                    Ok(_) => Duration::ZERO,
+                    Err(_) => RETRY_BACKOFF,
+                };
+                if !readings.send(reading) || !readings.sleep_until(Instant::now() + pause) {
+                    return;
+                }
+            }
+        });
+        let error = started.map(|thread| self.thread = Some(thread)).err()?;
+        warn!(group = %self.reader.route.group, %error, "cannot start a thread to read the group's offsets");
+        Some(Err(error.to_string()))
+    }
+}
+
+/// The requests that read a group's offsets on one cluster.
+#[derive(Clone)]
+pub(super) struct OffsetsReader {
+    engine: Arc<dyn Engine>,
+    route: Arc<GroupRoute>,
+    reads_logs: bool,
+    /// Whether the consumer keeps its own offsets, so that the group's do not apply.
+    is_manual_assign: bool,
+    /// The only partitions that the consumer reads.
+    partitions: Option<BTreeSet<i32>>,
+}
+
+impl OffsetsReader {
+    pub(super) fn new(client: &ClientDriver, route: &Arc<GroupRoute>) -> Self {
+        let (is_manual_assign, partitions) = match Mode::of(&client.options.mode, route) {
+            Ok(Mode::ManualAssign(manual)) => (true, manual.partitions),
+            _ => (false, None),
+        };
+        let (engine, route) = (Arc::clone(&client.engine), Arc::clone(route));
+        Self { engine, route, reads_logs: true, is_manual_assign, partitions }
+    }
+
+    /// Reads the offsets on the cluster of a client that has stopped consuming. Blocks.
+    pub(super) fn read_final(&self, assigned: &AssignedPartitions) -> Result<GroupOffsets, String> {
+        let mut offsets = self.read(&self.route.cluster, &mut None)?;
+        self.add_own_offsets(&mut offsets, Some(assigned));
+        Ok(offsets)
+    }
+
+    fn read(
+        &self,
+        cluster: &ClusterSpec,
+        admin: &mut Option<Arc<dyn ClusterAdmin>>,
+    ) -> Result<GroupOffsets, String> {
+        let open = || self.engine.open_admin(cluster).map_err(|error| error.to_string());
+        let offsets = admin
+            .take()
+            .map_or_else(open, Ok)
+            .and_then(|it| self.request(&**admin.insert(it)).map_err(|e| e.to_string()));
+        offsets.inspect_err(|error| debug!(group = %self.route.group, cluster = %cluster.name, error, "cannot read the group's offsets"))
+    }
+
+    fn request(&self, admin: &dyn ClusterAdmin) -> Result<GroupOffsets, EngineError> {
+        let GroupRoute { group, topic, .. } = &*self.route;
+        let mut offsets = GroupOffsets::new();
+        if self.reads_logs {
+            let count = admin.topic(topic, REQUEST_TIMEOUT)?.map_or(0, |info| info.partitions);
+            if count == 0 {
+                return Ok(offsets);
+            }
+            let partitions = self.partitions.clone().unwrap_or_else(|| (0..count).collect());
+            offsets.extend(partitions.into_iter().map(|partition| (partition, PartitionOffsets::default())));
+        }
+        if !self.is_manual_assign {
+            for commit in admin.committed(group, topic, REQUEST_TIMEOUT)? {
+                if !self.reads_logs {
+                    offsets.insert(commit.partition, PartitionOffsets::default());
+                }
+                let Some(partition) = offsets.get_mut(&commit.partition) else { continue };
+                partition.committed = Some(commit.offset);
+                partition.tag =
+                    CommitMetadata::decode(commit.offset, &commit.metadata).and_then(|it| it.start);
+            }
+        }
+        if self.reads_logs {
+            // A partition without a leader leaves the log ends unknown, but the cluster has responded.
+            for (partition, log) in (0..).zip(admin.log_ranges(topic, REQUEST_TIMEOUT).unwrap_or_default()) {
+                offsets.entry(partition).and_modify(|partition| partition.log = Some(log.low..log.high));
+            }
+        }
+        Ok(offsets)
+    }
+
+    fn add_own_offsets(&self, offsets: &mut GroupOffsets, assigned: Option<&AssignedPartitions>) {
+        let Some(assigned) = assigned.filter(|_| self.is_manual_assign) else { return };
+        for (partition, offset) in assigned.positions() {
+            offsets.entry(partition).and_modify(|partition| partition.committed = Some(offset));
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Runs the second client of a migration on its own thread.
+
+use std::{
+    io, mem,
+    sync::Arc,
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
+use parking_lot::Mutex;
+use zms_core::{metadata::name::ClusterName, routing::cutover::ClientTarget};
+
+use super::client::{ClientDriver, ClientState};
+use crate::consumer::{
+    control::{context::Context, stop::StopDeadline},
+    member::close::ClosingClients,
+};
+
+/// How long a secondary may take to close after its handle is dropped.
+const DROP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The handle of the secondary's thread. A stop request on its context makes it commit and leave its cluster.
+pub(super) struct SecondaryConsumer {
+    pub(super) cluster: ClusterName,
+    pub(super) context: Arc<Context>,
+    commands: Arc<Mutex<Commands>>,
+    exit: Receiver<Exit>,
+    thread: JoinHandle<()>,
+}
+
+/// The commands that the thread has not seen yet.
+#[derive(Default)]
+struct Commands {
+    target: Option<ClientTarget>,
+    rejoin: bool,
+    recall: bool,
+}
+
+/// How the secondary's thread has ended.
+pub(super) enum Exit {
+    /// It has handed over its client, and the earlier ones that are still closing.
+    Recalled(Box<ClientState>, ClosingClients),
+    /// It has closed its client, with this many handlers still running.
+    Closed(usize),
+}
+
+impl SecondaryConsumer {
+    pub(super) fn start(primary: &ClientDriver, state: ClientState) -> io::Result<Self> {
+        let client = primary.for_secondary(state.route());
+        let (context, cluster) = (Arc::clone(&client.context), state.route().cluster.name.clone());
+        let commands = Arc::<Mutex<Commands>>::default();
+        let (sender, exit) = bounded(1);
+        let received = Arc::clone(&commands);
+        // If the handle is gone, the result is dropped, and a recalled client closes in the background.
+        let body = move || drop(sender.send(run(client, state, &received)));
+        let thread = thread::Builder::new().name(format!("zms-{}-secondary", context.group)).spawn(body)?;
+        Ok(Self { cluster, context, commands, exit, thread })
+    }
+
+    /// Applies a new route and placement on the same cluster.
+    pub(super) fn update(&self, target: ClientTarget, rejoin: bool) {
+        let mut commands = self.commands.lock();
+        commands.target = Some(target);
+        commands.rejoin |= rejoin;
+    }
+
+    /// Asks the thread to hand over its client, after it has applied the last update.
+    pub(super) fn recall(&self) {
+        self.commands.lock().recall = true;
+    }
+
+    pub(super) fn has_panicked(&self) -> bool {
+        self.thread.is_finished() && self.exit.is_empty()
+    }
+
+    /// Waits for the thread to end. Returns `None` after `timeout`.
+    pub(super) fn wait(&self, timeout: Duration) -> Option<Exit> {
+        match self.exit.recv_timeout(timeout) {
+            Err(RecvTimeoutError::Timeout) => None,
+            result => Some(result.unwrap_or(Exit::Closed(0))),
+        }
+    }
+
+    /// Waits until `deadline` for the client to close. Returns the number of handlers still running.
+    pub(super) fn join(self, deadline: Instant) -> usize {
+        match self.wait(deadline.saturating_duration_since(Instant::now())) {
+            Some(Exit::Closed(running)) => running,
+            Some(Exit::Recalled(..)) | None => 0,
+        }
+    }
+}
+
+impl Drop for SecondaryConsumer {
+    /// Stops the thread even if the poll thread has panicked. An earlier deadline stays in force.
+    fn drop(&mut self) {
+        self.context.stop.request(StopDeadline::after(DROP_TIMEOUT));
+    }
+}
+
+fn run(mut client: ClientDriver, mut state: ClientState, commands: &Mutex<Commands>) -> Exit {
+    while client.context.stop.deadline().is_none() {
+        let Commands { target, rejoin, recall } = mem::take(&mut *commands.lock());
+        if let Some(ClientTarget { route, placement }) = target {
+            let route = client.defer_new_settings(&state, route, false);
+            state = client.update(state, ClientTarget { route, placement }, rejoin);
+        }
+        if recall {
+            return Exit::Recalled(Box::new(state), client.closing);
+        }
+        let route = Arc::clone(state.route());
+        state = client.poll(state, &route, false);
+        if let Some(route) = client.poll_settings(&state) {
+            let target = ClientTarget { route, ..state.target().clone() };
+            state = client.update(state, target, false);
+        }
+    }
+    Exit::Closed(client.close(state))
+}
