@@ -56,7 +56,7 @@ fn invalid_librdkafka_settings_are_refused_and_reported() {
         ("topic set orders --producer partitioner=Murmur2", "murmur2"),
         ("cluster set a --property reconnect.backoff.ms=20000", "reconnect.backoff.max.ms"),
     ] {
-        let ended = operator.run(&line.split(' ').collect::<Vec<_>>()).expect(2);
+        let ended = operator.run_line(line).expect(2);
         assert!(ended.stderr.contains(expected), "{ended:?}");
     }
 

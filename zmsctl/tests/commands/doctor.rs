@@ -141,15 +141,8 @@ fn all_problems_are_reported_in_one_run() {
     let busy = create("busy", &[]);
     operator.done(&["cluster", "add", "dead1", "--bootstrap", "127.0.0.1:9"]);
     operator.done(&["cluster", "add", "dead2", "--bootstrap", "127.0.0.1:9"]);
-    operator.done(&[
-        "cluster",
-        "add",
-        "twin",
-        "--bootstrap",
-        &Shared::get().b().bootstrap(),
-        "--kafka-id",
-        "other",
-    ]);
+    let twin = Shared::get().b().bootstrap();
+    operator.done(&["cluster", "add", "twin", "--bootstrap", &twin, "--kafka-id", "other"]);
     let java = format!("/zms/topic/{busy}/10.0.0.1||java-pod||2.1||2024-05-01T10:00:00||7");
     operator.create_nodes(&[
             (

@@ -4,12 +4,10 @@ use std::{
     io::{BufRead, BufReader},
     net::TcpListener,
     process::Child,
-    time::{Duration, Instant},
 };
 
 use serde_json::Value;
 use zms_integration_tests::{
-    proxy::Proxy,
     services::{Shared, require_services},
     wait::await_that,
 };
@@ -28,14 +26,12 @@ impl Operator {
 
     /// Waits until the topic's migration is blocked in `phase`.
     fn await_phase(&self, topic: &str, phase: &str) -> Value {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
-            let status = self.status(topic);
-            if status["phase"] == phase && status["waitsFor"] != serde_json::json!([]) {
-                return status;
-            }
-            assert!(Instant::now() < deadline, "{status}");
-        }
+        let mut status = Value::Null;
+        await_that(phase, || {
+            status = self.status(topic);
+            status["phase"] == phase && status["waitsFor"] != serde_json::json!([])
+        });
+        status
     }
 
     fn cluster_of(&self, what: &str, name: &str) -> Value {
@@ -205,9 +201,7 @@ fn a_drain_interrupted_while_listing_topics_fails() {
     let nodes = (1..1_000).map(|number| format!("/zms/topic/{number:04}"));
     let nodes: Vec<_> = nodes.chain(["/zms/topic/0 is no name".to_owned()]).collect();
     operator.create_nodes(&nodes.iter().map(|node| (node.as_str(), topic)).collect::<Vec<_>>());
-    let (server, chroot) = operator.registry.split_once('/').unwrap();
-    let proxy = Proxy::start(server.rsplit_once(':').unwrap().1.parse().unwrap()).unwrap();
-    let distant = Operator { registry: format!("{}/{chroot}", proxy.address()) };
+    let (distant, proxy) = operator.via_proxy();
 
     let mut command = distant.command(&["cluster", "drain", "a", "--to", "b", "--wait", "5s"]);
     let mut drain = command.env("RUST_LOG", "warn").spawn().unwrap();

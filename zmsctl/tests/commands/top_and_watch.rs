@@ -4,7 +4,6 @@ use std::io::{BufRead, BufReader};
 
 use serde_json::Value;
 use zms_integration_tests::{
-    proxy::Proxy,
     services::{Shared, require_services},
     wait::await_that,
 };
@@ -81,11 +80,7 @@ fn top_and_watch_use_client_statistics_and_lag() {
 
     operator.done(&["group", "set", &name, "--broadcast", "--force"]);
     let seen = operator.json(&["top", "--once", "--window", "100ms", "-o", "json", &name]);
-    assert_eq!(
-        row(&seen["groups"], "group", &name)["lag"],
-        Value::Null,
-        "each instance keeps its own offsets"
-    );
+    assert!(row(&seen["groups"], "group", &name)["lag"].is_null(), "each instance keeps its own offsets");
     let refused = operator.run(&["watch", "--rule", &format!("lag({name}) > 2")]).expect(5);
     assert!(refused.stderr.contains("is a broadcast group"), "{refused:?}");
 }
@@ -133,9 +128,7 @@ fn top_shows_no_lag_during_a_registry_outage() {
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     operator.feed(&["produce", &name], "one\n").expect(0);
-    let proxy = Proxy::start(Shared::get().zookeeper().port()).unwrap();
-    let chroot = operator.registry.split_once('/').unwrap().1;
-    let behind = Operator { registry: format!("{}/{chroot}", proxy.address()) };
+    let (behind, proxy) = operator.via_proxy();
     let mut top = behind.spawn(&["top", "-o", "json", "--every", "100ms", "--wait", "2s", &name]);
     let mut lines = BufReader::new(top.stdout.take().unwrap()).lines();
     let mut wait_for = |lag: &Value| {
@@ -171,20 +164,11 @@ fn watch_runs_the_command_when_a_rule_fires_and_resolves() {
     let rule = format!("lag({name}) > 0");
     let watch =
         operator.spawn(&["watch", "--rule", &rule, "--exec", &command, "--every", "100ms", "-o", "json"]);
-    let wait_for = |lines: usize| {
-        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-        loop {
-            let text = std::fs::read_to_string(&logged).unwrap_or_default();
-            if text.lines().count() == lines {
-                return text;
-            }
-            assert!(std::time::Instant::now() < deadline, "{text}");
-            std::thread::sleep(std::time::Duration::from_millis(50));
-        }
-    };
-    wait_for(1);
+    let read = || std::fs::read_to_string(&logged).unwrap_or_default();
+    await_that("the command has run", || read().lines().count() == 1);
     operator.done(&["consume", &name, "--max", "1"]);
-    assert_eq!(wait_for(2), format!("firing {name} 1\nresolved {name} 0\n"));
+    await_that("the command has run again", || read().lines().count() == 2);
+    assert_eq!(read(), format!("firing {name} 1\nresolved {name} 0\n"));
     interrupt(&watch);
     let ended = end(watch).expect(0);
     std::fs::remove_file(&logged).unwrap();

@@ -1,6 +1,9 @@
 //! `topic create`, and the global options.
 
-use zms_integration_tests::services::{Shared, require_services};
+use zms_integration_tests::{
+    services::{Shared, require_services},
+    wait::await_that,
+};
 
 use zms_sdk::TopicName;
 
@@ -44,12 +47,8 @@ fn a_topic_that_cannot_be_created_is_refused_with_the_reason() {
         |more: &[&str]| operator.run(&[&["topic", "create", &name, "--partitions", "1"], more].concat());
     assert!(create(&[]).expect(2).stderr.contains("--cluster"));
     create(&["--cluster", "nowhere"]).expect(3);
-    assert!(
-        create(&["--cluster", "a", "--replication", "9"])
-            .expect(5)
-            .stderr
-            .contains("InvalidReplicationFactor")
-    );
+    let refused = create(&["--cluster", "a", "--replication", "9"]).expect(5);
+    assert!(refused.stderr.contains("InvalidReplicationFactor"), "{refused:?}");
     assert!(create(&["--cluster", "a", "--config", "no.such=1"]).expect(5).stderr.contains("InvalidConfig"));
     operator.done(&["cluster", "add", "dead", "--bootstrap", "127.0.0.1:9"]);
     create(&["--cluster", "dead", "--wait", "5s", "--register"]).expect(8);
@@ -88,11 +87,9 @@ fn a_manual_switch_prints_the_next_steps() {
         return;
     }
     let operator = Operator::with_clusters();
-    for line in
-        ["topic add orders --cluster a", "group add billing --topic orders", "group add audit --topic orders"]
-    {
-        operator.done(&line.split(' ').collect::<Vec<_>>());
-    }
+    operator.run_line("topic add orders --cluster a").expect(0);
+    operator.run_line("group add billing --topic orders").expect(0);
+    operator.run_line("group add audit --topic orders").expect(0);
     let moved =
         operator.run(&["topic", "set", "orders", "--cluster", "b", "--force", "-o", "json"]).expect(0);
     assert_eq!(moved.json()["cluster"], "b");
@@ -115,11 +112,9 @@ fn many_topics_are_changed_by_one_command() {
         return;
     }
     let operator = Operator::with_clusters();
-    for line in
-        ["topic add orders --cluster a", "topic add refunds --cluster a", "group add billing --topic orders"]
-    {
-        operator.done(&line.split(' ').collect::<Vec<_>>());
-    }
+    operator.run_line("topic add orders --cluster a").expect(0);
+    operator.run_line("topic add refunds --cluster a").expect(0);
+    operator.run_line("group add billing --topic orders").expect(0);
     let set = ["topic", "set", "orders", "nowhere", "refunds", "--cluster", "b", "-o", "json"];
     let rows = operator.run(&set).expect(5).json();
     assert!(rows[0]["problem"].as_str().unwrap().contains("in use by group billing"), "{rows}");
@@ -166,14 +161,11 @@ fn group_lag_is_shown_by_partition() {
     assert_eq!((sum(&done, "lag"), sum(&done, "committed")), (0, 3), "{done}");
 
     let member = operator.spawn(&["consume", &name]);
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    let held = loop {
-        let held = lag();
-        if held.as_array().unwrap().iter().all(|row| row["clientId"] == "zmsctl") {
-            break held;
-        }
-        assert!(std::time::Instant::now() < deadline, "{held}");
-    };
+    let mut held = serde_json::Value::Null;
+    await_that("the consumer has all partitions", || {
+        held = lag();
+        held.as_array().unwrap().iter().all(|row| row["clientId"] == "zmsctl")
+    });
     assert!(held[1]["member"].as_str().is_some_and(|id| id.starts_with("zmsctl")), "{held}");
     interrupt(&member);
     end(member).expect(0);
@@ -215,10 +207,9 @@ fn offsets_are_reset_only_while_the_group_is_empty() {
     assert!(behind.contains("two") && behind.contains("three") && !behind.contains("one"), "{behind}");
 
     let member = operator.spawn(&["consume", &name]);
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    while operator.json(&["group", "lag", &name, "-o", "json"])[0]["member"].is_null() {
-        assert!(std::time::Instant::now() < deadline, "no member");
-    }
+    await_that("the consumer has joined", || {
+        !operator.json(&["group", "lag", &name, "-o", "json"])[0]["member"].is_null()
+    });
     let refused = operator.run(&["group", "reset-offsets", &name, "--to", "earliest"]).expect(5);
     assert!(refused.stderr.contains("has members on cluster a: zmsctl (127.0.0.1)"), "{refused:?}");
     interrupt(&member);

@@ -11,7 +11,7 @@ use crate::support::{Exited, Operator, assert_contains, end, interrupt};
 
 #[track_caller]
 fn run(operator: &Operator, line: &str) -> Exited {
-    operator.run(&line.split_whitespace().collect::<Vec<_>>()).expect(0)
+    operator.run_line(line).expect(0)
 }
 
 /// Adds a topic and a group on cluster a, and creates the topic on b too.

@@ -285,14 +285,8 @@ mod tests {
             id: id.map(str::to_owned),
             findings: Vec::new(),
         };
-        let all = [
-            checked("a", Some("X")),
-            checked("b", Some("Y")),
-            checked("c", Some("X")),
-            checked("d", None),
-            checked("e", None),
-        ];
-        let found = same_cluster(&all);
+        let all = [("a", Some("X")), ("b", Some("Y")), ("c", Some("X")), ("d", None), ("e", None)];
+        let found = same_cluster(&all.map(|(cluster, id)| checked(cluster, id)));
         assert_eq!(found.len(), 1);
         assert_eq!(found[0].subject, "clusters a and c");
     }

@@ -23,7 +23,7 @@ use crate::output::{
 /// The minimum interval between progress lines within one phase.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
 /// How often the spinner and the elapsed time are redrawn.
-const TICK: Duration = Duration::from_millis(250);
+pub(super) const TICK: Duration = Duration::from_millis(250);
 
 /// Writes progress to stderr, because stdout is for the final report.
 pub(super) enum ProgressDisplay {
@@ -142,7 +142,7 @@ impl Drop for Bars {
     }
 }
 
-fn style(template: &str) -> ProgressStyle {
+pub(super) fn style(template: &str) -> ProgressStyle {
     let style = ProgressStyle::with_template(template).expect("the template is valid");
     style.progress_chars("=> ")
 }

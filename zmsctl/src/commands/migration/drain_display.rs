@@ -3,20 +3,20 @@
 use std::{
     collections::BTreeMap,
     io::{self, IsTerminal},
-    time::Duration,
 };
 
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use serde_json::json;
 use zms_sdk::{
     TopicName,
     migration::{CopyProgress, DrainProgress, MigrationError, MigrationOutcome, Phase, TopicState, Warning},
 };
 
+use super::{
+    display::{TICK, style},
+    progress, report,
+};
 use crate::output::{print::note, view::Output};
-
-/// How often the spinner and the elapsed time are redrawn.
-const TICK: Duration = Duration::from_millis(250);
 
 /// The number of topics in each state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -59,11 +59,8 @@ impl TopicCounts {
 
     fn text(self) -> String {
         let Self { all, moved, unverified, failed, closing, running, copied, to_copy } = self;
-        let history = if to_copy > 0 {
-            format!("; {}", super::progress::copied(copied, to_copy))
-        } else {
-            String::new()
-        };
+        let history =
+            if to_copy > 0 { format!("; {}", progress::copied(copied, to_copy)) } else { String::new() };
         let failed = failed + unverified;
         format!(
             "{moved} of {all} migrated, {closing} closing, {running} in progress, {failed} failed{history}"
@@ -82,9 +79,7 @@ impl DrainDisplay {
         if output == Output::Json || !io::stderr().is_terminal() {
             return Self::Lines { output, printed: BTreeMap::new() };
         }
-        let style = ProgressStyle::with_template("{spinner} {bar:30} {msg}  {elapsed}");
-        let style = style.expect("the template is valid").progress_chars("=> ");
-        let bar = ProgressBar::new(0).with_style(style);
+        let bar = ProgressBar::new(0).with_style(style("{spinner} {bar:30} {msg}  {elapsed}"));
         bar.enable_steady_tick(TICK);
         Self::Bar(bar)
     }
@@ -143,7 +138,7 @@ fn print_changes(output: Output, printed: &mut BTreeMap<TopicName, String>, prog
         let state = match &topic.state {
             TopicState::Waiting => continue,
             TopicState::Moving(progress) => progress.phase.to_string(),
-            TopicState::Ended(report) => super::report::summary(report),
+            TopicState::Ended(report) => report::summary(report),
             TopicState::Failed(error) => format!("failed: {error}"),
         };
         // A copy gets one line for each tenth.
@@ -157,7 +152,7 @@ fn print_changes(output: Output, printed: &mut BTreeMap<TopicName, String>, prog
         note(&match (output, copy) {
             (Output::Table, None) => format!("{name}: {state}"),
             (Output::Table, Some(copy)) => {
-                format!("{name}: {state}, {}", super::progress::copied(copy.copied, copy.total))
+                format!("{name}: {state}, {}", progress::copied(copy.copied, copy.total))
             }
             (Output::Json, None) => json!({ "topic": name, "state": state }).to_string(),
             (Output::Json, Some(copy)) => json!({ "topic": name, "state": state, "copy": copy }).to_string(),

@@ -23,7 +23,7 @@ use tokio::{
 use self::{
     collector::Snapshot,
     screen::{KeyAction, Screen},
-    table::{Direction, GROUP_COLUMNS, Sort, TOPIC_COLUMNS, Tables},
+    table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS, Tables},
 };
 use crate::{
     context::Context,
@@ -99,7 +99,7 @@ impl TopArgs {
 
     fn tables(&self, snapshot: &Snapshot, reader: &StatsReader) -> Tables {
         let stats = reader.snapshot();
-        Tables::new(snapshot, &stats, &reader.problems(), &self.filter).sorted(self.sort, Direction::Normal)
+        Tables::new(snapshot, &stats, &reader.problems(), &self.filter).sorted(self.sort, false)
     }
 
     async fn print_once(&self, sampler: &mut Sampler, reader: &StatsReader) -> Result<View, CommandError> {
@@ -161,7 +161,7 @@ impl TopArgs {
         let ended = loop {
             let stats = reader.snapshot();
             let tables = Tables::new(&snapshots.borrow(), &stats, &reader.problems(), &screen.filter);
-            let tables = tables.sorted(screen.sort, screen.direction);
+            let tables = tables.sorted(screen.sort, screen.is_reversed);
             if let Err(error) = terminal.draw(|frame| screen.draw(frame, &tables, &sanitize(address))) {
                 break Err(terminal_error(&error));
             }

@@ -3,7 +3,7 @@
 use ratatui::{
     Frame,
     crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers},
-    layout::{Constraint, Layout, Rect},
+    layout::{Alignment, Constraint, Layout, Rect},
     style::{Style, Stylize},
     text::{Line, Text},
     widgets::{Row, Table},
@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{
     layout::{Column, fit, shorten},
-    table::{Direction, GROUP_COLUMNS, Sort, TOPIC_COLUMNS, Tables},
+    table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS, Tables},
 };
 use crate::output::{
     text::{plural, sanitize},
@@ -23,7 +23,7 @@ use crate::output::{
 #[derive(Debug, Default)]
 pub(super) struct Screen {
     pub(super) sort: Sort,
-    pub(super) direction: Direction,
+    pub(super) is_reversed: bool,
     pub(super) filter: String,
     /// Key presses edit the filter.
     is_editing_filter: bool,
@@ -59,7 +59,7 @@ impl Screen {
         match code {
             KeyCode::Char('q') | KeyCode::Esc => return KeyAction::Quit,
             KeyCode::Char('s') => self.sort = self.sort.next(),
-            KeyCode::Char('r') => self.direction = self.direction.reverse(),
+            KeyCode::Char('r') => self.is_reversed = !self.is_reversed,
             KeyCode::Char('/') => self.is_editing_filter = true,
             KeyCode::Down | KeyCode::Char('j') => self.scroll += 1,
             KeyCode::Up | KeyCode::Char('k') => self.scroll = self.scroll.saturating_sub(1),
@@ -124,10 +124,10 @@ impl Screen {
         let heading = columns.iter().enumerate().map(|(index, column)| {
             let is_sort_column =
                 column.field == self.sort.column() || (self.sort == Sort::Name && index == 0);
-            let arrow = match (is_sort_column, self.direction) {
+            let arrow = match (is_sort_column, self.is_reversed) {
                 (false, _) => "",
-                (true, Direction::Normal) => "▼",
-                (true, Direction::Reversed) => "▲",
+                (true, false) => "▼",
+                (true, true) => "▲",
             };
             Line::from(format!("{}{arrow}", column.field.to_uppercase())).alignment(alignment(index))
         });
@@ -146,8 +146,8 @@ impl Screen {
 }
 
 /// Names are left-aligned, and numbers right-aligned.
-fn alignment(column: usize) -> ratatui::layout::Alignment {
-    if column < 2 { ratatui::layout::Alignment::Left } else { ratatui::layout::Alignment::Right }
+fn alignment(column: usize) -> Alignment {
+    if column < 2 { Alignment::Left } else { Alignment::Right }
 }
 
 #[cfg(test)]

@@ -101,8 +101,8 @@ impl Tables {
         tables
     }
 
-    /// Sorts numbers in descending and names in ascending order, unless `direction` is reversed.
-    pub(super) fn sorted(mut self, sort: Sort, direction: Direction) -> Self {
+    /// Sorts numbers in descending and names in ascending order, unless `is_reversed`.
+    pub(super) fn sorted(mut self, sort: Sort, is_reversed: bool) -> Self {
         let order = |one: &Value, other: &Value| {
             let number = |row: &Value| row.get(sort.column()).and_then(Value::as_f64).unwrap_or(0.0);
             let instances = |row: &Value| row["instances"].as_u64().filter(|_| sort != Sort::Name);
@@ -110,7 +110,7 @@ impl Tables {
                 .total_cmp(&number(one))
                 .then_with(|| instances(other).cmp(&instances(one)))
                 .then_with(|| name(one).cmp(name(other)));
-            if direction == Direction::Reversed { order.reverse() } else { order }
+            if is_reversed { order.reverse() } else { order }
         };
         self.topics.sort_by(order);
         self.groups.sort_by(order);
@@ -119,22 +119,6 @@ impl Tables {
 
     pub(super) fn json(self) -> Value {
         json!({ "topics": self.topics, "groups": self.groups })
-    }
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Direction {
-    #[default]
-    Normal,
-    Reversed,
-}
-
-impl Direction {
-    pub(super) fn reverse(self) -> Self {
-        match self {
-            Self::Normal => Self::Reversed,
-            Self::Reversed => Self::Normal,
-        }
     }
 }
 
@@ -206,10 +190,10 @@ mod tests {
 
     #[test]
     fn sorts_numbers_descending_and_names_ascending() {
-        assert_eq!(names(&tables("").sorted(Sort::Rate, Direction::Normal).topics), ["refunds", "orders"]);
-        assert_eq!(names(&tables("").sorted(Sort::Rate, Direction::Reversed).topics), ["orders", "refunds"]);
-        assert_eq!(names(&tables("").sorted(Sort::Name, Direction::Normal).groups), ["audit", "billing"]);
-        assert_eq!(names(&tables("").sorted(Sort::Lag, Direction::Normal).groups), ["billing", "audit"]);
+        assert_eq!(names(&tables("").sorted(Sort::Rate, false).topics), ["refunds", "orders"]);
+        assert_eq!(names(&tables("").sorted(Sort::Rate, true).topics), ["orders", "refunds"]);
+        assert_eq!(names(&tables("").sorted(Sort::Name, false).groups), ["audit", "billing"]);
+        assert_eq!(names(&tables("").sorted(Sort::Lag, false).groups), ["billing", "audit"]);
     }
 
     #[test]

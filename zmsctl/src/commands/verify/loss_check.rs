@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
-use zms_sdk::{ClusterName, GroupName, Subscription, TopicName, admin::Admin, spi::ClusterAdmin};
+use zms_sdk::{ClusterName, Subscription, admin::Admin, spi::ClusterAdmin};
 
 use super::{POLL_INTERVAL, RunState, VerifyArgs, tracker::ConsumedOffsets};
 use crate::{
@@ -13,21 +13,14 @@ use crate::{
 
 pub(super) struct LossCheck<'a> {
     admin: &'a Admin,
-    topic: TopicName,
-    group: GroupName,
+    args: &'a VerifyArgs,
     timeout: Duration,
     clients: BTreeMap<String, Arc<dyn ClusterAdmin>>,
 }
 
 impl<'a> LossCheck<'a> {
-    pub(super) fn new(admin: &'a Admin, args: &VerifyArgs, timeout: Duration) -> Self {
-        Self {
-            admin,
-            topic: args.topic.clone(),
-            group: args.group.clone(),
-            timeout,
-            clients: BTreeMap::new(),
-        }
+    pub(super) fn new(admin: &'a Admin, args: &'a VerifyArgs, timeout: Duration) -> Self {
+        Self { admin, args, timeout, clients: BTreeMap::new() }
     }
 
     /// Marks the messages that the group has skipped as lost. Those on an unresponsive cluster stay outstanding.
@@ -45,7 +38,7 @@ impl<'a> LossCheck<'a> {
     pub(super) async fn backlog_read(&mut self, subscription: &Subscription) {
         let cluster = subscription.inspect().cluster;
         let Ok(client) = self.client(cluster.as_str()).await else { return };
-        let (topic, timeout) = (self.topic.clone(), self.timeout);
+        let (topic, timeout) = (self.args.topic.clone(), self.timeout);
         let Ok(Ok(logs)) = run_blocking(move || Ok(client.log_ranges(&topic, timeout))).await else { return };
         let (mut least, mut advanced) = (i64::MAX, Instant::now());
         while advanced.elapsed() < timeout {
@@ -67,7 +60,7 @@ impl<'a> LossCheck<'a> {
 
     async fn consumed_offsets(&mut self, cluster: &str) -> Result<ConsumedOffsets, CommandError> {
         let client = self.client(cluster).await?;
-        let (group, topic, timeout) = (self.group.clone(), self.topic.clone(), self.timeout);
+        let (group, topic, timeout) = (self.args.group.clone(), self.args.topic.clone(), self.timeout);
         run_blocking(move || {
             let unavailable = |error: zms_sdk::spi::EngineError| CommandError::Unavailable(error.to_string());
             let committed = client.committed(&group, &topic, timeout).map_err(unavailable)?;

@@ -127,27 +127,11 @@ fn text(value: &Value, summary: &Summary) -> String {
 
 #[cfg(test)]
 mod tests {
-    use zms_core::verify::Report;
 
     use super::*;
 
-    fn summary() -> Summary {
-        Summary {
-            sent: 1,
-            not_sent: 0,
-            unknown: 0,
-            foreign: 0,
-            lost: 0,
-            unfinished: 0,
-            report: Report::default(),
-            first_failure: None,
-            clusters: std::collections::BTreeSet::new(),
-            examples: Vec::new(),
-        }
-    }
-
     fn code(change: impl FnOnce(&mut Summary)) -> Option<u8> {
-        let mut summary = summary();
+        let mut summary = Summary { sent: 1, ..Summary::default() };
         change(&mut summary);
         Verdict::of(&summary, 1).failure(&summary, 1).map(|failure| failure.code())
     }

@@ -44,7 +44,7 @@ pub(super) struct Progress {
 }
 
 /// The outcome of a run.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Summary {
     pub(super) sent: u64,
     pub(super) not_sent: u64,
@@ -103,16 +103,10 @@ impl ProbeTracker {
     }
 
     pub(super) fn progress(&self) -> Progress {
-        let report = self.checker.report();
+        let Report { acknowledged, handled, .. } = self.checker.report();
         let outstanding = self.pending.values().flatten().count() as u64;
         let in_flight = self.pending.len() as u64 - outstanding;
-        Progress {
-            sent: self.sent,
-            in_flight,
-            acknowledged: report.acknowledged,
-            handled: report.handled,
-            outstanding,
-        }
+        Progress { sent: self.sent, in_flight, acknowledged, handled, outstanding }
     }
 
     /// Returns the clusters that hold outstanding probes.

@@ -55,7 +55,8 @@ impl MetricReader {
 
     pub(super) async fn measure(&mut self, rule: &Rule) -> Result<Measurement, CommandError> {
         let value = match rule.metric {
-            Metric::Lag => Value::Known(to_f64(self.progress(rule).await?.lag)),
+            #[expect(clippy::cast_precision_loss, reason = "a lag is far below 2^53")]
+            Metric::Lag => Value::Known(self.progress(rule).await?.lag as f64),
             Metric::Age => {
                 let progress = self.progress(rule).await?;
                 age(&mut self.last_commit, Instant::now(), progress)
@@ -136,11 +137,6 @@ fn age(
     *last_commit = Some(current);
     let seconds = now.saturating_duration_since(current.since).as_secs_f64();
     if current.is_older { Value::AtLeast(seconds) } else { Value::Known(seconds) }
-}
-
-#[expect(clippy::cast_precision_loss, reason = "a lag is far below 2^53")]
-fn to_f64(number: i64) -> f64 {
-    number as f64
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 use zms_sdk::{
-    GroupName, TopicName,
+    GroupName,
     admin::{Admin, AdminError},
 };
 
@@ -26,7 +26,7 @@ use self::{
 use crate::{
     context::Context,
     error::CommandError,
-    metrics::{Brokers, Kind, Sampler, StatsReader, WindowArgs},
+    metrics::{Brokers, Sampler, StatsReader, Target, WindowArgs},
     offsets::broadcast_notice,
     output::{
         print::{self, note},
@@ -136,7 +136,8 @@ impl WatchArgs {
         let reader = if needed.is_empty() { None } else { Some(StatsReader::open(context, &admin).await?) };
         if let Some(reader) = &reader {
             for (rule, kind) in needed {
-                if is_unregistered(&admin, kind, &rule.name).await {
+                let target = Target::read(&admin, kind, &rule.name).await;
+                if matches!(target, Err(CommandError::Admin(AdminError::Missing { .. }))) {
                     let missing = format!("{rule}: {} is not in the registry", rule.name);
                     if !reader.has(kind) {
                         return Err(CommandError::Missing(missing));
@@ -163,15 +164,6 @@ impl WatchArgs {
         }
         Ok(())
     }
-}
-
-async fn is_unregistered(admin: &Admin, kind: Kind, name: &str) -> bool {
-    let error = match (kind, TopicName::new(name), GroupName::new(name)) {
-        (Kind::Topic, Ok(topic), _) => admin.topic(&topic).await.err(),
-        (Kind::Group, _, Ok(group)) => admin.group(&group).await.err(),
-        _ => None,
-    };
-    matches!(error, Some(AdminError::Missing { .. }))
 }
 
 /// Waits for all rule tasks, and returns how many fired.

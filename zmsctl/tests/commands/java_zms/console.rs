@@ -74,21 +74,16 @@ fn credentials(fixture: &Deployment<'_>) -> Vec<String> {
     ]
 }
 
-/// Appends `lines` to a node without a backup, as version 0.1.0 does, and returns its data.
-fn append(fixture: &Deployment<'_>, path: &str, lines: &str) -> String {
-    let path = fixture.expand(path);
+/// Appends `lines` to a node without a backup, as version 0.1.0 does.
+fn append(fixture: &Deployment<'_>, path: &str, lines: &str) {
     fixture.operator.with_registry(async |registry| {
-        let node = registry.read(&path).await.unwrap().unwrap();
-        let data = format!("{}{lines}", str::from_utf8(&node.data).unwrap());
-        if !lines.is_empty() {
-            registry.set(&path, data.clone().into(), node.version).await.unwrap();
-        }
-        data
-    })
+        let node = registry.read(path).await.unwrap().unwrap();
+        registry.set(path, [&node.data, lines.as_bytes()].concat().into(), node.version).await.unwrap();
+    });
 }
 
 fn stored(fixture: &Deployment<'_>, path: &str) -> String {
-    append(fixture, path, "")
+    fixture.node(path).unwrap()
 }
 
 /// Deletes an entry and leaves its backup, as the console does.

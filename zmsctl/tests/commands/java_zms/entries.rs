@@ -133,15 +133,8 @@ fn null_values_are_read_and_invalid_values_can_be_replaced() {
         return;
     }
     let operator = Operator::new();
-    operator.done(&[
-        "cluster",
-        "add",
-        "a",
-        "--bootstrap",
-        &Shared::get().a().bootstrap(),
-        "--format",
-        "properties",
-    ]);
+    let bootstrap = Shared::get().a().bootstrap();
+    operator.done(&["cluster", "add", "a", "--bootstrap", &bootstrap, "--format", "properties"]);
     let topic = operator.topic_and_group("1");
     let released = format!("bindingTopic={topic}\nclusterName=a\ntype=consumergroup\nconsumeFrom=earliest");
     operator.create_nodes(&[("/zms/consumergroup/old", &released)]);

@@ -23,7 +23,7 @@ use zms_integration_tests::{
 };
 
 use crate::{
-    support::{Background, Operator, Repeating, assert_found, client},
+    support::{Background, Operator, QUICK, Repeating, assert_found, client},
     top_and_watch::{add_statistics_topics, row},
 };
 
@@ -167,18 +167,7 @@ fn offset_resets_and_copied_history_are_not_traffic() {
         operator.done(&["group", "reset-offsets", &name, "--to", to]);
         await_idle(&mut lines, "a", lag);
     }
-    operator.done(&[
-        "topic",
-        "migrate",
-        &name,
-        "--to",
-        "b",
-        "--copy-history",
-        "--replica-lag",
-        "1s",
-        "--linger",
-        "1s",
-    ]);
+    operator.run_line(&format!("topic migrate {name} --to b --copy-history {QUICK}")).expect(0);
     await_idle(&mut lines, "b", 0);
 }
 
@@ -226,14 +215,8 @@ fn thousands_of_partitions_are_sampled_beside_a_cluster_that_is_down() {
     let (large, down) = (MockCluster::new(3).unwrap(), MockCluster::new(1).unwrap());
     down.broker_down(1).unwrap();
     for (name, cluster) in [("large", &large), ("down", &down)] {
-        operator.done(&[
-            "cluster",
-            "add",
-            name,
-            "--no-kafka-id",
-            "--bootstrap",
-            &cluster.bootstrap_servers(),
-        ]);
+        let bootstrap = cluster.bootstrap_servers();
+        operator.done(&["cluster", "add", name, "--no-kafka-id", "--bootstrap", &bootstrap]);
     }
     operator.done(&["topic", "add", "lost", "--cluster", "down"]);
     let mut nodes = Vec::new();

@@ -13,7 +13,7 @@ use zms_sdk::{
     spi::{Registry, SessionState},
 };
 
-use crate::support::{Deployment, Exited, Operator, QUICK, Repeating, check, client};
+use crate::support::{Deployment, Operator, QUICK, Repeating, check, client};
 
 /// Adds the clusters in ZMS's format and creates the topic, without an entry.
 fn deployment_on(server: &ZooKeeperServer) -> Deployment<'static> {
@@ -23,10 +23,6 @@ fn deployment_on(server: &ZooKeeperServer) -> Deployment<'static> {
     }
     fixture.create(Shared::get().a(), "--cluster a");
     fixture
-}
-
-fn run(operator: &Operator, line: &str) -> Exited {
-    operator.run(&line.split(' ').collect::<Vec<_>>())
 }
 
 #[test]
@@ -56,12 +52,12 @@ fn empty_nodes_left_by_a_crash_count_as_absent_and_are_reported() {
             registry.create(&format!("/zms/{}", path.replace("$T", &topic)), "".into()).await.unwrap();
         }
     });
-    let done = |line: &str| run(&operator, &line.replace("$T", &topic)).expect(0).stdout;
+    let done = |line: &str| operator.run_line(&line.replace("$T", &topic)).expect(0).stdout;
 
     done(&format!("cluster add a --bootstrap {}", Shared::get().a().bootstrap()));
     done(&format!("cluster add b --bootstrap {}", Shared::get().b().bootstrap()));
     Shared::get().a().create_topic(&topic, 2).unwrap();
-    let plan = run(&operator, "cluster drain a --to b --plan -o json");
+    let plan = operator.run_line("cluster drain a --to b --plan -o json");
     assert!(plan.stderr.contains(&format!("\"{topic}\"")), "the topic counts as unregistered: {plan:?}");
     done("topic add $T --cluster a");
     done("group add $T --topic $T");
@@ -73,7 +69,7 @@ fn empty_nodes_left_by_a_crash_count_as_absent_and_are_reported() {
     assert_eq!(done("doctor").matches("the node is empty").count(), 3);
     for kind in ["group", "topic", "cluster"] {
         assert!(
-            run(&operator, &format!("{kind} list -o json")).expect(7).stdout.contains("the node is empty")
+            operator.run_line(&format!("{kind} list -o json")).expect(7).stdout.contains("the node is empty")
         );
         done(&format!("{kind} remove unused"));
         assert!(!done(&format!("{kind} list")).contains("unused"));
@@ -89,12 +85,12 @@ fn sasl_works_and_a_wrong_password_is_named_as_a_possible_cause() {
         ZooKeeperServer::builder().version(ZooKeeperVersion::V3_4).sasl("ops", "right").start().unwrap();
     let operator = Operator { registry: format!("{}/prod", server.connect_string()) };
     let bootstrap = Shared::get().a().bootstrap();
-    run(&operator, &format!("--zk-sasl ops:right cluster add a --bootstrap {bootstrap}")).expect(0);
-    run(&operator, "--zk-sasl ops:right topic add orders --cluster a").expect(0);
-    let anonymous = run(&operator, "topic remove orders");
+    operator.run_line(&format!("--zk-sasl ops:right cluster add a --bootstrap {bootstrap}")).expect(0);
+    operator.run_line("--zk-sasl ops:right topic add orders --cluster a").expect(0);
+    let anonymous = operator.run_line("topic remove orders");
     assert!(anonymous.stderr.contains("no permission"), "{anonymous:?}");
 
-    let refused = run(&operator, "--zk-sasl ops:mistaken --wait 3s topic list").expect(6);
+    let refused = operator.run_line("--zk-sasl ops:mistaken --wait 3s topic list").expect(6);
     assert!(refused.stderr.contains("SASL password") && !refused.stderr.contains("mistaken"), "{refused:?}");
 }
 
@@ -138,15 +134,11 @@ fn a_migration_survives_a_settings_sync_and_rechecks_the_target_format() {
     let fixture = deployment_on(&server);
     fixture.done("topic add $T --cluster a --producer linger=7ms");
     fixture.done("group add $T --topic $T --consumer sessionTimeout=10s");
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let registry = ZooKeeper::connect(ZooKeeperOptions::new(server.connect_string())).await.unwrap();
-        let unready = format!("/zms/topic/{}/unready", fixture.topic);
-        registry.register(&unready, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
-        let migration = fixture.start("");
-        fixture.await_status(|status| status["phase"] == "prepare");
-        drop(migration);
-        registry.unregister(&unready).await.unwrap();
-    });
+    fixture.register("/zms/topic/$T/unready", r#"{"proto":1,"role":"producer"}"#);
+    let migration = fixture.start("");
+    fixture.await_status(|status| status["phase"] == "prepare");
+    drop(migration);
+    fixture.unregister("/zms/topic/$T/unready");
     let console = ZmsConsole::new(&fixture.operator.registry);
     console.save_topic(&fixture.topic, "a");
     console.save_group(&fixture.topic, &fixture.topic, "a");

@@ -16,7 +16,6 @@ use zms_core::migration::{
     registration::{RegistrationData, Role},
 };
 use zms_integration_tests::{
-    proxy::Proxy,
     services::{
         KafkaCluster, Shared, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion, require_services,
         require_services_and_jdk,
@@ -297,9 +296,7 @@ fn a_pause_during_a_registry_outage_is_reported_as_not_measured() {
     }
     for output in ["table", "json"] {
         let fixture = plain(Operator::new());
-        let zookeeper = Shared::get().zookeeper();
-        let proxy = Proxy::start(zookeeper.port()).unwrap();
-        let registry = fixture.operator.registry.replace(&zookeeper.connect_string(), &proxy.address());
+        let (Operator { registry }, proxy) = fixture.operator.via_proxy();
         fixture.block(None);
         let mut command = fixture.start(&format!("--zk {registry} --hold-limit 60s -o {output}"));
         let mut progress = BufReader::new(command.child().stderr.take().unwrap()).lines().map(Result::unwrap);

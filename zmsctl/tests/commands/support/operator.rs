@@ -7,7 +7,10 @@ use std::{
 };
 
 use serde_json::Value;
-use zms_integration_tests::services::{KafkaCluster, Shared};
+use zms_integration_tests::{
+    proxy::Proxy,
+    services::{KafkaCluster, Shared},
+};
 use zms_sdk::{
     registry::{ZooKeeper, ZooKeeperOptions},
     spi::Registry,
@@ -56,6 +59,13 @@ impl Operator {
         self.done(&["topic", "create", &name, "--cluster", "a", "--partitions", partitions, "--register"]);
         self.done(&["group", "add", &name, "--topic", &name]);
         name
+    }
+
+    /// Returns an operator that reaches the same registry through a proxy.
+    pub(crate) fn via_proxy(&self) -> (Self, Proxy) {
+        let (server, chroot) = self.registry.split_once('/').unwrap();
+        let proxy = Proxy::start(server.rsplit_once(':').unwrap().1.parse().unwrap()).unwrap();
+        (Self { registry: format!("{}/{chroot}", proxy.address()) }, proxy)
     }
 
     /// Opens a registry session without credentials.
@@ -117,6 +127,12 @@ impl Operator {
 
     pub(crate) fn run(&self, arguments: &[&str]) -> Exited {
         end(self.spawn(arguments))
+    }
+
+    /// Runs a command whose arguments are separated by whitespace.
+    #[track_caller]
+    pub(crate) fn run_line(&self, line: &str) -> Exited {
+        self.run(&line.split_whitespace().collect::<Vec<_>>())
     }
 
     /// Runs a command that reads `input`.

@@ -9,10 +9,7 @@ use rdkafka::{
     Message as _, Offset, TopicPartitionList,
     consumer::{BaseConsumer, Consumer as _},
 };
-use zms_integration_tests::{
-    proxy::Proxy,
-    services::{KafkaVersion, require_services_and_jdk},
-};
+use zms_integration_tests::services::{KafkaVersion, require_services_and_jdk};
 
 use super::*;
 
@@ -188,9 +185,7 @@ fn a_producer_that_missed_the_cutover_reroutes_denied_sends_in_order() {
         return;
     }
     let fixture = permitted(Shared::authorized());
-    let (server, chroot) = fixture.operator.registry.split_once('/').unwrap();
-    let proxy = Proxy::start(server.rsplit(':').next().unwrap().parse().unwrap()).unwrap();
-    let remote = Operator { registry: format!("{}/{chroot}", proxy.address()) };
+    let (remote, proxy) = fixture.operator.via_proxy();
     let mut command = remote.command(&["produce", &fixture.topic]);
     command.env("RUST_LOG", "zms_sdk::producer=warn").stdin(Stdio::piped()).stdout(Stdio::null());
     let mut producer = command.spawn().unwrap();
