@@ -79,8 +79,10 @@ async fn json_keys_are_as_documented() {
     }
     assert!(shown["bufferedMessages"].is_u64() && shown["bufferedBytes"].is_u64());
     let partition = &shown["partitions"][0];
-    let names: Vec<&String> = partition.as_object().unwrap().keys().collect();
-    assert_eq!(names, PARTITION);
+    assert_eq!(partition.as_object().unwrap().len(), PARTITION.len());
+    // A `Value` sorts its keys unless some crate enables `preserve_order`, so check the order in the text.
+    let text = serde_json::to_string(&sub.inspect().partitions[0]).unwrap();
+    assert!(PARTITION.map(|key| text.find(&format!("\"{key}\":")).expect(key)).is_sorted(), "{text}");
     assert_eq!((&partition["position"], &partition["queuedMessages"]), (&json!(1), &json!(1)));
     assert_eq!((&partition["oldest"]["offset"], &partition["oldest"]["attempt"]), (&json!(1), &json!(1)));
     assert!(partition["oldest"]["ageMs"].is_u64() && partition["oldest"]["keyHash"].is_null());
