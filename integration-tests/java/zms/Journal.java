@@ -7,7 +7,7 @@ import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
 import java.util.StringJoiner;
 
-/** Appends events in the format that the Rust module {@code fleet::journal} reads. */
+/** Appends events in the format that the Rust module {@code multiprocess::journal} reads. */
 final class Journal {
     private final OutputStream file;
 
