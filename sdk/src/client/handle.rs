@@ -21,8 +21,8 @@ use super::{
 };
 use crate::{
     consumer::{
-        Configured, Ending, GroupBinding, Membership, Pending, RegistrationHandle, RegistryProbe,
-        SubscribeError, Subscriber,
+        Configured, GroupBinding, GroupClaim, PendingBinding, RegistrationHandle, RegistryProbe,
+        SubscribeError, Subscriber, SubscriptionControl,
     },
     engine::Engine,
     producer::{ProducerConfigError, Producers, Resolver},
@@ -65,9 +65,9 @@ struct Registration {
     _lease: GroupLease,
 }
 
-impl Membership for Registration {
-    fn began(&self, ending: Ending) {
-        self.guard.began(ending);
+impl GroupClaim for Registration {
+    fn started(&self, ending: SubscriptionControl) {
+        self.guard.started(ending);
     }
 }
 
@@ -107,7 +107,7 @@ impl Zms {
         let (zms, group) = (self.clone(), group.to_owned());
         let client_id = self.inner.instance.clone();
         let name = group.clone();
-        let pending = Pending::new(async move |broadcast| zms.bind_group(&name, broadcast).await);
+        let pending = PendingBinding::new(async move |broadcast| zms.bind_group(&name, broadcast).await);
         Subscriber::configured(pending, &self.inner.consumers, Some(&group)).client_id(client_id)
     }
 
@@ -127,7 +127,7 @@ impl Zms {
     pub fn standalone(&self, topic: &str) -> Subscriber {
         let (zms, topic) = (self.clone(), topic.to_owned());
         let client_id = self.inner.instance.clone();
-        let pending = Pending::new(async move |_| zms.bind_standalone(&topic).await);
+        let pending = PendingBinding::new(async move |_| zms.bind_standalone(&topic).await);
         Subscriber::configured(pending, &self.inner.consumers, None).client_id(client_id).standalone()
     }
 
@@ -220,12 +220,12 @@ impl Zms {
             RegistrationData { proto: COPY_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
         let lease = self.inner.router.member(&group, registration).await?;
         let peers = Some(lease.peers());
-        let answering = Some(RegistrationHandle {
+        let registration = Some(RegistrationHandle {
             writer: Arc::clone(&lease.writer),
             runtime: Handle::current(),
             broadcast,
         });
-        Ok(GroupBinding { answering, peers, ..self.binding(group, guard, lease) })
+        Ok(GroupBinding { registration, peers, ..self.binding(group, guard, lease) })
     }
 
     /// Migrations do not wait for a standalone reader, so it does not register.
@@ -247,11 +247,11 @@ impl Zms {
             group,
             engine: Arc::clone(&self.inner.engine),
             route: lease.routes.clone(),
-            answering: None,
+            registration: None,
             dead_letters: Some(Arc::new(Arc::clone(&self.inner.dead_letters))),
             registry: Some(registry),
             peers: None,
-            membership: Box::new(Registration { guard, _lease: lease }),
+            claim: Box::new(Registration { guard, _lease: lease }),
         }
     }
 }

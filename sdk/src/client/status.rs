@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::handle::Inner;
 use crate::{
-    consumer::Ending,
+    consumer::SubscriptionControl,
     producer::ProducerStats,
     registry::port::Session,
     routing::RoutingCounters,
@@ -43,7 +43,7 @@ pub struct Status {
 /// Returns a function that samples the handle for its metrics, and returns `None` once the handle is dropped.
 pub(super) fn metrics_sampler(inner: &Arc<Inner>) -> impl Fn() -> Option<MetricsSample> + Send + use<> {
     let inner = Arc::downgrade(inner);
-    let member = |ending: &Ending| Member {
+    let member = |ending: &SubscriptionControl| Member {
         figures: ending.figures(),
         inspection: ending.inspect(),
         is_ready: ending.health().is_ready(),

@@ -8,7 +8,7 @@ use zms_core::metadata::name::GroupName;
 
 use super::health::SubscriptionHealth;
 use crate::{
-    consumer::{Dropped, Ending, Fault, Health, SubscribeError},
+    consumer::{Dropped, Fault, Health, SubscribeError, SubscriptionControl},
     producer::Producers,
     routing::ResolveError,
     telemetry::statistics::{ClientSampler, Clients},
@@ -28,7 +28,7 @@ pub(super) struct Subscriptions {
 
 #[derive(Debug, Default)]
 struct SubscriptionTable {
-    running: BTreeMap<SubscriptionKey, Option<Ending>>,
+    running: BTreeMap<SubscriptionKey, Option<SubscriptionControl>>,
     readers: u64,
     /// Subscriptions that failed or were dropped unused, oldest first, until their group is subscribed to again.
     failed: Vec<(GroupName, Option<Fault>)>,
@@ -59,7 +59,7 @@ pub(super) fn client_sampler(
     let (producers, subscriptions) = (Arc::downgrade(producers), Arc::downgrade(subscriptions));
     Box::new(move || {
         let (topics, members) = (producers.upgrade()?.topic_metrics(), subscriptions.upgrade()?.members());
-        Some(Clients { topics, groups: members.iter().map(Ending::figures).collect() })
+        Some(Clients { topics, groups: members.iter().map(SubscriptionControl::figures).collect() })
     })
 }
 
@@ -92,12 +92,12 @@ impl Subscriptions {
 
     /// Stops all subscriptions concurrently and refuses new ones. Returns how many did not stop cleanly within `timeout`.
     pub(super) async fn stop_all(&self, timeout: Duration) -> usize {
-        let endings: Vec<Ending> = {
+        let endings: Vec<SubscriptionControl> = {
             let mut table = self.table.lock();
             table.closed = true;
             table.running.values().flatten().cloned().collect()
         };
-        let ended = join_all(endings.iter().map(|ending| ending.end(timeout))).await;
+        let ended = join_all(endings.iter().map(|ending| ending.shutdown(timeout))).await;
         ended.into_iter().filter(Result::is_err).count()
     }
 
@@ -118,8 +118,8 @@ impl Subscriptions {
     }
 
     /// Returns the subscriptions that belong to a group.
-    pub(super) fn members(&self) -> Vec<Ending> {
-        let member = |(key, ending): (&SubscriptionKey, &Option<Ending>)| match key {
+    pub(super) fn members(&self) -> Vec<SubscriptionControl> {
+        let member = |(key, ending): (&SubscriptionKey, &Option<SubscriptionControl>)| match key {
             SubscriptionKey::Group(_) => ending.clone(),
             SubscriptionKey::Reader(_) => None,
         };
@@ -133,7 +133,7 @@ impl Subscriptions {
 
 impl SubscriptionGuard {
     /// Records that the subscription has started. Stops it at once if the handle is closing.
-    pub(super) fn began(&self, ending: Ending) {
+    pub(super) fn started(&self, ending: SubscriptionControl) {
         let mut table = self.subscriptions.table.lock();
         if table.closed {
             ending.order(LATE_START_TIMEOUT);

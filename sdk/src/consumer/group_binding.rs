@@ -1,4 +1,4 @@
-//! Where a subscription gets its group from: resolved when the handler is given, given back when the group is left.
+//! Connects a subscription to its `Zms` handle: the resolved group going in, and a control handle coming out.
 
 use std::{
     fmt,
@@ -11,7 +11,8 @@ use zms_core::{metadata::name::GroupName, routing::route::GroupRoute, stats::sta
 
 use super::{
     control::{
-        context::{Context, Dropped, Phase, RegistryProbe},
+        context::{Dropped, Phase, RegistryProbe, SubscriptionContext},
+        inspect,
         stop::StopDeadline,
     },
     cutover::RegistrationHandle,
@@ -25,63 +26,59 @@ use super::{
 };
 use crate::{engine::Engine, registry::port::BoxFuture, routing::PeerReader};
 
-/// What a subscription begins with.
+/// The resolved group and the services that a subscription starts with.
 pub(crate) struct GroupBinding {
-    /// The group.
     pub(crate) group: GroupName,
-    /// What opens clients.
     pub(crate) engine: Arc<dyn Engine>,
-    /// The group's route, as a latest value.
     pub(crate) route: watch::Receiver<Arc<GroupRoute>>,
-    /// How moves of the topic are answered; `None` where routes are only told.
-    pub(crate) answering: Option<RegistrationHandle>,
-    /// What sends dead letters, where there is something.
+    /// Acknowledges migration phases; `None` without a registry.
+    pub(crate) registration: Option<RegistrationHandle>,
+    /// The default dead-letter sink.
     pub(crate) dead_letters: Option<Arc<dyn DeadLetterSink>>,
     /// `None` without a registry.
     pub(crate) registry: Option<RegistryProbe>,
     /// Reads the group's registrations; `None` without a registry or a group.
     pub(crate) peers: Option<PeerReader>,
-    /// Kept until the group is left.
-    pub(crate) membership: Box<dyn Membership>,
+    pub(crate) claim: Box<dyn GroupClaim>,
 }
 
-/// A subscription's place among others. Dropped, on the subscription's own thread, when the group is left.
-pub(crate) trait Membership: Send {
-    /// The subscription runs; this is how to end it.
-    fn began(&self, ending: Ending);
+/// A subscription's claim on its group. The poll thread drops it after leaving the group.
+pub(crate) trait GroupClaim: Send {
+    /// Called when the subscription has started.
+    fn started(&self, control: SubscriptionControl);
 }
 
-impl Membership for () {
-    fn began(&self, _: Ending) {}
+impl GroupClaim for () {
+    fn started(&self, _: SubscriptionControl) {}
 }
 
-/// An [`GroupBinding`] that may have to be waited for.
-pub(crate) struct Pending(Box<dyn FnOnce(bool) -> Enrolling + Send>);
+/// A [`GroupBinding`] that is resolved when the subscription starts.
+pub(crate) struct PendingBinding(Box<dyn FnOnce(bool) -> BindFuture + Send>);
 
-type Enrolling = BoxFuture<'static, Result<GroupBinding, SubscribeError>>;
+type BindFuture = BoxFuture<'static, Result<GroupBinding, SubscribeError>>;
 
-impl Pending {
-    /// `enrol` is told whether the subscription handles every message, whatever the registry says of its group.
-    pub(crate) fn new<F>(enrol: impl FnOnce(bool) -> F + Send + 'static) -> Self
+impl PendingBinding {
+    /// The argument of `bind` is `true` if the options select broadcast or standalone mode.
+    pub(crate) fn new<F>(bind: impl FnOnce(bool) -> F + Send + 'static) -> Self
     where
         F: Future<Output = Result<GroupBinding, SubscribeError>> + Send + 'static,
     {
-        Self(Box::new(|broadcast| Box::pin(enrol(broadcast))))
+        Self(Box::new(|broadcast| Box::pin(bind(broadcast))))
     }
 
     pub(crate) async fn resolve(self, mode: &ModeOptions) -> Result<GroupBinding, SubscribeError> {
-        let enrolling = (self.0)(mode.is_manual_assign());
-        enrolling.await
+        let binding = (self.0)(mode.is_manual_assign());
+        binding.await
     }
 }
 
-impl fmt::Debug for Pending {
+impl fmt::Debug for PendingBinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Pending")
+        f.write_str("PendingBinding")
     }
 }
 
-/// What a member of a group has handled.
+/// The totals of one subscription.
 #[derive(Debug)]
 pub(crate) struct GroupMetrics {
     pub(crate) group: GroupName,
@@ -90,36 +87,35 @@ pub(crate) struct GroupMetrics {
     pub(crate) totals: Totals,
 }
 
-/// Ends a subscription; any number of holders may.
+/// A cloneable handle that observes and stops a subscription.
 #[derive(Clone)]
-pub(crate) struct Ending(pub(crate) Arc<Context>);
+pub(crate) struct SubscriptionControl(pub(crate) Arc<SubscriptionContext>);
 
-impl Ending {
-    /// Gives the order to end within `limit`, and does not wait.
-    pub(crate) fn order(&self, limit: Duration) {
-        self.0.stop.request(StopDeadline::after(limit));
+impl SubscriptionControl {
+    /// Requests a shutdown within `timeout`, without waiting for it.
+    pub(crate) fn order(&self, timeout: Duration) {
+        self.0.stop.request(StopDeadline::after(timeout));
     }
 
-    /// Its group, or the topic that it reads without one.
+    /// Returns the group, or the topic's name for a standalone subscription.
     pub(crate) fn group(&self) -> &GroupName {
         &self.0.group
     }
 
     pub(crate) fn health(&self) -> Health {
-        self.0.health()
+        inspect::health(&self.0)
     }
 
     pub(crate) fn inspect(&self) -> Inspection {
-        self.0.inspect()
+        inspect::inspect(&self.0)
     }
 
-    /// What it has handled.
     pub(crate) fn figures(&self) -> GroupMetrics {
         let shared = &self.0.shared;
         GroupMetrics { group: self.0.group.clone(), began: shared.began, totals: shared.stats.totals() }
     }
 
-    /// Why it has ended by itself, if it has.
+    /// Returns the fault that ended the subscription, if any.
     pub(crate) fn fault(&self) -> Option<Fault> {
         self.0.fault.get().cloned()
     }
@@ -129,14 +125,14 @@ impl Ending {
         self.0.dropped.get().copied()
     }
 
-    /// Gives the order and waits for the end, at most for `limit`.
-    pub(crate) async fn end(&self, limit: Duration) -> Result<(), ShutdownError> {
-        self.order(limit);
+    /// Shuts the subscription down and waits for up to `timeout`.
+    pub(crate) async fn shutdown(&self, timeout: Duration) -> Result<(), ShutdownError> {
+        self.order(timeout);
         let group = || self.0.group.clone();
         let mut phase = self.0.phase.subscribe();
         let closed = phase.wait_for(|phase| matches!(phase, Phase::Closed(_)));
-        let Ok(last) = tokio::time::timeout(limit, closed).await else {
-            return Err(ShutdownError::Unfinished { group: group(), limit });
+        let Ok(last) = tokio::time::timeout(timeout, closed).await else {
+            return Err(ShutdownError::Unfinished { group: group(), limit: timeout });
         };
         match last.as_deref() {
             Ok(&Phase::Closed(running)) if running > 0 => {
@@ -147,8 +143,8 @@ impl Ending {
     }
 }
 
-impl fmt::Debug for Ending {
+impl fmt::Debug for SubscriptionControl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Ending of {}", self.0.group)
+        write!(f, "SubscriptionControl({})", self.0.group)
     }
 }

@@ -38,7 +38,7 @@ pub(crate) use self::cutover::RegistrationHandle;
 pub(crate) use self::options::configured::Configured;
 pub(crate) use self::{
     control::context::RegistryProbe,
-    group_binding::{Ending, GroupBinding, GroupMetrics, Membership, Pending},
+    group_binding::{GroupBinding, GroupClaim, GroupMetrics, PendingBinding, SubscriptionControl},
 };
 pub use zms_core::metadata::ConsumeFrom;
 

@@ -16,9 +16,9 @@ use zms_core::{
 };
 
 use super::{
-    control::context::Context,
+    control::context::SubscriptionContext,
     cutover::{ClientDriver, CloseGuard, CutoverDriver},
-    group_binding::{Ending, GroupBinding, Pending},
+    group_binding::{GroupBinding, PendingBinding, SubscriptionControl},
     handler::{
         batch::{Batch, IntoOutcomes},
         dead_letter::DeadLetterSink,
@@ -48,34 +48,34 @@ use crate::{engine::Engine, util::timeout::bounded};
 /// Builder for a subscription. Set any options, then start it with one of the `handle` methods.
 #[derive(Debug)]
 pub struct Subscriber {
-    pending: Pending,
+    pending: PendingBinding,
     pub(crate) options: Options,
 }
 
 impl Subscriber {
     /// Creates a builder for `group` that follows `route`. If the channel closes, the last route stays in effect.
     pub fn new(group: GroupName, engine: Arc<dyn Engine>, route: watch::Receiver<Arc<GroupRoute>>) -> Self {
-        Self::pending(Pending::new(async |_| {
+        Self::pending(PendingBinding::new(async |_| {
             Ok(GroupBinding {
                 group,
                 engine,
                 route,
-                answering: None,
+                registration: None,
                 dead_letters: None,
                 registry: None,
                 peers: None,
-                membership: Box::new(()),
+                claim: Box::new(()),
             })
         }))
     }
 
     /// Creates a builder for a group that is resolved when the subscription starts.
-    pub(crate) fn pending(pending: Pending) -> Self {
+    pub(crate) fn pending(pending: PendingBinding) -> Self {
         Self { pending, options: Options::default() }
     }
 
     /// Like `pending`, with the configured options for `group` or else the configured defaults.
-    pub(crate) fn configured(pending: Pending, configured: &Configured, group: Option<&str>) -> Self {
+    pub(crate) fn configured(pending: PendingBinding, configured: &Configured, group: Option<&str>) -> Self {
         Self { pending, options: configured.of(group) }
     }
 
@@ -206,7 +206,7 @@ impl Subscriber {
     /// switches anyway and leaves the remaining messages unhandled. Default: 60 s.
     #[must_use]
     pub fn switch_limit(mut self, limit: Duration) -> Self {
-        self.options.departure.stalled = bounded(limit);
+        self.options.drain_timeouts.stalled = bounded(limit);
         self
     }
 
@@ -214,7 +214,7 @@ impl Subscriber {
     /// Default: 10 s.
     #[must_use]
     pub fn unreachable_limit(mut self, limit: Duration) -> Self {
-        self.options.departure.unreachable = bounded(limit);
+        self.options.drain_timeouts.unreachable = bounded(limit);
         self
     }
 
@@ -355,7 +355,8 @@ impl Subscriber {
     /// [`AssignmentStrategy::Range`] if its entry is in ZMS's format, and [`AssignmentStrategy::CooperativeSticky`] otherwise.
     #[must_use]
     pub fn assignment(self, strategy: AssignmentStrategy) -> Self {
-        self.property("partition.assignment.strategy", strategy.as_str())
+        let (name, value) = strategy.property();
+        self.property(name, value)
     }
 
     /// Makes this instance handle every message of the topic. By default, the group's current registry entry decides.
@@ -449,7 +450,7 @@ fn start(
     batch_size: BatchSize,
     runner: Arc<dyn Runner>,
 ) -> Result<Subscription, SubscribeError> {
-    let GroupBinding { group, engine, route, answering, dead_letters, registry, peers, membership } = binding;
+    let GroupBinding { group, engine, route, registration, dead_letters, registry, peers, claim } = binding;
     let invalid = |reason| SubscribeError::Option { group: group.clone(), reason };
     let workers = options.check().map_err(invalid)?;
     engine.check_consumer_properties(&options.properties).map_err(invalid)?;
@@ -485,21 +486,21 @@ fn start(
         began: Instant::now(),
         history: AssignmentHistory::default(),
     };
-    let context = Arc::new(Context::new(Arc::new(shared), Arc::new(sizer), &first, registry));
-    membership.began(Ending(Arc::clone(&context)));
+    let context = Arc::new(SubscriptionContext::new(Arc::new(shared), Arc::new(sizer), &first, registry));
+    claim.started(SubscriptionControl(Arc::clone(&context)));
     let drop_limit = options.drain_limit * 2;
     let client = ClientDriver::new(Arc::clone(&context), engine, options, pool_config, peers);
-    let driver = CutoverDriver::new(client, route, answering);
-    let last = CloseGuard { context: Arc::clone(&context), running: 0 };
+    let driver = CutoverDriver::new(client, route, registration);
+    let close_guard = CloseGuard { context: Arc::clone(&context), running: 0 };
     thread::Builder::new()
         .name(format!("zms-{group}-poll"))
         .spawn(move || {
             // A caller that sees the subscription end may resubscribe immediately, so the registration must be released
             // first. The bindings also drop in this order if the thread panics.
-            let (mut last, membership) = (last, membership);
-            last.running = driver.run();
-            drop(membership);
-            drop(last);
+            let (mut close_guard, claim) = (close_guard, claim);
+            close_guard.running = driver.run();
+            drop(claim);
+            drop(close_guard);
         })
         .map_err(|source| SubscribeError::Thread { group, source })?;
     Ok(Subscription::new(context, drop_limit))

@@ -12,12 +12,13 @@ use std::{
 
 use super::{
     control::{
-        context::{Context, Dropped, Phase},
+        context::{Dropped, Phase, SubscriptionContext},
         health_monitor::Failures,
+        inspect,
         seek_queue::{SeekError, SeekRequest, SeekTo},
         stop::StopDeadline,
     },
-    group_binding::Ending,
+    group_binding::SubscriptionControl,
     status::{
         error::{Fault, NotReady, ShutdownError},
         health::Health,
@@ -34,14 +35,14 @@ use super::{
 /// Such a drop is often a mistake, so it logs a warning and shows in [`ZmsHealth::dropped`](crate::ZmsHealth::dropped).
 #[must_use = "dropping a subscription ends it; keep it in a variable for as long as messages should be handled"]
 pub struct Subscription {
-    pub(crate) context: Arc<Context>,
+    pub(crate) context: Arc<SubscriptionContext>,
     drop_limit: Duration,
     /// Whether the application has waited for `ready` or `ended`.
     awaited: AtomicBool,
 }
 
 impl Subscription {
-    pub(crate) fn new(context: Arc<Context>, drop_limit: Duration) -> Self {
+    pub(crate) fn new(context: Arc<SubscriptionContext>, drop_limit: Duration) -> Self {
         Self { context, drop_limit, awaited: AtomicBool::new(false) }
     }
 
@@ -95,7 +96,7 @@ impl Subscription {
     /// # Errors
     /// Fails if the handlers or the broker did not finish in time.
     pub async fn shutdown(&self, deadline: Duration) -> Result<(), ShutdownError> {
-        Ending(Arc::clone(&self.context)).end(deadline).await
+        SubscriptionControl(Arc::clone(&self.context)).shutdown(deadline).await
     }
 
     /// Changes the number of workers while the subscription runs, without affecting message order.
@@ -123,7 +124,7 @@ impl Subscription {
 
     /// Returns the subscription's health. It is as cheap as [`inspect`](Self::inspect).
     pub fn health(&self) -> Health {
-        self.context.health()
+        inspect::health(&self.context)
     }
 
     /// Returns a receiver that reports each persistent failure once.
@@ -148,7 +149,7 @@ impl Subscription {
 
     /// Returns a snapshot of the subscription. It takes only short locks and is cheap enough to call every second.
     pub fn inspect(&self) -> Inspection {
-        self.context.inspect()
+        inspect::inspect(&self.context)
     }
 
     /// Pauses fetching on all current and future partitions until [`resume`](Self::resume).

@@ -1,10 +1,11 @@
-//! What the handle and the poll thread of a subscription share.
+//! The state that a subscription's handle and poll thread share.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::{Duration, Instant, SystemTime},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use zms_core::{
     metadata::name::{ClusterName, GroupName, TopicName},
@@ -20,34 +21,34 @@ use crate::consumer::{
     worker::pool_sizer::PoolSizer,
 };
 
-pub(crate) struct Context {
+pub(crate) struct SubscriptionContext {
     pub(crate) group: GroupName,
     pub(crate) shared: Arc<SubscriptionShared>,
     pub(crate) sizer: Arc<PoolSizer>,
     pub(crate) stop: StopSignal,
     pub(crate) seeks: SeekQueue,
     pub(crate) health_monitor: HealthMonitor,
-    /// Why the subscription ends by itself.
+    /// The fault that ended the subscription.
     pub(crate) fault: OnceLock<Fault>,
     pub(crate) dropped: OnceLock<Dropped>,
     pub(crate) phase: watch::Sender<Phase>,
     pub(super) registry: Option<RegistryProbe>,
-    view: Mutex<View>,
+    view: Mutex<PollStatus>,
 }
 
-/// How far a subscription has come.
+/// The lifecycle phase of a subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Phase {
     Opening,
     Refused(String),
     Joining,
     Running,
-    /// Ended, with this many handlers left running.
+    /// Ended, with this many handlers still running.
     Closed(usize),
 }
 
-/// What can be seen of the poll thread's state.
-pub(crate) struct View {
+/// The state that the poll thread publishes for inspection.
+pub(crate) struct PollStatus {
     pub(crate) cluster: ClusterName,
     pub(crate) topic: TopicName,
     pub(crate) route: ClusterName,
@@ -56,12 +57,12 @@ pub(crate) struct View {
     /// Why settings from the registry are not in use.
     pub(crate) unused_settings: Option<String>,
     pub(crate) migration: MigrationStatus,
-    /// It has had an assignment at some time.
+    /// The subscription has received an assignment at some point.
     pub(crate) has_run: bool,
-    /// Since when it has none.
-    pub(crate) without: Option<SystemTime>,
-    /// When the poll thread last came round.
-    pub(crate) seen: (Instant, SystemTime),
+    /// Since when it has had no assignment.
+    pub(crate) unassigned_since: Option<SystemTime>,
+    /// When the poll thread last finished a poll.
+    pub(crate) last_poll: (Instant, SystemTime),
 }
 
 /// Reports whether a subscription can follow the registry.
@@ -82,7 +83,7 @@ pub(crate) enum Dropped {
     AfterUse,
 }
 
-impl Context {
+impl SubscriptionContext {
     pub(crate) fn new(
         shared: Arc<SubscriptionShared>,
         sizer: Arc<PoolSizer>,
@@ -100,7 +101,7 @@ impl Context {
             dropped: OnceLock::new(),
             phase: watch::Sender::new(Phase::Opening),
             registry,
-            view: Mutex::new(View {
+            view: Mutex::new(PollStatus {
                 cluster: route.cluster.name.clone(),
                 topic: route.topic.clone(),
                 route: route.cluster.name.clone(),
@@ -109,47 +110,47 @@ impl Context {
                 unused_settings: None,
                 migration: MigrationStatus::default(),
                 has_run: false,
-                without: Some(SystemTime::now()),
-                seen: (Instant::now(), SystemTime::now()),
+                unassigned_since: Some(SystemTime::now()),
+                last_poll: (Instant::now(), SystemTime::now()),
             }),
         }
     }
 
-    /// For a second client of the same subscription, which shares what it counts and its limits, and is ended by itself.
-    pub(crate) fn beside(&self, route: &GroupRoute) -> Self {
+    /// Creates the context of a secondary client. It shares the counters and limits, but is stopped separately.
+    pub(crate) fn for_secondary(&self, route: &GroupRoute) -> Self {
         Self::new(Arc::clone(&self.shared), Arc::clone(&self.sizer), route, None)
     }
 
-    // A plain lock: held to copy a few fields, never across a call to a client.
-    pub(crate) fn view(&self) -> MutexGuard<'_, View> {
-        self.view.lock().unwrap_or_else(PoisonError::into_inner)
+    // Held only to copy fields, never across a call to a client.
+    pub(crate) fn view(&self) -> MutexGuard<'_, PollStatus> {
+        self.view.lock()
     }
 
-    /// For how long the registry has been away.
+    /// Returns how long the registry has been unreachable.
     pub(crate) fn registry_away(&self) -> Option<Duration> {
         let since = self.registry.as_ref().and_then(|probe| (probe.away_since)())?;
-        // A clock that was set back says nothing.
+        // Zero if the clock was set back.
         Some(since.elapsed().unwrap_or_default())
     }
 
-    /// Moves on to `phase`; waiters wake only when it is another one. A closed subscription stays closed.
+    /// Enters `phase` and wakes waiters if it changed. `Closed` is final.
     pub(crate) fn enter(&self, phase: Phase) {
-        self.phase.send_if_modified(|present| {
-            let news = !matches!(present, Phase::Closed(_)) && *present != phase;
-            if news {
-                *present = phase;
+        self.phase.send_if_modified(|current| {
+            let changed = !matches!(current, Phase::Closed(_)) && *current != phase;
+            if changed {
+                *current = phase;
             }
-            news
+            changed
         });
     }
 
-    /// The subscription ends by itself, for this reason.
+    /// Records a fault that ends the subscription.
     pub(crate) fn fail(&self, fault: Fault) {
         let cluster = self.view().cluster.clone();
         let reason = fault.to_string();
         self.health_monitor.fail(PersistentFailureKind::Ended, &cluster, &reason, Instant::now());
         self.view().failure = Some(reason);
-        // The first one is the cause.
+        // Keep the first fault, which is the cause.
         let _ = self.fault.set(fault);
     }
 }

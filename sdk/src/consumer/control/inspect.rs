@@ -1,11 +1,11 @@
-//! What can be seen of a subscription from outside.
+//! Builds a subscription's inspection and health reports.
 
 use std::{sync::Arc, time::Duration};
 
 use zms_core::consumer::tracker::Tracker;
 
 use super::{
-    context::{Context, Phase},
+    context::{Phase, SubscriptionContext},
     worker_monitor::stuck_handler,
 };
 use crate::consumer::{
@@ -16,135 +16,130 @@ use crate::consumer::{
     },
 };
 
-/// Beyond the drain limit, which the poll thread may wait for, it may be away this long.
-const ABSENCE: Duration = Duration::from_secs(30);
+/// The poll thread counts as stalled after this long plus `drain_limit`, which a rebalance may block it for.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One partition held, as copied from under the lock of all.
-struct Held {
+/// A partition's state, copied so that the map's lock can be released.
+struct PartitionSnapshot {
     partition: i32,
     assignment: Option<Arc<PartitionEpoch>>,
     paused: Option<PauseReason>,
 }
 
-impl Context {
-    /// Locks one thing at a time, each for as long as a copy takes: neither the poll thread nor a worker waits for the
-    /// whole of it.
-    pub(crate) fn inspect(&self) -> Inspection {
-        let phase = self.phase.borrow().clone();
-        let (assigned, migration, mut inspection) = {
-            let view = self.view();
-            let inspection = Inspection {
-                state: State::Opening,
-                cluster: view.cluster.clone(),
-                route: view.route.clone(),
-                topic: view.topic.clone(),
-                failure: view.failure.clone(),
-                buffered_messages: 0,
-                buffered_bytes: 0,
-                counts: self.shared.stats.snapshot(),
-                partitions: Vec::new(),
-                moving: None,
-            };
-            (view.assigned.clone(), view.migration.clone(), inspection)
+/// Takes one lock at a time and only to copy, so neither the poll thread nor a worker waits for the whole report.
+pub(crate) fn inspect(context: &SubscriptionContext) -> Inspection {
+    let phase = context.phase.borrow().clone();
+    let (assigned, migration, mut inspection) = {
+        let view = context.view();
+        let inspection = Inspection {
+            state: State::Opening,
+            cluster: view.cluster.clone(),
+            route: view.route.clone(),
+            topic: view.topic.clone(),
+            failure: view.failure.clone(),
+            buffered_messages: 0,
+            buffered_bytes: 0,
+            counts: context.shared.stats.snapshot(),
+            partitions: Vec::new(),
+            moving: None,
         };
-        inspection.state = match phase {
-            Phase::Closed(_) => State::Closed,
-            _ if self.stop.deadline().is_some() => State::Stopping,
-            Phase::Opening | Phase::Refused(_) => State::Opening,
-            _ if inspection.cluster != inspection.route => State::Switching,
-            Phase::Joining => State::Joining,
-            Phase::Running => State::Running,
-        };
-        let now = self.shared.now_ms();
-        let held = assigned.as_deref().map(held).unwrap_or_default();
-        inspection.partitions = held.iter().map(|held| self.view_of(held, now)).collect();
-        inspection.moving = migration.view(assigned.as_deref());
-        let load = self.shared.gauge.load();
-        (inspection.buffered_messages, inspection.buffered_bytes) = (load.messages, load.bytes);
-        inspection
-    }
+        (view.assigned.clone(), view.migration.clone(), inspection)
+    };
+    inspection.state = match phase {
+        Phase::Closed(_) => State::Closed,
+        _ if context.stop.deadline().is_some() => State::Stopping,
+        Phase::Opening | Phase::Refused(_) => State::Opening,
+        _ if inspection.cluster != inspection.route => State::Switching,
+        Phase::Joining => State::Joining,
+        Phase::Running => State::Running,
+    };
+    let now = context.shared.now_ms();
+    let snapshots = assigned.as_deref().map(snapshot).unwrap_or_default();
+    inspection.partitions = snapshots.iter().map(|snapshot| partition_view(context, snapshot, now)).collect();
+    inspection.moving = migration.view(assigned.as_deref());
+    let load = context.shared.gauge.load();
+    (inspection.buffered_messages, inspection.buffered_bytes) = (load.messages, load.bytes);
+    inspection
+}
 
-    pub(crate) fn health(&self) -> Health {
-        if self.stop.deadline().is_some() || matches!(*self.phase.borrow(), Phase::Closed(_)) {
-            return Health::Stopped { fault: self.fault.get().cloned() };
-        }
-        let present = self.health_monitor.present();
-        if let Some(failure) = present.failure {
-            return Health::Failed { failure };
-        }
-        let (assigned, migration, has_run, without, seen) = {
-            let view = self.view();
-            (view.assigned.clone(), view.migration.clone(), view.has_run, view.without, view.seen)
-        };
-        let error = present.error.map(|(reason, since)| Cause::Broker { reason, since });
-        let partitions = assigned.as_deref().map(blocked).unwrap_or_default();
-        let blocked = (!partitions.is_empty()).then_some(Cause::Blocked { partitions });
-        let joining = without.filter(|_| has_run).map(|since| Cause::Joining { since });
-        let away = self.registry.as_ref().and_then(|probe| (probe.away_since)());
-        let stale = self.registry.as_ref().and_then(|probe| (probe.stale_reason)());
-        let stalled = seen.0.elapsed() >= ABSENCE + self.shared.drain_limit;
-        let settings = self.view().unused_settings.clone().map(|reason| Cause::Settings { reason });
-        let causes: Vec<Cause> = [
-            error,
-            settings,
-            blocked,
-            stuck_handler(&self.sizer),
-            migration.failure().map(|(cluster, reason)| Cause::Move { cluster, reason }),
-            joining,
-            away.map(|since| Cause::RegistryAway { since }),
-            stale.map(|reason| Cause::StaleRoute { reason }),
-            stalled.then_some(Cause::Stalled { since: seen.1 }),
-        ]
-        .into_iter()
-        .flatten()
-        .collect();
-        match (has_run, causes.is_empty()) {
-            (false, _) => Health::Starting { causes },
-            (true, true) => Health::Healthy,
-            (true, false) => Health::Degraded { causes },
-        }
+pub(crate) fn health(context: &SubscriptionContext) -> Health {
+    if context.stop.deadline().is_some() || matches!(*context.phase.borrow(), Phase::Closed(_)) {
+        return Health::Stopped { fault: context.fault.get().cloned() };
     }
-
-    fn view_of(&self, held: &Held, now: u64) -> PartitionView {
-        let book = held.assignment.as_ref().map(|assignment| assignment.progress());
-        let tracker = book.as_ref().map(|book| &book.tracker);
-        let trouble = book.as_ref().and_then(|book| book.failing.clone());
-        let load = tracker.map(Tracker::load).unwrap_or_default();
-        let oldest = tracker.and_then(|tracker| Some((tracker.epoch(), tracker.oldest()?)));
-        let oldest = oldest.map(|(epoch, oldest)| {
-            let running = self.sizer.running(epoch.0, oldest.offset);
-            let waiting = trouble.as_ref().filter(|trouble| trouble.offset == oldest.offset);
-            OldestView {
-                offset: oldest.offset,
-                age: Duration::from_millis(now.saturating_sub(oldest.delivered_at)),
-                attempt: running
-                    .map(|(_, running)| running.attempt)
-                    .or(waiting.map(|trouble| trouble.attempts)),
-                key_hash: running.and_then(|(_, running)| running.key_hash),
-                worker: running.map(|(worker, _)| worker),
-            }
-        });
-        PartitionView {
-            partition: held.partition,
-            position: tracker.map(Tracker::position),
-            committed: tracker.and_then(Tracker::committed),
-            log_end: held.assignment.as_ref().and_then(|assignment| assignment.known_end()),
-            queued_messages: tracker.map_or(0, Tracker::span),
-            queued_bytes: load.bytes,
-            blocked_messages: book.as_ref().map_or(0, |book| book.blocked.len()),
-            paused: held.paused,
-            oldest,
-            trouble,
-        }
+    let present = context.health_monitor.present();
+    if let Some(failure) = present.failure {
+        return Health::Failed { failure };
+    }
+    let (assigned, migration, has_run, unassigned_since, seen) = {
+        let view = context.view();
+        (view.assigned.clone(), view.migration.clone(), view.has_run, view.unassigned_since, view.last_poll)
+    };
+    let error = present.error.map(|(reason, since)| Cause::Broker { reason, since });
+    let partitions = assigned.as_deref().map(blocked).unwrap_or_default();
+    let blocked = (!partitions.is_empty()).then_some(Cause::Blocked { partitions });
+    let joining = unassigned_since.filter(|_| has_run).map(|since| Cause::Joining { since });
+    let outage = context.registry.as_ref().and_then(|probe| (probe.away_since)());
+    let stale = context.registry.as_ref().and_then(|probe| (probe.stale_reason)());
+    let stalled = seen.0.elapsed() >= STALL_TIMEOUT + context.shared.drain_limit;
+    let settings = context.view().unused_settings.clone().map(|reason| Cause::Settings { reason });
+    let causes: Vec<Cause> = [
+        error,
+        settings,
+        blocked,
+        stuck_handler(&context.sizer),
+        migration.failure().map(|(cluster, reason)| Cause::Move { cluster, reason }),
+        joining,
+        outage.map(|since| Cause::RegistryAway { since }),
+        stale.map(|reason| Cause::StaleRoute { reason }),
+        stalled.then_some(Cause::Stalled { since: seen.1 }),
+    ]
+    .into_iter()
+    .flatten()
+    .collect();
+    match (has_run, causes.is_empty()) {
+        (false, _) => Health::Starting { causes },
+        (true, true) => Health::Healthy,
+        (true, false) => Health::Degraded { causes },
     }
 }
 
-fn held(assigned: &AssignedPartitions) -> Vec<Held> {
-    let slots = assigned.states();
-    let copy = slots.iter().map(|(&partition, slot)| Held {
+fn partition_view(context: &SubscriptionContext, snapshot: &PartitionSnapshot, now: u64) -> PartitionView {
+    let progress = snapshot.assignment.as_ref().map(|assignment| assignment.progress());
+    let tracker = progress.as_ref().map(|progress| &progress.tracker);
+    let trouble = progress.as_ref().and_then(|progress| progress.failing.clone());
+    let load = tracker.map(Tracker::load).unwrap_or_default();
+    let oldest = tracker.and_then(|tracker| Some((tracker.epoch(), tracker.oldest()?)));
+    let oldest = oldest.map(|(epoch, oldest)| {
+        let running = context.sizer.running(epoch.0, oldest.offset);
+        let waiting = trouble.as_ref().filter(|trouble| trouble.offset == oldest.offset);
+        OldestView {
+            offset: oldest.offset,
+            age: Duration::from_millis(now.saturating_sub(oldest.delivered_at)),
+            attempt: running.map(|(_, running)| running.attempt).or(waiting.map(|trouble| trouble.attempts)),
+            key_hash: running.and_then(|(_, running)| running.key_hash),
+            worker: running.map(|(worker, _)| worker),
+        }
+    });
+    PartitionView {
+        partition: snapshot.partition,
+        position: tracker.map(Tracker::position),
+        committed: tracker.and_then(Tracker::committed),
+        log_end: snapshot.assignment.as_ref().and_then(|assignment| assignment.known_end()),
+        queued_messages: tracker.map_or(0, Tracker::span),
+        queued_bytes: load.bytes,
+        blocked_messages: progress.as_ref().map_or(0, |progress| progress.blocked.len()),
+        paused: snapshot.paused,
+        oldest,
+        trouble,
+    }
+}
+
+fn snapshot(assigned: &AssignedPartitions) -> Vec<PartitionSnapshot> {
+    let states = assigned.states();
+    let copy = states.iter().map(|(&partition, state)| PartitionSnapshot {
         partition,
-        assignment: slot.assignment.clone(),
-        paused: slot.paused,
+        assignment: state.assignment.clone(),
+        paused: state.paused,
     });
     copy.collect()
 }

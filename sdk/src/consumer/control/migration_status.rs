@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use zms_core::{consumer::commit_metadata::StartTag, metadata::name::ClusterName};
 
-use super::context::Context;
+use super::{context::SubscriptionContext, inspect::inspect};
 use crate::consumer::{
     partition::assigned::AssignedPartitions,
     status::inspection::{MigrationView, MigrationWait, SecondaryView},
@@ -15,7 +15,7 @@ use crate::consumer::{
 pub(crate) struct MigrationStatus {
     /// The view lacks the state of the clients, which is added on each inspection.
     pub(crate) migration: Option<(MigrationView, Awaited)>,
-    pub(crate) secondary: Option<Arc<Context>>,
+    pub(crate) secondary: Option<Arc<SubscriptionContext>>,
 }
 
 /// The work that a migration expects from the subscription.
@@ -32,7 +32,7 @@ impl MigrationStatus {
     pub(super) fn view(&self, primary: Option<&AssignedPartitions>) -> Option<MigrationView> {
         let (view, awaited) = self.migration.as_ref()?;
         let beside = self.secondary.as_ref().map(|secondary| {
-            let seen = secondary.inspect();
+            let seen = inspect(secondary);
             SecondaryView { cluster: seen.cluster, failure: seen.failure, partitions: seen.partitions }
         });
         let secondary = self.secondary.as_ref().and_then(|secondary| secondary.view().assigned.clone());

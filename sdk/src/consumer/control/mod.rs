@@ -2,7 +2,7 @@
 
 pub(crate) mod context;
 pub(crate) mod health_monitor;
-mod inspect;
+pub(crate) mod inspect;
 pub(crate) mod migration_status;
 pub(crate) mod seek_queue;
 pub(crate) mod stop;

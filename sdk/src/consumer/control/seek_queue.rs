@@ -61,7 +61,7 @@ pub(crate) struct SeekRequest {
 
 impl SeekRequest {
     /// Rejects the seek because no partition is assigned.
-    pub(crate) fn refuse(self, group: &GroupName) {
+    pub(crate) fn reject(self, group: &GroupName) {
         let error = SeekError::NotHeld { group: group.clone(), partition: self.partition };
         // The caller may have dropped its future.
         let _ = self.answer.send(Err(error));

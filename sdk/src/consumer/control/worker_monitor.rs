@@ -7,7 +7,7 @@ use std::{
 
 use tracing::warn;
 
-use super::context::Context;
+use super::context::SubscriptionContext;
 use crate::{
     consumer::{
         options::{Options, ordering::Ordering},
@@ -41,7 +41,7 @@ impl WorkerMonitor {
     }
 
     /// Logs new findings. Cheap enough to call after every poll.
-    pub(crate) fn check(&mut self, context: &Context, options: &Options) {
+    pub(crate) fn check(&mut self, context: &SubscriptionContext, options: &Options) {
         let now = Instant::now();
         if now < self.last_check + INTERVAL {
             return;
@@ -51,7 +51,7 @@ impl WorkerMonitor {
         self.last_check = now;
     }
 
-    fn warn_if_stuck(&self, context: &Context, stuck_after: Duration, now: Instant) {
+    fn warn_if_stuck(&self, context: &SubscriptionContext, stuck_after: Duration, now: Instant) {
         for call in context.sizer.stuck_calls(now) {
             let is_new = call.first_seen + stuck_after > self.last_check;
             if is_new && let Some(not_logged) = self.stuck_log.pass() {
@@ -63,7 +63,7 @@ impl WorkerMonitor {
         }
     }
 
-    fn warn_if_idle(&mut self, context: &Context, options: &Options) {
+    fn warn_if_idle(&mut self, context: &SubscriptionContext, options: &Options) {
         let Some(assigned) = context.view().assigned.clone() else { return };
         let partitions: Vec<i32> = assigned.states().keys().copied().collect();
         let workers = options.adaptive.as_ref().map_or_else(|| context.sizer.workers(), |range| *range.end());

@@ -32,7 +32,7 @@ use super::{
 use crate::{
     consumer::{
         control::{
-            context::{Context, Phase},
+            context::{Phase, SubscriptionContext},
             migration_status::{Awaited, MigrationStatus},
             stop::StopDeadline,
             worker_monitor::WorkerMonitor,
@@ -90,7 +90,7 @@ impl CutoverDriver {
         let start_clusters: Vec<_> = client.options.mode.start_at.keys().map(String::as_str).collect();
         let membership = membership(&client, &route);
         let driver = Self {
-            machine: ConsumerCutover::new(route, membership, client.options.departure, &start_clusters),
+            machine: ConsumerCutover::new(route, membership, client.options.drain_timeouts, &start_clusters),
             started: Instant::now(),
             client,
             routes: RouteFeed::new(routes),
@@ -107,7 +107,7 @@ impl CutoverDriver {
 
     /// Runs until the subscription is stopped, then leaves the group. Returns the number of handlers still running.
     pub(crate) fn run(mut self) -> usize {
-        let first = Connecting::towards(self.machine.primary().clone(), false);
+        let first = Connecting::new(self.machine.primary().clone(), false);
         let mut primary =
             ClientState::Connecting(Connecting { resumes: self.machine.is_switching(), ..first });
         let mut workers = WorkerMonitor::new();
@@ -204,7 +204,7 @@ impl CutoverDriver {
                 }
                 CutoverEffect::Promote(target) => primary = self.promote(primary, target),
                 CutoverEffect::OpenSecondary(target) => {
-                    self.start_secondary(ClientState::Connecting(Connecting::towards(target, true)));
+                    self.start_secondary(ClientState::Connecting(Connecting::new(target, true)));
                 }
                 CutoverEffect::UpdateSecondary { target, rejoin } => {
                     if let Some(secondary) = &self.secondary {
@@ -238,7 +238,7 @@ impl CutoverDriver {
 
     /// Swaps the two clients. The primary keeps polling until the secondary's thread has handed its client over.
     fn promote(&mut self, mut primary: ClientState, target: ClientTarget) -> ClientState {
-        let mut promoted = ClientState::Connecting(Connecting::towards(target, true));
+        let mut promoted = ClientState::Connecting(Connecting::new(target, true));
         if let Some(secondary) = self.secondary.take() {
             secondary.recall();
             loop {
@@ -403,7 +403,7 @@ fn running_migration(route: &GroupRoute) -> Option<(MigrationView, Awaited)> {
 
 /// Marks the subscription as closed when the poll thread ends, even by a panic, so that waiters wake up.
 pub(crate) struct CloseGuard {
-    pub(crate) context: Arc<Context>,
+    pub(crate) context: Arc<SubscriptionContext>,
     /// The number of handlers still running.
     pub(crate) running: usize,
 }

@@ -13,7 +13,7 @@ use zms_core::{metadata::name::ClusterName, routing::cutover::ClientTarget};
 
 use super::client::{ClientDriver, ClientState};
 use crate::consumer::{
-    control::{context::Context, stop::StopDeadline},
+    control::{context::SubscriptionContext, stop::StopDeadline},
     member::close::ClosingClients,
 };
 
@@ -23,7 +23,7 @@ const DROP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The handle of the secondary's thread. A stop request on its context makes it commit and leave its cluster.
 pub(super) struct SecondaryConsumer {
     pub(super) cluster: ClusterName,
-    pub(super) context: Arc<Context>,
+    pub(super) context: Arc<SubscriptionContext>,
     commands: Arc<Mutex<Commands>>,
     exit: Receiver<Exit>,
     thread: JoinHandle<()>,

@@ -1,7 +1,6 @@
-//! Opening a client for a route.
+//! Creates the Kafka client for a route.
 
 use std::{
-    hash::{BuildHasher, RandomState},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -9,9 +8,9 @@ use std::{
 use tracing::warn;
 use zms_core::{
     backoff::Backoff,
-    consumer::assignor::{ASSIGNOR_PROPERTY, Negotiation},
+    consumer::assignor::Negotiation,
     metadata::property::{Scope, screen},
-    routing::{cutover::ClientTarget, route::GroupRoute},
+    routing::cutover::ClientTarget,
 };
 
 use super::{
@@ -19,12 +18,14 @@ use super::{
 };
 use crate::{
     consumer::{
-        control::context::Context,
+        control::context::SubscriptionContext,
         handler::delivery::Origin,
         options::{
-            Options, max_poll_interval,
+            Options,
+            client_spec::{consumer_spec, set_assignor},
+            max_poll_interval,
             mode::Mode,
-            overrides::{properties, usable},
+            overrides::usable,
         },
         partition::{assigned::AssignedPartitions, start_offset::StartOffsetPolicy},
         worker::pool::Pool,
@@ -32,18 +33,19 @@ use crate::{
     engine::{ConsumerClient, ConsumerSpec, Engine, Membership},
 };
 
-/// Between attempts to open a client.
+/// The backoff between attempts to create a client.
 pub(crate) const RECONNECT_BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
 
-/// No client is open; one is to be.
+/// The state of a subscription that is about to create a client.
 pub(crate) struct Connecting {
     pub(crate) target: ClientTarget,
-    /// The member comes from another cluster.
-    pub(crate) moved: bool,
-    /// A client was open on this very cluster before, and has not finished there.
+    /// The subscription is switching here from another cluster.
+    pub(crate) switched: bool,
+    /// The new client replaces one on the same cluster.
     pub(crate) resumes: bool,
-    /// Where to begin on partitions without a position, whatever else is said; below 0: at the oldest message.
+    /// Start offsets for partitions without a committed offset, overriding `consume_from`. A negative value means the
+    /// log start.
     pub(crate) inherited_offsets: Option<Vec<i64>>,
     /// The workers for this topic on this cluster.
     pub(crate) pool: Option<Box<Pool>>,
@@ -56,7 +58,7 @@ pub(crate) struct Connecting {
     pub(crate) not_before: Instant,
 }
 
-/// A client, what it holds, and who else may ask its cluster.
+/// A new client and the state that belongs to it.
 pub(crate) struct OpenedClient {
     pub(crate) client: Box<dyn ConsumerClient>,
     pub(crate) assigned: Arc<AssignedPartitions>,
@@ -64,12 +66,11 @@ pub(crate) struct OpenedClient {
 }
 
 impl Connecting {
-    /// Begins on a cluster.
-    pub(crate) fn towards(target: ClientTarget, moved: bool) -> Self {
+    pub(crate) fn new(target: ClientTarget, switched: bool) -> Self {
         let now = Instant::now();
         Self {
             target,
-            moved,
+            switched,
             resumes: false,
             inherited_offsets: None,
             pool: None,
@@ -81,48 +82,47 @@ impl Connecting {
         }
     }
 
-    /// Another target, at once.
-    pub(crate) fn redirected(self, target: ClientTarget) -> Self {
+    /// Changes the target and resets the backoff.
+    pub(crate) fn with_target(self, target: ClientTarget) -> Self {
         Self { target, failures: 0, not_before: Instant::now(), ..self }
     }
 
-    /// Puts the next attempt off, longer after each failure.
+    /// Counts a failure and delays the next attempt.
     pub(crate) fn back_off(&mut self) {
         self.failures = self.failures.saturating_add(1);
-        self.not_before = Instant::now()
-            + RECONNECT_BACKOFF.delay(self.failures, RandomState::new().hash_one(self.failures));
+        self.not_before = Instant::now() + RECONNECT_BACKOFF.delay(self.failures, fastrand::u64(..));
     }
 
     pub(crate) fn open(
         &self,
         engine: &Arc<dyn Engine>,
         options: &Options,
-        context: &Context,
+        context: &SubscriptionContext,
     ) -> Result<OpenedClient, String> {
         let route = &self.target.route;
-        let told = &options.mode;
-        let mode = Mode::of(told, route)?;
+        let mode_options = &options.mode;
+        let mode = Mode::of(mode_options, route)?;
         let origin = Arc::new(Origin {
             group: route.group.clone(),
             cluster: route.cluster.name.clone(),
             topic: route.topic.clone(),
         });
-        let elsewhere = told.has_offsets_only_elsewhere(&route.cluster.name);
+        let elsewhere = mode_options.has_offsets_only_elsewhere(&route.cluster.name);
         let arrival = self.target.arrival_offsets();
-        if elsewhere && !self.moved && arrival.is_empty() {
+        if elsewhere && !self.switched && arrival.is_empty() {
             warn!(topic = %route.topic, cluster = %route.cluster.name,
-                  "start_at has positions on other clusters only: the topic has moved here; beginning at its oldest message");
+                  "start_at has offsets only for other clusters, so the topic has switched clusters; starting at the earliest offset");
         }
-        let consume_from = told.consume_from.unwrap_or(route.consume_from);
-        let moved = self.moved || elsewhere || self.inherited_offsets.is_some();
+        let consume_from = mode_options.consume_from.unwrap_or(route.consume_from);
+        let switched = self.switched || elsewhere || self.inherited_offsets.is_some();
         let arrival = self.inherited_offsets.clone().unwrap_or(arrival);
-        let arrives_alone = self.moved && !self.resumes && matches!(mode, Mode::ManualAssign(_));
+        let arrives_alone = self.switched && !self.resumes && matches!(mode, Mode::ManualAssign(_));
         let policy = StartOffsetPolicy {
             migration: self.target.placement.start.clone(),
             after_copy: self.target.start_after_copy().filter(|_| arrives_alone),
             consume_from,
-            arrival: moved.then_some(arrival),
-            explicit: told.start_at.get(route.cluster.name.as_str()).cloned().unwrap_or_default(),
+            arrival: switched.then_some(arrival),
+            explicit: mode_options.start_at.get(route.cluster.name.as_str()).cloned().unwrap_or_default(),
             topic_recreated: false,
         };
         for dropped in
@@ -131,10 +131,8 @@ impl Connecting {
             warn!(group = %route.group, %dropped, "the registry has a consumer setting that is not used");
         }
         let mut spec = consumer_spec(route, options, &mode)?;
-        // Engines default to the cooperative assignor.
-        if let Some(eager) = self.negotiation.as_deref().map(Negotiation::assignor).filter(|it| it.is_eager())
-        {
-            spec.properties.push((ASSIGNOR_PROPERTY.to_owned(), eager.offer().to_owned()));
+        if let Some(negotiation) = &self.negotiation {
+            set_assignor(&mut spec, negotiation.assignor());
         }
         let assigned = AssignedPartitions::new(
             origin,
@@ -144,7 +142,7 @@ impl Connecting {
         );
         let assigned = Arc::new(assigned);
         let offset_store = match &mode {
-            Mode::ManualAssign(alone) if alone.positions.is_none() => {
+            Mode::ManualAssign(manual) if manual.positions.is_none() => {
                 Some(context.shared.offset_stores.of(&route.cluster.name))
             }
             _ => None,
@@ -152,10 +150,14 @@ impl Connecting {
         let listener = Arc::clone(&assigned);
         let client: Result<Box<dyn ConsumerClient>, _> = match mode {
             Mode::Member => engine.open_consumer(&spec, listener),
-            Mode::ManualAssign(alone) => {
-                ManualAssignConsumer::open(&**engine, &spec, listener, alone.partitions, offset_store.clone())
-                    .map(|client| Box::new(client) as _)
-            }
+            Mode::ManualAssign(manual) => ManualAssignConsumer::open(
+                &**engine,
+                &spec,
+                listener,
+                manual.partitions,
+                offset_store.clone(),
+            )
+            .map(|client| Box::new(client) as _),
         };
         let client = client.map_err(|error| error.to_string())?;
         let spec = ConsumerSpec { membership: Membership::Alone, ..spec };
@@ -165,24 +167,4 @@ impl Connecting {
             lookup_clients: LookupClientFactory { engine: Arc::clone(engine), spec, offset_store },
         })
     }
-}
-
-/// The consumer for a route, without the registry settings that librdkafka would refuse.
-pub(crate) fn consumer_spec(
-    route: &GroupRoute,
-    options: &Options,
-    mode: &Mode,
-) -> Result<ConsumerSpec, String> {
-    let mut properties = properties(&usable(route, &options.properties).0, &options.properties)?;
-    if let (Mode::Member, Some(instance)) = (mode, &options.mode.instance) {
-        properties.push(("group.instance.id".to_owned(), instance.clone()));
-    }
-    Ok(ConsumerSpec {
-        cluster: Arc::clone(&route.cluster),
-        client_id: options.client_id.clone(),
-        group: mode.group(route).clone(),
-        topic: route.topic.clone(),
-        membership: mode.membership(),
-        properties,
-    })
 }

@@ -1,10 +1,9 @@
-//! From the client to the workers.
+//! Hands polled records to the worker pool.
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use zms_core::consumer::{backpressure::Load, tracker::Delivered};
 
-use super::Member;
 use crate::{
     consumer::{
         handler::delivery::RecordBatch,
@@ -12,77 +11,72 @@ use crate::{
         partition::{
             assigned::{AssignedPartitions, PartitionState},
             epoch::PartitionEpoch,
+            offset_reset::rewind,
         },
         worker::{batch_slice::BufferedBatch, pool::Pool},
     },
     engine::Records,
 };
 
-impl Member {
-    pub(super) fn dispatch(&mut self) {
-        if self.records.is_empty() {
-            return;
-        }
-        let sizes =
-            self.records.iter().flat_map(|records| (0..records.len()).map(|index| records.size(index)));
-        self.typical = sizes.max().unwrap_or(1).max(1);
-        let now = self.assigned.shared.now_ms();
-        let mut gaps = BTreeMap::new();
-        let mut slots = self.assigned.states();
-        for records in self.records.drain(..) {
-            let dropped = match slots.get_mut(&records.partition()) {
-                Some(slot) if !slot.fresh && slot.assignment.is_some() => {
-                    deliver(&self.assigned, slot, records, &mut self.pool, now, &mut gaps)
-                }
-                Some(slot) => {
-                    slot.seek = true;
-                    records.len()
-                }
-                None => records.len(),
-            };
-            self.assigned.shared.stats.dropped.add(dropped);
-        }
-        drop(slots);
-        self.pool.submit();
-        for (partition, gaps) in gaps {
-            self.assigned.report_gaps(partition, &gaps, self.log_start(partition));
-        }
+/// The ranges of offsets that the client skipped, by partition.
+type Gaps = BTreeMap<i32, Vec<Range<i64>>>;
+
+/// Drains `polled` into the pool, and returns the gaps between the records.
+pub(super) fn dispatch(assigned: &AssignedPartitions, polled: &mut Vec<Records>, pool: &mut Pool) -> Gaps {
+    let now = assigned.shared.now_ms();
+    let mut gaps = Gaps::new();
+    let mut states = assigned.states();
+    for records in polled.drain(..) {
+        let dropped = match states.get_mut(&records.partition()) {
+            Some(state) if !state.fresh && state.assignment.is_some() => {
+                deliver(assigned, state, records, pool, now, &mut gaps)
+            }
+            Some(state) => {
+                state.seek = true;
+                records.len()
+            }
+            None => records.len(),
+        };
+        assigned.shared.stats.dropped.add(dropped);
     }
+    drop(states);
+    pool.submit();
+    gaps
 }
 
-/// Books records of one partition and adds them to the pool. How many were dropped.
+/// Tracks one partition's records and adds them to the pool. Returns the number dropped.
 fn deliver(
     assigned: &AssignedPartitions,
-    slot: &mut PartitionState,
+    state: &mut PartitionState,
     mut records: Records,
     pool: &mut Pool,
     now: u64,
-    gaps: &mut BTreeMap<i32, Vec<Range<i64>>>,
+    gaps: &mut Gaps,
 ) -> usize {
-    let Some(assignment) = slot.assignment.clone() else { return records.len() };
+    let Some(assignment) = state.assignment.clone() else { return records.len() };
     let partition = assignment.partition;
-    let booked = book(&assignment, &mut records, (assigned.shared.tags.as_ref(), now));
-    assigned.shared.stats.already_done.add(booked.already_done);
-    assigned.shared.stats.filtered.add(booked.filtered);
-    if !booked.gaps.is_empty() {
-        gaps.entry(partition).or_default().extend(booked.gaps);
+    let tracked = track(&assignment, &mut records, assigned.shared.tags.as_ref(), now);
+    assigned.shared.stats.already_done.add(tracked.already_done);
+    assigned.shared.stats.filtered.add(tracked.filtered);
+    if !tracked.gaps.is_empty() {
+        gaps.entry(partition).or_default().extend(tracked.gaps);
     }
     if !records.is_empty() {
-        let load = Load { messages: records.len(), bytes: booked.bytes };
-        // Before the workers see it: an item must not give back what was not taken yet.
+        let load = Load { messages: records.len(), bytes: tracked.bytes };
+        // Count the batch before a worker can drop it, or the gauge would underflow.
         assignment.take(load);
         let records = RecordBatch::new(Arc::clone(&assignment.origin), records);
         pool.add(BufferedBatch { assignment, records, load });
     }
-    if let Some(offset) = booked.backwards {
-        assigned.rewind(slot, partition, offset);
+    if let Some(offset) = tracked.backwards {
+        rewind(assigned, state, partition, offset);
     }
-    booked.dropped
+    tracked.dropped
 }
 
-/// What an assignment took in at once.
+/// The result of tracking one partition's records.
 #[derive(Default)]
-struct Booked {
+struct Tracked {
     bytes: usize,
     dropped: usize,
     already_done: usize,
@@ -93,43 +87,43 @@ struct Booked {
     gaps: Vec<Range<i64>>,
 }
 
-/// Books records under one lock, and leaves in `records` those that are to be handled.
-fn book(assignment: &PartitionEpoch, records: &mut Records, (tags, now): (Option<&Tags>, u64)) -> Booked {
-    let mut booked = Booked::default();
-    let mut book = assignment.progress();
+/// Adds records to the tracker under one lock, and keeps only those that need handling.
+fn track(assignment: &PartitionEpoch, records: &mut Records, tags: Option<&Tags>, now: u64) -> Tracked {
+    let mut tracked = Tracked::default();
+    let mut progress = assignment.progress();
     records.retain(|offset, bytes, headers| {
-        if booked.backwards.is_some() {
-            booked.dropped += 1;
+        if tracked.backwards.is_some() {
+            tracked.dropped += 1;
             return false;
         }
-        if offset > book.tracker.next() && !book.tracker.is_stopped() {
-            booked.gaps.push(book.tracker.next()..offset);
+        if offset > progress.tracker.next() && !progress.tracker.is_stopped() {
+            tracked.gaps.push(progress.tracker.next()..offset);
         }
-        match book.tracker.deliver(offset, bytes, now) {
+        match progress.tracker.deliver(offset, bytes, now) {
             Delivered::Accepted if tags.is_some_and(|tags| !tags.admit(headers)) => {
-                // Done without a run: it counts for the position alone.
-                book.tracker.complete(offset);
-                booked.filtered += 1;
+                // A filtered record is done without a handler call.
+                progress.tracker.complete(offset);
+                tracked.filtered += 1;
                 false
             }
             Delivered::Accepted => {
-                booked.bytes += bytes;
+                tracked.bytes += bytes;
                 true
             }
             Delivered::AlreadyDone => {
-                booked.already_done += 1;
+                tracked.already_done += 1;
                 false
             }
             Delivered::Stopped => {
-                booked.dropped += 1;
+                tracked.dropped += 1;
                 false
             }
             Delivered::Backwards => {
-                booked.backwards = Some(offset);
-                booked.dropped += 1;
+                tracked.backwards = Some(offset);
+                tracked.dropped += 1;
                 false
             }
         }
     });
-    booked
+    tracked
 }

@@ -1,4 +1,4 @@
-//! One membership: a client, what it holds, and the workers that its messages go to. Lives on the poll thread.
+//! The poll loop of one Kafka client.
 
 mod backpressure;
 pub(crate) mod close;
@@ -9,8 +9,6 @@ pub(crate) mod manual_assign;
 mod metadata;
 mod seek;
 pub(crate) mod start_offset_lookup;
-
-pub(crate) use self::backpressure::PollDirective;
 
 use std::{
     sync::Arc,
@@ -26,71 +24,88 @@ use self::{
     start_offset_lookup::{LookupClientFactory, StartOffsetLookup},
 };
 use super::{
+    control::seek_queue::SeekRequest,
     options::MemberLimits,
     partition::{
         assigned::AssignedPartitions,
         commit::{CommitScheduler, commit_timed_out},
         epoch::PartitionEpoch,
+        offset_reset::{detect_recreated_topic, report_gaps},
         timer::{ErrorStreak, Timer},
     },
+    status::inspection::PauseReason,
     worker::pool::Pool,
 };
 use crate::engine::{ConsumerClient, ConsumerControl, EngineError, FailureKind, Records};
 
-/// How long a poll waits when there is nothing to wait for but messages.
+/// The poll timeout when the member is only waiting for records.
 const IDLE_POLL: Duration = Duration::from_millis(100);
-/// The same while the group moves: what is to be done for that comes between polls.
-const MOVING_POLL: Duration = Duration::from_millis(10);
-/// How long a poll waits while a buffer is full: workers that run dry wait for its end. Fast handlers empty a share of the
-/// buffer within a millisecond, so the first waits are brief, and each is twice the one before up to the longest.
-const BRIEF_POLL: Duration = Duration::from_micros(250);
-const FULL_POLL: Duration = Duration::from_millis(5);
-/// Taken for the size of a message before any was seen, so that the first fetch of large ones stays small.
-const UNKNOWN_SIZE: usize = 64 << 10;
-/// Limit on questions to the broker between polls.
-const QUESTION_LIMIT: Duration = Duration::from_secs(2);
-/// Between looks at how far the logs reach.
-const ENDS_EVERY: Duration = Duration::from_secs(1);
-/// Between commits while a move to another cluster waits for them.
-const HURRIED_COMMIT: Duration = Duration::from_millis(50);
+/// The poll timeout during a cutover, whose steps run between polls.
+const URGENT_POLL: Duration = Duration::from_millis(10);
+/// The poll timeout while a buffer is full. Workers that run dry stay idle until the poll returns, and fast handlers
+/// empty their share within a millisecond. The timeout therefore starts low and doubles up to the maximum.
+const MIN_BUSY_POLL: Duration = Duration::from_micros(250);
+const MAX_BUSY_POLL: Duration = Duration::from_millis(5);
+/// The assumed size of a record before the first poll, which keeps that poll small if records are large.
+const INITIAL_RECORD_SIZE: usize = 64 << 10;
+/// The timeout for blocking requests between polls.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often log end offsets are recorded.
+const LOG_END_INTERVAL: Duration = Duration::from_secs(1);
+/// The commit interval while a cutover waits for this member's offsets.
+const URGENT_COMMIT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long the last commit may take in any case.
-const LAST_CHANCE: Duration = Duration::from_secs(2);
-/// How long the last commit may take if it holds only unchanged offsets.
+/// The final commit gets at least this long, even after the deadline.
+const MIN_FINAL_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of a final commit that has only unchanged offsets.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The caller's instructions for one poll.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct PollDirective {
+    /// Pauses all partitions for this reason.
+    pub(crate) hold: Option<PauseReason>,
+    /// Others are waiting for this member's progress, so it polls briefly and commits often.
+    pub(crate) urgent: bool,
+}
+
+impl PollDirective {
+    const LEAVE: Self = Self { hold: Some(PauseReason::Leaving), urgent: false };
+}
+
+/// A Kafka client, its assigned partitions and its worker pool. The poll thread owns it.
 pub(crate) struct Member {
     pub(crate) target: ClientTarget,
-    /// It came from another cluster.
-    pub(crate) moved: bool,
+    /// The subscription has switched here from another cluster.
+    pub(crate) switched: bool,
     pub(crate) assigned: Arc<AssignedPartitions>,
     pub(crate) pool: Pool,
     client: Box<dyn ConsumerClient>,
     lookup_clients: LookupClientFactory,
-    /// For the starts that the cluster did not tell when it was asked first.
-    search: Option<StartOffsetLookup>,
+    /// Retries the start offset lookups that failed during a rebalance.
+    start_lookup: Option<StartOffsetLookup>,
     limits: MemberLimits,
     records: Vec<Records>,
     /// Size of the largest record in the last batch that had any.
-    typical: usize,
+    record_size: usize,
     commits: CommitScheduler,
-    questions: Timer,
-    polls: ErrorStreak,
+    seek_retry: Timer,
+    errors: ErrorStreak,
     /// The revision of the assignment at which the coordinator last rejected the client's assignors.
     rejected_at: Option<u64>,
     recovery: Timer,
-    poll_limit: Duration,
-    /// Whether the last poll brought records.
+    poll_timeout: Duration,
+    /// Whether the last poll returned records.
     fetched: bool,
-    /// When the ends of the logs are noted next.
-    ends_at: Instant,
+    /// When log end offsets are next recorded.
+    track_logs_at: Instant,
     metadata: metadata::MetadataRefresh,
 }
 
 impl Member {
     pub(crate) fn new(
         target: ClientTarget,
-        moved: bool,
+        switched: bool,
         OpenedClient { client, assigned, lookup_clients }: OpenedClient,
         pool: Pool,
         limits: MemberLimits,
@@ -98,23 +113,23 @@ impl Member {
         let now = Instant::now();
         Self {
             target,
-            moved,
+            switched,
             assigned,
             pool,
             client,
             lookup_clients,
-            search: None,
+            start_lookup: None,
             limits,
             records: Vec::new(),
-            typical: UNKNOWN_SIZE,
+            record_size: INITIAL_RECORD_SIZE,
             commits: CommitScheduler::new(now + limits.commit_interval),
-            questions: Timer::new(now),
-            polls: ErrorStreak::default(),
+            seek_retry: Timer::new(now),
+            errors: ErrorStreak::default(),
             rejected_at: None,
             recovery: Timer::new(now),
-            poll_limit: IDLE_POLL,
+            poll_timeout: IDLE_POLL,
             fetched: false,
-            ends_at: now,
+            track_logs_at: now,
             metadata: metadata::MetadataRefresh::new(now),
         }
     }
@@ -125,9 +140,9 @@ impl Member {
         self.target = target;
     }
 
-    /// What the client reports now, if it reports errors, and since when.
+    /// Returns the client's current error and the time at which its errors began.
     pub(crate) fn failure(&self) -> Option<(&EngineError, Instant)> {
-        self.polls.present()
+        self.errors.present()
     }
 
     /// Whether the coordinator has rejected the client's assignors since its last assignment.
@@ -135,40 +150,44 @@ impl Member {
         self.rejected_at == Some(self.assigned.revision())
     }
 
-    /// One turn: fetch, hand over, set what flows, commit what is due. An error means that the client is useless.
+    /// Polls once, dispatches the records, applies backpressure and commits. An error means that the client must be
+    /// replaced.
     pub(crate) fn poll_once(&mut self, directive: PollDirective) -> Result<(), EngineError> {
-        self.serve(directive)?;
-        self.commit_on_time(directive);
-        self.refresh_metadata();
-        if Instant::now() >= self.ends_at {
+        self.fetch(directive)?;
+        self.commit_if_due(directive);
+        if self.failure().is_none() {
+            self.metadata.poll(&mut *self.client, &self.target, &self.assigned);
+        }
+        if Instant::now() >= self.track_logs_at {
             self.track_logs();
         }
         Ok(())
     }
 
-    fn serve(&mut self, directive: PollDirective) -> Result<(), EngineError> {
+    fn fetch(&mut self, directive: PollDirective) -> Result<(), EngineError> {
         let load = self.assigned.shared.gauge.load();
-        let marks = Watermarks::new(self.limits.buffer, self.assigned.states().len());
-        let batch = marks.batch(load, self.typical, self.limits.batch);
-        self.assigned.hold(directive.hold(!marks.has_room(load)));
-        let polled = self.client.poll(self.poll_limit, batch, &mut self.records);
-        if self.assigned.detect_recreated_topic(self.client.known_topic_id()) {
+        let watermarks = Watermarks::new(self.limits.buffer, self.assigned.states().len());
+        let batch = watermarks.batch(load, self.record_size, self.limits.batch);
+        self.assigned.hold(directive.hold.or(backpressure::buffer_full(&watermarks, load)));
+        let polled = self.client.poll(self.poll_timeout, batch, &mut self.records);
+        if detect_recreated_topic(&self.assigned, self.client.known_topic_id()) {
             // They were fetched at offsets of the deleted topic.
             self.records.clear();
         }
         self.fetched = !self.records.is_empty();
         self.dispatch();
-        self.note(polled)?;
+        self.handle_poll_result(polled)?;
         if self.assigned.take_purge_request() {
             let dropped = self.pool.purge();
             self.assigned.shared.stats.dropped.add(dropped);
         }
-        self.resolve();
+        self.resolve_start_offsets();
         self.regulate(directive);
         Ok(())
     }
 
-    /// Stops fetching and skips what is queued; what runs may end until `deadline`. Polls on meanwhile, so that the group does not take the member for dead. How many handlers were left running.
+    /// Stops fetching, discards queued messages and waits for running handlers until `deadline`. Keeps polling so that
+    /// the group does not evict the member. Returns the number of handlers still running.
     pub(crate) fn drain(&mut self, deadline: impl Fn() -> Instant) -> usize {
         let running = |assignments: &[Arc<PartitionEpoch>]| {
             assignments.iter().map(|assignment| assignment.running()).sum::<usize>()
@@ -176,74 +195,105 @@ impl Member {
         self.track_logs();
         self.assigned.stop_all();
         self.regulate(PollDirective::LEAVE);
-        self.poll_limit = FULL_POLL;
+        self.poll_timeout = MAX_BUSY_POLL;
         while running(&self.assigned.assignments()) > 0 && Instant::now() < deadline() {
             if self.poll_once(PollDirective::LEAVE).is_err() {
                 break;
             }
-            // What was given meanwhile is not begun either.
+            // Also stop any partitions that this poll assigned.
             self.assigned.stop_all();
         }
         running(&self.assigned.assignments())
     }
 
-    /// Commits what is done, for the last time.
+    /// Makes the final commit.
     ///
-    /// A group that is forming anew takes no commit, or answers it only when it stands, for the coordinator keeps the order
-    /// of this member's requests and joining is one of them. It is waited for until `deadline`, and served meanwhile, as it
-    /// may wait for this member; a cluster that cannot be reached is not waited for.
+    /// During a rebalance, the coordinator rejects a commit or answers it only afterwards, because it processes this
+    /// member's requests in order and the join is one of them. The member waits for that until `deadline` and keeps
+    /// polling, as the rebalance may depend on it. It does not wait for an unreachable cluster.
     pub(crate) fn final_commit(&mut self, deadline: impl Fn() -> Instant) {
-        let begun = Instant::now();
-        self.poll_limit = FULL_POLL;
+        let started = Instant::now();
+        self.poll_timeout = MAX_BUSY_POLL;
         if self.failure().is_none() {
             self.commits.refresh();
         }
         let error = loop {
-            let answer = self.commits.finish(&mut *self.client, &self.assigned);
-            let waited = begun.elapsed();
+            let response = self.commits.finish(&mut *self.client, &self.assigned);
+            let waited = started.elapsed();
             let in_time = Instant::now() < deadline();
-            match answer {
+            match response {
                 Some(Ok(())) => return,
                 // Only the refresh of unchanged offsets is outstanding, so no progress is lost.
-                _ if (answer.is_some() || waited > REFRESH_TIMEOUT || !in_time)
+                _ if (response.is_some() || waited > REFRESH_TIMEOUT || !in_time)
                     && self.assigned.committer.is_up_to_date(&self.assigned.assignments()) =>
                 {
                     return;
                 }
                 Some(Err(error)) if error.kind != FailureKind::Superseded || !in_time => break error,
-                None if waited > LAST_CHANCE && (!in_time || self.failure().is_some()) => {
+                None if waited > MIN_FINAL_COMMIT_TIMEOUT && (!in_time || self.failure().is_some()) => {
                     break commit_timed_out(waited);
                 }
                 Some(Err(_)) | None => {}
             }
-            if let Err(error) = self.serve(PollDirective::LEAVE) {
+            if let Err(error) = self.fetch(PollDirective::LEAVE) {
                 break error;
             }
             self.assigned.stop_all();
         };
         warn!(group = %self.target.route.group, cluster = %self.target.route.cluster.name, %error,
-              "last commit failed; what was done since the one before will be handled again");
+              "final commit failed; messages handled since the previous commit will be redelivered");
     }
 
-    /// Takes the member apart. What still runs completes too late.
+    /// Ends all assignments and returns the client and the pool. Handlers that finish later are not committed.
     pub(crate) fn into_parts(mut self) -> (Box<dyn ConsumerClient>, Pool) {
-        self.pool.remember(self.assigned.abandon());
+        self.pool.adopt_running(self.assigned.abandon());
         self.assigned.shared.stats.dropped.add(self.pool.purge());
         (self.client, self.pool)
     }
 
-    /// What the client's thread may ask and order.
+    /// Returns the client's interface for seeks, commits and offset lookups.
     pub(crate) fn control(&self) -> &dyn ConsumerControl {
         &*self.client
     }
 
-    /// A partition begins anew: moves the client there before it fetches again, and has that committed.
-    pub(crate) fn settle(&mut self, directive: PollDirective) {
-        self.regulate(directive);
-        self.commits.not_later_than(Instant::now());
+    /// Executes a seek and sends the result to its caller.
+    pub(crate) fn seek(&mut self, request: SeekRequest, directive: PollDirective) {
+        let result = seek::restart_partition(&self.assigned, self.control(), request.partition, request.to);
+        if result.is_ok() {
+            self.regulate(directive);
+            self.commits.not_later_than(Instant::now());
+        }
+        // The caller may have dropped its future.
+        let _ = request.answer.send(result);
     }
 
-    fn note(&mut self, polled: Result<(), EngineError>) -> Result<(), EngineError> {
+    fn dispatch(&mut self) {
+        if self.records.is_empty() {
+            return;
+        }
+        let sizes =
+            self.records.iter().flat_map(|records| (0..records.len()).map(|index| records.size(index)));
+        self.record_size = sizes.max().unwrap_or(1).max(1);
+        for (partition, gaps) in dispatch::dispatch(&self.assigned, &mut self.records, &mut self.pool) {
+            report_gaps(&self.assigned, partition, &gaps, self.log_start(partition));
+        }
+    }
+
+    /// Applies pending seeks and pauses, and chooses the timeout of the next poll.
+    fn regulate(&mut self, directive: PollDirective) {
+        seek::reposition_client(&self.assigned, &*self.client, &mut self.seek_retry);
+        let waits_for_workers =
+            backpressure::update_pauses(&self.assigned, self.control(), &self.limits, directive.hold);
+        self.poll_timeout = if !waits_for_workers {
+            if directive.urgent { URGENT_POLL } else { IDLE_POLL }
+        } else if self.fetched || self.poll_timeout > MAX_BUSY_POLL {
+            MIN_BUSY_POLL
+        } else {
+            (self.poll_timeout * 2).min(MAX_BUSY_POLL)
+        };
+    }
+
+    fn handle_poll_result(&mut self, polled: Result<(), EngineError>) -> Result<(), EngineError> {
         let (group, cluster) = (&self.target.route.group, &self.target.route.cluster.name);
         if let Err(error) = &polled {
             if error.is_assignor_mismatch() {
@@ -256,85 +306,85 @@ impl Member {
             }
         }
         match polled.err().or_else(|| self.assigned.take_error()) {
-            Some(error) if self.polls.take(&error, Instant::now()) => {
-                warn!(%group, %cluster, %error, "client reports an error; polling goes on");
+            Some(error) if self.errors.take(&error, Instant::now()) => {
+                warn!(%group, %cluster, %error, "client reports an error; polling continues");
             }
-            // A client that fails without waiting must not spin. Where others flow, they go on.
-            Some(_) if self.fetched => std::thread::sleep(FULL_POLL),
+            // Avoid spinning on a client that fails immediately, but sleep only briefly while other partitions deliver.
+            Some(_) if self.fetched => std::thread::sleep(MAX_BUSY_POLL),
             Some(_) => std::thread::sleep(IDLE_POLL),
-            None => self.look_for_recovery(),
+            None => self.check_recovery(),
         }
         Ok(())
     }
 
-    /// A client that is refused says so once and is quiet then, so that a streak of errors is over only when the cluster
-    /// answers what it is asked.
-    fn look_for_recovery(&mut self) {
+    /// Ends a streak of errors once the cluster answers a request. Silence is not enough, because a rejected client
+    /// reports the error only once.
+    fn check_recovery(&mut self) {
         let now = Instant::now();
-        if !self.polls.is_quiet(now) || !self.recovery.is_due(now) || self.commits.is_failing() {
+        if !self.errors.is_quiet(now) || !self.recovery.is_due(now) || self.commits.is_failing() {
             return;
         }
-        match self.ask() {
+        match self.probe_cluster() {
             Ok(()) => {
                 self.recovery.succeed(now);
-                if let Some((error, count)) = self.polls.end() {
+                if let Some((error, count)) = self.errors.end() {
                     let (group, cluster) = (&self.target.route.group, &self.target.route.cluster.name);
-                    info!(%group, %cluster, %error, count, "client works again");
+                    info!(%group, %cluster, %error, count, "client has recovered");
                 }
             }
             Err(error) => {
-                debug!(%error, "client does not work yet");
+                debug!(%error, "client has not recovered yet");
                 self.recovery.fail(Instant::now());
             }
         }
     }
 
-    /// Whether the topic is there and, if that was refused, the group is open to this client.
-    fn ask(&self) -> Result<(), EngineError> {
-        if self.client.partitions(QUESTION_LIMIT)? == 0 {
+    /// Checks that the topic exists and, after a persistent error, that the client may access the group.
+    fn probe_cluster(&self) -> Result<(), EngineError> {
+        if self.client.partitions(REQUEST_TIMEOUT)? == 0 {
             let reason = format!("topic {} does not exist on this cluster", self.target.route.topic);
             return Err(EngineError { kind: FailureKind::UnknownTopic, reason });
         }
-        match self.polls.present() {
+        match self.errors.present() {
             Some((error, _)) if error.kind.is_lasting() => {
                 let any = self.assigned.states().keys().next().copied().unwrap_or(0);
-                self.client.committed(&[any], QUESTION_LIMIT).map(drop)
+                self.client.committed(&[any], REQUEST_TIMEOUT).map(drop)
             }
             _ => Ok(()),
         }
     }
 
-    fn resolve(&mut self) {
+    fn resolve_start_offsets(&mut self) {
         if self.assigned.unresolved().is_empty() || self.assigned.awaits_cutover() {
-            self.search = None;
+            self.start_lookup = None;
             return;
         }
         let revision = self.assigned.revision();
-        if self.search.as_ref().is_none_or(|search| search.revision != revision) {
-            self.search = match StartOffsetLookup::start(&self.assigned, &self.lookup_clients) {
-                Ok(search) => Some(search),
+        if self.start_lookup.as_ref().is_none_or(|start_lookup| start_lookup.revision != revision) {
+            self.start_lookup = match StartOffsetLookup::start(&self.assigned, &self.lookup_clients) {
+                Ok(start_lookup) => Some(start_lookup),
                 Err(error) => {
-                    let reason = format!("no thread to find out where partitions start: {error}");
+                    let reason = format!("cannot start a thread to look up start offsets: {error}");
                     self.assigned.store_error(Some(EngineError { kind: FailureKind::Other, reason }));
                     None
                 }
             };
         }
-        while let Some(search) = &self.search {
-            match search.query.try_recv() {
+        while let Some(start_lookup) = &self.start_lookup {
+            match start_lookup.query.try_recv() {
                 Ok(starts) => {
-                    self.assigned.begin_late(starts);
+                    self.assigned.start_late(starts);
                     self.commits.not_later_than(Instant::now());
                 }
                 Err(TryRecvError::Empty) => break,
-                Err(TryRecvError::Disconnected) => self.search = None,
+                Err(TryRecvError::Disconnected) => self.start_lookup = None,
             }
         }
     }
 
     /// Records each partition's log range, and advances idle partitions over offsets that hold no record to handle.
     fn track_logs(&mut self) {
-        self.ends_at = Instant::now() + ENDS_EVERY;
+        self.track_logs_at = Instant::now() + LOG_END_INTERVAL;
         if self.assigned.new_topic_id.get().is_some() {
             return;
         }
@@ -346,14 +396,14 @@ impl Member {
             let (fetched, log_start) = (self.client.fetch_position(partition), self.log_start(partition));
             // Until a pending seek is done, the client's position is unrelated to the assignment's.
             let is_positioned =
-                self.assigned.states().get(&partition).is_some_and(|slot| !slot.seek && !slot.fresh);
+                self.assigned.states().get(&partition).is_some_and(|state| !state.seek && !state.fresh);
             let Some(fetched) = fetched.filter(|_| is_positioned) else { continue };
-            let mut book = assignment.progress();
-            let gap = book.tracker.next()..fetched;
-            if !gap.is_empty() && book.tracker.span() == 0 && !book.tracker.is_stopped() {
-                book.tracker.pass_to(fetched);
-                drop(book);
-                self.assigned.report_gaps(partition, &[gap], log_start);
+            let mut progress = assignment.progress();
+            let gap = progress.tracker.next()..fetched;
+            if !gap.is_empty() && progress.tracker.span() == 0 && !progress.tracker.is_stopped() {
+                progress.tracker.pass_to(fetched);
+                drop(progress);
+                report_gaps(&self.assigned, partition, &[gap], log_start);
             }
         }
     }
@@ -361,23 +411,19 @@ impl Member {
     /// The last known log start offset. The client forgets it whenever a fetch fails.
     fn log_start(&self, partition: i32) -> i64 {
         let known = self.client.known_start(partition);
-        self.assigned.states().get_mut(&partition).map_or(0, |slot| {
-            slot.log_start = known.unwrap_or(slot.log_start);
-            slot.log_start
+        self.assigned.states().get_mut(&partition).map_or(0, |state| {
+            state.log_start = known.unwrap_or(state.log_start);
+            state.log_start
         })
     }
 
-    fn commit_on_time(&mut self, directive: PollDirective) {
-        let interval = self.commit_interval(directive);
+    fn commit_if_due(&mut self, directive: PollDirective) {
+        let mut interval = self.limits.commit_interval;
         if directive.urgent {
-            // The last one may have set the next to a time that nobody had to wait for yet.
+            interval = interval.min(URGENT_COMMIT_INTERVAL);
+            // The next commit may have been scheduled with the normal interval.
             self.commits.not_later_than(Instant::now() + interval);
         }
         self.commits.tick(&mut *self.client, &self.assigned, interval);
-    }
-
-    fn commit_interval(&self, directive: PollDirective) -> Duration {
-        let usual = self.limits.commit_interval;
-        if directive.urgent { usual.min(HURRIED_COMMIT) } else { usual }
     }
 }

@@ -1,91 +1,87 @@
-//! Carrying a seek out, on the poll thread.
+//! Executes seeks on the poll thread.
 
-use std::time::Duration;
+use std::time::Instant;
 
-use tracing::{info, warn};
-use zms_core::consumer::start_offset::StartOffset;
+use tracing::{debug, info};
 
-use super::{Member, PollDirective};
+use super::REQUEST_TIMEOUT;
 use crate::{
     consumer::{
-        control::seek_queue::{SeekError, SeekRequest, SeekTo},
-        partition::{assigned::AssignedPartitions, log_ranges::log_ranges},
+        control::seek_queue::{SeekError, SeekTo},
+        handler::delivery::Origin,
+        partition::{assigned::AssignedPartitions, log_ranges::log_ranges, timer::Timer},
     },
-    engine::{ConsumerControl, EngineError, FailureKind, LogRange},
+    engine::{ConsumerControl, EngineError, FailureKind, LogRange, Start},
 };
 
-/// Limit on asking the broker where to go on.
-const LIMIT: Duration = Duration::from_secs(2);
-
-impl Member {
-    /// Carries the order out and answers it.
-    pub(crate) fn seek(&mut self, order: SeekRequest, directive: PollDirective) {
-        let SeekRequest { partition, to, answer } = order;
-        let done = self.try_seek(partition, to, directive);
-        // Whoever gave the order may have gone.
-        let _ = answer.send(done);
+/// Restarts a partition at the requested offset and returns that offset. [`reposition_client`] then moves the client.
+pub(super) fn restart_partition(
+    assigned: &AssignedPartitions,
+    control: &dyn ConsumerControl,
+    partition: i32,
+    to: SeekTo,
+) -> Result<i64, SeekError> {
+    let Origin { group, cluster, topic } = &*assigned.origin;
+    let not_held = || SeekError::NotHeld { group: group.clone(), partition };
+    if !assigned.states().contains_key(&partition) {
+        return Err(not_held());
     }
-
-    fn try_seek(&mut self, partition: i32, to: SeekTo, directive: PollDirective) -> Result<i64, SeekError> {
-        let group = || self.target.route.group.clone();
-        let not_held = || SeekError::NotHeld { group: group(), partition };
-        if !self.assigned.states().contains_key(&partition) {
-            return Err(not_held());
-        }
-        let offset = find(self.control(), partition, to).map_err(|error| SeekError::NoAnswer {
-            group: group(),
-            partition,
-            reason: error.to_string(),
-        })?;
-        if !self.assigned.restart(partition, offset) {
-            return Err(not_held());
-        }
-        info!(group = %self.target.route.group, cluster = %self.target.route.cluster.name, topic = %self.target.route.topic, partition, offset,
-              "handling goes on elsewhere, as ordered");
-        self.settle(directive);
-        Ok(offset)
+    let offset = resolve(control, partition, to).map_err(|error| SeekError::NoAnswer {
+        group: group.clone(),
+        partition,
+        reason: error.to_string(),
+    })?;
+    if !assigned.restart(partition, offset) {
+        return Err(not_held());
     }
+    info!(%group, %cluster, %topic, partition, offset, "seeking to the requested offset");
+    Ok(offset)
 }
 
-/// The offset that is meant.
-fn find(control: &dyn ConsumerControl, partition: i32, to: SeekTo) -> Result<i64, EngineError> {
-    let silence = || EngineError { kind: FailureKind::Unreachable, reason: "no answer in time".to_owned() };
-    let (logs, failure) = log_ranges(control, &[partition], LIMIT);
+/// Seeks the client to the tracker's next offset on each partition that has a pending seek.
+pub(super) fn reposition_client(
+    assigned: &AssignedPartitions,
+    control: &dyn ConsumerControl,
+    retry: &mut Timer,
+) {
+    let mut pending = Vec::new();
+    for (&partition, state) in assigned.states().iter_mut() {
+        state.fresh = false;
+        if let (true, Some(assignment)) = (state.seek, &state.assignment) {
+            pending.push((partition, assignment.progress().tracker.next()));
+        }
+    }
+    if pending.is_empty() || !retry.is_due(Instant::now()) {
+        return;
+    }
+    for (partition, offset) in pending {
+        if let Err(error) = control.seek(partition, Start::At(offset), REQUEST_TIMEOUT) {
+            debug!(cluster = %assigned.origin.cluster, partition, offset, %error, "seek failed; retrying");
+            retry.fail(Instant::now());
+            return;
+        }
+        if let Some(state) = assigned.states().get_mut(&partition) {
+            state.seek = false;
+        }
+    }
+    retry.succeed(Instant::now());
+}
+
+fn resolve(control: &dyn ConsumerControl, partition: i32, to: SeekTo) -> Result<i64, EngineError> {
+    let timed_out = || EngineError { kind: FailureKind::Unreachable, reason: "timed out".to_owned() };
+    let (logs, failure) = log_ranges(control, &[partition], REQUEST_TIMEOUT);
     let Some(&LogRange { low, high }) = logs.get(&partition) else {
-        return Err(failure.unwrap_or_else(silence));
+        return Err(failure.unwrap_or_else(timed_out));
     };
     match to {
         SeekTo::Earliest => Ok(low),
         SeekTo::Latest => Ok(high),
         SeekTo::Offset(offset) => Ok(offset.clamp(low, high.max(low))),
         SeekTo::Timestamp(millis) => {
-            let found = control.offsets_for_times(&[partition], millis, LIMIT)?;
-            let (_, offset) = found.into_iter().find(|(found, _)| *found == partition).ok_or_else(silence)?;
+            let found = control.offsets_for_times(&[partition], millis, REQUEST_TIMEOUT)?;
+            let (_, offset) =
+                found.into_iter().find(|(found, _)| *found == partition).ok_or_else(timed_out)?;
             Ok(offset.map_or(high, |offset| offset.max(low)))
         }
-    }
-}
-
-impl AssignedPartitions {
-    /// Has a partition that is held begin anew at `offset`: its work so far counts no longer. Its position is committed
-    /// with the next commit, whatever it was. Whether the partition is held.
-    fn restart(&self, partition: i32, offset: i64) -> bool {
-        let mut slots = self.states();
-        let Some(slot) = slots.get_mut(&partition) else { return false };
-        if let Some(old) = slot.assignment.take() {
-            old.stop();
-            old.progress().tracker.close();
-            let position = old.progress().tracker.position();
-            if offset > position {
-                let records = offset.abs_diff(position);
-                self.shared.stats.passed_over_seek.add_u64(records);
-                warn!(group = %self.origin.group, cluster = %self.origin.cluster, topic = %self.origin.topic, partition,
-                      offset, records, "the seek passes over unhandled records");
-            }
-        }
-        slot.assignment = Some(self.open(partition, StartOffset::uncommitted(offset)));
-        slot.seek = true;
-        self.request_purge();
-        true
     }
 }

@@ -13,7 +13,7 @@ use super::manual_assign::ManualAssignConsumer;
 use crate::{
     consumer::{
         options::offset_store::InMemoryOffsetStore,
-        partition::{assigned::AssignedPartitions, timer::Timer},
+        partition::{assigned::AssignedPartitions, start_offset::start_offsets, timer::Timer},
     },
     engine::{
         AssignmentListener, ConsumerClient, ConsumerControl, ConsumerSpec, Engine, EngineError, FailureKind,
@@ -97,7 +97,7 @@ fn look_up(
             client = clients.open().map_err(|error| assigned.store_error(Some(error))).ok();
         }
         if let Some(client) = &client {
-            let starts = assigned.start_offsets(client, &unresolved, timeout);
+            let starts = start_offsets(assigned, client, &unresolved, timeout);
             unresolved.retain(|partition| !starts.contains_key(partition));
             if !starts.is_empty() {
                 results.send(starts);

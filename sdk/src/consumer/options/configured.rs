@@ -94,11 +94,11 @@ const KEYS: &[Key<Options>] = &[
         ..options
     }),
     Key::time("switch_limit", MILLISECOND..=DAY, |mut options, limit| {
-        options.departure.stalled = limit;
+        options.drain_timeouts.stalled = limit;
         options
     }),
     Key::time("unreachable_limit", MILLISECOND..=DAY, |mut options, limit| {
-        options.departure.unreachable = limit;
+        options.drain_timeouts.unreachable = limit;
         options
     }),
     Key::count("attempts", 1..=BILLION, |mut options, attempts| {

@@ -1,5 +1,6 @@
 //! Subscription settings. No other part of the consumer names librdkafka properties.
 
+pub(crate) mod client_spec;
 pub(crate) mod configured;
 pub(crate) mod mode;
 pub(crate) mod offset_store;
@@ -15,8 +16,10 @@ use std::{
     time::Duration,
 };
 
-use zms_core::consumer::{backpressure::Load, rate::Rate};
-use zms_core::routing::cutover::DrainTimeouts;
+use zms_core::{
+    consumer::{backpressure::Load, rate::Rate},
+    routing::cutover::DrainTimeouts,
+};
 
 use self::{mode::ModeOptions, ordering::Ordering};
 use super::handler::{dead_letter::DeadLetterSink, retry_policy::RetryPolicy};
@@ -62,7 +65,7 @@ pub(crate) struct Options {
     pub(crate) batch: usize,
     pub(crate) commit_interval: Duration,
     pub(crate) drain_limit: Duration,
-    pub(crate) departure: DrainTimeouts,
+    pub(crate) drain_timeouts: DrainTimeouts,
     pub(crate) mode: ModeOptions,
     pub(crate) client_id: String,
     pub(crate) properties: Vec<(String, String)>,
@@ -93,7 +96,7 @@ impl fmt::Debug for Options {
             .field("ahead", &self.ahead)
             .field("commit_interval", &self.commit_interval)
             .field("drain_limit", &self.drain_limit)
-            .field("departure", &self.departure)
+            .field("departure", &self.drain_timeouts)
             .field("mode", &self.mode)
             .field("client_id", &self.client_id)
             .field("properties", &names)
@@ -118,7 +121,7 @@ impl Default for Options {
             batch: 500,
             commit_interval: Duration::from_secs(1),
             drain_limit: Duration::from_secs(5),
-            departure: DrainTimeouts {
+            drain_timeouts: DrainTimeouts {
                 stalled: Duration::from_secs(60),
                 unreachable: Duration::from_secs(10),
             },

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zms_core::{
+    consumer::assignor::{ASSIGNOR_PROPERTY, Assignor},
     metadata::{
         ConsumeFrom,
         name::{ClusterName, GroupName},
@@ -153,12 +154,14 @@ pub enum AssignmentStrategy {
 }
 
 impl AssignmentStrategy {
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::CooperativeSticky => "cooperative-sticky",
-            Self::Range => "range",
-            Self::RoundRobin => "roundrobin",
-        }
+    /// Returns the librdkafka property that selects this assignor.
+    pub(crate) fn property(self) -> (&'static str, &'static str) {
+        let assignor = match self {
+            Self::CooperativeSticky => Assignor::CooperativeSticky,
+            Self::Range => Assignor::Range,
+            Self::RoundRobin => Assignor::RoundRobin,
+        };
+        (ASSIGNOR_PROPERTY, assignor.name())
     }
 }
 

@@ -20,8 +20,12 @@ use zms_core::consumer::{
 };
 
 use super::{
-    commit::OffsetCommitter, epoch::PartitionEpoch, history::AssignmentHistory, pauses::Pauses,
-    start_offset::StartOffsetPolicy,
+    commit::OffsetCommitter,
+    epoch::PartitionEpoch,
+    history::AssignmentHistory,
+    offset_reset::report_starts,
+    pauses::Pauses,
+    start_offset::{StartOffsetPolicy, start_offsets},
 };
 use crate::{
     consumer::{
@@ -236,15 +240,42 @@ impl AssignedPartitions {
     }
 
     /// Starts partitions whose lookup finished after the rebalance. A seek in the meantime takes precedence.
-    pub(crate) fn begin_late(&self, starts: BTreeMap<i32, StartOffset>) {
+    pub(crate) fn start_late(&self, starts: BTreeMap<i32, StartOffset>) {
         let mut states = self.states();
         for (partition, start) in starts {
             if let Some(state) = states.get_mut(&partition).filter(|state| state.assignment.is_none()) {
-                self.report_starts([(&partition, &start)]);
+                report_starts(self, [(&partition, &start)]);
                 state.assignment = Some(self.open(partition, start));
                 state.seek = true;
             }
         }
+    }
+
+    /// Returns `true` while a history copy leaves the start offsets unknown.
+    pub(crate) fn awaits_cutover(&self) -> bool {
+        self.policy().migration.as_ref().is_some_and(StartRule::is_pending)
+    }
+
+    /// Starts a new epoch for a partition at `offset`, which is committed even if it is lower than before. Returns
+    /// `false` if the partition is not assigned.
+    pub(crate) fn restart(&self, partition: i32, offset: i64) -> bool {
+        let mut states = self.states();
+        let Some(state) = states.get_mut(&partition) else { return false };
+        if let Some(old) = state.assignment.take() {
+            old.stop();
+            old.progress().tracker.close();
+            let position = old.progress().tracker.position();
+            if offset > position {
+                let records = offset.abs_diff(position);
+                self.shared.stats.passed_over_seek.add_u64(records);
+                warn!(group = %self.origin.group, cluster = %self.origin.cluster, topic = %self.origin.topic, partition,
+                      offset, records, "the seek passes over unhandled records");
+            }
+        }
+        state.assignment = Some(self.open(partition, StartOffset::uncommitted(offset)));
+        state.seek = true;
+        self.request_purge();
+        true
     }
 
     /// Returns a number that changes with every assignment and revocation.
@@ -327,8 +358,8 @@ impl AssignmentListener for AssignedPartitions {
         }
         // A partition can be assigned again without a revocation. Earlier work must not count in the new epoch.
         Self::end(&self.take(partitions));
-        let starts = self.start_offsets(control, partitions, self.drain_limit);
-        self.report_starts(&starts);
+        let starts = start_offsets(self, control, partitions, self.drain_limit);
+        report_starts(self, &starts);
         let hold = *self.hold.lock();
         let paused = self.shared.pauses.now();
         let (mut assignments, mut pause) = (Vec::new(), Vec::new());

@@ -5,7 +5,7 @@ pub(crate) mod commit;
 pub(crate) mod epoch;
 pub(crate) mod history;
 pub(crate) mod log_ranges;
-mod offset_reset;
+pub(crate) mod offset_reset;
 pub(crate) mod pauses;
 pub(crate) mod start_offset;
 pub(crate) mod timer;

@@ -13,7 +13,10 @@ use zms_core::{
     metadata::ConsumeFrom,
 };
 
-use super::{assigned::AssignedPartitions, history::FirstAssignment, log_ranges::log_ranges};
+use super::{
+    assigned::AssignedPartitions, history::FirstAssignment, log_ranges::log_ranges,
+    offset_reset::detect_recreated_topic,
+};
 use crate::engine::{CommittedOffset, ConsumerControl, EngineError};
 
 /// The inputs that come from the route and the subscription's options.
@@ -43,114 +46,106 @@ impl StartOffsetPolicy {
     }
 }
 
-impl AssignedPartitions {
-    /// Returns `true` while a history copy leaves the start offsets unknown.
-    pub(crate) fn awaits_cutover(&self) -> bool {
-        self.policy().migration.as_ref().is_some_and(StartRule::is_pending)
+/// Looks up where `partitions` start. Partitions that the cluster does not answer for in time are left out.
+pub(crate) fn start_offsets(
+    assigned: &AssignedPartitions,
+    control: &dyn ConsumerControl,
+    partitions: &[i32],
+    timeout: Duration,
+) -> BTreeMap<i32, StartOffset> {
+    if assigned.awaits_cutover() {
+        return BTreeMap::new();
     }
+    look_up(assigned, control, partitions, Instant::now() + timeout).unwrap_or_else(|error| {
+        assigned.store_error(Some(error));
+        BTreeMap::new()
+    })
+}
 
-    /// Looks up where `partitions` start. Partitions that the cluster does not answer for in time are left out.
-    pub(crate) fn start_offsets(
-        &self,
-        control: &dyn ConsumerControl,
-        partitions: &[i32],
-        timeout: Duration,
-    ) -> BTreeMap<i32, StartOffset> {
-        if self.awaits_cutover() {
-            return BTreeMap::new();
-        }
-        self.look_up(control, partitions, Instant::now() + timeout).unwrap_or_else(|error| {
-            self.store_error(Some(error));
-            BTreeMap::new()
-        })
+fn look_up(
+    assigned: &AssignedPartitions,
+    control: &dyn ConsumerControl,
+    partitions: &[i32],
+    deadline: Instant,
+) -> Result<BTreeMap<i32, StartOffset>, EngineError> {
+    let remaining = || deadline.saturating_duration_since(Instant::now());
+    let first = assigned.shared.history.record_assignment(&assigned.origin.topic);
+    let topic = control.topic_metadata(remaining())?;
+    let (topic_id, partition_count) = (topic.and_then(|topic| topic.id), topic.map(|topic| topic.partitions));
+    if detect_recreated_topic(assigned, topic_id) {
+        // The next client starts the partitions.
+        return Ok(BTreeMap::new());
     }
-
-    fn look_up(
-        &self,
-        control: &dyn ConsumerControl,
-        partitions: &[i32],
-        deadline: Instant,
-    ) -> Result<BTreeMap<i32, StartOffset>, EngineError> {
-        let remaining = || deadline.saturating_duration_since(Instant::now());
-        let first = self.shared.history.record_assignment(&self.origin.topic);
-        let topic = control.topic_metadata(remaining())?;
-        let (topic_id, partition_count) =
-            (topic.and_then(|topic| topic.id), topic.map(|topic| topic.partitions));
-        if self.detect_recreated_topic(topic_id) {
-            // The next client starts the partitions.
-            return Ok(BTreeMap::new());
-        }
-        if let Some(id) = topic_id {
-            self.committer.context().topic_id = Some(id);
-            self.policy().topic_recreated |= self.shared.history.record_topic_id(&self.origin, id);
-        }
-        let policy = self.policy().clone();
-        let mut commits = control.committed(partitions, remaining())?;
-        let history = match policy.history() {
-            Some(history) => history,
-            None if policy.consume_from == ConsumeFrom::Earliest => GroupHistory::Established,
-            None => {
-                if commits.len() < partitions.len() {
-                    let count = partitions.iter().map(|partition| partition + 1).chain(partition_count).max();
-                    let all: Vec<i32> = (0..count.unwrap_or(0)).collect();
-                    commits = control.committed(&all, remaining())?;
-                }
-                // Partitions that `start_at` leaves out follow `consume_from`.
-                let others = commits.iter().filter(|commit| !policy.explicit.contains_key(&commit.partition));
-                self.group_history(others, first, topic_id, partition_count)
+    if let Some(id) = topic_id {
+        assigned.committer.context().topic_id = Some(id);
+        assigned.policy().topic_recreated |= assigned.shared.history.record_topic_id(&assigned.origin, id);
+    }
+    let policy = assigned.policy().clone();
+    let mut commits = control.committed(partitions, remaining())?;
+    let history = match policy.history() {
+        Some(history) => history,
+        None if policy.consume_from == ConsumeFrom::Earliest => GroupHistory::Established,
+        None => {
+            if commits.len() < partitions.len() {
+                let count = partitions.iter().map(|partition| partition + 1).chain(partition_count).max();
+                let all: Vec<i32> = (0..count.unwrap_or(0)).collect();
+                commits = control.committed(&all, remaining())?;
             }
-        };
-        let commits: BTreeMap<i32, &CommittedOffset> =
-            commits.iter().map(|commit| (commit.partition, commit)).collect();
-        let (logs, failure) = log_ranges(control, partitions, remaining());
-        self.store_error(failure);
-        let queries = logs.into_iter().map(|(partition, log)| StartQuery {
-            partition,
-            log: log.low..log.high,
-            topic_id,
-            committed: commits.get(&partition).map(|commit| ObservedCommit {
-                offset: commit.offset,
-                metadata: &commit.metadata,
-                is_explicit: policy.explicit.get(&partition) == Some(&commit.offset),
-            }),
-            consume_from: policy.consume_from,
-            history,
-            timestamp_offset: None,
-        });
-        let (timed, mut complete): (Vec<_>, Vec<_>) = queries.partition(|query| query.timestamp().is_some());
-        // Timestamps are looked up after the log ends, so that a record appended in between is not skipped.
-        match with_timestamp_offsets(control, timed, remaining()) {
-            Ok(timed) => complete.extend(timed),
-            Err(error) => self.store_error(Some(error)),
+            // Partitions that `start_at` leaves out follow `consume_from`.
+            let others = commits.iter().filter(|commit| !policy.explicit.contains_key(&commit.partition));
+            group_history(assigned, others, first, topic_id, partition_count)
         }
-        Ok(complete.iter().map(|query| (query.partition, query.decide())).collect())
+    };
+    let commits: BTreeMap<i32, &CommittedOffset> =
+        commits.iter().map(|commit| (commit.partition, commit)).collect();
+    let (logs, failure) = log_ranges(control, partitions, remaining());
+    assigned.store_error(failure);
+    let queries = logs.into_iter().map(|(partition, log)| StartQuery {
+        partition,
+        log: log.low..log.high,
+        topic_id,
+        committed: commits.get(&partition).map(|commit| ObservedCommit {
+            offset: commit.offset,
+            metadata: &commit.metadata,
+            is_explicit: policy.explicit.get(&partition) == Some(&commit.offset),
+        }),
+        consume_from: policy.consume_from,
+        history,
+        timestamp_offset: None,
+    });
+    let (timed, mut complete): (Vec<_>, Vec<_>) = queries.partition(|query| query.timestamp().is_some());
+    // Timestamps are looked up after the log ends, so that a record appended in between is not skipped.
+    match with_timestamp_offsets(control, timed, remaining()) {
+        Ok(timed) => complete.extend(timed),
+        Err(error) => assigned.store_error(Some(error)),
     }
+    Ok(complete.iter().map(|query| (query.partition, query.decide())).collect())
+}
 
-    /// Derives the history from the group's commits, and passes the group's start on to this client's commits.
-    fn group_history<'a>(
-        &self,
-        commits: impl Iterator<Item = &'a CommittedOffset>,
-        first: FirstAssignment,
-        topic_id: Option<TopicId>,
-        partition_count: Option<i32>,
-    ) -> GroupHistory<'static> {
-        let contexts: Vec<_> =
-            commits.map(|commit| CommitContext::decode(commit.offset, &commit.metadata)).collect();
-        let mut own = self.committer.context();
-        let current = contexts.iter().filter(|context| !context.is_of_other_topic(topic_id));
-        let starts = current.filter_map(|context| context.group_start).chain(own.group_start);
-        own.group_start = starts.min_by_key(|start| start.timestamp_ms);
-        match own.group_start {
-            Some(start) => GroupHistory::Started(start),
-            None if !contexts.is_empty() => GroupHistory::Established,
-            None => {
-                let start = GroupStart {
-                    timestamp_ms: first.timestamp_ms,
-                    partitions: partition_count.unwrap_or(i32::MAX),
-                };
-                own.group_start = Some(start);
-                if first.is_current { GroupHistory::New } else { GroupHistory::Started(start) }
-            }
+/// Derives the history from the group's commits, and passes the group's start on to this client's commits.
+fn group_history<'a>(
+    assigned: &AssignedPartitions,
+    commits: impl Iterator<Item = &'a CommittedOffset>,
+    first: FirstAssignment,
+    topic_id: Option<TopicId>,
+    partition_count: Option<i32>,
+) -> GroupHistory<'static> {
+    let contexts: Vec<_> =
+        commits.map(|commit| CommitContext::decode(commit.offset, &commit.metadata)).collect();
+    let mut own = assigned.committer.context();
+    let current = contexts.iter().filter(|context| !context.is_of_other_topic(topic_id));
+    let starts = current.filter_map(|context| context.group_start).chain(own.group_start);
+    own.group_start = starts.min_by_key(|start| start.timestamp_ms);
+    match own.group_start {
+        Some(start) => GroupHistory::Started(start),
+        None if !contexts.is_empty() => GroupHistory::Established,
+        None => {
+            let start = GroupStart {
+                timestamp_ms: first.timestamp_ms,
+                partitions: partition_count.unwrap_or(i32::MAX),
+            };
+            own.group_start = Some(start);
+            if first.is_current { GroupHistory::New } else { GroupHistory::Started(start) }
         }
     }
 }

@@ -46,7 +46,7 @@ pub struct Inspection {
     /// The topic being consumed.
     #[serde(serialize_with = "serialize::text")]
     pub topic: TopicName,
-    /// The present failure of opening or polling, in words; `None` when all is well.
+    /// The current error from creating or polling the client, if any.
     pub failure: Option<String>,
     /// Messages in memory: queued, running or waiting for a retry. Memory is freed about 64 messages at a time, so this
     /// includes done messages whose neighbours are unfinished.
@@ -107,7 +107,7 @@ pub struct SecondaryView {
     /// The cluster.
     #[serde(serialize_with = "serialize::text")]
     pub cluster: ClusterName,
-    /// The present failure of opening or polling, in words.
+    /// The current error from creating or polling the client, if any.
     pub failure: Option<String>,
     /// The partitions assigned on that cluster, in ascending order.
     pub partitions: Vec<PartitionView>,

@@ -127,7 +127,7 @@ impl Pool {
     }
 
     /// Takes over the assignments of a closed client whose handlers are still running.
-    pub(crate) fn remember(&mut self, orphans: Vec<Arc<PartitionEpoch>>) {
+    pub(crate) fn adopt_running(&mut self, orphans: Vec<Arc<PartitionEpoch>>) {
         self.orphans.retain(|assignment| assignment.running() > 0);
         self.orphans.extend(orphans);
     }

@@ -18,10 +18,10 @@ use crate::{
         control::context::Phase,
         member::{
             close::REJOIN_TIMEOUT,
-            connect::{Connecting, consumer_spec},
+            connect::Connecting,
             group_lookup::{GroupLookup, GroupQuery},
         },
-        options::mode::Mode,
+        options::{client_spec::consumer_spec, mode::Mode},
     },
     engine::{ConsumerSpec, EngineError, FailureKind, Membership},
     routing::PeerReader,

@@ -21,7 +21,7 @@ use super::probe::OffsetsReader;
 use crate::{
     consumer::{
         control::{
-            context::{Context, Phase},
+            context::{Phase, SubscriptionContext},
             stop::StopDeadline,
         },
         member::{
@@ -34,7 +34,7 @@ use crate::{
             mode::Mode,
             overrides::{describe_refused, usable},
         },
-        partition::assigned::AssignedPartitions,
+        partition::{assigned::AssignedPartitions, offset_reset::reset_for_new_topic},
         status::{error::Fault, health::PersistentFailureKind, inspection::PauseReason},
         worker::pool::{Pool, PoolConfig},
     },
@@ -50,7 +50,7 @@ const BACKOFF_RESET: Duration = Duration::from_secs(60);
 /// Drives the client of one thread. Its methods take a [`ClientState`] and return the next one, so that the state can move
 /// to another thread when the clients swap roles.
 pub(crate) struct ClientDriver {
-    pub(super) context: Arc<Context>,
+    pub(super) context: Arc<SubscriptionContext>,
     pub(super) engine: Arc<dyn Engine>,
     pub(super) options: Options,
     pub(super) closing: ClosingClients,
@@ -102,7 +102,7 @@ impl ClientState {
 
 impl ClientDriver {
     pub(crate) fn new(
-        context: Arc<Context>,
+        context: Arc<SubscriptionContext>,
         engine: Arc<dyn Engine>,
         options: Options,
         pool_config: PoolConfig,
@@ -123,7 +123,7 @@ impl ClientDriver {
     }
 
     pub(super) fn for_secondary(&self, route: &GroupRoute) -> Self {
-        let (context, engine) = (Arc::new(self.context.beside(route)), Arc::clone(&self.engine));
+        let (context, engine) = (Arc::new(self.context.for_secondary(route)), Arc::clone(&self.engine));
         let driver = Self::new(context, engine, self.options.clone(), self.pool_config.clone(), None);
         Self { assignor_hints: Arc::clone(&self.assignor_hints), ..driver }
     }
@@ -162,7 +162,7 @@ impl ClientDriver {
     pub(super) fn update(&mut self, state: ClientState, target: ClientTarget, rejoin: bool) -> ClientState {
         let mut connected = match state {
             ClientState::Connecting(connecting) => {
-                return ClientState::Connecting(connecting.redirected(target));
+                return ClientState::Connecting(connecting.with_target(target));
             }
             ClientState::Connected(connected) => connected,
         };
@@ -191,7 +191,7 @@ impl ClientDriver {
             self.context.shared.offset_stores.clear();
         }
         self.retire(state, true);
-        ClientState::Connecting(Connecting::towards(target, false))
+        ClientState::Connecting(Connecting::new(target, false))
     }
 
     /// Closes the client, and continues on another cluster.
@@ -201,7 +201,7 @@ impl ClientDriver {
         if was_connected {
             self.context.enter(Phase::Opening);
         }
-        ClientState::Connecting(Connecting::towards(target, true))
+        ClientState::Connecting(Connecting::new(target, true))
     }
 
     /// Leaves the group by the deadline of the stop request. Returns the number of handlers still running.
@@ -233,7 +233,7 @@ impl ClientDriver {
 
     fn try_open(&mut self, mut connecting: Connecting) -> ClientState {
         while let Some(seek) = self.context.seeks.next() {
-            seek.refuse(&self.context.group);
+            seek.reject(&self.context.group);
         }
         if Instant::now() < connecting.not_before || !self.closing.has_capacity() {
             self.context.stop.wait(CONNECTING_POLL);
@@ -261,7 +261,7 @@ impl ClientDriver {
         self.context.enter(Phase::Joining);
         ClientState::Connected(Box::new(Connected {
             refused_settings: describe_refused(&usable(&connecting.target.route, &self.options.properties).1),
-            member: Member::new(connecting.target, connecting.moved, opened, pool, self.options.limits()),
+            member: Member::new(connecting.target, connecting.switched, opened, pool, self.options.limits()),
             since: Instant::now(),
             assignor: AssignorCheck::new(connecting.negotiation),
             inherited_offsets: connecting.inherited_offsets,
@@ -341,7 +341,7 @@ impl ClientDriver {
     /// than those of the deleted topic.
     fn reopen_on_new_topic(&mut self, mut member: Member) -> Connecting {
         self.drain(&mut member);
-        member.assigned.reset_for_new_topic(member.control());
+        reset_for_new_topic(&member.assigned, member.control());
         self.context.shared.stats.rebuilds.increment();
         self.context.enter(Phase::Opening);
         self.reconnect(member, REJOIN_TIMEOUT)
@@ -349,7 +349,7 @@ impl ClientDriver {
 
     /// Closes a member's client, waiting for up to `timeout`, and keeps its workers for a successor on the same cluster.
     fn reconnect(&mut self, member: Member, timeout: Duration) -> Connecting {
-        let connecting = Connecting::towards(member.target.clone(), member.moved);
+        let connecting = Connecting::new(member.target.clone(), member.switched);
         let (client, pool) = member.into_parts();
         self.closing.close(client, Instant::now() + timeout);
         Connecting { resumes: true, pool: Some(Box::new(pool)), ..connecting }
@@ -431,7 +431,7 @@ impl ClientDriver {
             self.context.health_monitor.watch(&route.cluster.name, failure, Instant::now());
         }
         let mut view = self.context.view();
-        view.seen = (Instant::now(), SystemTime::now());
+        view.last_poll = (Instant::now(), SystemTime::now());
         view.route = latest.cluster.name.clone();
         view.cluster = route.cluster.name.clone();
         view.topic = route.topic.clone();
@@ -442,9 +442,9 @@ impl ClientDriver {
             view.failure = failure.map(|(error, _)| error.to_string());
         }
         if is_joined {
-            (view.has_run, view.without) = (true, None);
+            (view.has_run, view.unassigned_since) = (true, None);
         } else {
-            view.without.get_or_insert_with(SystemTime::now);
+            view.unassigned_since.get_or_insert_with(SystemTime::now);
         }
     }
 }

@@ -19,8 +19,9 @@ use zms_core::{
 use super::{ClientDriver, ClientState};
 use crate::{
     consumer::{
-        member::connect::{RECONNECT_BACKOFF, consumer_spec},
+        member::connect::RECONNECT_BACKOFF,
         options::{
+            client_spec::consumer_spec,
             mode::Mode,
             overrides::{describe_refused, usable},
         },

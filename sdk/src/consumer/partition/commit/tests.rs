@@ -166,7 +166,7 @@ fn a_late_start_offset_does_not_undo_a_seek() {
     let client = Client::default();
     let member = member(&client);
     deliver(&member, 0..3);
-    member.begin_late(BTreeMap::from([(0, StartOffset::uncommitted(50))]));
+    member.start_late(BTreeMap::from([(0, StartOffset::uncommitted(50))]));
     assert_eq!(member.assignments()[0].progress().tracker.next(), 3);
 }
 

@@ -1,0 +1,42 @@
+//! Builds the settings of a Kafka client from a route and a subscription's options.
+
+use std::sync::Arc;
+
+use zms_core::{
+    consumer::assignor::{ASSIGNOR_PROPERTY, Assignor},
+    routing::route::GroupRoute,
+};
+
+use super::{
+    Options,
+    mode::Mode,
+    overrides::{properties, usable},
+};
+use crate::engine::ConsumerSpec;
+
+/// Returns the client settings for a route, without the registry settings that librdkafka would refuse.
+pub(crate) fn consumer_spec(
+    route: &GroupRoute,
+    options: &Options,
+    mode: &Mode,
+) -> Result<ConsumerSpec, String> {
+    let mut properties = properties(&usable(route, &options.properties).0, &options.properties)?;
+    if let (Mode::Member, Some(instance)) = (mode, &options.mode.instance) {
+        properties.push(("group.instance.id".to_owned(), instance.clone()));
+    }
+    Ok(ConsumerSpec {
+        cluster: Arc::clone(&route.cluster),
+        client_id: options.client_id.clone(),
+        group: mode.group(route).clone(),
+        topic: route.topic.clone(),
+        membership: mode.membership(),
+        properties,
+    })
+}
+
+/// Applies a negotiated assignor. Engines default to the cooperative one.
+pub(crate) fn set_assignor(spec: &mut ConsumerSpec, assignor: Assignor) {
+    if assignor.is_eager() {
+        spec.properties.push((ASSIGNOR_PROPERTY.to_owned(), assignor.offer().to_owned()));
+    }
+}
