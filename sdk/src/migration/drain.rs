@@ -87,8 +87,7 @@ pub enum TopicState {
     Moving(Box<MigrationProgress>),
     /// The migration has ended.
     Ended(Box<MigrationReport>),
-    /// The migration failed, or its verification did ([`MigrationError::Unverified`]). The other topics
-    /// continue.
+    /// The migration failed, or its verification did ([`MigrationError::Unverified`]). The other topics continue.
     Failed(#[serde(serialize_with = "json::text")] MigrationError),
 }
 
@@ -138,8 +137,7 @@ impl ClusterDrain {
         std::mem::take(&mut self.preflights.lock())
     }
 
-    /// Stops starting topics, which stay [`TopicState::Waiting`]. The drain ends when the running migrations
-    /// have.
+    /// Stops starting topics, which stay [`TopicState::Waiting`]. The drain ends when the running migrations have.
     pub fn begin_no_more(&self) {
         self.slots.close();
     }
@@ -257,7 +255,7 @@ pub(super) async fn plan(
     stream::iter(topics_of(migrator, from, each).await?).map(plan).buffered(CONCURRENCY).try_collect().await
 }
 
-/// Runs one migration to its end, and releases `permit` at the cutover.
+/// Runs one migration to its end, and releases `slot` at the cutover.
 async fn follow<T>(
     mut run: MigrationHandle,
     slot: T,

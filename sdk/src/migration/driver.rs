@@ -58,7 +58,7 @@ pub(super) struct Driver {
     wake: Arc<ChangeSignal>,
     gate: Option<PreflightGate>,
     /// The permit to pause this topic's producers.
-    fence: Option<OwnedSemaphorePermit>,
+    pause_permit: Option<OwnedSemaphorePermit>,
     pause_timer: PauseTimer,
     group_timer: GroupTimer,
     consumers: ConsumerObserver,
@@ -67,7 +67,7 @@ pub(super) struct Driver {
     java_wait: Option<(Instant, bool)>,
     warnings: Vec<Warning>,
     /// The number of consecutive write conflicts.
-    refusals: u32,
+    conflicts: u32,
 }
 
 impl Driver {
@@ -87,13 +87,13 @@ impl Driver {
             progress,
             wake,
             gate: None,
-            fence: None,
+            pause_permit: None,
             pause_timer: PauseTimer::default(),
             group_timer: GroupTimer::default(),
             warnings: Vec::new(),
             standbys: Standbys::default(),
             java_wait: None,
-            refusals: 0,
+            conflicts: 0,
         }
     }
 
@@ -130,7 +130,7 @@ impl Driver {
                 self.coordinator = self.coordinator.clone().choosing_fence(fence);
             }
             observed = self.read().await?;
-        } else if observed.current().is_some_and(|record| record.value.history_copy().is_some()) {
+        } else if observed.migration().is_some_and(|record| record.history_copy().is_some()) {
             self.recheck_target(&observed).await?;
         }
         let mut copier = copy::CopyDriver::new(Arc::clone(&self.shared), &self.topic);
@@ -153,7 +153,7 @@ impl Driver {
             }
             if matches!(step, Step::Wait(_)) && !self.pause_timer.is_paused() {
                 // A new blocker appeared after the permit was granted, so let another topic use it.
-                self.fence = None;
+                self.pause_permit = None;
             }
             let has_copied = copier.serve(&mut self.coordinator, &observed, &step).await;
             match step {
@@ -222,7 +222,7 @@ impl Driver {
             self.recheck_target(observed).await?;
         }
         if after.is_some_and(|after| pauses_producers(observed.migration(), &after)) {
-            if self.fence.is_none() && !self.acquire_pause_permit().await {
+            if self.pause_permit.is_none() && !self.acquire_pause_permit().await {
                 return Ok(());
             }
             self.pause_timer.start();
@@ -239,7 +239,7 @@ impl Driver {
         let result = commit(&*self.shared.registry, complete).await;
         self.coordinator.wrote(written(&result));
         match result {
-            Ok(()) => self.refusals = 0,
+            Ok(()) => self.conflicts = 0,
             Err(error @ RegistryError::Unavailable { .. }) => self.retry_or_fail(error).await?,
             Err(RegistryError::Invalid { reason }) => self.coordinator.write_rejected(&write, reason),
             Err(error @ (RegistryError::Closed | RegistryError::Denied { .. })) => {
@@ -247,8 +247,8 @@ impl Driver {
             }
             Err(error) => {
                 tracing::debug!(topic = %self.topic, %error, "migration write conflicted; reading again");
-                self.refusals = (self.refusals + 1).min(50);
-                tokio::time::sleep(CONFLICT_BACKOFF * self.refusals).await;
+                self.conflicts = (self.conflicts + 1).min(50);
+                tokio::time::sleep(CONFLICT_BACKOFF * self.conflicts).await;
             }
         }
         Ok(())
@@ -261,12 +261,11 @@ impl Driver {
             && self.standbys.join(&self.shared.clusters, &self.topic, observed).await
     }
 
-    /// Acquires the permit to pause producers. Returns `false` if that took a wait, which outdates the
-    /// observed state.
+    /// Acquires the permit to pause producers. Returns `false` if that took a wait, which outdates the observed state.
     async fn acquire_pause_permit(&mut self) -> bool {
         let now = Arc::clone(&self.shared.pauses).try_acquire_owned().ok();
         let is_now = now.is_some();
-        self.fence = match now {
+        self.pause_permit = match now {
             Some(permit) => Some(permit),
             None => Arc::clone(&self.shared.pauses).acquire_owned().await.ok(),
         };
@@ -285,7 +284,7 @@ impl Driver {
     fn observe_pause(&mut self, record: Option<&Record>) {
         let is_held = record.is_some_and(|record| matches!(record.phase, Phase::Fence | Phase::Cut));
         if !is_held && self.pause_timer.is_paused() {
-            self.fence = None;
+            self.pause_permit = None;
         }
         self.pause_timer.observe(record.map_or(0, |record| record.round), is_held);
     }
@@ -321,7 +320,7 @@ impl Driver {
     }
 
     async fn wait(&mut self, observed: &ObservedState, blockers: &[Blocker]) {
-        let phase = observed.current().map(|record| &record.value.phase);
+        let phase = observed.migration().map(|record| &record.phase);
         let poll = match phase {
             Some(Phase::Fence | Phase::Cut | Phase::Settle) => PAUSED_POLL_INTERVAL,
             _ => POLL_INTERVAL,
@@ -366,7 +365,7 @@ impl Driver {
 }
 
 fn is_draining(observed: &ObservedState) -> bool {
-    observed.current().is_some_and(|record| record.value.phase == Phase::Drain)
+    observed.migration().is_some_and(|record| record.phase == Phase::Drain)
 }
 
 /// Returns the remaining time of a blocker that clears by itself.

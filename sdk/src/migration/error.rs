@@ -16,8 +16,7 @@ pub enum MigrationError {
     /// [`Blocker::Stopped`] or [`Blocker::SourceUnconfirmed`].
     #[error("{}", join(.0))]
     Refused(Vec<Blocker>),
-    /// The registry is unavailable or refused a request. A started migration stays in its phase and can be
-    /// resumed.
+    /// The registry is unavailable or refused a request. A started migration stays in its phase and can be resumed.
     #[error(transparent)]
     Registry(#[from] RegistryError),
     /// A znode cannot be parsed.

@@ -84,8 +84,7 @@ impl Migrator {
         self
     }
 
-    /// Returns the refusals and warnings that [`start`](Self::start) would report. Writes nothing. Cancel
-    /// safe.
+    /// Returns the refusals and warnings that [`start`](Self::start) would report. Writes nothing. Cancel safe.
     ///
     /// # Errors
     /// [`MigrationError::Registry`].
@@ -145,8 +144,7 @@ impl Migrator {
         MigrationHandle::begin(self, topic, driver).with_preflight(preflight)
     }
 
-    /// Resumes the topic's running migration, whichever process started it. `overrides` apply to this run
-    /// only.
+    /// Resumes the topic's running migration, whichever process started it. `overrides` apply to this run only.
     pub fn resume(&self, topic: &TopicName, overrides: SafetyOverrides) -> MigrationHandle {
         self.resume_without_offsets(topic, overrides, Vec::new())
     }
@@ -162,8 +160,7 @@ impl Migrator {
         self.run(topic, self.coordinator(topic, Task::Resume, overrides).without_offsets(groups))
     }
 
-    /// Aborts the topic's running migration. This is refused after the cutover; migrate the topic back
-    /// instead.
+    /// Aborts the topic's running migration. This is refused after the cutover; migrate the topic back instead.
     pub fn abort(&self, topic: &TopicName) -> MigrationHandle {
         self.run(topic, self.coordinator(topic, Task::Abort, SafetyOverrides::default()))
     }
@@ -175,7 +172,7 @@ impl Migrator {
     /// [`MigrationError::Registry`].
     pub async fn status(&self, topic: &TopicName) -> Result<Option<MigrationProgress>, MigrationError> {
         let mut observed = self.reader().read(topic).await?;
-        let was_never_migrated = observed.current().is_none_or(|record| record.value.id.is_empty());
+        let was_never_migrated = observed.migration().is_none_or(|record| record.id.is_empty());
         if was_never_migrated && !observed.unreadable.contains_key(&path::migration(topic)) {
             return Ok(None);
         }
@@ -231,8 +228,7 @@ impl Migrator {
         ClusterDrain::begin(self.clone(), from.clone(), options)
     }
 
-    /// Returns the dry run of [`drain_cluster`](Self::drain_cluster), sorted by topic. Writes nothing. Cancel
-    /// safe.
+    /// Returns the dry run of [`drain_cluster`](Self::drain_cluster), sorted by topic. Writes nothing. Cancel safe.
     ///
     /// # Errors
     /// Fails if the cluster's topics cannot be listed, or the registry is unavailable.

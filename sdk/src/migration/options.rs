@@ -52,9 +52,8 @@ impl MigrationOptions {
         self
     }
 
-    /// Accepts clients that do not support migrations: ZMS's Java clients and older SDKs. Their records are
-    /// still consumed, but possibly out of order. By default, such clients block all modes except strict and
-    /// forced.
+    /// Accepts clients that do not support migrations: ZMS's Java clients and older SDKs. Their records are still
+    /// consumed, but possibly out of order. By default, such clients block all modes except strict and forced.
     #[must_use]
     pub fn accept_legacy(mut self) -> Self {
         self.accepts_legacy = true;

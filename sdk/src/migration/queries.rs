@@ -7,8 +7,7 @@ use zms_core::{
 
 use super::{clusters::Clusters, refusals::query_failed};
 
-/// Adds the brokers' responses to `observed`, and resolves the start timestamps that the same decision
-/// depends on.
+/// Adds the brokers' responses to `observed`, and resolves the start timestamps that the same decision depends on.
 pub(super) async fn look_up(
     clusters: &Clusters,
     topic: &TopicName,
@@ -34,7 +33,7 @@ pub(super) async fn look_up(
     }
     let timestamps = Coordinator::timestamps_to_look_up(observed, &queries);
     observed.facts.extend(clusters.ask_for(coordinator, topic, queries).await);
-    let Some(source) = observed.current().and_then(|record| record.value.from.as_ref()) else { return };
+    let Some(source) = observed.migration().and_then(|record| record.from.as_ref()) else { return };
     for timestamp_ms in timestamps {
         let name = topic.clone();
         let lookup = clusters.query(source, move |client, timeout| {

@@ -53,8 +53,7 @@ pub struct GroupCutover {
 pub enum MigrationOutcome {
     /// The topic was migrated to this cluster.
     Moved(#[serde(serialize_with = "json::text")] ClusterName),
-    /// The migration was aborted. Has the cause, such as a manual switch of the topic, unless an operator
-    /// aborted it.
+    /// The migration was aborted. Has the cause, such as a manual switch of the topic, unless an operator aborted it.
     Aborted(Option<String>),
     /// No migration was in progress.
     NothingToDo,

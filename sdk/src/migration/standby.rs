@@ -37,7 +37,7 @@ impl Standbys {
         topic: &TopicName,
         observed: &ObservedState,
     ) -> bool {
-        let Some(target) = observed.current().and_then(|record| record.value.to.as_ref()) else {
+        let Some(target) = observed.migration().and_then(|record| record.to.as_ref()) else {
             return false;
         };
         let groups: Vec<_> =
@@ -77,8 +77,7 @@ impl Standbys {
         self.members.retain(|group, _| {
             observed.members.get(group).is_some_and(|clients| clients.values().all(Option::is_none))
         });
-        if self.members.is_empty()
-            || observed.current().is_some_and(|record| record.value.phase == Phase::Drain)
+        if self.members.is_empty() || observed.migration().is_some_and(|record| record.phase == Phase::Drain)
         {
             self.idle_since = None;
         } else if self.idle_since.get_or_insert_with(Instant::now).elapsed() >= IDLE_TIMEOUT {
@@ -94,7 +93,7 @@ impl Standbys {
 
 /// The Java groups that are still on the migration's source.
 pub(super) fn waiting_java_groups(observed: &ObservedState) -> impl Iterator<Item = &GroupName> {
-    let source = observed.current().and_then(|record| record.value.from.as_ref());
+    let source = observed.migration().and_then(|record| record.from.as_ref());
     let on_source = observed.groups.iter().filter(move |(_, entry)| Some(&entry.value.cluster) == source);
     on_source.map(|(group, _)| group).filter(|group| observed.is_java_group(group))
 }

@@ -76,8 +76,7 @@ impl Ack {
         Self { round: Round::of(record), phase }
     }
 
-    /// Returns `true` if the client is ready for the target of migration `id`. Readiness carries over to
-    /// later rounds.
+    /// Returns `true` if the client is ready for the target of migration `id`. Readiness carries over to later rounds.
     pub fn is_ready(&self, id: &str) -> bool {
         self.round.id == id && matches!(self.phase, AckPhase::Prepare | AckPhase::Fence | AckPhase::Settle)
     }

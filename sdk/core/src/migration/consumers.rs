@@ -38,8 +38,7 @@ impl GroupRecord {
         Some(ObservedConsumers { names: names.collect(), reached_target: value.get("reached")?.as_bool()? })
     }
 
-    /// Stores the group's consumers. Each migration replaces the whole group record, so they need no
-    /// migration id.
+    /// Stores the group's consumers. Each migration replaces the whole group record, so they need no migration id.
     pub fn set_consumers(&mut self, consumers: ObservedConsumers) {
         self.others
             .set(CONSUMERS, Some(object!({ "names": consumers.names, "reached": consumers.reached_target })));

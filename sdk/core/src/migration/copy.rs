@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn the_state_survives_encoding_and_does_not_apply_to_the_next_migration() {
         let copy = HistoryCopy { epoch: 3, rate: NonZeroU64::new(1024), is_abandoned: true };
-        let record = Record { id: "m1".to_owned(), ..Record::empty() }.with_history_copy(Some(copy));
+        let record = Record { id: "m1".to_owned(), ..Record::default() }.with_history_copy(Some(copy));
         let parsed = Record::parse("/", &record.encode()).unwrap().unwrap();
         assert_eq!(parsed.history_copy(), Some(copy));
         assert_eq!(Record { id: "m2".to_owned(), ..parsed }.history_copy(), None);

@@ -11,8 +11,7 @@ use crate::metadata::{
 
 const KNOWN: &[&str] = &["schema", "id", "drainTo", "finalTo", "baseStart"];
 
-/// The offsets at which the current migration divides the topic, indexed by partition. Stored at
-/// `<record>/offsets`.
+/// The offsets at which the current migration divides the topic, indexed by partition. Stored at `<record>/offsets`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct CutoverOffsets {
     /// The migration id. Offsets of another migration must be ignored.
@@ -58,10 +57,9 @@ impl CutoverOffsets {
 
 /// The offsets of completed migrations, stored at `<record>/history`.
 ///
-/// A consumer with manual assignment that restarts after a migration looks up here how far it must read its
-/// previous cluster. The offsets are kept out of the record so that its size does not depend on the partition
-/// count. The oldest entries are evicted beyond [`MAX_MOVES`](Self::MAX_MOVES) or
-/// [`MAX_BYTES`](Self::MAX_BYTES).
+/// A consumer with manual assignment that restarts after a migration looks up here how far it must read its previous
+/// cluster. The offsets are kept out of the record so that its size does not depend on the partition count. The oldest
+/// entries are evicted beyond [`MAX_MOVES`](Self::MAX_MOVES) or [`MAX_BYTES`](Self::MAX_BYTES).
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct History {
     /// The migrations, oldest first.

@@ -7,8 +7,7 @@ use crate::metadata::MetaError;
 
 const KNOWN: &[&str] = &["schema", "id", "kind", "startAt", "fromAt", "state"];
 
-/// A group's state in the current migration, stored at `<record>/g-<group>`. Offsets are indexed by
-/// partition.
+/// A group's state in the current migration, stored at `<record>/g-<group>`. Offsets are indexed by partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct GroupRecord {
     /// The migration id. A record of another migration must be ignored.
@@ -54,8 +53,7 @@ impl GroupRecord {
     /// Parses the znode's data. Returns `None` if it is empty.
     ///
     /// # Errors
-    /// Returns a [`MetaError`] that names the path and the invalid field. An unknown kind or state is an
-    /// error.
+    /// Returns a [`MetaError`] that names the path and the invalid field. An unknown kind or state is an error.
     pub fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
         if let Some(guard) = super::guard::parse(data) {
             return Ok(Some(guard));

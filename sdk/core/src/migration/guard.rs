@@ -1,9 +1,8 @@
-//! The guard node, which keeps coordinators of version 0.1.0 away from a topic whose state they would
-//! misread.
+//! The guard node, which keeps coordinators of version 0.1.0 away from a topic whose state they would misread.
 //!
-//! Such a coordinator neither starts nor advances a migration while a node `<record>/g-<name>` is unreadable.
-//! Producers read no such node and consumers only their own group's, so running services are unaffected. An
-//! inactive guard is an empty node.
+//! Such a coordinator neither starts nor advances a migration while a node `<record>/g-<name>` is unreadable. Producers
+//! read no such node and consumers only their own group's, so running services are unaffected. An inactive guard is an
+//! empty node.
 
 use bytes::Bytes;
 

@@ -3,9 +3,10 @@
 use std::fmt;
 
 /// The phase of a migration.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub enum Phase {
     /// No migration is in progress.
+    #[default]
     Idle,
     /// The coordinator stores the start offsets on the target.
     Init,
@@ -64,9 +65,10 @@ impl fmt::Display for Phase {
 }
 
 /// The ordering guarantee of a migration.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub enum Mode {
     /// Preserves order per key, unless a producer loses its registry session or is a Java client.
+    #[default]
     Ordered,
     /// Always preserves order. The source is fenced at the brokers before the cutover offsets are read.
     Strict,

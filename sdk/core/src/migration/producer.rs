@@ -19,10 +19,9 @@ use crate::{
 pub enum ProducerEffect {
     /// Hold new sends to the topic, and let accepted ones complete.
     ///
-    /// If `round` is set, call [`ProducerParticipant::quiet`] once no send to the topic is in flight on any
-    /// cluster or profile, and [`ProducerParticipant::hold_limit_over`] once `limit` has elapsed since the
-    /// hold began. A second `Hold` replaces the round, limit and reason, and the driver must check the sends
-    /// in flight again.
+    /// If `round` is set, call [`ProducerParticipant::quiet`] once no send to the topic is in flight on any cluster or
+    /// profile, and [`ProducerParticipant::hold_limit_over`] once `limit` has elapsed since the hold began. A second
+    /// `Hold` replaces the round, limit and reason, and the driver must check the sends in flight again.
     Hold {
         /// The round to acknowledge, if any.
         round: Option<Round>,
@@ -160,8 +159,7 @@ impl ProducerParticipant {
 
     /// Reports that new sends are held for `round` and none is in flight.
     ///
-    /// `max_acked` has, for each source partition, the offset after this producer's last acknowledged record,
-    /// or 0.
+    /// `max_acked` has, for each source partition, the offset after this producer's last acknowledged record, or 0.
     pub fn quiet(&mut self, round: &Round, max_acked: &[i64]) -> Vec<ProducerEffect> {
         if matches!(&self.instruction, Some(Instruction::Hold { round: Some(instruction), .. }) if instruction == round)
         {
@@ -181,8 +179,7 @@ impl ProducerParticipant {
         self.updated_ack()
     }
 
-    /// Reports that the hold limit has elapsed. This ends `round` for all producers, which resume on the
-    /// source.
+    /// Reports that the hold limit has elapsed. This ends `round` for all producers, which resume on the source.
     pub fn hold_limit_over(&mut self, round: &Round) -> Vec<ProducerEffect> {
         self.expired = Some(round.clone());
         let mut effects = Vec::new();
@@ -258,8 +255,7 @@ impl ProducerParticipant {
             ProducerRoute::To(cluster) => Instruction::Release(cluster),
             ProducerRoute::Hold { reason } => hold_of(view, reason),
         };
-        // Checked even if the route is unchanged: the source can die after the cutover with sends still in
-        // flight.
+        // Checked even if the route is unchanged: the source can die after the cutover with sends still in flight.
         effects.extend(self.take_back(&instruction));
         if self.instruction.as_ref() == Some(&instruction) {
             return;

@@ -57,10 +57,9 @@ const KNOWN: &[&str] = &[
 
 /// The state of a topic's current or latest migration.
 ///
-/// The znode is never deleted, so its version only grows and a write for one migration cannot affect another.
-/// Clients derive their routes from it with [`producer_route`](super::producer_route) and
-/// [`member_plan`](super::member_plan).
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+/// The znode is never deleted, so its version only grows and a write for one migration cannot affect another. Clients
+/// derive their routes from it with [`producer_route`](super::producer_route) and [`member_plan`](super::member_plan).
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Record {
     /// The migration id, which is a [`StartTag`]. Empty if the record has none.
     pub id: String,
@@ -95,8 +94,7 @@ pub struct Record {
     pub coordinator: String,
     /// The start time in milliseconds since the Unix epoch, by the coordinator's clock. For display only.
     pub started_at_ms: u64,
-    /// In [`Phase::Closing`], the entries of the topic and its groups have been rewritten to notify Java
-    /// clients.
+    /// In [`Phase::Closing`], the entries of the topic and its groups have been rewritten to notify Java clients.
     pub touched: bool,
     /// The last [`MAX_PAST`](Self::MAX_PAST) finished migrations, oldest first. Their offsets are in
     /// [`History`](super::History).
@@ -260,32 +258,7 @@ impl Record {
     /// Returns a placeholder, since no field of an unknown schema can be trusted.
     fn of_unknown_schema(schema: u64) -> Self {
         let what = format!("schema {schema}");
-        Self { phase: Phase::Unknown(what.clone()), mode: Mode::Unknown(what), ..Self::empty() }
-    }
-
-    /// Returns the record of a topic that was never migrated.
-    pub(super) fn empty() -> Self {
-        Self {
-            id: String::new(),
-            phase: Phase::Idle,
-            mode: Mode::Ordered,
-            round: 0,
-            from: None,
-            to: None,
-            from_kafka_id: None,
-            to_kafka_id: None,
-            topic_version: 0,
-            tail: None,
-            closed: ClosedCluster::default(),
-            was_closed: false,
-            legacy: false,
-            hold_limit_ms: 0,
-            coordinator: String::new(),
-            started_at_ms: 0,
-            touched: false,
-            past: Vec::new(),
-            others: OtherFields::default(),
-        }
+        Self { phase: Phase::Unknown(what.clone()), mode: Mode::Unknown(what), ..Self::default() }
     }
 }
 
@@ -351,7 +324,7 @@ mod tests {
             to: name("b"),
             tail: name("a"),
             closed: ClosedCluster { from: true, ..ClosedCluster::default() },
-            ..Record::empty()
+            ..Record::default()
         };
         assert_eq!(record, expected);
     }

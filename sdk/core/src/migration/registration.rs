@@ -44,8 +44,7 @@ pub struct RegistrationName {
 }
 
 impl RegistrationName {
-    /// Creates a name, taking its number from `random`. Characters that are invalid in a path or a name
-    /// become `_`.
+    /// Creates a name, taking its number from `random`. Characters that are invalid in a path or a name become `_`.
     pub fn new(ip: &str, instance: &str, version: &str, started_at: StartedAt, random: u64) -> Self {
         Self {
             ip: clean(ip),
@@ -121,8 +120,7 @@ pub struct RegistrationData {
     pub proto: u32,
     /// The client's role.
     pub role: Role,
-    /// The consumer receives every record and keeps its own offsets, even if the group's entry is not
-    /// `broadcast`.
+    /// The consumer receives every record and keeps its own offsets, even if the group's entry is not `broadcast`.
     pub broadcast: bool,
     /// The client's acknowledgement.
     pub ack: Option<Ack>,

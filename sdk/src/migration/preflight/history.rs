@@ -97,7 +97,7 @@ async fn existing_target(context: &Context<'_>) -> Vec<Check> {
     let closed = Check::block(NAME, format!("the topic is closed for writes on {target}"), remedy);
     let Some((original, existing)) = context.topic_on(source).zip(context.topic_on(target)) else {
         // An ACL fence outlives its topic.
-        let fence = context.observed.current().and_then(|record| record.value.write_fence(target));
+        let fence = context.observed.migration().and_then(|record| record.write_fence(target));
         return fence.filter(|fence| fence.acl.is_some()).map(|_| closed).into_iter().collect();
     };
     let mut checks = Vec::new();

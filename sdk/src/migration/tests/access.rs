@@ -14,9 +14,9 @@ async fn differences_are_reported_in_the_plan_and_before_the_cutover() {
     let deployment = Deployment::new().await;
     let orders = topic("orders");
     let source = [allowed("User:web", AclOperation::Write), allowed("User:billing", AclOperation::Read)];
-    deployment.brokers.change(&cluster("a"), &orders, |topic| topic.acls = source.to_vec());
+    deployment.change("a", |topic| topic.acls = source.to_vec());
     deployment.brokers.add(&cluster("b"), &orders, &[0, 0, 0]);
-    deployment.brokers.change(&cluster("b"), &orders, |topic| topic.acls = source[1..].to_vec());
+    deployment.change("b", |topic| topic.acls = source[1..].to_vec());
     let known =
         [Warning::AccessLost { right: source[0].right.clone() }, Warning::MorePartitions { from: 2, to: 3 }];
 
@@ -24,7 +24,7 @@ async fn differences_are_reported_in_the_plan_and_before_the_cutover() {
     assert_eq!(plan.refusals, []);
     assert!(known.iter().all(|warning| plan.warnings.contains(warning)), "{:?}", plan.warnings);
 
-    let mut run = deployment.migrator().start(&orders, to_b());
+    let mut run = deployment.start(to_b());
     let moving = loop {
         let progress = run.changed().await.expect("it waits for billing");
         if progress.phase == Phase::Drain {

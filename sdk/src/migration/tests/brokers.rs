@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use zms_core::{
     metadata::{
         ClusterSpec,
@@ -21,16 +21,19 @@ use zms_core::{
     },
 };
 
+use super::failing::{FailingCopier, Fault, Request};
 use crate::engine::{
-    EngineError, FailureKind, OpenError,
-    migration::{MigrationClient, MigrationEngine},
+    ClusterAdmin, EngineError, FailureKind, OpenError,
+    migration::{HistoryCopier, MigrationClient, MigrationEngine},
 };
 
 /// All clusters of a test. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Brokers {
-    topics: Arc<Mutex<BTreeMap<(ClusterName, TopicName), Topic>>>,
-    opened: Arc<AtomicUsize>,
+    pub(super) topics: Arc<Mutex<BTreeMap<(ClusterName, TopicName), Topic>>>,
+    pub(super) opened: Arc<AtomicUsize>,
+    pub(super) fault: Option<Fault>,
+    pub(super) reports_members: bool,
 }
 
 /// A topic on a cluster.
@@ -49,25 +52,26 @@ pub(super) struct Topic {
 impl Brokers {
     pub(super) fn add(&self, cluster: &ClusterName, topic: &TopicName, ends: &[i64]) {
         let added = Topic { ends: ends.to_vec(), ..Topic::default() };
-        self.lock().insert((cluster.clone(), topic.clone()), added);
+        self.topics.lock().insert((cluster.clone(), topic.clone()), added);
     }
 
     /// Returns a copy of the topic, if it exists.
     pub(super) fn topic(&self, cluster: &ClusterName, topic: &TopicName) -> Option<Topic> {
-        self.lock().get(&(cluster.clone(), topic.clone())).cloned()
+        self.topics.lock().get(&(cluster.clone(), topic.clone())).cloned()
     }
 
-    pub(super) fn change(&self, cluster: &ClusterName, topic: &TopicName, change: impl FnOnce(&mut Topic)) {
-        change(self.lock().get_mut(&(cluster.clone(), topic.clone())).expect("the topic is there"));
+    pub(super) fn change<T>(
+        &self,
+        cluster: &ClusterName,
+        topic: &TopicName,
+        change: impl FnOnce(&mut Topic) -> T,
+    ) -> T {
+        change(self.topics.lock().get_mut(&(cluster.clone(), topic.clone())).expect("the topic exists"))
     }
 
     /// Returns the number of clients opened so far.
     pub(super) fn opened(&self) -> usize {
         self.opened.load(Relaxed)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(ClusterName, TopicName), Topic>> {
-        self.topics.lock()
     }
 }
 
@@ -76,40 +80,56 @@ impl MigrationEngine for Brokers {
         self.opened.fetch_add(1, Relaxed);
         Ok(Arc::new(Cluster { name: cluster.name.clone(), brokers: self.clone() }))
     }
+
+    fn history_copier(
+        &self,
+        _: &TopicName,
+        _: &ClusterSpec,
+        _: &ClusterSpec,
+    ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
+        Ok(Some(Box::new(FailingCopier)))
+    }
 }
 
 #[derive(Debug)]
-struct Cluster {
-    name: ClusterName,
-    brokers: Brokers,
+pub(super) struct Cluster {
+    pub(super) name: ClusterName,
+    pub(super) brokers: Brokers,
 }
 
 impl MigrationClient for Cluster {
+    fn admin(&self) -> Option<&dyn ClusterAdmin> {
+        self.brokers.reports_members.then_some(self)
+    }
+
     fn answer(
         &self,
         topic: &TopicName,
         query: &BrokerQuery,
         _limit: Duration,
     ) -> Result<BrokerResponse, EngineError> {
+        self.brokers.inject_fault(Request::Query(query))?;
         let found = self.brokers.topic(&self.name, topic);
         if found.as_ref().is_some_and(|topic| topic.is_down) {
             return Err(EngineError { kind: FailureKind::Unreachable, reason: "no response".to_owned() });
         }
-        match query {
-            BrokerQuery::Identity { .. } => {
+        let found = match (query, found) {
+            (BrokerQuery::Identity { .. }, _) => {
                 return Ok(BrokerResponse::Identity(format!("kafka-{}", self.name)));
             }
-            BrokerQuery::Topic { .. } => return Ok(BrokerResponse::Topic(found.as_ref().map(metadata))),
-            BrokerQuery::Access { .. } => {
-                return Ok(BrokerResponse::Access(TopicAccess::Acls(
-                    found.map_or_else(Vec::new, |found| found.acls),
-                )));
+            (BrokerQuery::Topic { .. }, None) => return Ok(BrokerResponse::Topic(None)),
+            (BrokerQuery::Access { .. }, found) => found.unwrap_or_default(),
+            (_, found) => {
+                let reason = format!("{topic} is not on {}", self.name);
+                found.ok_or(EngineError { kind: FailureKind::UnknownTopic, reason })?
             }
-            _ => {}
-        }
-        let reason = format!("{topic} is not on {}", self.name);
-        let found = found.ok_or(EngineError { kind: FailureKind::UnknownTopic, reason })?;
+        };
         Ok(match query {
+            BrokerQuery::Topic { .. } => BrokerResponse::Topic(Some(TopicFacts {
+                partitions: found.ends.len(),
+                ..TopicFacts::default()
+            })),
+            BrokerQuery::Access { .. } => BrokerResponse::Access(TopicAccess::Acls(found.acls)),
             BrokerQuery::Ends { .. } => {
                 BrokerResponse::Ends(found.ends.iter().map(|end| ends(*end)).collect())
             }
@@ -126,9 +146,7 @@ impl MigrationClient for Cluster {
             }
             // Every offset holds a message.
             BrokerQuery::Remainder { from, to, .. } => BrokerResponse::Remainder(from < to),
-            BrokerQuery::Identity { .. } | BrokerQuery::Topic { .. } | BrokerQuery::Access { .. } => {
-                unreachable!("answered above")
-            }
+            BrokerQuery::Identity { .. } => unreachable!("answered above"),
         })
     }
 
@@ -138,6 +156,7 @@ impl MigrationClient for Cluster {
         action: &BrokerAction,
         _limit: Duration,
     ) -> Result<(), EngineError> {
+        self.brokers.inject_fault(Request::Action(action))?;
         match action {
             BrokerAction::CreateTopic { partitions, .. } => {
                 self.brokers.add(&self.name, topic, &vec![0; *partitions]);
@@ -161,10 +180,6 @@ impl MigrationClient for Cluster {
         }
         Ok(())
     }
-}
-
-fn metadata(topic: &Topic) -> TopicFacts {
-    TopicFacts { partitions: topic.ends.len(), leaderless: Vec::new(), settings: BTreeMap::new() }
 }
 
 fn ends(end: i64) -> PartitionEnds {

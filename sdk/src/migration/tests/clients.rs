@@ -43,7 +43,8 @@ pub(super) fn producer(registry: &MemoryRegistry, topic: &TopicName, name: &str)
 pub(super) fn member(
     registry: &MemoryRegistry,
     brokers: &Brokers,
-    (topic, group): (&TopicName, &GroupName),
+    topic: &TopicName,
+    group: &GroupName,
 ) -> Client {
     let (registry, brokers) = (registry.connect(), brokers.clone());
     let (topic, group) = (topic.clone(), group.clone());
@@ -52,7 +53,7 @@ pub(super) fn member(
         loop {
             let record = record(&registry, &topic).await;
             if let Some(record) = &record {
-                handle(&registry, &brokers, (&topic, &group), record).await;
+                handle(&registry, &brokers, &topic, &group, record).await;
             }
             let ready = record.filter(|record| record.phase == Phase::Prepare);
             publish(&registry, &path, Role::Member, ready.map(|record| Ack::of(&record, AckPhase::Prepare)))
@@ -84,7 +85,8 @@ async fn publish(registry: &MemoryRegistry, path: &str, role: Role, ack: Option<
 async fn handle(
     registry: &MemoryRegistry,
     brokers: &Brokers,
-    (topic, group): (&TopicName, &GroupName),
+    topic: &TopicName,
+    group: &GroupName,
     record: &Record,
 ) {
     let (Some(from), Some(to)) = (&record.from, &record.to) else { return };
@@ -93,20 +95,22 @@ async fn handle(
         && let Some(node) = registry.read(&group_record).await.unwrap()
     {
         let group_record = GroupRecord::parse(&group_record, &node.data).unwrap().unwrap();
-        commit(brokers, (to, topic, group), &group_record.start_at);
+        commit(brokers, to, topic, group, &group_record.start_at);
     }
     let offsets = path::migration_offsets(topic);
     if let Some(node) = registry.read(&offsets).await.unwrap() {
         let offsets = CutoverOffsets::parse(&offsets, &node.data).unwrap().unwrap();
         for offsets in [offsets.drain_to, offsets.final_to].iter().filter(|offsets| !offsets.is_empty()) {
-            commit(brokers, (from, topic, group), offsets);
+            commit(brokers, from, topic, group, offsets);
         }
     }
 }
 
-fn commit(
+pub(super) fn commit(
     brokers: &Brokers,
-    (cluster, topic, group): (&ClusterName, &TopicName, &GroupName),
+    cluster: &ClusterName,
+    topic: &TopicName,
+    group: &GroupName,
     offsets: &[i64],
 ) {
     let commits = offsets.iter().map(|offset| Some(Commit { offset: *offset, tag: None })).collect();

@@ -39,7 +39,7 @@ async fn the_plan_of_a_drain_predicts_each_topic() {
     drop(left);
     deployment.add("wide", &[1, 1]).await;
     deployment.brokers.add(&cluster("b"), &topic("wide"), &[0]);
-    let odd = crate::registry::port::Registry::create(&deployment.registry, "/zms/topic/odd", "{".into());
+    let odd = deployment.registry.create("/zms/topic/odd", "{".into());
     odd.await.unwrap();
 
     let plans = migrator.plan_drain(&cluster("a"), &to_b()).await.unwrap();

@@ -1,12 +1,9 @@
 //! Edits of entries during a migration.
 
-use std::time::Duration;
-
 use super::*;
-use crate::{
-    admin::{AdminError, EntryName, Safety, TopicMeta},
-    registry::port::Registry,
-};
+use crate::admin::{AdminError, EntryName, Safety, TopicMeta};
+
+const DELAY: Duration = Duration::from_secs(10);
 
 impl Deployment {
     async fn in_zms_format() -> Self {
@@ -18,22 +15,9 @@ impl Deployment {
         deployment
     }
 
-    async fn interrupt_in_prepare(&self, options: MigrationOptions) {
-        let unready = "/zms/topic/orders/unready";
-        self.registry.register(unready, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
-        self.interrupt_in(Phase::Prepare, options).await;
-        self.registry.unregister(unready).await.unwrap();
-    }
-
-    async fn interrupt_in(&self, phase: Phase, options: MigrationOptions) {
-        let run = self.migrator().start(&topic("orders"), options);
-        tokio::time::sleep(Duration::from_secs(10)).await;
-        assert_eq!(run.stop().await.unwrap().phase, phase);
-    }
-
     async fn resume_to_end(&self) -> Result<MigrationOutcome, MigrationError> {
         self.billing_catches_up();
-        Ok(self.migrator().resume(&topic("orders"), SafetyOverrides::default()).end().await?.ending)
+        Ok(self.resume(SafetyOverrides::default()).end().await?.ending)
     }
 
     async fn set_linger(&self, linger: &str) -> Result<TopicMeta, AdminError> {
@@ -49,7 +33,7 @@ impl Deployment {
 #[tokio::test(start_paused = true)]
 async fn a_topic_edit_that_would_abort_the_migration_is_refused() {
     let deployment = Deployment::new().await;
-    deployment.interrupt_in_prepare(to_b()).await;
+    deployment.interrupt_in_prepare(to_b(), DELAY).await;
     deployment.set_linger("5ms").await.unwrap();
     deployment.set_linger("5ms").await.expect("an edit without a change writes nothing");
     let second = deployment.set_linger("6ms").await;
@@ -61,7 +45,7 @@ async fn a_topic_edit_that_would_abort_the_migration_is_refused() {
 async fn a_target_that_java_can_no_longer_read_blocks_the_cutover() {
     for mode in [Mode::Ordered, Mode::Strict, Mode::Fast] {
         let deployment = Deployment::in_zms_format().await;
-        deployment.interrupt_in_prepare(to_b().mode(mode).accept_legacy()).await;
+        deployment.interrupt_in_prepare(to_b().mode(mode).accept_legacy(), DELAY).await;
         deployment.convert_target(Format::Json).await;
         let refusal = deployment.resume_to_end().await.unwrap_err().to_string();
         assert!(refusal.contains("cannot use cluster b"), "{refusal}");
@@ -74,7 +58,7 @@ async fn a_target_that_java_can_no_longer_read_blocks_the_cutover() {
 #[tokio::test(start_paused = true)]
 async fn edits_after_the_cutover_block_nothing() {
     let deployment = Deployment::in_zms_format().await;
-    deployment.interrupt_in(Phase::Drain, to_b().accept_legacy()).await;
+    deployment.interrupt_in(Phase::Drain, to_b().accept_legacy(), DELAY).await;
     deployment.set_linger("5ms").await.unwrap();
     deployment.set_linger("6ms").await.unwrap();
     deployment.convert_target(Format::Json).await;

@@ -1,16 +1,13 @@
-//! An engine that fails selected requests.
+//! Faults that tests inject into the in-memory clusters.
 
 use std::{fmt, time::Duration};
 
-use zms_core::{
-    metadata::ClusterSpec,
-    migration::{BrokerAction, BrokerQuery, BrokerResponse},
-};
+use zms_core::migration::{BrokerAction, BrokerQuery};
 
-use super::{brokers::Topic, *};
+use super::*;
 use crate::engine::{
-    EngineError, FailureKind, OpenError,
-    migration::{CopyError, CopyOffsets, HistoryCopier, MigrationClient},
+    EngineError, FailureKind,
+    migration::{CopyError, CopyOffsets, HistoryCopier},
 };
 
 #[derive(Clone, Copy)]
@@ -19,83 +16,39 @@ pub(super) enum Request<'a> {
     Action(&'a BrokerAction),
 }
 
-type Fault = dyn Fn(Request<'_>, &mut Topic) -> bool + Send + Sync;
+type Predicate = dyn Fn(Request<'_>, &mut Topic) -> bool + Send + Sync;
 
-impl Deployment {
-    /// `fault` receives each request with the source topic, and returns whether the request fails.
+#[derive(Clone)]
+pub(super) struct Fault {
+    kind: FailureKind,
+    fails: Arc<Predicate>,
+}
+
+impl fmt::Debug for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.kind.fmt(f)
+    }
+}
+
+impl Brokers {
+    /// Returns a handle to the same clusters that fails selected requests. `fails` also receives the source topic.
     pub(super) fn failing(
         &self,
         kind: FailureKind,
-        fault: impl Fn(Request<'_>, &mut Topic) -> bool + Send + Sync + 'static,
-    ) -> Migrator {
-        let engine = FailingEngine { brokers: self.brokers.clone(), kind, fault: Arc::new(fault) };
-        Migrator::on(self.registry.connect().shared(), Arc::new(engine), CoordinatorConfig::default())
-    }
-}
-
-#[derive(Clone)]
-struct FailingEngine {
-    brokers: Brokers,
-    kind: FailureKind,
-    fault: Arc<Fault>,
-}
-
-impl fmt::Debug for FailingEngine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FailingEngine").finish_non_exhaustive()
-    }
-}
-
-impl FailingEngine {
-    fn check(&self, request: Request<'_>) -> Result<(), EngineError> {
-        let mut fails = false;
-        self.brokers.change(&cluster("a"), &topic("orders"), |source| fails = (self.fault)(request, source));
-        if fails { Err(EngineError { kind: self.kind, reason: "injected".to_owned() }) } else { Ok(()) }
-    }
-}
-
-impl MigrationEngine for FailingEngine {
-    fn open_for_moves(&self, spec: &ClusterSpec) -> Result<Arc<dyn MigrationClient>, OpenError> {
-        Ok(Arc::new(FailingClient(self.clone(), self.brokers.open_for_moves(spec)?)))
+        fails: impl Fn(Request<'_>, &mut Topic) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self { fault: Some(Fault { kind, fails: Arc::new(fails) }), ..self.clone() }
     }
 
-    fn history_copier(
-        &self,
-        _: &TopicName,
-        _: &ClusterSpec,
-        _: &ClusterSpec,
-    ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
-        Ok(Some(Box::new(FailingCopier)))
-    }
-}
-
-#[derive(Debug)]
-struct FailingClient(FailingEngine, Arc<dyn MigrationClient>);
-
-impl MigrationClient for FailingClient {
-    fn answer(
-        &self,
-        topic: &TopicName,
-        query: &BrokerQuery,
-        timeout: Duration,
-    ) -> Result<BrokerResponse, EngineError> {
-        self.0.check(Request::Query(query))?;
-        self.1.answer(topic, query, timeout)
-    }
-
-    fn carry_out(
-        &self,
-        topic: &TopicName,
-        action: &BrokerAction,
-        timeout: Duration,
-    ) -> Result<(), EngineError> {
-        self.0.check(Request::Action(action))?;
-        self.1.carry_out(topic, action, timeout)
+    pub(super) fn inject_fault(&self, request: Request<'_>) -> Result<(), EngineError> {
+        let Some(Fault { kind, fails }) = &self.fault else { return Ok(()) };
+        let has_failed = self.change(&cluster("a"), &topic("orders"), |source| fails(request, source));
+        if has_failed { Err(EngineError { kind: *kind, reason: "injected".to_owned() }) } else { Ok(()) }
     }
 }
 
 /// Opens on two empty partitions. Every write is interrupted.
-struct FailingCopier;
+pub(super) struct FailingCopier;
 
 impl HistoryCopier for FailingCopier {
     fn check(&mut self) -> Result<(), CopyError> {

@@ -1,11 +1,8 @@
 //! Java groups that return to the source, and switches by ZMS's console.
 
-use std::time::Duration;
+use zms_core::migration::BrokerQuery;
 
-use zms_core::migration::{BrokerQuery, Commit};
-
-use super::{failing::Request, *};
-use crate::{engine::FailureKind, registry::port::Registry};
+use super::*;
 
 const JAVA_CONSUMER: &str = "/zms/consumergroup/billing/10.0.0.1||DEFAULT_CONSUMER||1.0.0||t||2";
 const JAVA_MEMBER: &str = "billing--10.0.0.1--7 at /10.0.0.1";
@@ -16,12 +13,6 @@ async fn pass_all_waits() {
 }
 
 impl Deployment {
-    async fn switch_in_console(&self, target: &str) {
-        let path = "/zms/topic/orders";
-        let version = self.registry.read(path).await.unwrap().unwrap().version;
-        self.registry.set(path, format!("clusterName={target}").into(), version).await.unwrap();
-    }
-
     async fn assert_group_ends_up_on(&self, name: &str) {
         pass_all_waits().await;
         self.assert_group_is_on(name).await;
@@ -33,14 +24,14 @@ impl Deployment {
 
     async fn assert_group_waits_for_topic(&self, overrides: SafetyOverrides) {
         self.switch_in_console("a").await;
-        let _run = self.migrator().resume(&topic("orders"), overrides);
+        let _run = self.resume(overrides);
         self.assert_group_ends_up_on("a").await;
         self.switch_in_console("b").await;
         self.assert_group_ends_up_on("b").await;
     }
 
     fn set_source_down(&self, is_down: bool) {
-        self.brokers.change(&cluster("a"), &topic("orders"), |topic| topic.is_down = is_down);
+        self.change("a", |topic| topic.is_down = is_down);
     }
 
     /// Starts a forced migration, and lets the Java group join the target while its backlog is on the dead source.
@@ -58,7 +49,7 @@ impl Deployment {
         self.set_source_down(true);
         let run = migrator.start(&topic("orders"), to_b().mode(Mode::Forced).accept_legacy());
         self.assert_group_ends_up_on("b").await;
-        self.brokers.change(&cluster("b"), &topic("orders"), |topic| {
+        self.change("b", |topic| {
             topic.members.insert((group("billing"), member.to_owned()));
         });
         run
@@ -140,10 +131,7 @@ async fn an_unreadable_partition_neither_prevents_a_return_nor_keeps_the_group_o
 
     // The group advances until only a transaction marker is left.
     for offset in 1..10 {
-        deployment.brokers.change(&cluster("a"), &topic("orders"), |topic| {
-            let commits = [10, offset].map(|offset| Some(Commit { offset, tag: None }));
-            topic.commits.insert(group("billing"), commits.into());
-        });
+        deployment.commit("a", &[10, offset]);
         tokio::time::sleep(Duration::from_secs(20)).await;
         deployment.assert_group_is_on("a").await;
     }
@@ -164,7 +152,7 @@ async fn a_group_returns_once_the_missing_read_right_is_granted() {
     assert!(error.contains("needs Read on topic orders"), "{error}");
     deployment.assert_group_is_on("b").await;
 
-    let _run = deployment.migrator().resume(&topic("orders"), SafetyOverrides::default());
+    let _run = deployment.resume(SafetyOverrides::default());
     deployment.assert_group_ends_up_on("a").await;
 }
 
@@ -192,7 +180,7 @@ async fn no_override_separates_a_draining_group_from_its_topic() {
     ] {
         let deployment = Deployment::new().await;
         deployment.register_java_consumer().await;
-        let run = deployment.migrator().start(&topic("orders"), to_b().accept_legacy());
+        let run = deployment.start(to_b().accept_legacy());
         pass_all_waits().await;
         assert_eq!(run.stop().await.unwrap().phase, Phase::Drain);
         deployment.billing_catches_up();
@@ -204,16 +192,11 @@ async fn no_override_separates_a_draining_group_from_its_topic() {
 async fn an_unobserved_switch_to_the_target_and_back_aborts_the_migration() {
     let deployment = Deployment::new().await;
     deployment.billing_catches_up();
-    let unready = "/zms/topic/orders/unready";
-    deployment.registry.register(unready, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
-    let run = deployment.migrator().start(&topic("orders"), to_b());
-    pass_all_waits().await;
-    assert_eq!(run.stop().await.unwrap().phase, Phase::Prepare);
+    deployment.interrupt_in_prepare(to_b(), Duration::from_secs(120)).await;
 
     deployment.switch_in_console("b").await;
     deployment.switch_in_console("a").await;
-    deployment.registry.unregister(unready).await.unwrap();
-    let report =
-        deployment.migrator().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap();
+
+    let report = deployment.resume(SafetyOverrides::default()).end().await.unwrap();
     assert!(matches!(report.ending, MigrationOutcome::Aborted(Some(_))), "{report}");
 }

@@ -15,7 +15,7 @@ mod recovery;
 mod resumption;
 mod verification;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use zms_core::metadata::{
     name::{ClusterName, GroupName, TopicName},
@@ -23,15 +23,19 @@ use zms_core::metadata::{
 };
 
 use self::{
-    brokers::Brokers,
+    brokers::{Brokers, Topic},
     clients::{member, producer},
+    failing::Request,
     faulty_registry::FaultyRegistry,
 };
 use super::*;
 use crate::{
     admin::{Admin, Format},
-    engine::{Engines, migration::MigrationEngine},
-    registry::{MemoryRegistry, port::SharedRegistry},
+    engine::{Engines, FailureKind},
+    registry::{
+        MemoryRegistry,
+        port::{Registry, SharedRegistry},
+    },
 };
 
 fn cluster(name: &str) -> ClusterName {
@@ -82,8 +86,57 @@ impl Deployment {
 
     /// Returns a migrator with its own registry session, as in a separate process.
     fn migrator(&self) -> Migrator {
-        let registry = self.registry.connect().shared();
-        Migrator::on(registry, Arc::new(self.brokers.clone()), CoordinatorConfig::default())
+        self.migrator_on(self.brokers.clone())
+    }
+
+    fn migrator_on(&self, brokers: Brokers) -> Migrator {
+        Migrator::on(self.registry.connect().shared(), Arc::new(brokers), CoordinatorConfig::default())
+    }
+
+    fn failing(
+        &self,
+        kind: FailureKind,
+        fails: impl Fn(Request<'_>, &mut Topic) -> bool + Send + Sync + 'static,
+    ) -> Migrator {
+        self.migrator_on(self.brokers.failing(kind, fails))
+    }
+
+    fn start(&self, options: MigrationOptions) -> MigrationHandle {
+        self.migrator().start(&topic("orders"), options)
+    }
+
+    fn resume(&self, overrides: SafetyOverrides) -> MigrationHandle {
+        self.migrator().resume(&topic("orders"), overrides)
+    }
+
+    /// Starts a migration, stops it after `delay`, and asserts its phase.
+    async fn interrupt_in(&self, phase: Phase, options: MigrationOptions, delay: Duration) {
+        let run = self.start(options);
+        tokio::time::sleep(delay).await;
+        assert_eq!(run.stop().await.unwrap().phase, phase);
+    }
+
+    async fn interrupt_in_prepare(&self, options: MigrationOptions, delay: Duration) {
+        let unready = "/zms/topic/orders/unready";
+        self.registry.register(unready, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
+        self.interrupt_in(Phase::Prepare, options, delay).await;
+        self.registry.unregister(unready).await.unwrap();
+    }
+
+    async fn switch_in_console(&self, target: &str) {
+        let path = "/zms/topic/orders";
+        let version = self.registry.read(path).await.unwrap().unwrap().version;
+        self.registry.set(path, format!("clusterName={target}").into(), version).await.unwrap();
+    }
+
+    /// Changes `orders` on a cluster.
+    fn change<T>(&self, name: &str, change: impl FnOnce(&mut Topic) -> T) -> T {
+        self.brokers.change(&cluster(name), &topic("orders"), change)
+    }
+
+    /// Commits offsets for `billing` on a cluster.
+    fn commit(&self, name: &str, offsets: &[i64]) {
+        clients::commit(&self.brokers, &cluster(name), &topic("orders"), &group("billing"), offsets);
     }
 
     /// Asserts that the topic and its group are on cluster `name`, and that `left` is closed.
@@ -96,11 +149,7 @@ impl Deployment {
 
     /// Commits the source's log end offsets for `billing`.
     fn billing_catches_up(&self) {
-        self.brokers.change(&cluster("a"), &topic("orders"), |topic| {
-            let commits =
-                topic.ends.iter().map(|end| Some(zms_core::migration::Commit { offset: *end, tag: None }));
-            topic.commits.insert(group("billing"), commits.collect());
-        });
+        self.commit("a", &self.change("a", |topic| topic.ends.clone()));
     }
 }
 
@@ -110,12 +159,12 @@ async fn a_topic_migrates_with_its_clients_and_the_source_is_closed() {
     let _clients = (
         producer(&deployment.registry, &topic("orders"), "p1"),
         producer(&deployment.registry, &topic("orders"), "p2"),
-        member(&deployment.registry, &deployment.brokers, (&topic("orders"), &group("billing"))),
+        member(&deployment.registry, &deployment.brokers, &topic("orders"), &group("billing")),
     );
-    let report = deployment.migrator().start(&topic("orders"), to_b()).end().await.unwrap();
+    let report = deployment.start(to_b()).end().await.unwrap();
     assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b")));
     assert_eq!((report.rounds, report.stragglers), (1, 0));
-    assert!(report.longest_hold > std::time::Duration::ZERO);
+    assert!(report.longest_hold > Duration::ZERO);
     assert_eq!(
         report.followed.iter().map(|followed| &followed.group).collect::<Vec<_>>(),
         [&group("billing")]
@@ -155,7 +204,7 @@ async fn a_mixed_group_is_refused_with_a_remedy() {
     ];
     for (name, data) in members {
         let path = format!("/zms/consumergroup/billing/{name}");
-        crate::registry::port::Registry::register(&deployment.registry, &path, data.into()).await.unwrap();
+        deployment.registry.register(&path, data.into()).await.unwrap();
     }
     let plan = deployment.migrator().plan(&topic("orders"), &to_b()).await.unwrap();
     let [mixed @ Blocker::MixedGroup { handles_all, shares, .. }] = &plan.refusals[..] else {
@@ -174,9 +223,7 @@ async fn an_unready_producer_is_named_and_the_migration_can_be_aborted() {
     let deployment = Deployment::new().await;
     let silent = r#"{"proto":1,"role":"producer"}"#;
     let registry = &deployment.registry;
-    crate::registry::port::Registry::register(registry, "/zms/topic/orders/late", silent.into())
-        .await
-        .unwrap();
+    registry.register("/zms/topic/orders/late", silent.into()).await.unwrap();
     let migrator = deployment.migrator();
     let mut run = migrator.start(&topic("orders"), to_b());
     let waiting = loop {
@@ -205,7 +252,7 @@ async fn an_unready_producer_is_named_and_the_migration_can_be_aborted() {
 #[tokio::test(start_paused = true)]
 async fn a_group_without_consumers_is_awaited_unless_skipped() {
     let deployment = Deployment::new().await;
-    let mut run = deployment.migrator().start(&topic("orders"), to_b());
+    let mut run = deployment.start(to_b());
     let behind = loop {
         let progress = run.changed().await.expect("it waits");
         if !progress.waits_for.is_empty() && progress.phase == Phase::Drain {
@@ -218,7 +265,7 @@ async fn a_group_without_consumers_is_awaited_unless_skipped() {
     drop(run);
 
     let overrides = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
-    let report = deployment.migrator().resume(&topic("orders"), overrides).end().await.unwrap();
+    let report = deployment.resume(overrides).end().await.unwrap();
     assert_eq!(report.skipped, [group("billing")]);
     deployment.assert_on("b", "a").await;
 }
@@ -227,11 +274,8 @@ async fn a_group_without_consumers_is_awaited_unless_skipped() {
 async fn accepted_legacy_producers_do_not_stall_the_migration() {
     for options in [to_b().mode(Mode::Strict), to_b().accept_legacy()] {
         let deployment = Deployment::new().await;
-        let register = crate::registry::port::Registry::register(
-            &deployment.registry,
-            "/zms/topic/orders/10.0.0.1||java||1||t||2",
-            bytes::Bytes::new(),
-        );
+        let register =
+            deployment.registry.register("/zms/topic/orders/10.0.0.1||java||1||t||2", bytes::Bytes::new());
         register.await.unwrap();
         let brokers = deployment.brokers.clone();
         let java = tokio::spawn(async move {
@@ -239,11 +283,11 @@ async fn accepted_legacy_producers_do_not_stall_the_migration() {
                 brokers.change(&cluster("a"), &topic("orders"), |topic| {
                     topic.ends[1] += i64::from(!topic.is_closed);
                 });
-                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+                tokio::time::sleep(Duration::from_millis(10)).await;
             }
         });
-        let member = member(&deployment.registry, &deployment.brokers, (&topic("orders"), &group("billing")));
-        let report = deployment.migrator().start(&topic("orders"), options).end().await.unwrap();
+        let member = member(&deployment.registry, &deployment.brokers, &topic("orders"), &group("billing"));
+        let report = deployment.start(options).end().await.unwrap();
         assert_eq!((report.ending, report.rounds), (MigrationOutcome::Moved(cluster("b")), 1));
         java.abort();
         drop(member);
@@ -254,7 +298,7 @@ async fn accepted_legacy_producers_do_not_stall_the_migration() {
 #[tokio::test(start_paused = true)]
 async fn unreadable_or_missing_cutover_offsets_block_the_migration() {
     let deployment = Deployment::new().await;
-    let mut run = deployment.migrator().start(&topic("orders"), to_b());
+    let mut run = deployment.start(to_b());
     while run.changed().await.expect("it waits for billing").phase != Phase::Drain {}
     drop(run);
     let registry: SharedRegistry = deployment.registry.shared();
@@ -269,8 +313,7 @@ async fn unreadable_or_missing_cutover_offsets_block_the_migration() {
     let version = registry.read(path).await.unwrap().unwrap().version;
     registry.set(path, offsets.data, version).await.unwrap();
     deployment.billing_catches_up();
-    let report =
-        deployment.migrator().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap();
+    let report = deployment.resume(SafetyOverrides::default()).end().await.unwrap();
     assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b")));
 }
 
@@ -278,10 +321,10 @@ async fn unreadable_or_missing_cutover_offsets_block_the_migration() {
 async fn stop_returns_the_stored_phase() {
     let deployment = Deployment::new().await;
     let orders = topic("orders");
-    let early = deployment.migrator().start(&orders, to_b()).stop().await.unwrap();
+    let early = deployment.start(to_b()).stop().await.unwrap();
     assert_eq!((early.phase, early.id.as_str()), (Phase::Idle, ""));
 
-    let mut run = deployment.migrator().start(&orders, to_b());
+    let mut run = deployment.start(to_b());
     while run.changed().await.expect("it waits for billing").phase != Phase::Drain {}
     let left = run.stop().await.unwrap();
     assert_eq!((left.phase, left.from, left.to), (Phase::Drain, Some(cluster("a")), Some(cluster("b"))));
@@ -291,11 +334,11 @@ async fn stop_returns_the_stored_phase() {
 async fn accepting_stragglers_skips_the_linger() {
     let deployment = Deployment::new().await;
     deployment.billing_catches_up();
-    let mut run = deployment.migrator().start(&topic("orders"), to_b());
+    let mut run = deployment.start(to_b());
     while run.changed().await.expect("the source stays watched").phase != Phase::Closing {}
     drop(run);
     let overrides = SafetyOverrides { accept_stragglers: true, ..SafetyOverrides::default() };
-    let report = deployment.migrator().resume(&topic("orders"), overrides).end().await.unwrap();
+    let report = deployment.resume(overrides).end().await.unwrap();
     assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b")));
     assert!(report.took < CoordinatorConfig::default().linger, "{report}");
 }
@@ -304,8 +347,8 @@ async fn accepting_stragglers_skips_the_linger() {
 async fn the_cooldown_shows_the_requested_migration() {
     let (deployment, orders) = (Deployment::new().await, topic("orders"));
     deployment.billing_catches_up();
-    deployment.migrator().start(&orders, to_b()).end().await.unwrap();
-    let mut run = deployment.migrator().start(&orders, MigrationOptions::to(cluster("a")).mode(Mode::Fast));
+    deployment.start(to_b()).end().await.unwrap();
+    let mut run = deployment.start(MigrationOptions::to(cluster("a")).mode(Mode::Fast));
     let MigrationProgress { id, from, to, mode, waits_for, .. } = run.changed().await.unwrap();
     assert!(matches!(waits_for[..], [Blocker::TooSoon { .. }]), "{waits_for:?}");
     assert_eq!((from, to, mode, &*id), (Some(cluster("b")), Some(cluster("a")), Mode::Fast, ""));

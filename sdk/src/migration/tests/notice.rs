@@ -3,7 +3,7 @@
 use zms_core::migration::{BrokerQuery, Phase};
 
 use super::*;
-use crate::{migration::clusters::Clusters, registry::port::Registry};
+use crate::migration::clusters::Clusters;
 
 #[tokio::test]
 async fn a_changed_password_file_replaces_the_client() {
@@ -46,7 +46,7 @@ async fn an_unreadable_record_hides_no_other_migration() {
         if found.len() == 2 {
             break found;
         }
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
     };
     assert_eq!(
         found.iter().map(|progress| progress.topic.as_str()).collect::<Vec<_>>(),
@@ -80,14 +80,12 @@ async fn start_offsets_of_an_aborted_migration_do_not_stall_the_next() {
     deployment.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
     let tag = zms_core::consumer::commit_metadata::StartTag::new("m1").ok();
     let fixed = vec![Some(zms_core::migration::Commit { offset: 0, tag }); 2];
-    deployment
-        .brokers
-        .change(&cluster("b"), &topic("orders"), |it| drop(it.commits.insert(group("billing"), fixed)));
+    deployment.change("b", |it| drop(it.commits.insert(group("billing"), fixed)));
     let record = r#"{"schema":1,"phase":"idle","history":[{"id":"m1","end":"aborted","at":1}]}"#;
     let node = deployment.registry.read("/zms/migration/orders").await.unwrap().unwrap();
     deployment.registry.set("/zms/migration/orders", record.into(), node.version).await.unwrap();
-    let ended = deployment.migrator().start(&topic("orders"), to_b());
-    let ended = tokio::time::timeout(std::time::Duration::from_secs(3600), ended.end()).await;
+    let ended = deployment.start(to_b());
+    let ended = tokio::time::timeout(Duration::from_secs(3600), ended.end()).await;
     assert_eq!(ended.expect("the migration ends").unwrap().ending, MigrationOutcome::Moved(cluster("b")));
 }
 
@@ -99,11 +97,11 @@ async fn a_java_producer_that_registers_during_the_pause_blocks_the_cutover() {
     let migrator = deployment.migrator();
     let run = migrator.start(&topic("orders"), to_b());
     while migrator.status(&topic("orders")).await.unwrap().is_none_or(|it| it.phase != Phase::Fence) {
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let java = "/zms/topic/orders/java";
     deployment.registry.create(java, bytes::Bytes::new()).await.unwrap();
-    tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(deployment.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("a"));
     deployment.registry.delete(java, 0).await.unwrap();
     assert_eq!(run.end().await.unwrap().ending, MigrationOutcome::Moved(cluster("b")));

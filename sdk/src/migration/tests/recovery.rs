@@ -1,11 +1,8 @@
 //! Refusals and timeouts at exact points of a migration.
 
-use std::time::Duration;
-
 use zms_core::migration::{BrokerAction, BrokerQuery};
 
-use super::{failing::Request, *};
-use crate::engine::FailureKind;
+use super::*;
 
 /// Decides from a request and the state of the source whether it fails. A query has no action.
 type Fault = fn(&ClusterName, Option<&BrokerAction>, bool) -> bool;
@@ -56,12 +53,7 @@ async fn producers_leave_a_closed_source_that_refuses_or_ignores_every_request()
             assert_eq!(run.progress().warnings, [Warning::Downgraded]);
             drop(run);
         }
-        let error = deployment
-            .migrator()
-            .resume(&topic("orders"), SafetyOverrides::default())
-            .end()
-            .await
-            .unwrap_err();
+        let error = deployment.resume(SafetyOverrides::default()).end().await.unwrap_err();
         assert!(error.to_string().contains("may be out of order"), "{error}");
         deployment.assert_on("b", "a").await;
     }
@@ -83,11 +75,11 @@ async fn a_close_that_times_out_is_rolled_back_and_retried() {
 async fn a_group_can_be_skipped_in_closing() {
     let deployment = Deployment::new().await;
     deployment.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
-    let mut run = deployment.migrator().start(&topic("orders"), to_b().mode(Mode::Forced));
+    let mut run = deployment.start(to_b().mode(Mode::Forced));
     while run.changed().await.expect("it waits for billing").phase != Phase::Closing {}
     drop(run);
     let overrides = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
-    let report = deployment.migrator().resume(&topic("orders"), overrides).end().await.unwrap();
+    let report = deployment.resume(overrides).end().await.unwrap();
     assert_eq!(report.skipped, [group("billing")]);
 }
 
@@ -146,7 +138,7 @@ async fn a_lagging_group_with_members_is_awaited_without_read_on_the_source() {
             let path = "/zms/consumergroup/billing/10.0.0.1||java||1||t||2";
             deployment.registry.shared().register(path, bytes::Bytes::new()).await.unwrap();
         } else {
-            deployment.brokers.change(&cluster("a"), &topic("orders"), |source| {
+            deployment.change("a", |source| {
                 source.members.insert((group("billing"), "java".to_owned()));
             });
         }
@@ -178,7 +170,7 @@ async fn closed_during_rollback() -> Deployment {
     let (deployment, mut run) = strict(FailureKind::Unreachable, closes).await;
     await_progress(&mut run, |progress| progress.phase == Phase::Prepare && progress.round == 1).await;
     drop(run);
-    deployment.brokers.change(&cluster("a"), &topic("orders"), |source| source.is_closed = true);
+    deployment.change("a", |source| source.is_closed = true);
     deployment
 }
 
@@ -195,7 +187,7 @@ async fn a_rollback_reopens_a_source_whose_settings_cannot_be_read() {
         let mut run = migrator.abort(&orders);
         await_progress(&mut run, |progress| matches!(progress.waits_for[..], [Blocker::RollingBack { .. }]))
             .await;
-        deployment.brokers.change(&cluster("a"), &orders, |source| source.is_closed = true);
+        deployment.change("a", |source| source.is_closed = true);
         assert_eq!(run.end().await.unwrap().ending, MigrationOutcome::Aborted(None));
         assert!(!deployment.brokers.topic(&cluster("a"), &orders).unwrap().is_closed);
         assert!(!has_saved_fence(&deployment).await);

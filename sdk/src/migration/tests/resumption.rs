@@ -31,8 +31,7 @@ async fn is_killed_after(writes: usize, mode: &Mode) -> bool {
             false
         }
     };
-    let again =
-        deployment.migrator().resume(&topic("orders"), SafetyOverrides::default()).end().await.unwrap();
+    let again = deployment.resume(SafetyOverrides::default()).end().await.unwrap();
     if writes == 0 {
         assert_eq!(again.ending, MigrationOutcome::NothingToDo, "it had not begun");
         return true;
@@ -49,9 +48,9 @@ async fn two_concurrent_runs_complete_one_migration() {
     let deployment = Deployment::new().await;
     deployment.billing_catches_up();
     let _producer = producer(&deployment.registry, &topic("orders"), "p1");
-    let mut first = deployment.migrator().start(&topic("orders"), to_b());
+    let mut first = deployment.start(to_b());
     while first.changed().await.expect("it begins").phase == Phase::Idle {}
-    let second = deployment.migrator().resume(&topic("orders"), SafetyOverrides::default());
+    let second = deployment.resume(SafetyOverrides::default());
     let (first, second) = tokio::join!(first.end(), second.end());
     assert_eq!(first.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
     assert_eq!(second.unwrap().ending, MigrationOutcome::Moved(cluster("b")));

@@ -1,26 +1,27 @@
 //! The verification of a migration with a Java group.
 
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use tokio::time::{Instant, sleep, timeout};
-use zms_core::migration::Commit;
+use zms_core::migration::BrokerQuery;
 
-use super::{admin::AdminEngine, *};
-use crate::registry::port::Registry;
+use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 struct JavaGroup {
     deployment: Deployment,
-    engine: AdminEngine,
+    hides_commits: Arc<AtomicBool>,
 }
 
 impl JavaGroup {
     async fn new(consumers: u32) -> Self {
         let deployment = Deployment::new().await;
         deployment.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
-        let engine = AdminEngine { brokers: deployment.brokers.clone(), hides_commits: Arc::default() };
-        let java = Self { deployment, engine };
+        let java = Self { deployment, hides_commits: Arc::default() };
         for consumer in 0..consumers {
             java.register(consumer).await;
         }
@@ -38,11 +39,11 @@ impl JavaGroup {
     }
 
     fn migrator(&self) -> Migrator {
-        Migrator::on(
-            self.deployment.registry.connect().shared(),
-            Arc::new(self.engine.clone()),
-            CoordinatorConfig::default(),
-        )
+        let hides_commits = Arc::clone(&self.hides_commits);
+        let brokers = self.deployment.brokers.failing(FailureKind::Unreachable, move |request, _| {
+            matches!(request, Request::Query(BrokerQuery::Committed { .. })) && hides_commits.load(Relaxed)
+        });
+        self.deployment.migrator_on(Brokers { reports_members: true, ..brokers })
     }
 
     async fn register(&self, consumer: u32) {
@@ -53,13 +54,9 @@ impl JavaGroup {
         self.deployment.registry.unregister(&registration(consumer)).await.unwrap();
     }
 
-    fn change(&self, name: &str, change: impl FnOnce(&mut brokers::Topic)) {
-        self.deployment.brokers.change(&cluster(name), &topic("orders"), change);
-    }
-
     fn set_member(&self, consumer: u32, is_member: bool) {
         let member = (group("billing"), format!("billing--10.0.0.1--{consumer}"));
-        self.change("b", |topic| {
+        self.deployment.change("b", |topic| {
             topic.members.remove(&member);
             topic.members.extend(is_member.then_some(member));
         });
@@ -67,17 +64,8 @@ impl JavaGroup {
 
     /// Sets the offsets of partition 0 on the target.
     fn set_offsets(&self, committed: i64, end: i64) {
-        self.change("b", |topic| {
-            topic.ends[0] = end;
-            let commits = [committed, 0].map(|offset| Some(Commit { offset, tag: None }));
-            topic.commits.insert(group("billing"), commits.into());
-        });
-    }
-
-    async fn point_topic_at(&self, name: &str) {
-        let (registry, path) = (&self.deployment.registry, "/zms/topic/orders");
-        let version = registry.read(path).await.unwrap().unwrap().version;
-        registry.set(path, format!("clusterName={name}").into(), version).await.unwrap();
+        self.deployment.change("b", |topic| topic.ends[0] = end);
+        self.deployment.commit("b", &[committed, 0]);
     }
 
     async fn await_group_on(&self, name: &str) {
@@ -138,11 +126,11 @@ async fn a_topic_that_the_console_switches_back_is_unverified() {
         let (java, run) = JavaGroup::switched(consumers).await;
         java.await_verification().await;
         sleep(SECOND).await;
-        java.point_topic_at("a").await;
+        java.deployment.switch_in_console("a").await;
         assert_unverified(run, "set the entry to cluster b").await;
         assert_eq!(java.migrator().verify(&topic("orders")).await.unwrap(), None);
 
-        java.point_topic_at("b").await;
+        java.deployment.switch_in_console("b").await;
         java.set_member(1, true);
         assert_eq!(java.consumer_status().await, CheckStatus::Pass);
     }
@@ -155,10 +143,7 @@ async fn a_later_migration_ends_the_verification_with_a_warning() {
     let run = java.migrator().verify_timeout(600 * SECOND).start(&topic("orders"), to_b().accept_legacy());
     java.await_verification().await;
     sleep(300 * SECOND).await;
-    let _back = java
-        .deployment
-        .migrator()
-        .start(&topic("orders"), MigrationOptions::to(cluster("a")).accept_legacy());
+    let _back = java.deployment.start(MigrationOptions::to(cluster("a")).accept_legacy());
     assert_warns(run, "another migration").await;
 }
 
@@ -166,12 +151,12 @@ async fn a_later_migration_ends_the_verification_with_a_warning() {
 async fn unreadable_commits_are_retried_and_never_pass() {
     let (java, run) = JavaGroup::switched(1).await;
     java.assert_verified_in_one_round(run).await;
-    java.engine.hides_commits.store(true, Relaxed);
+    java.hides_commits.store(true, Relaxed);
     assert_eq!(java.consumer_status().await, CheckStatus::Block);
 
     let recover = async {
         sleep(10 * SECOND).await;
-        java.engine.hides_commits.store(false, Relaxed);
+        java.hides_commits.store(false, Relaxed);
     };
     assert_eq!(tokio::join!(java.consumer_status(), recover).0, CheckStatus::Pass);
 }
@@ -189,12 +174,12 @@ async fn a_stalled_consumer_is_found_without_its_registration() {
 #[tokio::test(start_paused = true)]
 async fn commits_from_before_a_return_to_the_source_are_no_progress() {
     let java = JavaGroup::new(1).await;
-    java.change("a", |topic| topic.is_down = true);
+    java.deployment.change("a", |topic| topic.is_down = true);
     let run = java.migrator().start(&topic("orders"), to_b().mode(Mode::Forced).accept_legacy());
     java.await_group_on("b").await;
     java.set_member(0, true);
     java.set_offsets(2, 5);
-    java.change("a", |topic| topic.is_down = false);
+    java.deployment.change("a", |topic| topic.is_down = false);
     java.await_group_on("a").await;
     java.set_offsets(3, 5);
     java.set_member(0, false);

@@ -39,7 +39,7 @@ impl ConsumerObserver {
         topic: &TopicName,
         observed: &mut ObservedState,
     ) {
-        let phase = observed.current().map(|record| &record.value.phase);
+        let phase = observed.migration().map(|record| &record.phase);
         if matches!(phase, Some(Phase::Init | Phase::Prepare | Phase::Drain | Phase::Closing)) {
             self.update(shared, topic, observed).await;
         }

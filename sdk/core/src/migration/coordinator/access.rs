@@ -95,8 +95,7 @@ pub(super) fn access_queries(from: &ClusterName, to: &ClusterName) -> [BrokerQue
 }
 
 impl ObservedState {
-    /// Returns warnings about principals that lose access on `to`, or `None` until both clusters have been
-    /// queried.
+    /// Returns warnings about principals that lose access on `to`, or `None` until both clusters have been queried.
     pub(super) fn access_warnings(&self, from: &ClusterName, to: &ClusterName) -> Option<Vec<Warning>> {
         let [source, target] = access_queries(from, to).map(|query| self.facts.get(&query));
         let (source, target) = (source?, target?);

@@ -22,8 +22,7 @@ const TOUCHED_UP_TO: &str = "touchedUpTo";
 /// Estimated bytes of an operation besides its path and data.
 const OVERHEAD: usize = 48;
 
-/// The size limit of writes. `ZooKeeper` does not report its `jute.maxbuffer`, so each rejected write lowers
-/// the limit.
+/// The size limit of writes. `ZooKeeper` does not report its `jute.maxbuffer`, so each rejected write lowers the limit.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct WriteLimit {
     pub(super) batch: usize,

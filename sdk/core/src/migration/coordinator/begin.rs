@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use super::{
     Blocker, BrokerAction, BrokerQuery, BrokerResponse, CoordinatorConfig, MigrationPlan, MigrationRequest,
-    Now, ObservedState, Step, TopicFacts, Warning, WriteState,
+    Now, ObservedState, Safeguard, Step, TopicFacts, Warning, WriteState,
     access::access_queries,
     context::{Decision, put, wait},
     memory::Memory,
+    without,
 };
 use crate::{
     metadata::{
@@ -190,7 +191,7 @@ impl StartContext<'_> {
     /// Returns the remaining cooldown after the last migration. Clocks may differ, so it ends when either the
     /// stored end time or this coordinator's own wait says so.
     fn cooldown_left(&self) -> Option<Duration> {
-        let last = self.observed.current()?.value.past.last()?;
+        let last = self.observed.migration()?.past.last()?;
         let ago = Duration::from_millis(self.now.unix_ms.saturating_sub(last.ended_at_ms));
         let left = self.settings.rest.saturating_sub(ago.max(self.waited));
         (!left.is_zero()).then_some(left)
@@ -264,7 +265,7 @@ impl StartContext<'_> {
     }
 
     fn write(&self, node: &Versioned<TopicMeta>, was_closed: bool, fence: Option<&FencePlan>) -> Write {
-        let last = self.observed.current().map_or_else(Record::empty, |record| record.value.clone());
+        let last = self.observed.migration().cloned().unwrap_or_default();
         let id = |cluster| self.identity(cluster).map(str::to_owned);
         let from = node.value.cluster.clone();
         let record = Record {
@@ -292,7 +293,7 @@ impl StartContext<'_> {
         let record = record.with_history_copy(self.copy.initial());
         let mut ops = vec![put(path::migration(self.topic), &self.observed.record, record.encode())];
         // The topic or one of its groups may have changed cluster since it was read.
-        if !super::without(super::Safeguard::CheckedBeginning) {
+        if !without(Safeguard::CheckedBeginning) {
             ops.push(WriteOp::Check { path: path::topic(self.topic), version: node.version });
             let groups = self.observed.groups.iter();
             ops.extend(

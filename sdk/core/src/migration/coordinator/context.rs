@@ -4,8 +4,8 @@ use std::{borrow::Borrow, time::Duration};
 
 use super::{
     Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, CoordinatorConfig, GroupMembers,
-    NodeState, Now, ObservedState, PartitionEnds, SafetyOverrides, Step, TopicFacts, WriteState,
-    memory::Memory,
+    NodeState, Now, ObservedState, PartitionEnds, Safeguard, SafetyOverrides, Step, TopicFacts, WriteState,
+    memory::Memory, without,
 };
 use crate::{
     metadata::{
@@ -65,8 +65,7 @@ impl ObservedState {
         if missing.is_empty() { Ok(()) } else { Err(Step::Look(missing)) }
     }
 
-    /// Returns the response to a query. Fails with a step that sends the query, or that waits if the query
-    /// failed.
+    /// Returns the response to a query. Fails with a step that sends the query, or that waits if the query failed.
     pub(super) fn answer(&self, query: BrokerQuery) -> Decision<&BrokerResponse> {
         match self.facts.get(&query) {
             None => Err(Step::Look(vec![query])),
@@ -336,7 +335,7 @@ impl<'a> StepContext<'a> {
         node.value.cluster == *self.from
             && node.value.gate.is_none()
             && node.version == self.migration().topic_version + 1
-            && !super::without(super::Safeguard::TolerateRewrite)
+            && !without(Safeguard::TolerateRewrite)
     }
 
     /// Returns a conflict for each group whose cluster is not in `allowed`.

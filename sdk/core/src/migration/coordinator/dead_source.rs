@@ -1,10 +1,10 @@
-//! Forced mode: all clients switch to the target at once, and the source's backlog is consumed when it
-//! returns.
+//! Forced mode: all clients switch to the target at once, and the source's backlog is consumed when it returns.
 
 use super::{
-    Step,
+    Safeguard, Step,
     context::{Decision, MigratingGroup, StepContext},
     memory::Memory,
+    without,
 };
 use crate::migration::{GroupRecord, GroupState, Mode, Phase, Record};
 
@@ -25,8 +25,7 @@ impl StepContext<'_> {
         let staying: Vec<MigratingGroup<'_>> =
             self.migrating_groups().filter(|group| group.node.value.cluster != *self.to).collect();
         for group in staying.iter().filter(|group| !self.without_offsets.contains(group.name)) {
-            // SDK consumers commit their own start offsets, and so may other members that have joined the
-            // target.
+            // SDK consumers commit their own start offsets, and so may other members that have joined the target.
             if !self.has_sdk_consumers(group.name)
                 && self.observed.live_members(self.to, group.name)?.count == 0
             {
@@ -85,7 +84,7 @@ impl StepContext<'_> {
     /// Ends a forced migration without consuming the source. Active only when the model disables
     /// [`Safeguard::ForcedTail`].
     pub(super) fn end_without_source(&self) -> Option<Step> {
-        let forgets = super::without(super::Safeguard::ForcedTail)
+        let forgets = without(Safeguard::ForcedTail)
             && self.migration().mode == Mode::Forced
             && self.migration().phase == Phase::Closing;
         forgets.then(|| self.end(crate::migration::PastOutcome::Moved).unwrap_or_else(|early| early))

@@ -1,9 +1,10 @@
 //! Phase `drain`: each group consumes the source up to the cutover offsets and then switches to the target.
 
 use super::{
-    Blocker, Step,
+    Blocker, Safeguard, Step,
     context::{Decision, MigratingGroup, StepContext},
     memory::Memory,
+    without,
 };
 use crate::migration::{AckPhase, GroupState, Phase, member::switch_group};
 
@@ -52,7 +53,7 @@ impl StepContext<'_> {
         if self.observed.is_java_group(group.name) {
             self.ensure_start_offsets(group, memory)?;
             // The wait for the source runs while the group consumes its backlog, not during its pause.
-            if !self.overrides.accept_stragglers && !super::without(super::Safeguard::FinalEndBeforeMove) {
+            if !self.overrides.accept_stragglers && !without(Safeguard::FinalEndBeforeMove) {
                 self.switch_offsets(group.name, memory)?;
             }
         }
@@ -61,7 +62,7 @@ impl StepContext<'_> {
             self.await_consumer_starts(group)?;
             return self.switch_group(group, GroupState::Moved);
         }
-        if super::without(super::Safeguard::CoordinatorMoves) {
+        if without(Safeguard::CoordinatorMoves) {
             return Err(Step::Wait(vec![self.about_to_switch(group)]));
         }
         self.switch_without_consumers(group, memory)
@@ -69,7 +70,7 @@ impl StepContext<'_> {
 
     /// Only SDK consumers keep reading the source after the switch, so any other group must consume all of it first.
     fn switch_without_consumers(&self, group: MigratingGroup<'_>, memory: &mut Memory) -> Decision {
-        if !self.overrides.accept_stragglers && !super::without(super::Safeguard::FinalEndBeforeMove) {
+        if !self.overrides.accept_stragglers && !without(Safeguard::FinalEndBeforeMove) {
             self.await_consumed(group.name, self.from, &self.switch_offsets(group.name, memory)?)?;
         }
         self.ensure_start_offsets(group, memory)?;

@@ -4,9 +4,10 @@
 //! returns to `idle`.
 
 use super::{
-    Blocker, Step,
+    Blocker, Safeguard, Step,
     context::{Decision, MigratingGroup, StepContext, put, wait_for_all},
     memory::Memory,
+    without,
 };
 use crate::{
     metadata::{name::ClusterName, path},
@@ -28,7 +29,7 @@ impl StepContext<'_> {
             {
                 return Ok(step);
             }
-            if !super::without(super::Safeguard::Closing)
+            if !without(Safeguard::Closing)
                 && let Some(step) = self.final_end(tail, memory)?
             {
                 return Ok(step);
@@ -155,7 +156,7 @@ impl StepContext<'_> {
     /// Aborts the migration. A target that may have been reopened may also have received records, so it is
     /// closed and consumed first.
     pub(super) fn abort(&self) -> Decision {
-        if self.may_have_opened()? && !super::without(super::Safeguard::CloseAfterAbort) {
+        if self.may_have_opened()? && !without(Safeguard::CloseAfterAbort) {
             let mut record = self.in_phase(Phase::Closing);
             record.tail = Some(self.to.clone());
             return Ok(self.commit(self.purpose("abort, closing the target again"), record, Vec::new()));

@@ -11,12 +11,10 @@ use crate::{
 };
 
 impl StepContext<'_> {
-    /// Succeeds if the group has consumed `cluster` up to `offsets`, and otherwise waits for the lagging
-    /// partitions.
+    /// Succeeds if the group has consumed `cluster` up to `offsets`, and otherwise waits for the lagging partitions.
     ///
-    /// SDK consumers commit the cutover offsets themselves, even across gaps in the log. For other groups,
-    /// the range between the committed offset and the cutover offset is read to see whether it holds a
-    /// record.
+    /// SDK consumers commit the cutover offsets themselves, even across gaps in the log. For other groups, the range
+    /// between the committed offset and the cutover offset is read to see whether it holds a record.
     pub(super) fn await_consumed(
         &self,
         group: &GroupName,

@@ -1,15 +1,15 @@
-//! Phase `init`: stores each group's start offsets on the target, and then reopens the target if it was
-//! closed.
+//! Phase `init`: stores each group's start offsets on the target, and then reopens the target if it was closed.
 //!
-//! The order matters. While the target is closed, no record can appear above the offsets being read. And
-//! because the offsets are stored first, an abort can tell whether the target may have been reopened.
+//! The order matters. While the target is closed, no record can appear above the offsets being read. And because the
+//! offsets are stored first, an abort can tell whether the target may have been reopened.
 
 use std::collections::BTreeSet;
 
 use super::{
-    Blocker, BrokerQuery, PartitionEnds, Step,
+    Blocker, BrokerQuery, PartitionEnds, Safeguard, Step,
     context::{Decision, StepContext},
     memory::Memory,
+    without,
 };
 use crate::{
     metadata::name::GroupName,
@@ -39,7 +39,7 @@ impl<'a> StepContext<'a> {
     /// Strict mode reopens the target only in `cut`. An unreachable producer could otherwise write there
     /// while the source still accepts writes.
     fn may_open_now(&self) -> bool {
-        self.migration().mode != Mode::Strict || super::without(super::Safeguard::LateOpening)
+        self.migration().mode != Mode::Strict || without(Safeguard::LateOpening)
     }
 
     /// Removes the target's fence from `record`.
@@ -117,16 +117,14 @@ impl<'a> StepContext<'a> {
             let commit =
                 committed.get(partition).and_then(Option::as_ref).filter(|commit| self.is_valid(commit));
             match commit {
-                Some(commit) if !super::without(super::Safeguard::OwnStart) => {
-                    reset_if_out_of_range(commit.offset, ends)
-                }
+                Some(commit) if !without(Safeguard::OwnStart) => reset_if_out_of_range(commit.offset, ends),
                 _ => ends.high,
             }
         };
         let starts = ends.iter().enumerate().map(start);
         Ok(self.new_group_record(
             group,
-            if super::without(super::Safeguard::FixedStart) { Vec::new() } else { starts.collect() },
+            if without(Safeguard::FixedStart) { Vec::new() } else { starts.collect() },
         ))
     }
 

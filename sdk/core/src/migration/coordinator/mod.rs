@@ -233,7 +233,7 @@ impl Coordinator {
 
     fn while_idle(&mut self, now: Now, observed: &ObservedState) -> Step {
         if let Some(outcome) = self.outcome(observed) {
-            let source = observed.current().and_then(|record| record.value.unconfirmed_source());
+            let source = observed.migration().and_then(|record| record.unconfirmed_source());
             return match (outcome, source.cloned()) {
                 (TaskOutcome::Aborted { conflict, .. }, Some(cluster)) => Step::Refused(
                     conflict.into_iter().chain([Blocker::SourceUnconfirmed { cluster }]).collect(),

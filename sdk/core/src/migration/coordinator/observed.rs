@@ -64,9 +64,8 @@ pub struct ObservedState {
     pub topic: Option<Versioned<TopicMeta>>,
     /// The entries of the topic's groups.
     pub groups: BTreeMap<GroupName, Versioned<GroupMeta>>,
-    /// The parse error of each relevant znode that is unreadable, by path. This covers the record, its
-    /// children, the topic's entry and *every* group entry, since an unreadable group may belong to the
-    /// topic.
+    /// The parse error of each relevant znode that is unreadable, by path. This covers the record, its children, the
+    /// topic's entry and *every* group entry, since an unreadable group may belong to the topic.
     pub unreadable: BTreeMap<String, String>,
     /// The topic's registered producers, by registration name.
     pub producers: BTreeMap<String, Client>,

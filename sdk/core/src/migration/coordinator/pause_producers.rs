@@ -5,9 +5,10 @@
 //! `broker_fence.rs`.
 
 use super::{
-    Blocker, BrokerQuery, Step,
+    Blocker, BrokerQuery, Safeguard, Step,
     context::{Decision, StepContext, wait, wait_for_all},
     memory::{Memory, Stability},
+    without,
 };
 use crate::migration::{
     AckPhase, CutoverOffsets, Mode, Phase, Record, Risk, producer::end_of_round,
@@ -74,15 +75,14 @@ impl StepContext<'_> {
                 _ => Blocker::ProducerNotQuiet { client: client.clone(), round },
             })
             .collect();
-        // A legacy client that registered after `prepare` does not pause, and the operator has not accepted
-        // that.
+        // A legacy client that registered after `prepare` does not pause, and the operator has not accepted that.
         blockers.extend(self.unaccepted_legacy_clients());
         wait_for_all(blockers)
     }
 
     fn has_acknowledged(&self, data: &RegistrationData, phase: AckPhase) -> bool {
         let Some(ack) = &data.ack else { return false };
-        if super::without(super::Safeguard::AckOfRound) {
+        if without(Safeguard::AckOfRound) {
             return ack.phase == phase && ack.round.id == self.migration().id;
         }
         ack.is_of(self.migration(), phase)
@@ -133,8 +133,7 @@ impl StepContext<'_> {
         self.cut_over(self.purpose("cut over"), record, &ends)
     }
 
-    /// Fast mode: the topic has already switched. Reads the cutover offsets once every producer has left the
-    /// source.
+    /// Fast mode: the topic has already switched. Reads the cutover offsets once every producer has left the source.
     pub(super) fn settle(&self) -> Decision {
         self.await_producer_acks(AckPhase::Settle)?;
         let ends = self.ends_now()?;
@@ -158,8 +157,7 @@ impl StepContext<'_> {
         let mut drain_to = ends.to_vec();
         let acked = self.observed.sdk_producers().filter(|(_, data)| {
             let ack = data.ack.as_ref();
-            ack.is_some_and(|ack| ack.round.id == self.migration().id)
-                && !super::without(super::Safeguard::AckedOffsets)
+            ack.is_some_and(|ack| ack.round.id == self.migration().id) && !without(Safeguard::AckedOffsets)
         });
         for (_, data) in acked {
             for (mark, acked) in drain_to.iter_mut().zip(&data.max_acked) {
@@ -170,8 +168,7 @@ impl StepContext<'_> {
     }
 }
 
-/// Returns `true` for a blocker that ends the cutover attempt at once, because it cannot clear during the
-/// pause.
+/// Returns `true` for a blocker that ends the cutover attempt at once, because it cannot clear during the pause.
 pub(super) fn aborts_attempt(blocker: &Blocker) -> bool {
     matches!(
         blocker,

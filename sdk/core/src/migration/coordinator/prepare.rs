@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use super::{
-    Blocker, BrokerQuery, BrokerResponse, Step, WriteState,
+    Blocker, BrokerQuery, BrokerResponse, Safeguard, Step, WriteState,
     access::access_queries,
     context::{Decision, StepContext, wait, wait_for_all},
     memory::Memory,
+    without,
 };
 use crate::{
     metadata::name::ClusterName,
@@ -52,7 +53,7 @@ impl StepContext<'_> {
     }
 
     fn fast_cutover(&self, record: Record) -> Decision {
-        if super::without(super::Safeguard::Settling) {
+        if without(Safeguard::Settling) {
             let ends = self.ends_now()?;
             let record = Record { phase: Phase::Drain, ..record };
             return self.cut_over(self.purpose("cut over without settling"), record, &ends);
@@ -99,7 +100,7 @@ impl StepContext<'_> {
         }
         for group in self.observed.groups.keys() {
             let late = self.observed.sdk_consumers(group).filter(|(_, data)| !is_ready(data));
-            let late = late.filter(|_| !super::without(super::Safeguard::ReadyMembers));
+            let late = late.filter(|_| !without(Safeguard::ReadyMembers));
             found.extend(
                 late.map(|(client, _)| Blocker::MemberNotReady {
                     group: group.clone(),

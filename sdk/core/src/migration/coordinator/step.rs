@@ -17,12 +17,11 @@ pub enum Step {
     Look(Vec<BrokerQuery>),
     /// Commit this write, call [`Coordinator::wrote`](super::Coordinator::wrote), and read the state again.
     Commit(Write),
-    /// Perform a broker action, call [`Coordinator::acted`](super::Coordinator::acted), and read the state
-    /// again.
+    /// Perform a broker action, call [`Coordinator::acted`](super::Coordinator::acted), and read the state again.
     ///
-    /// Brokers have no compare-and-set. As a substitute, read the record immediately before the request, and
-    /// skip the action if its version is not `record_version`. The request times out after
-    /// [`BrokerAction::LIMIT`] and is not retried.
+    /// Brokers have no compare-and-set. As a substitute, read the record immediately before the request, and skip the
+    /// action if its version is not `record_version`. The request times out after [`BrokerAction::LIMIT`] and is not
+    /// retried.
     Broker {
         /// The action.
         action: BrokerAction,
@@ -33,8 +32,7 @@ pub enum Step {
     Wait(Vec<Blocker>),
     /// The task is done.
     Done(TaskOutcome),
-    /// The task cannot start, its state is unreadable, or it has [stopped](Blocker::Stopped). Lists every
-    /// reason found.
+    /// The task cannot start, its state is unreadable, or it has [stopped](Blocker::Stopped). Lists every reason found.
     Refused(Vec<Blocker>),
 }
 
@@ -62,11 +60,10 @@ pub enum BrokerAction {
         /// The value before the topic was closed, or `None` for the cluster's default.
         previous: Option<String>,
     },
-    /// Join the group and commit `offsets` in that generation, wherever the committed offset is missing,
-    /// lower, or from an aborted migration.
+    /// Join the group and commit `offsets` in that generation, wherever the committed offset is missing, lower, or from
+    /// an aborted migration.
     ///
-    /// Fails without effect if the group has other members, because a plain commit could rewind an active
-    /// consumer.
+    /// Fails without effect if the group has other members, because a plain commit could rewind an active consumer.
     CommitAsMember {
         /// The cluster.
         cluster: ClusterName,
@@ -201,8 +198,7 @@ pub enum TaskOutcome {
 /// The result of a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct MigrationPlan {
-    /// Broker queries that are still needed. Add their responses to the observed state and repeat the dry
-    /// run.
+    /// Broker queries that are still needed. Add their responses to the observed state and repeat the dry run.
     pub look: Vec<BrokerQuery>,
     /// The reasons why the migration cannot start.
     pub refusals: Vec<Blocker>,

@@ -55,7 +55,7 @@ impl Coordinator {
 }
 
 fn source(observed: &ObservedState) -> Option<&ClusterName> {
-    observed.current()?.value.from.as_ref()
+    observed.migration()?.from.as_ref()
 }
 
 impl StepContext<'_> {

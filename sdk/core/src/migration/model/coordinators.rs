@@ -1,5 +1,4 @@
-//! Coordinator actors: a [`Coordinator`] and its driver, which can stall before every step and be killed at
-//! any time.
+//! Coordinator actors: a [`Coordinator`] and its driver, which can stall before every step and be killed at any time.
 
 use std::time::Duration;
 

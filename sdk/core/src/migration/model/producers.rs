@@ -1,5 +1,4 @@
-//! Producer actors: a [`ProducerParticipant`] and its driver, or a Java client that only follows the topic's
-//! entry.
+//! Producer actors: a [`ProducerParticipant`] and its driver, or a Java client that only follows the topic's entry.
 
 use std::{sync::Arc, time::Duration};
 
@@ -92,8 +91,7 @@ impl Producer {
         self.is_silent = false;
     }
 
-    /// Returns `true` if the producer never lost its session, and has an acknowledged record at or above
-    /// `offsets`.
+    /// Returns `true` if the producer never lost its session, and has an acknowledged record at or above `offsets`.
     pub(super) fn has_acked_above(&self, at: usize, marks: &[i64]) -> bool {
         let is_above = self.max_acked[at].iter().zip(marks).any(|(acked, mark)| acked > mark);
         // A Java producer reports no offsets and has no ordering guarantee.
