@@ -80,7 +80,10 @@ impl Clusters {
         topic: &TopicName,
         queries: Vec<BrokerQuery>,
     ) -> Vec<(BrokerQuery, BrokerResponse)> {
-        join_all(queries.into_iter().map(|query| self.answer(topic, query))).await
+        join_all(
+            queries.into_iter().map(|query| async move { (query.clone(), self.answer(topic, query).await) }),
+        )
+        .await
     }
 
     /// Like [`ask`](Self::ask), and reports the refused queries to the coordinator.
@@ -99,13 +102,8 @@ impl Clusters {
         answers.collect()
     }
 
-    pub(super) async fn answer(
-        &self,
-        topic: &TopicName,
-        query: BrokerQuery,
-    ) -> (BrokerQuery, BrokerResponse) {
-        let answer = self.try_answer(topic, &query).await;
-        (query, answer.unwrap_or_else(|error| BrokerResponse::Unreadable(error.reason)))
+    pub(super) async fn answer(&self, topic: &TopicName, query: BrokerQuery) -> BrokerResponse {
+        self.try_answer(topic, &query).await.unwrap_or_else(|error| BrokerResponse::Unreadable(error.reason))
     }
 
     async fn try_answer(

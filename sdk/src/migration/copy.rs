@@ -84,11 +84,11 @@ impl CopyDriver {
     pub(super) async fn serve(
         &mut self,
         coordinator: &mut Coordinator,
-        observed: &ObservedState,
+        state: &ObservedState,
         step: &Step,
     ) -> bool {
         let order = coordinator.take_copy_order();
-        let Some(record) = observed.migration() else { return false };
+        let Some(record) = state.migration() else { return false };
         if ends_with_abort(step) && record.history_copy().is_some_and(|copy| copy.epoch > 0) {
             self.fence(record).await;
         }

@@ -122,48 +122,46 @@ impl Driver {
     /// Runs until the task is done or refused.
     async fn run(&mut self) -> Result<MigrationReport, MigrationError> {
         let begun = Instant::now();
-        let mut observed = self.read().await?;
+        let mut state = self.read().await?;
         let options = self.gate.as_ref().map(|gate| gate.options.clone());
         if let Some(gate) = self.gate.take() {
-            let fence = gate.check(&self.shared, &self.topic, &self.coordinator, observed).await?;
+            let fence = gate.check(&self.shared, &self.topic, &self.coordinator, state).await?;
             if fence == Some(FenceKind::Acl) {
                 self.coordinator = self.coordinator.clone().choosing_fence(fence);
             }
-            observed = self.read().await?;
-        } else if observed.migration().is_some_and(|record| record.history_copy().is_some()) {
-            self.recheck_target(&observed).await?;
+            state = self.read().await?;
+        } else if state.migration().is_some_and(|record| record.history_copy().is_some()) {
+            self.recheck_target(&state).await?;
         }
         let mut copier = copy::CopyDriver::new(Arc::clone(&self.shared), &self.topic);
         loop {
-            let step = self.coordinator.step(self.shared.now(), &observed);
+            let step = self.coordinator.step(self.shared.now(), &state);
             if let Step::Look(queries) = step {
-                look_up(&self.shared.clusters, &self.topic, queries, &mut self.coordinator, &mut observed)
-                    .await;
+                look_up(&self.shared.clusters, &self.topic, queries, &mut self.coordinator, &mut state).await;
                 continue;
             }
-            if target::create_for(&step, &self.shared.clusters, &self.topic, &observed, options.as_ref())
-                .await?
+            if target::create_for(&step, &self.shared.clusters, &self.topic, &state, options.as_ref()).await?
             {
-                observed = self.read().await?;
+                state = self.read().await?;
                 continue;
             }
             // A refusal is reported as the run's error.
             if !matches!(step, Step::Refused(_)) {
-                self.publish_progress(&observed, &step, &copier.warnings);
+                self.publish_progress(&state, &step, &copier.warnings);
             }
             if matches!(step, Step::Wait(_)) && !self.pause_timer.is_paused() {
                 // A new blocker appeared after the permit was granted, so let another topic use it.
                 self.pause_permit = None;
             }
-            let has_copied = copier.serve(&mut self.coordinator, &observed, &step).await;
+            let has_copied = copier.serve(&mut self.coordinator, &state, &step).await;
             match step {
                 Step::Wait(_) if has_copied => {}
                 Step::Look(_) => {}
-                Step::Commit(write) => self.write(&observed, write, options.as_ref()).await?,
+                Step::Commit(write) => self.write(&state, write, options.as_ref()).await?,
                 Step::Broker { action, record_version } => self.act(action, record_version).await?,
-                Step::Wait(blockers) => self.wait(&observed, &blockers).await,
+                Step::Wait(blockers) => self.wait(&state, &blockers).await,
                 Step::Done(ending) => {
-                    let report = MigrationReport::new(&self.topic, ending, &observed);
+                    let report = MigrationReport::new(&self.topic, ending, &state);
                     return Ok(MigrationReport {
                         longest_hold: self.pause_timer.longest(report.rounds),
                         took: begun.elapsed(),
@@ -173,7 +171,7 @@ impl Driver {
                 }
                 Step::Refused(blockers) => return Err(MigrationError::Refused(blockers)),
             }
-            observed = self.read().await?;
+            state = self.read().await?;
         }
     }
 
@@ -182,17 +180,17 @@ impl Driver {
         loop {
             let reader = Reader::new(&self.shared.registry, &self.shared.groups, Some(&self.wake));
             match reader.read(&self.topic).await {
-                Ok(mut observed) => {
-                    self.observe_pause(observed.migration());
-                    self.group_timer.observe(&observed);
-                    self.standbys.expire(&observed);
-                    if is_draining(&observed) && self.join_java_groups(&observed).await {
+                Ok(mut state) => {
+                    self.observe_pause(state.migration());
+                    self.group_timer.observe(&state);
+                    self.standbys.expire(&state);
+                    if is_draining(&state) && self.join_java_groups(&state).await {
                         continue;
                     }
                     if !self.is_abort() {
-                        self.consumers.observe(&self.shared, &self.topic, &mut observed).await;
+                        self.consumers.observe(&self.shared, &self.topic, &mut state).await;
                     }
-                    return Ok(observed);
+                    return Ok(state);
                 }
                 Err(error) => self.retry_or_fail(error).await?,
             }
@@ -210,29 +208,29 @@ impl Driver {
 
     async fn write(
         &mut self,
-        observed: &ObservedState,
+        state: &ObservedState,
         write: Write,
         options: Option<&MigrationOptions>,
     ) -> Result<(), MigrationError> {
         let after = write.stored_record(&self.topic);
         if after.as_ref().is_some_and(|after| matches!(after.phase, Phase::Fence | Phase::Settle)) {
-            if self.join_java_groups(observed).await {
+            if self.join_java_groups(state).await {
                 return Ok(());
             }
-            self.recheck_target(observed).await?;
+            self.recheck_target(state).await?;
         }
-        if after.is_some_and(|after| pauses_producers(observed.migration(), &after)) {
+        if after.is_some_and(|after| pauses_producers(state.migration(), &after)) {
             if self.pause_permit.is_none() && !self.acquire_pause_permit().await {
                 return Ok(());
             }
             self.pause_timer.start();
         }
-        if observed.record == NodeState::Missing {
+        if state.record == NodeState::Missing {
             self.create_parent().await?;
         }
         tracing::info!(topic = %self.topic, write = %write.purpose, "advancing the migration");
         // `write` stays unchanged: after a rejection, the coordinator compares its size with that of its next write.
-        let mut complete = write.clone().guarded(&self.topic, observed);
+        let mut complete = write.clone().guarded(&self.topic, state);
         if let Some(options) = options {
             complete = complete.accepting(&self.topic, |risk| options.accepts(risk));
         }
@@ -254,11 +252,11 @@ impl Driver {
         Ok(())
     }
 
-    /// Returns `true` if `observed` is outdated afterwards.
-    async fn join_java_groups(&mut self, observed: &ObservedState) -> bool {
+    /// Returns `true` if `state` is outdated afterwards.
+    async fn join_java_groups(&mut self, state: &ObservedState) -> bool {
         !self.is_abort()
             && !self.coordinator.permits().source_is_dead
-            && self.standbys.join(&self.shared.clusters, &self.topic, observed).await
+            && self.standbys.join(&self.shared.clusters, &self.topic, state).await
     }
 
     /// Acquires the permit to pause producers. Returns `false` if that took a wait, which outdates the observed state.
@@ -272,12 +270,12 @@ impl Driver {
         is_now
     }
 
-    async fn recheck_target(&self, observed: &ObservedState) -> Result<(), MigrationError> {
+    async fn recheck_target(&self, state: &ObservedState) -> Result<(), MigrationError> {
         if self.is_abort() || self.coordinator.permits().source_is_dead {
             return Ok(());
         }
-        target::recheck(&self.shared.clusters, &self.topic, observed).await?;
-        recheck_java_entries(&self.shared, &self.topic, observed).await
+        target::recheck(&self.shared.clusters, &self.topic, state).await?;
+        recheck_java_entries(&self.shared, &self.topic, state).await
     }
 
     /// Times the pause, and releases its permit once producers have resumed.
@@ -319,8 +317,8 @@ impl Driver {
         Ok(())
     }
 
-    async fn wait(&mut self, observed: &ObservedState, blockers: &[Blocker]) {
-        let phase = observed.migration().map(|record| &record.phase);
+    async fn wait(&mut self, state: &ObservedState, blockers: &[Blocker]) {
+        let phase = state.migration().map(|record| &record.phase);
         let poll = match phase {
             Some(Phase::Fence | Phase::Cut | Phase::Settle) => PAUSED_POLL_INTERVAL,
             _ => POLL_INTERVAL,
@@ -330,30 +328,30 @@ impl Driver {
             Some(left) => left.min(MAX_SLEEP),
             None => poll,
         };
-        let limit = self.java_poll_interval(observed, blockers).map_or(limit, |interval| interval.min(limit));
+        let limit = self.java_poll_interval(state, blockers).map_or(limit, |interval| interval.min(limit));
         self.wake.wait(limit).await;
     }
 
     /// A Java group receives nothing until the coordinator switches it. The interval grows while that takes long.
-    fn java_poll_interval(&mut self, observed: &ObservedState, blockers: &[Blocker]) -> Option<Duration> {
-        waiting_java_groups(observed).next().filter(|_| is_draining(observed))?;
+    fn java_poll_interval(&mut self, state: &ObservedState, blockers: &[Blocker]) -> Option<Duration> {
+        waiting_java_groups(state).next().filter(|_| is_draining(state))?;
         let is_behind = blockers.iter().any(|blocker| matches!(blocker, Blocker::GroupBehind { .. }));
         self.java_wait.take_if(|(_, was_behind)| *was_behind != is_behind);
         let (since, _) = self.java_wait.get_or_insert_with(|| (Instant::now(), is_behind));
         Some((since.elapsed() / 30).clamp(PAUSED_POLL_INTERVAL, POLL_INTERVAL))
     }
 
-    fn publish_progress(&mut self, observed: &ObservedState, step: &Step, of_copy: &[Warning]) {
+    fn publish_progress(&mut self, state: &ObservedState, step: &Step, of_copy: &[Warning]) {
         // Only some steps query the brokers for these, so they are kept for later progress updates.
-        if let Some(warnings) = warnings(observed, observed.migration()) {
+        if let Some(warnings) = warnings(state, state.migration()) {
             self.warnings = warnings;
         }
-        let mut progress = MigrationProgress::new(&self.topic, observed, step);
+        let mut progress = MigrationProgress::new(&self.topic, state, step);
         if let Task::Move(request) = self.coordinator.task()
             && progress.phase == Phase::Idle
             && !matches!(step, Step::Done(_))
         {
-            progress = progress.before_start(request, observed);
+            progress = progress.before_start(request, state);
         }
         progress.warnings = [&self.warnings, of_copy].concat();
         self.progress.send_if_modified(|known| {
@@ -364,8 +362,8 @@ impl Driver {
     }
 }
 
-fn is_draining(observed: &ObservedState) -> bool {
-    observed.migration().is_some_and(|record| record.phase == Phase::Drain)
+fn is_draining(state: &ObservedState) -> bool {
+    state.migration().is_some_and(|record| record.phase == Phase::Drain)
 }
 
 /// Returns the remaining time of a blocker that clears by itself.

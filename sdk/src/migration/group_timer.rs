@@ -21,8 +21,8 @@ impl GroupTimer {
     }
 
     /// Called with every reading of the registry.
-    pub(super) fn observe(&mut self, observed: &ObservedState) {
-        let Some(record) = observed.migration().filter(|record| record.is_running()) else {
+    pub(super) fn observe(&mut self, state: &ObservedState) {
+        let Some(record) = state.migration().filter(|record| record.is_running()) else {
             return;
         };
         if record.phase.is_before_the_flip() {
@@ -33,8 +33,7 @@ impl GroupTimer {
             return;
         }
         let since = *self.cutover_at.get_or_insert_with(Instant::now);
-        let there =
-            observed.groups.iter().filter(|(_, node)| Some(&node.value.cluster) == record.to.as_ref());
+        let there = state.groups.iter().filter(|(_, node)| Some(&node.value.cluster) == record.to.as_ref());
         for (group, _) in there {
             self.groups.entry(group.clone()).or_insert_with(|| since.elapsed());
         }

@@ -117,8 +117,8 @@ impl Migrator {
         let coordinator = self
             .coordinator(topic, Task::Move(options.to_request()), SafetyOverrides::default())
             .copy_history(options.copies_history);
-        let observed = self.reader().read(topic).await?;
-        Ok(preflight::run(&self.shared, topic, options, &coordinator, observed, batch).await)
+        let state = self.reader().read(topic).await?;
+        Ok(preflight::run(&self.shared, topic, options, &coordinator, state, batch).await)
     }
 
     /// Starts a migration and runs it to its end. [`MigrationHandle::end`] reports a refusal.
@@ -171,20 +171,20 @@ impl Migrator {
     /// # Errors
     /// [`MigrationError::Registry`].
     pub async fn status(&self, topic: &TopicName) -> Result<Option<MigrationProgress>, MigrationError> {
-        let mut observed = self.reader().read(topic).await?;
-        let was_never_migrated = observed.migration().is_none_or(|record| record.id.is_empty());
-        if was_never_migrated && !observed.unreadable.contains_key(&path::migration(topic)) {
+        let mut state = self.reader().read(topic).await?;
+        let was_never_migrated = state.migration().is_none_or(|record| record.id.is_empty());
+        if was_never_migrated && !state.unreadable.contains_key(&path::migration(topic)) {
             return Ok(None);
         }
         let mut coordinator =
             self.coordinator(topic, Task::Resume, SafetyOverrides::default()).without_copier();
         loop {
-            match coordinator.step(self.shared.now(), &observed) {
+            match coordinator.step(self.shared.now(), &state) {
                 Step::Look(queries) => {
-                    queries::look_up(&self.shared.clusters, topic, queries, &mut coordinator, &mut observed)
+                    queries::look_up(&self.shared.clusters, topic, queries, &mut coordinator, &mut state)
                         .await;
                 }
-                step => return Ok(Some(MigrationProgress::new(topic, &observed, &step))),
+                step => return Ok(Some(MigrationProgress::new(topic, &state, &step))),
             }
         }
     }

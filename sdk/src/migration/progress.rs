@@ -145,29 +145,29 @@ impl MigrationProgress {
     }
 
     /// Describes the observed state, and the blockers of `step`.
-    pub(super) fn new(topic: &TopicName, observed: &ObservedState, step: &Step) -> Self {
-        let record = observed.migration();
+    pub(super) fn new(topic: &TopicName, state: &ObservedState, step: &Step) -> Self {
+        let record = state.migration();
         let waits_for = match step {
             Step::Wait(blockers) | Step::Refused(blockers) => blockers.clone(),
             _ => Vec::new(),
         };
         Self {
             waits_for,
-            warnings: warnings(observed, record).unwrap_or_default(),
-            groups: groups(observed, record),
-            clients: clients(observed, record),
+            warnings: warnings(state, record).unwrap_or_default(),
+            groups: groups(state, record),
+            clients: clients(state, record),
             ..Self::of(topic, record)
         }
     }
 
     /// Describes the requested migration in place of the previous one, which the record holds until this one starts.
-    pub(super) fn before_start(self, request: &MigrationRequest, observed: &ObservedState) -> Self {
+    pub(super) fn before_start(self, request: &MigrationRequest, state: &ObservedState) -> Self {
         Self {
             mode: request.mode.clone(),
-            from: observed.topic.as_ref().map(|entry| entry.value.cluster.clone()),
+            from: state.topic.as_ref().map(|entry| entry.value.cluster.clone()),
             to: Some(request.to.clone()),
             waits_for: self.waits_for,
-            groups: groups(observed, None),
+            groups: groups(state, None),
             clients: self.clients,
             ..Self::of(&self.topic, None)
         }
@@ -196,42 +196,42 @@ impl MigrationProgress {
 }
 
 /// Returns the warnings of a running migration, or `None` if the brokers have not been queried.
-pub(super) fn warnings(observed: &ObservedState, record: Option<&Record>) -> Option<Vec<Warning>> {
+pub(super) fn warnings(state: &ObservedState, record: Option<&Record>) -> Option<Vec<Warning>> {
     let record = record.filter(|record| record.is_running())?;
     if record.is_downgraded() {
         return Some(vec![Warning::Downgraded]);
     }
-    observed.warnings_between(record.from.as_ref()?, record.to.as_ref()?)
+    state.warnings_between(record.from.as_ref()?, record.to.as_ref()?)
 }
 
-fn groups(observed: &ObservedState, record: Option<&Record>) -> Vec<GroupProgress> {
+fn groups(state: &ObservedState, record: Option<&Record>) -> Vec<GroupProgress> {
     let of = |(name, node): (&GroupName, &Versioned<zms_core::metadata::GroupMeta>)| GroupProgress {
         name: name.clone(),
         cluster: node.value.cluster.clone(),
-        behind: record.and_then(|record| behind(observed, record, name)),
-        was_skipped: observed.parts.get(name).and_then(migration::NodeState::content).is_some_and(
+        behind: record.and_then(|record| behind(state, record, name)),
+        was_skipped: state.parts.get(name).and_then(migration::NodeState::content).is_some_and(
             |group_record| {
                 record.is_some_and(|record| record.id == group_record.value.id)
                     && group_record.value.state == GroupState::Skipped
             },
         ),
         is_suspended: node.value.suspend,
-        members: observed.members.get(name).map_or(0, BTreeMap::len),
+        members: state.members.get(name).map_or(0, BTreeMap::len),
     };
-    observed.groups.iter().map(of).collect()
+    state.groups.iter().map(of).collect()
 }
 
 /// Returns the group's lag on the old cluster, if its committed offsets were queried.
-fn behind(observed: &ObservedState, record: &Record, group: &GroupName) -> Option<u64> {
+fn behind(state: &ObservedState, record: &Record, group: &GroupName) -> Option<u64> {
     let offsets =
-        observed.marks.content().map(|offsets| &offsets.value).filter(|offsets| offsets.id == record.id)?;
+        state.marks.content().map(|offsets| &offsets.value).filter(|offsets| offsets.id == record.id)?;
     let (cluster, offsets) = match record.phase {
         Phase::Drain => (record.from.as_ref()?, &offsets.drain_to),
         Phase::Closing => (record.tail.as_ref()?, &offsets.final_to),
         _ => return None,
     };
-    let asked = BrokerQuery::Committed { cluster: cluster.clone(), group: group.clone() };
-    let migration::BrokerResponse::Committed(commits) = observed.facts.get(&asked)? else { return None };
+    let asked = BrokerQuery::committed(cluster, group);
+    let migration::BrokerResponse::Committed(commits) = state.facts.get(&asked)? else { return None };
     let left = offsets.iter().enumerate().map(|(partition, mark)| {
         let position = commits.get(partition).and_then(Option::as_ref).map_or(0, |commit| commit.offset);
         u64::try_from(mark - position).unwrap_or_default()
@@ -239,13 +239,13 @@ fn behind(observed: &ObservedState, record: &Record, group: &GroupName) -> Optio
     Some(left.sum())
 }
 
-fn clients(observed: &ObservedState, record: Option<&Record>) -> Vec<ClientProgress> {
+fn clients(state: &ObservedState, record: Option<&Record>) -> Vec<ClientProgress> {
     let running = record.filter(|record| record.is_running());
-    let producers = observed
+    let producers = state
         .producers
         .iter()
         .map(|(node, client)| client_progress(node, client, running, ClientRole::Producer));
-    let members = observed.members.iter().flat_map(|(group, members)| {
+    let members = state.members.iter().flat_map(|(group, members)| {
         members
             .iter()
             .map(|(node, client)| client_progress(node, client, running, ClientRole::Member(group.clone())))

@@ -46,33 +46,33 @@ impl<'a> Reader<'a> {
 
     /// Reads the topic's state. The order of the reads matters.
     pub(super) async fn read(&self, topic: &TopicName) -> Result<ObservedState, RegistryError> {
-        let mut observed = ObservedState::default();
+        let mut state = ObservedState::default();
         let mut unreadable = BTreeMap::new();
-        observed.record = self.read_entry(path::migration(topic), Record::parse, &mut unreadable).await?;
-        observed.marks =
+        state.record = self.read_entry(path::migration(topic), Record::parse, &mut unreadable).await?;
+        state.marks =
             self.read_entry(path::migration_offsets(topic), CutoverOffsets::parse, &mut unreadable).await?;
-        observed.history =
+        state.history =
             self.read_entry(path::migration_history(topic), History::parse, &mut unreadable).await?;
         for group in self.groups_with_record(topic).await? {
             let path = path::migration_group(topic, &group);
             let group_record = self.read_entry(path, GroupRecord::parse, &mut unreadable).await?;
-            observed.parts.insert(group, group_record);
+            state.parts.insert(group, group_record);
         }
         let node = self.read_entry(path::topic(topic), TopicMeta::parse, &mut unreadable).await?;
-        observed.topic = node.content().cloned();
-        self.read_groups(topic, &mut observed, &mut unreadable).await?;
-        observed.unreadable = unreadable;
-        observed.producers = self.clients(&path::topic(topic)).await?;
-        for group in observed.groups.keys() {
-            observed.members.insert(group.clone(), self.clients(&path::group(group)).await?);
+        state.topic = node.content().cloned();
+        self.read_groups(topic, &mut state, &mut unreadable).await?;
+        state.unreadable = unreadable;
+        state.producers = self.clients(&path::topic(topic)).await?;
+        for group in state.groups.keys() {
+            state.members.insert(group.clone(), self.clients(&path::group(group)).await?);
         }
-        Ok(observed)
+        Ok(state)
     }
 
     async fn read_groups(
         &self,
         topic: &TopicName,
-        observed: &mut ObservedState,
+        state: &mut ObservedState,
         unreadable: &mut BTreeMap<String, String>,
     ) -> Result<(), RegistryError> {
         for binding in self.groups.read().await?.values() {
@@ -80,7 +80,7 @@ impl<'a> Reader<'a> {
                 Binding::To(group, of) if of == topic => {
                     let node = self.read_entry(path::group(group), GroupMeta::parse, unreadable).await?;
                     let node = node.content().filter(|node| node.value.topic == *topic);
-                    observed.groups.extend(node.map(|node| (group.clone(), node.clone())));
+                    state.groups.extend(node.map(|node| (group.clone(), node.clone())));
                 }
                 Binding::Unreadable { path, reason, topics } => {
                     // An unreadable group that belongs to other topics does not block this one.

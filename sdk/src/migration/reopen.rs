@@ -36,7 +36,7 @@ impl Migrator {
     /// # Errors
     /// [`MigrationError::Refused`] if the brokers or the topic's record cannot be read.
     pub async fn is_fenced(&self, topic: &TopicName, cluster: &ClusterName) -> Result<bool, MigrationError> {
-        let answer = self.required_answer(topic, BrokerQuery::Writes { cluster: cluster.clone() }).await?;
+        let answer = self.required_answer(topic, BrokerQuery::writes(cluster)).await?;
         Ok(!matches!(answer, BrokerResponse::Writes(WriteState::Open { .. })))
     }
 
@@ -53,10 +53,10 @@ impl Migrator {
     ) -> Result<ReopenOutcome, MigrationError> {
         let mut first_outcome = None;
         loop {
-            let observed = self.reader().read(topic).await?;
-            let Some(outcome) = self.remove_fence(topic, cluster, &observed).await? else { continue };
+            let state = self.reader().read(topic).await?;
+            let Some(outcome) = self.remove_fence(topic, cluster, &state).await? else { continue };
             let outcome = *first_outcome.get_or_insert(outcome);
-            let Some(write) = forget_fence(topic, cluster, &observed) else { return Ok(outcome) };
+            let Some(write) = forget_fence(topic, cluster, &state) else { return Ok(outcome) };
             match commit(&*self.shared.registry, write).await {
                 Ok(()) => return Ok(outcome),
                 Err(RegistryError::Conflict { .. }) => {}
@@ -65,14 +65,14 @@ impl Migrator {
         }
     }
 
-    /// Returns `None` if the record has changed since `observed` was read.
+    /// Returns `None` if the record has changed since `state` was read.
     async fn remove_fence(
         &self,
         topic: &TopicName,
         cluster: &ClusterName,
-        observed: &ObservedState,
+        state: &ObservedState,
     ) -> Result<Option<ReopenOutcome>, MigrationError> {
-        let record = observed.migration();
+        let record = state.migration();
         if let Some(record) = record.filter(|record| relies_on_fence(record, cluster)) {
             return Err(refused(Blocker::AnotherMove {
                 id: record.id.clone(),
@@ -82,25 +82,24 @@ impl Migrator {
         let failed = |reason: String| refused(Blocker::NotReopened { cluster: cluster.clone(), reason });
         let fence = record.and_then(|record| record.write_fence(cluster));
         let previous = record.and_then(|record| record.closed.previous.get(cluster));
-        let outcome =
-            match self.required_answer(topic, BrokerQuery::Topic { cluster: cluster.clone() }).await? {
-                BrokerResponse::Topic(Some(_)) if !self.is_fenced(topic, cluster).await? => {
-                    return Ok(Some(ReopenOutcome::AlreadyOpen));
+        let outcome = match self.required_answer(topic, BrokerQuery::topic(cluster)).await? {
+            BrokerResponse::Topic(Some(_)) if !self.is_fenced(topic, cluster).await? => {
+                return Ok(Some(ReopenOutcome::AlreadyOpen));
+            }
+            BrokerResponse::Topic(Some(metadata)) => match metadata.settings.get(ConfigFence::LIMIT) {
+                Some(limit) if previous.is_none() && limit != "0" => {
+                    return Err(failed(format!(
+                        "no migration has set its max.message.bytes={limit}; raise it with kafka-configs"
+                    )));
                 }
-                BrokerResponse::Topic(Some(metadata)) => match metadata.settings.get(ConfigFence::LIMIT) {
-                    Some(limit) if previous.is_none() && limit != "0" => {
-                        return Err(failed(format!(
-                            "no migration has set its max.message.bytes={limit}; raise it with kafka-configs"
-                        )));
-                    }
-                    _ => ReopenOutcome::Reopened,
-                },
-                _ if fence.is_some_and(|fence| fence.acl.is_some()) => ReopenOutcome::TopicMissing,
-                _ => return Ok(Some(ReopenOutcome::TopicMissing)),
-            };
+                _ => ReopenOutcome::Reopened,
+            },
+            _ if fence.is_some_and(|fence| fence.acl.is_some()) => ReopenOutcome::TopicMissing,
+            _ => return Ok(Some(ReopenOutcome::TopicMissing)),
+        };
         // Brokers have no compare-and-set, so the record's version is checked just before the request.
         let turn = self.shared.clusters.turn().await;
-        if !is_current(&*self.shared.registry, path::migration(topic), observed.record.version()).await? {
+        if !is_current(&*self.shared.registry, path::migration(topic), state.record.version()).await? {
             return Ok(None);
         }
         let open = BrokerAction::Open { cluster: cluster.clone(), previous: previous.cloned().flatten() };
@@ -116,11 +115,9 @@ impl Migrator {
         topic: &TopicName,
         query: BrokerQuery,
     ) -> Result<BrokerResponse, MigrationError> {
-        match self.shared.clusters.answer(topic, query).await {
-            (query, BrokerResponse::Unreadable(reason)) => {
-                Err(refused(Blocker::NoAnswer { fact: query, reason }))
-            }
-            (_, answer) => Ok(answer),
+        match self.shared.clusters.answer(topic, query.clone()).await {
+            BrokerResponse::Unreadable(reason) => Err(refused(Blocker::NoAnswer { fact: query, reason })),
+            answer => Ok(answer),
         }
     }
 }
@@ -139,13 +136,13 @@ fn relies_on_fence(record: &Record, cluster: &ClusterName) -> bool {
 }
 
 /// Returns `None` if the record has no fence for `cluster`.
-fn forget_fence(topic: &TopicName, cluster: &ClusterName, observed: &ObservedState) -> Option<Write> {
-    let stored = observed.current()?;
+fn forget_fence(topic: &TopicName, cluster: &ClusterName, state: &ObservedState) -> Option<Write> {
+    let stored = state.current()?;
     let mut record = stored.value.clone();
     record.forget_fence(cluster);
     let set = WriteOp::Set { path: path::migration(topic), data: record.encode(), version: stored.version };
     let write = Write { purpose: format!("reopen {topic} on {cluster}"), ops: vec![set] };
-    (record != stored.value).then(|| write.guarded(topic, observed))
+    (record != stored.value).then(|| write.guarded(topic, state))
 }
 
 fn refused(blocker: Blocker) -> MigrationError {

@@ -66,9 +66,9 @@ impl MigrationReport {
         self.rounds == 0 || !self.longest_hold.is_zero()
     }
 
-    pub(super) fn new(topic: &TopicName, ending: migration::TaskOutcome, observed: &ObservedState) -> Self {
-        let record = observed.migration();
-        let offsets = observed.marks.content().map(|offsets| &offsets.value);
+    pub(super) fn new(topic: &TopicName, ending: migration::TaskOutcome, state: &ObservedState) -> Self {
+        let record = state.migration();
+        let offsets = state.marks.content().map(|offsets| &offsets.value);
         let offsets = offsets.filter(|offsets| record.is_some_and(|record| record.id == offsets.id));
         Self {
             topic: topic.clone(),
@@ -80,7 +80,7 @@ impl MigrationReport {
             took: Duration::ZERO,
             followed: Vec::new(),
             stragglers: offsets.map_or(0, stragglers),
-            skipped: record.map(|record| skipped(observed, record)).unwrap_or_default(),
+            skipped: record.map(|record| skipped(state, record)).unwrap_or_default(),
             ending: match ending {
                 migration::TaskOutcome::Moved { to, .. } => MigrationOutcome::Moved(to),
                 migration::TaskOutcome::Aborted { conflict, .. } => {
@@ -97,11 +97,9 @@ fn stragglers(offsets: &CutoverOffsets) -> u64 {
     late.filter_map(|late| u64::try_from(late).ok()).sum()
 }
 
-fn skipped(observed: &ObservedState, record: &Record) -> Vec<GroupName> {
-    let group_records = observed
-        .parts
-        .iter()
-        .filter_map(|(group, group_record)| Some((group, &group_record.content()?.value)));
+fn skipped(state: &ObservedState, record: &Record) -> Vec<GroupName> {
+    let group_records =
+        state.parts.iter().filter_map(|(group, group_record)| Some((group, &group_record.content()?.value)));
     let skipped = group_records.filter(|(_, group_record)| {
         group_record.id == record.id && group_record.state == GroupState::Skipped
     });

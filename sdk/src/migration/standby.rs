@@ -29,19 +29,19 @@ pub(super) struct Standbys {
 }
 
 impl Standbys {
-    /// Tries once to join each Java group that has not switched. Returns `true` if it did, so that `observed`
+    /// Tries once to join each Java group that has not switched. Returns `true` if it did, so that `state`
     /// is outdated.
     pub(super) async fn join(
         &mut self,
         clusters: &Clusters,
         topic: &TopicName,
-        observed: &ObservedState,
+        state: &ObservedState,
     ) -> bool {
-        let Some(target) = observed.migration().and_then(|record| record.to.as_ref()) else {
+        let Some(target) = state.migration().and_then(|record| record.to.as_ref()) else {
             return false;
         };
         let groups: Vec<_> =
-            waiting_java_groups(observed).filter(|group| self.attempted.insert((*group).clone())).collect();
+            waiting_java_groups(state).filter(|group| self.attempted.insert((*group).clone())).collect();
         let members = join_all(groups.iter().map(|&group| async move {
             clusters.turn().await.join_standby(target, topic.clone(), group.clone()).await
         }));
@@ -73,12 +73,11 @@ impl Standbys {
     }
 
     /// Leaves the groups that have gained an SDK consumer, and all groups after the idle timeout.
-    pub(super) fn expire(&mut self, observed: &ObservedState) {
+    pub(super) fn expire(&mut self, state: &ObservedState) {
         self.members.retain(|group, _| {
-            observed.members.get(group).is_some_and(|clients| clients.values().all(Option::is_none))
+            state.members.get(group).is_some_and(|clients| clients.values().all(Option::is_none))
         });
-        if self.members.is_empty() || observed.migration().is_some_and(|record| record.phase == Phase::Drain)
-        {
+        if self.members.is_empty() || state.migration().is_some_and(|record| record.phase == Phase::Drain) {
             self.idle_since = None;
         } else if self.idle_since.get_or_insert_with(Instant::now).elapsed() >= IDLE_TIMEOUT {
             self.members.clear();
@@ -92,8 +91,8 @@ impl Standbys {
 }
 
 /// The Java groups that are still on the migration's source.
-pub(super) fn waiting_java_groups(observed: &ObservedState) -> impl Iterator<Item = &GroupName> {
-    let source = observed.migration().and_then(|record| record.from.as_ref());
-    let on_source = observed.groups.iter().filter(move |(_, entry)| Some(&entry.value.cluster) == source);
-    on_source.map(|(group, _)| group).filter(|group| observed.is_java_group(group))
+pub(super) fn waiting_java_groups(state: &ObservedState) -> impl Iterator<Item = &GroupName> {
+    let source = state.migration().and_then(|record| record.from.as_ref());
+    let on_source = state.groups.iter().filter(move |(_, entry)| Some(&entry.value.cluster) == source);
+    on_source.map(|(group, _)| group).filter(|group| state.is_java_group(group))
 }

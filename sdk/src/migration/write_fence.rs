@@ -111,7 +111,7 @@ impl Clusters {
         &self,
         topic: &TopicName,
         query: FenceQuery,
-        observed: &ObservedState,
+        state: &ObservedState,
     ) -> Result<Option<FenceResponse>, EngineError> {
         let (name, cluster) = (topic.clone(), query.cluster.clone());
         let support =
@@ -123,14 +123,14 @@ impl Clusters {
             Ok::<_, EngineError>(node.map(|node| node.changed))
         };
         // A Java client never writes to its registration, so the node's last change is its creation.
-        for name in java_producers(observed) {
+        for name in java_producers(state) {
             let created = changed(format!("{}/{name}", path::topic(topic))).await?;
             response.java_producers.extend(created.map(|created| (name.to_owned(), created)));
         }
         if !response.java_producers.is_empty() {
             response.topic_changed = changed(path::topic(topic)).await?.unwrap_or_default();
             // ZMS's console may have rewritten the entry since the cutover.
-            if observed.marks.content().is_some_and(|offsets| !offsets.value.drain_to.is_empty())
+            if state.marks.content().is_some_and(|offsets| !offsets.value.drain_to.is_empty())
                 && let Some(offsets_changed) = changed(path::migration_offsets(topic)).await?
             {
                 response.topic_changed = response.topic_changed.min(offsets_changed);
@@ -141,6 +141,6 @@ impl Clusters {
 }
 
 /// The registrations of the topic's Java producers.
-pub(super) fn java_producers(observed: &ObservedState) -> Vec<&str> {
-    observed.producers.iter().filter(|(_, data)| data.is_none()).map(|(name, _)| name.as_str()).collect()
+pub(super) fn java_producers(state: &ObservedState) -> Vec<&str> {
+    state.producers.iter().filter(|(_, data)| data.is_none()).map(|(name, _)| name.as_str()).collect()
 }

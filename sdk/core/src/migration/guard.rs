@@ -31,11 +31,11 @@ impl Record {
 
 impl Write {
     /// Adds the operation that brings the guard node in line with the record that this write stores.
-    /// `observed` is the state that the write was decided on.
+    /// `state` is the state that the write was decided on.
     #[must_use]
-    pub fn guarded(mut self, topic: &TopicName, observed: &ObservedState) -> Self {
+    pub fn guarded(mut self, topic: &TopicName, state: &ObservedState) -> Self {
         let (Some(record), Ok(name)) = (self.stored_record(topic), GroupName::new(NAME)) else { return self };
-        let node = observed.parts.get(&name).unwrap_or(&NodeState::Missing);
+        let node = state.parts.get(&name).unwrap_or(&NodeState::Missing);
         let is_needed = record.needs_guard();
         if is_needed != node.content().is_some() {
             let path = path::migration_group(topic, &name);

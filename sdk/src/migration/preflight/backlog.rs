@@ -30,22 +30,22 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let scan = context.source_groups().await;
     let readers = scan.groups.iter().filter(|(name, group)| {
         let is_sdk = owner(context, name).is_some() || group.has_commit_by(topic, Committer::Sdk);
-        let is_registered = context.observed.groups.keys().any(|registered| registered.as_str() == *name);
+        let is_registered = context.state.groups.keys().any(|registered| registered.as_str() == *name);
         group.is_simple && group.offsets.contains_key(topic) && is_sdk && !is_registered
     });
     let readers: Vec<_> = readers.map(|(name, _)| reader(context, name, &ends)).collect();
-    let groups = context.observed.groups.keys().map(|group| never_started(context, group));
+    let groups = context.state.groups.keys().map(|group| never_started(context, group));
     let (groups, readers) = join(join_all(groups), join_all(readers)).await;
     groups.into_iter().chain(readers).flatten().collect()
 }
 
 /// The coordinator goes by the registry's `latest`, but a consumer that has never run may start elsewhere.
 async fn never_started(context: &Context<'_>, group: &GroupName) -> Option<Check> {
-    let (source, entry) = (context.source, &context.observed.groups.get(group)?.value);
-    if entry.consume_from != ConsumeFrom::Latest || entry.broadcast || is_running(context, group) {
+    let (source, entry) = (context.source, &context.state.groups.get(group)?.value);
+    if entry.consume_from != ConsumeFrom::Latest || entry.broadcast || context.is_running(group) {
         return None;
     }
-    let commits = context.ask(BrokerQuery::Committed { cluster: source.clone(), group: group.clone() }).await;
+    let commits = context.ask(BrokerQuery::committed(source, group)).await;
     let detail = format!(
         "group {group} has no offsets and starts at latest, so it will not receive the records on {source}"
     );
@@ -61,7 +61,7 @@ async fn reader(context: &Context<'_>, name: &str, ends: &[PartitionEnds]) -> Op
     let remedy = format!("run it during the migration, or delete group {name} on {source} if it is obsolete");
     Some(match has_unread(context, name, ends).await {
         Ok(false) => return None,
-        Ok(true) if owner(context, name).is_some_and(|group| !is_running(context, group)) => {
+        Ok(true) if owner(context, name).is_some_and(|group| !context.is_running(group)) => {
             let detail = format!(
                 "the broadcast instance {name} is stopped, and would never receive its unread records on {source}"
             );
@@ -99,9 +99,5 @@ async fn has_unread(context: &Context<'_>, name: &str, ends: &[PartitionEnds]) -
 }
 
 fn owner<'a>(context: &Context<'a>, name: &str) -> Option<&'a GroupName> {
-    context.observed.groups.keys().find(|group| owners(name).any(|owner| owner == group.as_str()))
-}
-
-fn is_running(context: &Context<'_>, group: &GroupName) -> bool {
-    context.observed.members.get(group).is_some_and(|members| !members.is_empty())
+    context.state.groups.keys().find(|group| owners(name).any(|owner| owner == group.as_str()))
 }

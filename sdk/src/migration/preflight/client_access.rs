@@ -36,7 +36,7 @@ struct Target<'a> {
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let cluster = context.target;
-    let access = context.ask(BrokerQuery::Access { cluster: cluster.clone() }).await;
+    let access = context.ask(BrokerQuery::access(cluster)).await;
     let acls = match &access {
         BrokerResponse::Access(TopicAccess::Unchecked) => {
             return vec![Check::pass(NAME, format!("{cluster} does not enforce ACLs"))];
@@ -46,7 +46,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     };
     let principal = context.inspect(cluster, |brokers, _, _| Ok(brokers.shared_principal())).await;
     let target = Target { context, principal: principal.ok().flatten(), acls };
-    let groups = join_all(context.observed.groups.keys().map(|group| target.consumers(group)));
+    let groups = join_all(context.state.groups.keys().map(|group| target.consumers(group)));
     let (producers, consumers) = join(target.producers(), groups).await;
     // The coordinator reports a refused listing once, which explains every unknown result here.
     let is_reported = matches!(access, BrokerResponse::Unreadable(_)) && !context.is_forced();
@@ -63,14 +63,14 @@ impl Target<'_> {
             (Some(principal), Some(false)) if self.may_write(context.source).await != Some(false) => {
                 Verdict::Denied(format!("it is denied to {principal}"))
             }
-            _ => by_acls(self.acls, AclOperation::Write, !context.observed.producers.is_empty()),
+            _ => by_acls(self.acls, AclOperation::Write, !context.state.producers.is_empty()),
         };
         self.result("producers", &format!("Write on topic {}", context.topic), verdict)
     }
 
     /// Returns `true` if the target has an ACL fence, which the migration will remove and `acls` already omits.
     fn is_fenced(&self) -> bool {
-        let record = self.context.observed.current();
+        let record = self.context.state.current();
         record
             .and_then(|record| record.value.write_fence(self.context.target))
             .is_some_and(|fence| fence.acl.is_some())
@@ -141,7 +141,7 @@ impl Target<'_> {
                 )];
             }
         }
-        let is_running = context.observed.members.get(group).is_some_and(|members| !members.is_empty());
+        let is_running = context.is_running(group);
         let mut checks =
             vec![self.result("consumers", &on_topic, by_acls(self.acls, AclOperation::Read, is_running))];
         if joins {

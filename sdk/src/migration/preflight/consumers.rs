@@ -47,7 +47,7 @@ async fn unregistered(context: &Context<'_>) -> Vec<Check> {
     let registered = context.shared.groups.read().await.unwrap_or_default();
     let candidates = scan.groups.iter().filter(|(name, group)| {
         let uses_topic = group.offsets.contains_key(topic) || !group.members_on(topic).is_empty();
-        let is_bound = context.observed.groups.keys().any(|bound| bound.as_str() == *name);
+        let is_bound = context.state.groups.keys().any(|bound| bound.as_str() == *name);
         !is_bound && (uses_topic || (is_forming(group) && !registered.contains_key(*name)))
     });
     let names: Vec<&String> = candidates.map(|(name, _)| name).collect();
@@ -84,7 +84,7 @@ async fn check_group(context: &Context<'_>, name: &str) -> Option<Check> {
     }
     let offsets = group.offsets.get(topic)?;
     let is_foreign = group.has_commit_by(topic, Committer::Other);
-    let is_instance = owners(name).any(|owner| context.observed.groups.keys().any(|it| it.as_str() == owner));
+    let is_instance = owners(name).any(|owner| context.state.groups.keys().any(|it| it.as_str() == owner));
     if group.is_simple && !is_foreign && (is_instance || group.has_commit_by(topic, Committer::Sdk)) {
         // Broadcast instances and standalone readers follow the migration.
         return None;

@@ -31,7 +31,7 @@ pub(super) struct Context<'a> {
     pub(super) target: &'a ClusterName,
     pub(super) options: &'a MigrationOptions,
     /// The registry's state, and the broker responses that the coordinator requested.
-    pub(super) observed: &'a ObservedState,
+    pub(super) state: &'a ObservedState,
     pub(super) clusters: &'a Clusters,
     /// Set by the check `write-fence`.
     pub(super) fence: std::sync::OnceLock<FenceKind>,
@@ -60,15 +60,20 @@ impl Context<'_> {
 
     /// Returns the topic's description on `cluster`, or `None` if it does not exist there or was not read.
     pub(super) fn topic_on(&self, cluster: &ClusterName) -> Option<&TopicFacts> {
-        self.observed.known_topic(cluster)
+        self.state.known_topic(cluster)
     }
 
     /// Returns `true` if the group's entry, or each of its registrations, says that every instance handles every record.
     pub(super) fn is_broadcast(&self, group: &GroupName) -> bool {
-        let members = self.observed.members.get(group).filter(|members| !members.is_empty());
-        self.observed.groups.get(group).is_some_and(|entry| entry.value.broadcast)
+        let members = self.state.members.get(group).filter(|members| !members.is_empty());
+        self.state.groups.get(group).is_some_and(|entry| entry.value.broadcast)
             || members
                 .is_some_and(|members| members.values().all(|it| it.as_ref().is_some_and(|it| it.broadcast)))
+    }
+
+    /// Returns `true` if the group has registered consumers.
+    pub(super) fn is_running(&self, group: &GroupName) -> bool {
+        self.state.members.get(group).is_some_and(|members| !members.is_empty())
     }
 
     /// Reads the current registrations under `parent`, or returns `None` if the registry does not respond.
@@ -107,7 +112,7 @@ impl Context<'_> {
 
     /// Reads the current offsets of every partition.
     pub(super) async fn ends(&self, cluster: &ClusterName) -> Result<Vec<PartitionEnds>, String> {
-        match self.clusters.answer(self.topic, BrokerQuery::Ends { cluster: cluster.clone() }).await.1 {
+        match self.clusters.answer(self.topic, BrokerQuery::ends(cluster)).await {
             BrokerResponse::Ends(ends) => Ok(ends),
             BrokerResponse::Unreadable(reason) => Err(reason),
             other => Err(format!("unexpected response: {other:?}")),
@@ -126,9 +131,9 @@ impl Context<'_> {
 
     /// Queries the brokers, unless the coordinator already has the response.
     pub(super) async fn ask(&self, query: BrokerQuery) -> BrokerResponse {
-        match self.observed.facts.get(&query) {
+        match self.state.facts.get(&query) {
             Some(answer) => answer.clone(),
-            None => self.clusters.answer(self.topic, query).await.1,
+            None => self.clusters.answer(self.topic, query).await,
         }
     }
 }

@@ -87,7 +87,7 @@ async fn source_fence(context: &Context<'_>) -> Vec<Check> {
     let prefers_acl = options.mode == Mode::Strict
         && support.config.is_ok()
         && support.acl.is_ok()
-        && !java_producers(context.observed).is_empty();
+        && !java_producers(context.state).is_empty();
     let fence = match support.choose(options.fence.or(prefers_acl.then_some(FenceKind::Acl))) {
         Ok(fence) => fence,
         Err(reason) => {
@@ -160,10 +160,10 @@ fn chosen(context: &Context<'_>, support: &FenceSupport, fence: &WriteFence) -> 
             if context.options.mode == Mode::Strict {
                 let detail = format!("strict mode needs a write fence on {source}: {no_config}{no_acl}");
                 let legacy = if context
-                    .observed
+                    .state
                     .producers
                     .values()
-                    .chain(context.observed.members.values().flat_map(|group| group.values()))
+                    .chain(context.state.members.values().flat_map(|group| group.values()))
                     .any(Option::is_none)
                 {
                     " --legacy"
@@ -192,7 +192,7 @@ fn chosen(context: &Context<'_>, support: &FenceSupport, fence: &WriteFence) -> 
 /// Checks that a fenced target can be reopened.
 async fn target_fence(context: &Context<'_>) -> Option<Check> {
     let Context { topic, target, .. } = context;
-    let record = context.observed.migration();
+    let record = context.state.migration();
     let recorded = record.and_then(|record| record.write_fence(target));
     let limit = context.topic_on(target).and_then(|metadata| metadata.settings.get(ConfigFence::LIMIT));
     // A fence's ACLs outlive a deleted topic.
@@ -205,7 +205,7 @@ async fn target_fence(context: &Context<'_>) -> Option<Check> {
         );
         Check::block(FENCE, format!("cannot reopen the topic on {target}: {reason}"), remedy)
     };
-    match context.ask(BrokerQuery::Writes { cluster: (*target).clone() }).await {
+    match context.ask(BrokerQuery::writes(target)).await {
         BrokerResponse::Writes(WriteState::Closed | WriteState::Changing) => {}
         BrokerResponse::Unreadable(reason) => return Some(block(reason)),
         _ => return None,

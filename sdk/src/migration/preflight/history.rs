@@ -38,7 +38,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         Ok(retained) => retained,
         Err(reason) => return vec![Check::block(NAME, reason, doctor(source))],
     };
-    let old = context.observed.too_old_to_copy(&context.options.mode).into_iter();
+    let old = context.state.too_old_to_copy(&context.options.mode).into_iter();
     let mut checks: Vec<_> =
         old.map(|client| Check::block(NAME, client.to_string(), "update or stop that client")).collect();
     checks.extend(existing_target(context).await);
@@ -80,7 +80,7 @@ async fn without_copy(context: &Context<'_>) -> Check {
 }
 
 async fn aborted_copy(context: &Context<'_>) -> Option<Check> {
-    let last = context.observed.migration()?;
+    let last = context.state.migration()?;
     last.history_copy().filter(|_| last.was_aborted(&last.id) && last.to.as_ref() == Some(context.target))?;
     context.topic_on(context.target)?;
     retained(context, context.target).await.ok().filter(|count| *count > 0)?;
@@ -97,7 +97,7 @@ async fn existing_target(context: &Context<'_>) -> Vec<Check> {
     let closed = Check::block(NAME, format!("the topic is closed for writes on {target}"), remedy);
     let Some((original, existing)) = context.topic_on(source).zip(context.topic_on(target)) else {
         // An ACL fence outlives its topic.
-        let fence = context.observed.migration().and_then(|record| record.write_fence(target));
+        let fence = context.state.migration().and_then(|record| record.write_fence(target));
         return fence.filter(|fence| fence.acl.is_some()).map(|_| closed).into_iter().collect();
     };
     let mut checks = Vec::new();
@@ -118,7 +118,7 @@ async fn existing_target(context: &Context<'_>) -> Vec<Check> {
     }
     if checks.is_empty()
         && matches!(
-            context.ask(BrokerQuery::Writes { cluster: target.clone() }).await,
+            context.ask(BrokerQuery::writes(target)).await,
             BrokerResponse::Writes(WriteState::Closed | WriteState::Changing)
         )
     {
@@ -180,20 +180,19 @@ async fn target_rights(context: &Context<'_>) -> Vec<Check> {
         Ok(ReadAccess::TopicDenied) => denied(format!("Read on topic {topic}")),
         Err(_) => unknown(format!("Read on group {group} and topic {topic}")),
     };
-    let write = if context.ask(BrokerQuery::Access { cluster: target.clone() }).await
-        == BrokerResponse::Access(TopicAccess::Unchecked)
-    {
-        None
-    } else {
-        // Brokers report rights only on existing topics.
-        match context.inspect(target, |brokers, topic, timeout| brokers.may_write(topic, timeout)).await {
-            Ok(Some(true)) => None,
-            Ok(Some(false)) if context.topic_on(target).is_some() => {
-                denied(format!("Write on topic {topic}"))
+    let write =
+        if context.ask(BrokerQuery::access(target)).await == BrokerResponse::Access(TopicAccess::Unchecked) {
+            None
+        } else {
+            // Brokers report rights only on existing topics.
+            match context.inspect(target, |brokers, topic, timeout| brokers.may_write(topic, timeout)).await {
+                Ok(Some(true)) => None,
+                Ok(Some(false)) if context.topic_on(target).is_some() => {
+                    denied(format!("Write on topic {topic}"))
+                }
+                _ => unknown(format!("Write on topic {topic}")),
             }
-            _ => unknown(format!("Write on topic {topic}")),
-        }
-    };
+        };
     read.into_iter().chain(write).collect()
 }
 

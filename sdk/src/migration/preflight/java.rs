@@ -20,7 +20,7 @@ const GROUPS: &str = "java-groups";
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let mut checks = Vec::from_iter(producers(context));
-    for (group, members) in &context.observed.members {
+    for (group, members) in &context.state.members {
         if members.values().any(Option::is_none) {
             checks.push(consumers(context, group).await);
             checks.extend(dead_consumers(context, group).await);
@@ -31,7 +31,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 
 fn producers(context: &Context<'_>) -> Option<Check> {
     let names =
-        java_producers(context.observed).into_iter().map(|node| describe(&RegistrationName::parse(node)));
+        java_producers(context.state).into_iter().map(|node| describe(&RegistrationName::parse(node)));
     let names = Some(first_few(names)).filter(|names| !names.is_empty())?;
     let (source, retry) = (context.source, "make sure that these services retry failed sends");
     let ordered = "use --mode ordered --legacy, which fences only after the cutover";
@@ -79,7 +79,7 @@ async fn consumers(context: &Context<'_>, group: &GroupName) -> Check {
             format!("once they have: zmsctl migrate skip-group {topic} {}", shell_quoted(group)),
         );
     }
-    if !context.observed.is_java_group(group) {
+    if !context.state.is_java_group(group) {
         let detail = format!(
             "group {group} switches with its SDK consumers; its Java consumers restart without a final commit, so their \
              last records can be handled twice"
@@ -125,7 +125,7 @@ async fn dead_consumers(context: &Context<'_>, group: &GroupName) -> Option<Chec
             partitions: Vec::new(),
         })
         .collect();
-    let registered: Vec<_> = context.observed.members.get(group)?.keys().map(String::as_str).collect();
+    let registered: Vec<_> = context.state.members.get(group)?.keys().map(String::as_str).collect();
     let absent = absent_consumers(&registered, &members)?;
     let detail = format!(
         "group {group} has registered consumers that are not members on {source}; the migration cannot succeed without them"

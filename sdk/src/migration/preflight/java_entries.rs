@@ -21,7 +21,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     check_entries(
         context.shared,
         context.topic,
-        context.observed,
+        context.state,
         context.target,
         context.options.accepts_legacy,
     )
@@ -32,9 +32,9 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 pub(in crate::migration) async fn recheck_java_entries(
     shared: &Shared,
     topic: &TopicName,
-    observed: &ObservedState,
+    state: &ObservedState,
 ) -> Result<(), MigrationError> {
-    let Some(record) = observed.migration() else { return Ok(()) };
+    let Some(record) = state.migration() else { return Ok(()) };
     let (Phase::Prepare, Some(target)) = (&record.phase, &record.to) else { return Ok(()) };
     // Version 0.1.0 has no flags for accepting a risk.
     let is_unaccepted = |risk| record.had_preflight() && !record.accepts(risk);
@@ -47,7 +47,7 @@ pub(in crate::migration) async fn recheck_java_entries(
         );
         Blocker::Check(Box::new(Check::block(check.name, check.detail, remedy)))
     };
-    let checks = check_entries(shared, topic, observed, target, record.legacy).await;
+    let checks = check_entries(shared, topic, state, target, record.legacy).await;
     let blocks: Vec<_> = checks.into_iter().filter(is_blocking).map(block).collect();
     if blocks.is_empty() { Ok(()) } else { Err(MigrationError::Refused(blocks)) }
 }
@@ -55,12 +55,12 @@ pub(in crate::migration) async fn recheck_java_entries(
 async fn check_entries(
     shared: &Shared,
     topic: &TopicName,
-    observed: &ObservedState,
+    state: &ObservedState,
     target: &ClusterName,
     assume_java: bool,
 ) -> Vec<Check> {
-    let topic = observed.topic.iter().map(|entry| JavaRoute::topic(topic, &entry.value));
-    let groups = observed.groups.iter().map(|(name, entry)| JavaRoute::group(name, &entry.value));
+    let topic = state.topic.iter().map(|entry| JavaRoute::topic(topic, &entry.value));
+    let groups = state.groups.iter().map(|(name, entry)| JavaRoute::group(name, &entry.value));
     let routes: Vec<_> = topic.chain(groups).filter(|route| !route.is_json()).collect();
     let (admin, targets) = (Admin::new(Arc::clone(&shared.registry)), [target]);
     let results = routes.iter().map(|route| admin.check_java_restart(route, &targets, assume_java));

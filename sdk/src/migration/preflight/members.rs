@@ -25,7 +25,7 @@ use crate::{
 const SESSION_EXPIRY: Duration = Duration::from_secs(50);
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
-    let checks = join_all(context.observed.groups.keys().map(|group| check_group(context, group))).await;
+    let checks = join_all(context.state.groups.keys().map(|group| check_group(context, group))).await;
     checks.into_iter().flatten().collect()
 }
 
@@ -42,7 +42,7 @@ async fn check_group(context: &Context<'_>, name: &GroupName) -> Option<Check> {
         };
         // Read after the brokers, so that a member that has just started is registered.
         let registrations = context.registrations(&path::group(name)).await;
-        let registrations = registrations.or_else(|| context.observed.members.get(name).cloned());
+        let registrations = registrations.or_else(|| context.state.members.get(name).cloned());
         let unexplained = unexplained(&group, topic, &registrations.unwrap_or_default());
         if unexplained.is_empty() {
             return None;

@@ -101,29 +101,29 @@ pub(super) async fn run(
     topic: &TopicName,
     options: &MigrationOptions,
     coordinator: &Coordinator,
-    mut observed: ObservedState,
+    mut state: ObservedState,
     batch: &DrainCache,
 ) -> Preflight {
     let mut survey = loop {
-        let survey = coordinator.survey(shared.now(), &observed);
+        let survey = coordinator.survey(shared.now(), &state);
         if survey.look.is_empty() {
             break survey;
         }
-        observed.facts.extend(shared.clusters.ask(topic, survey.look).await);
+        state.facts.extend(shared.clusters.ask(topic, survey.look).await);
     };
     for refusal in &mut survey.refusals {
         plan::name_missing_right(topic, refusal);
     }
     let is_checkable = !survey.refusals.iter().any(plan::prevents_checks);
     let mut preflight = Preflight { checks: plan::results(topic, &survey), survey, fence: None };
-    let Some(entry) = observed.topic.as_ref().filter(|_| is_checkable) else { return preflight };
+    let Some(entry) = state.topic.as_ref().filter(|_| is_checkable) else { return preflight };
     let (source, target) = (&entry.value.cluster, &options.to);
     let context = Context {
         topic,
         source,
         target,
         options,
-        observed: &observed,
+        state: &state,
         clusters: &shared.clusters,
         fence: std::sync::OnceLock::new(),
         shared,
@@ -165,9 +165,9 @@ impl PreflightGate {
         shared: &Shared,
         topic: &TopicName,
         coordinator: &Coordinator,
-        observed: ObservedState,
+        state: ObservedState,
     ) -> Result<Option<FenceKind>, MigrationError> {
-        let preflight = run(shared, topic, &self.options, coordinator, observed, &self.batch).await;
+        let preflight = run(shared, topic, &self.options, coordinator, state, &self.batch).await;
         let (refusals, fence) = (preflight.survey.refusals.clone(), preflight.fence);
         self.results.send_replace(Some(preflight));
         if refusals.is_empty() { Ok(fence) } else { Err(MigrationError::Refused(refusals)) }

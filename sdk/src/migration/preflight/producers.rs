@@ -75,19 +75,19 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 /// ZMS's Java producer does not register again after a session expiry, and only at its next send after a route change.
 fn may_have_java_producers(context: &Context<'_>) -> bool {
     // A new entry has version 1 if it was created empty and then filled: by ZMS's console, or on ZooKeeper 3.4.
-    let has_changed = context.observed.topic.as_ref().is_some_and(|entry| entry.version > 1);
+    let has_changed = context.state.topic.as_ref().is_some_and(|entry| entry.version > 1);
     context.options.accepts_legacy
         || (context.options.mode == Mode::Strict && has_changed && has_zms_format(context))
 }
 
 fn has_zms_format(context: &Context<'_>) -> bool {
-    context.observed.topic.as_ref().is_some_and(|entry| entry.value.format() == Format::Properties)
+    context.state.topic.as_ref().is_some_and(|entry| entry.value.format() == Format::Properties)
 }
 
 /// Watches the log end offsets until they advance or the last record is older than [`SILENCE`].
 async fn observe(context: &Context<'_>) -> Result<Activity, String> {
     let has_recent = !context.written_within(RECENT).await?.is_empty();
-    if !context.observed.producers.is_empty() {
+    if !context.state.producers.is_empty() {
         return Ok(if has_recent { Activity::Registered } else { Activity::None });
     }
     let before = context.ends(context.source).await?;

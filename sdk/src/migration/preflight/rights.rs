@@ -15,7 +15,7 @@ use crate::{
 const NAME: &str = "rights";
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
-    let groups = join_all(context.observed.groups.keys().map(|group| check_group(context, group)));
+    let groups = join_all(context.state.groups.keys().map(|group| check_group(context, group)));
     let ((configs, read), groups) = join(join(target_configs(context), source_read(context)), groups).await;
     let mut checks: Vec<_> = configs.into_iter().chain(read).chain(groups.into_iter().flatten()).collect();
     if checks.is_empty() {
@@ -53,8 +53,7 @@ async fn target_configs(context: &Context<'_>) -> Option<Check> {
 /// The coordinator reads the source only when a group without SDK members stops short of the log end offset.
 async fn source_read(context: &Context<'_>) -> Option<Check> {
     let (topic, source) = (context.topic, context.source);
-    if context.is_forced() || !context.observed.groups.keys().any(|group| coordinator_commits(context, group))
-    {
+    if context.is_forced() || !context.state.groups.keys().any(|group| coordinator_commits(context, group)) {
         return None;
     }
     let probe = async {
@@ -115,14 +114,14 @@ async fn check_group(context: &Context<'_>, group: &GroupName) -> Vec<Check> {
 
 /// Returns `true` if the group has no SDK member to commit its start offsets on the target.
 fn coordinator_commits(context: &Context<'_>, group: &GroupName) -> bool {
-    let mut members = context.observed.members.get(group).into_iter().flat_map(|it| it.values().flatten());
+    let mut members = context.state.members.get(group).into_iter().flat_map(|it| it.values().flatten());
     !context.is_broadcast(group)
         && !members.any(zms_core::migration::registration::RegistrationData::takes_part)
 }
 
 async fn has_start_offsets(context: &Context<'_>, group: &GroupName) -> bool {
-    let query = BrokerQuery::Committed { cluster: context.target.clone(), group: group.clone() };
-    let record = context.observed.migration();
+    let query = BrokerQuery::committed(context.target, group);
+    let record = context.state.migration();
     let is_valid = |commit: &Commit| {
         !commit.tag.as_ref().zip(record).is_some_and(|(tag, record)| record.was_aborted(tag.as_str()))
     };

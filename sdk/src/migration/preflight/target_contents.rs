@@ -41,8 +41,7 @@ async fn check(context: &Context<'_>) -> Result<Vec<Check>, String> {
         );
         checks.push(Check::warn(NAME, detail, "end the transaction, or wait for its timeout"));
     }
-    let groups =
-        join_all(context.observed.groups.keys().map(|group| check_group(context, group, &ends))).await;
+    let groups = join_all(context.state.groups.keys().map(|group| check_group(context, group, &ends))).await;
     checks.extend(groups.into_iter().flatten());
     if checks.is_empty() {
         checks.push(Check::pass(

@@ -41,7 +41,7 @@ pub(super) struct TargetTopic<'a> {
     pub(super) topic: &'a TopicName,
     pub(super) source: &'a ClusterName,
     pub(super) target: &'a ClusterName,
-    pub(super) observed: &'a ObservedState,
+    pub(super) state: &'a ObservedState,
 }
 
 /// A topic that the target's controller has validated, and how it compares with the source.
@@ -55,15 +55,15 @@ pub(super) async fn create_for(
     step: &Step,
     clusters: &Clusters,
     topic: &TopicName,
-    observed: &ObservedState,
+    state: &ObservedState,
     options: Option<&MigrationOptions>,
 ) -> Result<bool, MigrationError> {
     let Step::Broker { action: BrokerAction::CreateTopic { cluster: target, partitions, .. }, .. } = step
     else {
         return Ok(false);
     };
-    let (Some(entry), Some(options)) = (&observed.topic, options) else { return Ok(false) };
-    TargetTopic { clusters, topic, source: &entry.value.cluster, target, observed }
+    let (Some(entry), Some(options)) = (&state.topic, options) else { return Ok(false) };
+    TargetTopic { clusters, topic, source: &entry.value.cluster, target, state }
         .create(*partitions, options)
         .await
 }
@@ -128,8 +128,7 @@ impl TargetTopic<'_> {
     }
 
     async fn is_known_to_leaders(&self) -> bool {
-        let (_, answer) =
-            self.clusters.answer(self.topic, BrokerQuery::Writes { cluster: self.target.clone() }).await;
+        let answer = self.clusters.answer(self.topic, BrokerQuery::writes(self.target)).await;
         matches!(answer, BrokerResponse::Writes(_))
     }
 
@@ -189,7 +188,7 @@ impl TargetTopic<'_> {
             )
         })?;
         if let Some(config) = config.as_mut().filter(|config| is_fence_config(&config.settings)) {
-            let record = self.observed.migration();
+            let record = self.state.migration();
             remove_fence(config, record, cluster, &self.defaults(cluster).await.settings);
         }
         Ok(config)

@@ -12,14 +12,14 @@ use crate::migration::{clusters::Clusters, error::MigrationError};
 pub(in crate::migration) async fn recheck(
     clusters: &Clusters,
     topic: &TopicName,
-    observed: &ObservedState,
+    state: &ObservedState,
 ) -> Result<(), MigrationError> {
-    let Some(record) = observed.migration() else { return Ok(()) };
+    let Some(record) = state.migration() else { return Ok(()) };
     let (Some(source), Some(target)) = (&record.from, &record.to) else { return Ok(()) };
     if record.phase != Phase::Prepare || record.mode == Mode::Forced || !record.had_preflight() {
         return Ok(());
     }
-    let checks = TargetTopic { clusters, topic, source, target, observed }.check_existing(false).await;
+    let checks = TargetTopic { clusters, topic, source, target, state }.check_existing(false).await;
     let when = if record.history_copy().is_some() {
         "If the target has removed copied records"
     } else {

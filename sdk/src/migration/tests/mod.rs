@@ -320,7 +320,6 @@ async fn unreadable_or_missing_cutover_offsets_block_the_migration() {
 #[tokio::test(start_paused = true)]
 async fn stop_returns_the_stored_phase() {
     let deployment = Deployment::new().await;
-    let orders = topic("orders");
     let early = deployment.start(to_b()).stop().await.unwrap();
     assert_eq!((early.phase, early.id.as_str()), (Phase::Idle, ""));
 
@@ -345,7 +344,7 @@ async fn accepting_stragglers_skips_the_linger() {
 
 #[tokio::test(start_paused = true)]
 async fn the_cooldown_shows_the_requested_migration() {
-    let (deployment, orders) = (Deployment::new().await, topic("orders"));
+    let deployment = Deployment::new().await;
     deployment.billing_catches_up();
     deployment.start(to_b()).end().await.unwrap();
     let mut run = deployment.start(MigrationOptions::to(cluster("a")).mode(Mode::Fast));

@@ -61,8 +61,8 @@ pub(super) async fn checks(migration: &Migration<'_>, group: &GroupName) -> Vec<
 impl Migration<'_> {
     /// Returns the registered consumers that join the group. Java consumers do so even in a broadcast group.
     pub(super) fn registrations(&self, group: &GroupName) -> impl Iterator<Item = (&String, &Client)> {
-        let is_broadcast = self.observed.groups.get(group).is_some_and(|entry| entry.value.broadcast);
-        let clients = self.observed.members.get(group).into_iter().flatten();
+        let is_broadcast = self.state.groups.get(group).is_some_and(|entry| entry.value.broadcast);
+        let clients = self.state.members.get(group).into_iter().flatten();
         clients.filter(move |(_, client)| client.as_ref().is_none_or(|data| !data.broadcast && !is_broadcast))
     }
 
@@ -72,7 +72,7 @@ impl Migration<'_> {
 
     /// Returns the group's committed offsets on the target, or `None` if they cannot be read.
     pub(super) async fn commits(&self, group: &GroupName) -> Option<Vec<Option<Commit>>> {
-        let query = BrokerQuery::Committed { cluster: self.target.clone(), group: group.clone() };
+        let query = BrokerQuery::committed(self.target, group);
         let BrokerResponse::Committed(commits) = self.ask(query).await else { return None };
         Some(commits)
     }
@@ -93,7 +93,7 @@ impl Migration<'_> {
     }
 
     pub(super) async fn ask(&self, query: BrokerQuery) -> BrokerResponse {
-        self.shared.clusters.answer(self.topic, query).await.1
+        self.shared.clusters.answer(self.topic, query).await
     }
 }
 
@@ -175,9 +175,9 @@ impl<'a> Group<'a> {
     }
 
     async fn without_members(&self) -> Check {
-        let Migration { target, observed, .. } = *self.migration;
+        let Migration { target, state, .. } = *self.migration;
         let group = self.name;
-        if observed.members.get(group).is_some_and(|instances| !instances.is_empty()) {
+        if state.members.get(group).is_some_and(|instances| !instances.is_empty()) {
             return Check::pass(
                 NAME,
                 format!("group {group} has only broadcast instances, which join no group"),
@@ -248,7 +248,7 @@ impl<'a> Group<'a> {
     async fn is_stalled(&self, members: &[GroupMember]) -> Option<bool> {
         let migration = self.migration;
         if !self.has_java(members)
-            || migration.observed.groups.get(self.name).is_some_and(|entry| entry.value.suspend)
+            || migration.state.groups.get(self.name).is_some_and(|entry| entry.value.suspend)
         {
             return Some(false);
         }
@@ -268,14 +268,14 @@ impl<'a> Group<'a> {
     /// Returns `false` if a group with Java consumers changes within [`STABLE_FOR`]. A single reading misses a consumer that
     /// is still restarting, and credits one that is about to die with the commits of its partitions' previous owner.
     async fn stays_stable(&self, members: &[GroupMember]) -> bool {
-        let Migration { shared, target, observed, .. } = *self.migration;
+        let Migration { shared, target, state, .. } = *self.migration;
         let mut before_cutover = self.before_cutover.iter().flat_map(|before_cutover| &before_cutover.names);
         if !self.has_java(members) && !before_cutover.any(|name| name.starts_with(JAVA_INSTANCE)) {
             return true;
         }
         sleep(STABLE_FOR).await;
         let is_known =
-            |node: &String| observed.members.get(self.name).is_some_and(|known| known.contains_key(node));
+            |node: &String| state.members.get(self.name).is_some_and(|known| known.contains_key(node));
         let registrations = shared.registry.children(&path::group(self.name)).await;
         let current = self.migration.members(target, self.name).await.ok().flatten().unwrap_or_default();
         registrations.is_ok_and(|nodes| nodes.iter().flatten().all(is_known))
@@ -285,9 +285,7 @@ impl<'a> Group<'a> {
     /// Returns `false` only if the target confirms that no record follows the committed offsets.
     async fn may_have_unread(&self, commits: &[Option<Commit>], includes: impl Fn(usize) -> bool) -> bool {
         let migration = self.migration;
-        let BrokerResponse::Ends(ends) =
-            migration.ask(BrokerQuery::Ends { cluster: migration.target.clone() }).await
-        else {
+        let BrokerResponse::Ends(ends) = migration.ask(BrokerQuery::ends(migration.target)).await else {
             return true;
         };
         for (partition, (commit, ends)) in commits.iter().zip(ends).enumerate() {

@@ -18,9 +18,9 @@ pub(super) async fn check(migration: &Migration<'_>) -> Option<Check> {
     if copy.is_abandoned {
         return incomplete(format!("the copy was abandoned before it had reached the end of {source}"));
     }
-    let offsets = &migration.observed.marks.content()?.value;
+    let offsets = &migration.state.marks.content()?.value;
     // An unfenced source can grow after the migration, and `finish` can end it before the final offsets are stored.
-    let ends = match migration.ask(BrokerQuery::Ends { cluster: source.clone() }).await {
+    let ends = match migration.ask(BrokerQuery::ends(source)).await {
         BrokerResponse::Ends(ends) => ends.iter().map(|ends| ends.high).collect(),
         _ if offsets.final_to.is_empty() => {
             return incomplete(format!("{source} could not be checked for records after the cutover"));
@@ -31,10 +31,7 @@ pub(super) async fn check(migration: &Migration<'_>) -> Option<Check> {
     for (partition, &to) in ends.iter().enumerate() {
         let from = offsets.drain_to.get(partition).copied().unwrap_or(0);
         let range = BrokerQuery::Remainder { cluster: source.clone(), partition, from, to };
-        if from < to
-            && migration.shared.clusters.answer(migration.topic, range).await.1
-                != BrokerResponse::Remainder(false)
-        {
+        if from < to && migration.ask(range).await != BrokerResponse::Remainder(false) {
             late.push(format!("partition {partition}, offsets {from} to {}", to - 1));
         }
     }

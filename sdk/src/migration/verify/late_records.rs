@@ -10,8 +10,8 @@ use super::Migration;
 const NAME: &str = "late-records";
 
 pub(super) async fn check(migration: &Migration<'_>, group: &GroupName) -> Option<Check> {
-    let Migration { topic, source, record, observed, .. } = *migration;
-    let offsets = &observed.marks.content()?.value;
+    let Migration { topic, source, record, state, .. } = *migration;
+    let offsets = &state.marks.content()?.value;
     let rejects_all = record.write_fence(source).map_or(record.closed.from, |fence| fence.config.is_some());
     if rejects_all
         || offsets.id != record.id
@@ -22,9 +22,8 @@ pub(super) async fn check(migration: &Migration<'_>, group: &GroupName) -> Optio
         return None;
     }
     let remedy = format!("zmsctl doctor --topic {topic}");
-    let ends = migration.ask(BrokerQuery::Ends { cluster: source.clone() }).await;
-    let commits =
-        migration.ask(BrokerQuery::Committed { cluster: source.clone(), group: group.clone() }).await;
+    let ends = migration.ask(BrokerQuery::ends(source)).await;
+    let commits = migration.ask(BrokerQuery::committed(source, group)).await;
     let (BrokerResponse::Ends(ends), BrokerResponse::Committed(commits)) = (ends, commits) else {
         return Some(Check::unknown(NAME, format!("cannot check {source} for late records"), remedy));
     };

@@ -160,8 +160,8 @@ async fn poll(
     let mut result = None;
     loop {
         match Reader::new(&shared.registry, &shared.groups, None).read(topic).await {
-            Ok(mut observed) => {
-                let Some(migration) = Migration::new(shared, topic, &observed).filter(Migration::has_moved)
+            Ok(mut state) => {
+                let Some(migration) = Migration::new(shared, topic, &state).filter(Migration::has_moved)
                 else {
                     return Ok(result);
                 };
@@ -172,8 +172,8 @@ async fn poll(
                     return Ok(result);
                 }
                 was_on_target = true;
-                consumers.update(shared, topic, &mut observed).await;
-                let Some(migration) = Migration::new(shared, topic, &observed) else { return Ok(None) };
+                consumers.update(shared, topic, &mut state).await;
+                let Some(migration) = Migration::new(shared, topic, &state) else { return Ok(None) };
                 let verification = migration.verify().await;
                 let awaits_restarts = has_just_ended && !migration.record.accepts(Risk::StrandedConsumers);
                 let is_pending = verification.with(CheckStatus::Block).next().is_some()
@@ -241,19 +241,19 @@ impl Verification {
 struct Migration<'a> {
     shared: &'a Shared,
     topic: &'a TopicName,
-    observed: &'a ObservedState,
+    state: &'a ObservedState,
     record: &'a Record,
     source: &'a ClusterName,
     target: &'a ClusterName,
 }
 
 impl<'a> Migration<'a> {
-    fn new(shared: &'a Shared, topic: &'a TopicName, observed: &'a ObservedState) -> Option<Self> {
-        let record = observed.migration()?;
+    fn new(shared: &'a Shared, topic: &'a TopicName, state: &'a ObservedState) -> Option<Self> {
+        let record = state.migration()?;
         Some(Self {
             shared,
             topic,
-            observed,
+            state,
             record,
             source: record.from.as_ref()?,
             target: record.to.as_ref()?,
@@ -268,7 +268,7 @@ impl<'a> Migration<'a> {
     /// Returns a failure if the topic's entry no longer names the target.
     fn left_target(&self) -> Option<Verification> {
         let target = self.target;
-        let detail = match self.observed.topic.as_ref().map(|entry| &entry.value.cluster) {
+        let detail = match self.state.topic.as_ref().map(|entry| &entry.value.cluster) {
             Some(cluster) if cluster == target => return None,
             Some(cluster) => format!("the topic's entry has since been changed to cluster {cluster}"),
             None => "the topic's entry has since become missing or unreadable".to_owned(),
@@ -278,7 +278,7 @@ impl<'a> Migration<'a> {
         Some(Verification {
             target: target.clone(),
             checks: vec![Check::block(TOPIC_ENTRY, detail, remedy)],
-            missing: self.observed.groups.keys().cloned().collect(),
+            missing: self.state.groups.keys().cloned().collect(),
             is_downgraded: self.record.is_downgraded(),
         })
     }
@@ -288,7 +288,7 @@ impl<'a> Migration<'a> {
     }
 
     fn group_record(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
-        self.observed
+        self.state
             .parts
             .get(group)?
             .content()
@@ -297,7 +297,7 @@ impl<'a> Migration<'a> {
 
     async fn verify(&self) -> Verification {
         let groups = join_all(
-            self.observed
+            self.state
                 .groups
                 .keys()
                 .map(|group| async move { (group, consumers::checks(self, group).await) }),

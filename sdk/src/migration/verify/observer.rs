@@ -37,19 +37,19 @@ impl ConsumerObserver {
         &mut self,
         shared: &Shared,
         topic: &TopicName,
-        observed: &mut ObservedState,
+        state: &mut ObservedState,
     ) {
-        let phase = observed.migration().map(|record| &record.phase);
+        let phase = state.migration().map(|record| &record.phase);
         if matches!(phase, Some(Phase::Init | Phase::Prepare | Phase::Drain | Phase::Closing)) {
-            self.update(shared, topic, observed).await;
+            self.update(shared, topic, state).await;
         }
     }
 
-    /// Writes new observations to the registry and to `observed`. The next call repeats a write that failed.
-    pub(super) async fn update(&mut self, shared: &Shared, topic: &TopicName, observed: &mut ObservedState) {
-        let Some(migration) = Migration::new(shared, topic, observed) else { return };
+    /// Writes new observations to the registry and to `state`. The next call repeats a write that failed.
+    pub(super) async fn update(&mut self, shared: &Shared, topic: &TopicName, state: &mut ObservedState) {
+        let Some(migration) = Migration::new(shared, topic, state) else { return };
         let groups: Vec<_> =
-            observed.groups.keys().filter(|group| migration.group_record(group).is_some()).cloned().collect();
+            state.groups.keys().filter(|group| migration.group_record(group).is_some()).cloned().collect();
         let group_records =
             join_all(groups.iter().map(|group| self.updated_group_record(&migration, group))).await;
         for (group, group_record) in groups.into_iter().zip(group_records) {
@@ -58,7 +58,7 @@ impl ConsumerObserver {
             };
             match shared.registry.set(&path::migration_group(topic, &group), value.encode(), version).await {
                 Ok(_) => {
-                    observed.parts.insert(group, NodeState::There(Versioned::new(value, version + 1)));
+                    state.parts.insert(group, NodeState::There(Versioned::new(value, version + 1)));
                 }
                 Err(error) => {
                     tracing::debug!(%topic, %group, %error, "cannot store the group's consumers yet");
@@ -80,7 +80,7 @@ impl ConsumerObserver {
             group_record.set_consumers(ObservedConsumers::new(names));
         }
         // SDK consumers join the target earlier, but stay paused there until the group's entry changes.
-        if migration.observed.groups.get(group)?.value.cluster == *migration.target {
+        if migration.state.groups.get(group)?.value.cluster == *migration.target {
             observe_arrivals(migration, group, &mut group_record).await;
         } else if migration.record.phase != Phase::Idle {
             let mut java = migration.java_registrations(group).count();

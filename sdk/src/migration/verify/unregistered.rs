@@ -10,13 +10,13 @@ use crate::migration::text::{first_few, member_name};
 const MAX_SCAN_AGE: Duration = Duration::from_secs(5);
 
 pub(super) async fn checks(migration: &Migration<'_>) -> Vec<Check> {
-    let Migration { shared, topic, observed, source, target, .. } = *migration;
+    let Migration { shared, topic, state, source, target, .. } = *migration;
     if migration.is_forced() {
         return Vec::new();
     }
     let scan = shared.scans.get(&shared.clusters, source, MAX_SCAN_AGE).await;
     let unregistered =
-        scan.groups.iter().filter(|(name, _)| observed.groups.keys().all(|group| group.as_str() != *name));
+        scan.groups.iter().filter(|(name, _)| state.groups.keys().all(|group| group.as_str() != *name));
     let stranded = unregistered.filter_map(|(name, group)| {
         let members = group.members_on(topic.as_str()).into_iter();
         let names = first_few(members.map(|member| member_name(&member.client_id, &member.host)));

@@ -32,7 +32,7 @@ async fn partitions(migration: &Migration<'_>) -> Check {
         )
     };
     // Every leader responds for itself, so this also fails for a partition without one.
-    match migration.ask(BrokerQuery::Writes { cluster: target.clone() }).await {
+    match migration.ask(BrokerQuery::writes(target)).await {
         BrokerResponse::Writes(WriteState::Open { .. }) => {
             replicas(migration).await.unwrap_or_else(|error| unreadable(&error.reason))
         }
@@ -82,14 +82,14 @@ async fn access(migration: &Migration<'_>) -> Check {
         Check::block(ACCESS, format!("{target} denies Write on the topic to {whom}"), remedy)
             .unless_accepted(Risk::DeniedClients)
     };
-    let acls = match migration.ask(BrokerQuery::Access { cluster: target.clone() }).await {
+    let acls = match migration.ask(BrokerQuery::access(target)).await {
         BrokerResponse::Access(TopicAccess::Unchecked) => {
             return Check::pass(ACCESS, format!("{target} has no authorizer"));
         }
         BrokerResponse::Access(TopicAccess::Acls(acls)) => acls,
         _ => Vec::new(),
     };
-    let has_producers = !migration.observed.producers.is_empty();
+    let has_producers = !migration.state.producers.is_empty();
     let name = topic.clone();
     let shared = migration.shared.clusters.inspect(target, move |brokers, timeout| {
         Ok(brokers.shared_principal().zip(brokers.may_write(&name, timeout)?))

@@ -91,7 +91,7 @@ fn lost(source: &[Acl], target: &[Acl]) -> Vec<AclGrant> {
 
 /// Returns the queries that [`ObservedState::access_warnings`] needs.
 pub(super) fn access_queries(from: &ClusterName, to: &ClusterName) -> [BrokerQuery; 2] {
-    [from, to].map(|cluster| BrokerQuery::Access { cluster: cluster.clone() })
+    [from, to].map(|cluster| BrokerQuery::access(cluster))
 }
 
 impl ObservedState {
@@ -180,10 +180,10 @@ mod tests {
 
     fn warnings(source: BrokerResponse, target: BrokerResponse) -> Vec<String> {
         let [from, to] = ["a", "b"].map(|name| ClusterName::new(name).unwrap());
-        let mut observed = ObservedState::default();
-        assert_eq!(observed.access_warnings(&from, &to), None);
-        observed.facts.extend(access_queries(&from, &to).into_iter().zip([source, target]));
-        observed.access_warnings(&from, &to).unwrap().iter().map(ToString::to_string).collect()
+        let mut state = ObservedState::default();
+        assert_eq!(state.access_warnings(&from, &to), None);
+        state.facts.extend(access_queries(&from, &to).into_iter().zip([source, target]));
+        state.access_warnings(&from, &to).unwrap().iter().map(ToString::to_string).collect()
     }
 
     #[test]

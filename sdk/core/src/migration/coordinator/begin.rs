@@ -28,7 +28,7 @@ pub(super) struct StartContext<'a> {
     pub(super) topic: &'a TopicName,
     pub(super) settings: &'a CoordinatorConfig,
     pub(super) now: Now,
-    pub(super) observed: &'a ObservedState,
+    pub(super) state: &'a ObservedState,
     pub(super) request: &'a MigrationRequest,
     /// The time since this coordinator's first step.
     pub(super) waited: Duration,
@@ -36,13 +36,13 @@ pub(super) struct StartContext<'a> {
 
 impl StartContext<'_> {
     pub(super) fn step(&self, memory: &mut Memory) -> Decision {
-        let Some(node) = &self.observed.topic else { return Ok(Step::Refused(vec![Blocker::NoTopic])) };
+        let Some(node) = &self.state.topic else { return Ok(Step::Refused(vec![Blocker::NoTopic])) };
         let from = &node.value.cluster;
         let refusals = self.registry_refusals(&node.value);
         if !refusals.is_empty() {
             return Ok(Step::Refused(refusals));
         }
-        self.observed.ask(self.queries(from))?;
+        self.state.ask(self.queries(from))?;
         let refusals = self.broker_refusals(from);
         if !refusals.is_empty() {
             return Ok(Step::Refused(refusals));
@@ -51,10 +51,10 @@ impl StartContext<'_> {
             return Ok(wait(Blocker::TooSoon { left }));
         }
         let fence = self.plan_fence(from, memory)?;
-        if self.observed.known_topic(&self.request.to).is_none() {
+        if self.state.known_topic(&self.request.to).is_none() {
             return Ok(self.create_topic(from, memory));
         }
-        let was_closed = match self.observed.writes(&self.request.to)? {
+        let was_closed = match self.state.writes(&self.request.to)? {
             WriteState::Open { .. } => false,
             WriteState::Closed => true,
             WriteState::Changing if self.target_fence().is_some() => true,
@@ -68,7 +68,7 @@ impl StartContext<'_> {
 
     /// Evaluates the conditions of [`step`](Self::step) without writing.
     pub(super) fn survey(&self) -> MigrationPlan {
-        let Some(node) = &self.observed.topic else {
+        let Some(node) = &self.state.topic else {
             return MigrationPlan { refusals: vec![Blocker::NoTopic], ..MigrationPlan::default() };
         };
         let from = &node.value.cluster;
@@ -77,7 +77,7 @@ impl StartContext<'_> {
         if !self.is_forced() {
             queries.extend(access_queries(from, &self.request.to));
         }
-        if let Err(Step::Look(look)) = self.observed.ask(queries) {
+        if let Err(Step::Look(look)) = self.state.ask(queries) {
             return MigrationPlan { look, refusals, warnings: self.registry_warnings() };
         }
         refusals.extend(self.broker_refusals(from));
@@ -98,7 +98,7 @@ impl StartContext<'_> {
             [BrokerQuery::Identity { cluster: cluster.clone() }, BrokerQuery::Topic { cluster }]
         };
         let mut queries: Vec<BrokerQuery> = about(&self.request.to).into();
-        if self.observed.known_topic(&self.request.to).is_some() {
+        if self.state.known_topic(&self.request.to).is_some() {
             queries.push(BrokerQuery::Writes { cluster: self.request.to.clone() });
         }
         if !self.is_forced() {
@@ -108,7 +108,7 @@ impl StartContext<'_> {
     }
 
     fn registry_refusals(&self, node: &TopicMeta) -> Vec<Blocker> {
-        let mut found = self.observed.unreadable_nodes();
+        let mut found = self.state.unreadable_nodes();
         let from = &node.cluster;
         if *from == self.request.to {
             found.push(Blocker::AlreadyThere { cluster: from.clone() });
@@ -118,20 +118,20 @@ impl StartContext<'_> {
             found.push(Blocker::NotRegistered);
         }
         let gated = node.gate.is_some().then(|| path::topic(self.topic));
-        let gated_groups = self.observed.groups.iter().filter(|(_, group)| group.value.gate.is_some());
+        let gated_groups = self.state.groups.iter().filter(|(_, group)| group.value.gate.is_some());
         let gated = gated.into_iter().chain(gated_groups.map(|(name, _)| path::group(name)));
         found.extend(gated.map(|path| Blocker::Gated { path }));
-        let elsewhere = self.observed.groups.iter().filter(|(_, group)| group.value.cluster != *from);
+        let elsewhere = self.state.groups.iter().filter(|(_, group)| group.value.cluster != *from);
         found.extend(elsewhere.map(|(group, node)| Blocker::GroupElsewhere {
             group: group.clone(),
             cluster: node.value.cluster.clone(),
             topic_on: from.clone(),
         }));
         if !self.is_forced() {
-            found.extend(self.observed.mixed_groups());
+            found.extend(self.state.mixed_groups());
         }
         if !self.tolerates_legacy() {
-            let clients = self.observed.legacy_clients(self.topic).into_iter();
+            let clients = self.state.legacy_clients(self.topic).into_iter();
             found.extend(clients.map(|(path, client)| Blocker::Legacy { path, client }));
         }
         found
@@ -152,7 +152,7 @@ impl StartContext<'_> {
             let (from, to) = (from.clone(), to.clone());
             found.push(Blocker::SameCluster { from, to, kafka_id: one.to_owned() });
         }
-        let (source, target) = (self.observed.known_topic(from), self.observed.known_topic(to));
+        let (source, target) = (self.state.known_topic(from), self.state.known_topic(to));
         match (source, target) {
             (Some(source), Some(target)) if target.partitions < source.partitions => {
                 found.push(Blocker::FewerPartitions {
@@ -173,7 +173,7 @@ impl StartContext<'_> {
     }
 
     fn query_failure(&self, query: BrokerQuery) -> Option<Blocker> {
-        match self.observed.facts.get(&query)? {
+        match self.state.facts.get(&query)? {
             BrokerResponse::Unreadable(reason) => {
                 Some(Blocker::NoAnswer { reason: reason.clone(), fact: query })
             }
@@ -182,7 +182,7 @@ impl StartContext<'_> {
     }
 
     fn identity(&self, cluster: &ClusterName) -> Option<&str> {
-        match self.observed.facts.get(&BrokerQuery::Identity { cluster: cluster.clone() })? {
+        match self.state.facts.get(&BrokerQuery::Identity { cluster: cluster.clone() })? {
             BrokerResponse::Identity(id) => Some(id),
             _ => None,
         }
@@ -191,14 +191,14 @@ impl StartContext<'_> {
     /// Returns the remaining cooldown after the last migration. Clocks may differ, so it ends when either the
     /// stored end time or this coordinator's own wait says so.
     fn cooldown_left(&self) -> Option<Duration> {
-        let last = self.observed.migration()?.past.last()?;
+        let last = self.state.migration()?.past.last()?;
         let ago = Duration::from_millis(self.now.unix_ms.saturating_sub(last.ended_at_ms));
         let left = self.settings.rest.saturating_sub(ago.max(self.waited));
         (!left.is_zero()).then_some(left)
     }
 
     fn create_topic(&self, from: &ClusterName, memory: &mut Memory) -> Step {
-        let source = self.observed.known_topic(from).cloned().unwrap_or_default();
+        let source = self.state.known_topic(from).cloned().unwrap_or_default();
         let action = BrokerAction::CreateTopic {
             cluster: self.request.to.clone(),
             partitions: source.partitions,
@@ -210,18 +210,18 @@ impl StartContext<'_> {
                 what: "creating the topic".to_owned(),
                 reason,
             }),
-            None => Step::Broker { action, record_version: self.observed.record.version() },
+            None => Step::Broker { action, record_version: self.state.record.version() },
         }
     }
 
     fn registry_warnings(&self) -> Vec<Warning> {
         let mut found = Vec::new();
         if self.tolerates_legacy() {
-            let clients = self.observed.legacy_clients(self.topic).into_iter();
+            let clients = self.state.legacy_clients(self.topic).into_iter();
             found.extend(clients.map(|(path, client)| Warning::LegacyClient { path, client }));
         }
-        for (group, node) in &self.observed.groups {
-            if self.observed.sdk_consumers(group).next().is_none() {
+        for (group, node) in &self.state.groups {
+            if self.state.sdk_consumers(group).next().is_none() {
                 found.push(Warning::NobodyAtGroup { group: group.clone() });
             }
             if node.value.suspend {
@@ -240,7 +240,7 @@ impl StartContext<'_> {
             .filter(|cluster| self.identity(cluster).is_none());
         let mut found: Vec<_> =
             unknown.map(|cluster| Warning::UnknownIdentity { cluster: cluster.clone() }).collect();
-        let source = self.observed.known_topic(from);
+        let source = self.state.known_topic(from);
         let is_compact = |topic: &TopicFacts| {
             topic.settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
         };
@@ -249,7 +249,7 @@ impl StartContext<'_> {
                 .filter(|topic| is_compact(topic) && self.copy.initial().is_none())
                 .map(|_| Warning::Compacted),
         );
-        match (source, self.observed.known_topic(to)) {
+        match (source, self.state.known_topic(to)) {
             (Some(source), Some(target)) => found.extend(differences(source, target)),
             (Some(source), None) => {
                 let (cluster, partitions) = (to.clone(), source.partitions);
@@ -257,15 +257,15 @@ impl StartContext<'_> {
             }
             _ => {}
         }
-        found.extend(self.observed.access_warnings(from, to).into_iter().flatten());
-        if matches!(self.observed.writes(to), Ok(WriteState::Closed)) {
+        found.extend(self.state.access_warnings(from, to).into_iter().flatten());
+        if matches!(self.state.writes(to), Ok(WriteState::Closed)) {
             found.push(Warning::WillBeOpened { cluster: to.clone() });
         }
         found
     }
 
     fn write(&self, node: &Versioned<TopicMeta>, was_closed: bool, fence: Option<&FencePlan>) -> Write {
-        let last = self.observed.migration().cloned().unwrap_or_default();
+        let last = self.state.migration().cloned().unwrap_or_default();
         let id = |cluster| self.identity(cluster).map(str::to_owned);
         let from = node.value.cluster.clone();
         let record = Record {
@@ -291,11 +291,11 @@ impl StartContext<'_> {
         };
         let record = self.with_fence_plan(record, fence);
         let record = record.with_history_copy(self.copy.initial());
-        let mut ops = vec![put(path::migration(self.topic), &self.observed.record, record.encode())];
+        let mut ops = vec![put(path::migration(self.topic), &self.state.record, record.encode())];
         // The topic or one of its groups may have changed cluster since it was read.
         if !without(Safeguard::CheckedBeginning) {
             ops.push(WriteOp::Check { path: path::topic(self.topic), version: node.version });
-            let groups = self.observed.groups.iter();
+            let groups = self.state.groups.iter();
             ops.extend(
                 groups
                     .map(|(group, node)| WriteOp::Check { path: path::group(group), version: node.version }),

@@ -24,7 +24,7 @@ impl StepContext<'_> {
     /// it also returns `None` for a cluster that stays unfenced.
     pub(super) fn close(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
         let mut record = self.migration().clone();
-        match self.observed.writes(cluster)? {
+        match self.state.writes(cluster)? {
             WriteState::Closed => return Ok(None),
             // A coordinator may have stopped between the parts of a fence.
             WriteState::Changing if record.write_fence(cluster).is_some() => {}
@@ -60,7 +60,7 @@ impl StepContext<'_> {
 
     /// Returns the next step towards reopening the target, or `None` once every leader accepts writes.
     pub(super) fn reopen_target(&self, memory: &mut Memory) -> Decision<Option<Step>> {
-        match self.observed.writes(self.to)? {
+        match self.state.writes(self.to)? {
             WriteState::Open { .. } => Ok(None),
             WriteState::Changing if self.migration().write_fence(self.to).is_none() => {
                 Err(wait(Blocker::NotYet { cluster: self.to.clone(), wanted: "open" }))

@@ -146,7 +146,7 @@ impl StartContext<'_> {
 
     /// The fence that an earlier migration has recorded for the target.
     pub(super) fn target_fence(&self) -> Option<WriteFence> {
-        self.observed.migration()?.write_fence(&self.request.to)
+        self.state.migration()?.write_fence(&self.request.to)
     }
 
     /// Completes the first record of a migration.

@@ -33,7 +33,7 @@ pub(super) struct StepContext<'a> {
     pub(super) without_offsets: &'a [GroupName],
     pub(super) write_limit: &'a super::batches::WriteLimit,
     pub(super) now: Now,
-    pub(super) observed: &'a ObservedState,
+    pub(super) state: &'a ObservedState,
     pub(super) record: &'a Versioned<Record>,
     pub(super) from: &'a ClusterName,
     pub(super) to: &'a ClusterName,
@@ -77,7 +77,7 @@ impl ObservedState {
     }
 
     pub(super) fn topic_on(&self, cluster: &ClusterName) -> Decision<Option<&TopicFacts>> {
-        let query = BrokerQuery::Topic { cluster: cluster.clone() };
+        let query = BrokerQuery::topic(cluster);
         match self.answer(query.clone())? {
             BrokerResponse::Topic(topic) => Ok(topic.as_ref()),
             _ => Err(mismatch(query)),
@@ -85,7 +85,7 @@ impl ObservedState {
     }
 
     pub(super) fn ends(&self, cluster: &ClusterName) -> Decision<&[PartitionEnds]> {
-        let query = BrokerQuery::Ends { cluster: cluster.clone() };
+        let query = BrokerQuery::ends(cluster);
         match self.answer(query.clone())? {
             BrokerResponse::Ends(ends) => Ok(ends),
             _ => Err(mismatch(query)),
@@ -93,7 +93,7 @@ impl ObservedState {
     }
 
     pub(super) fn writes(&self, cluster: &ClusterName) -> Decision<&WriteState> {
-        let query = BrokerQuery::Writes { cluster: cluster.clone() };
+        let query = BrokerQuery::writes(cluster);
         match self.answer(query.clone())? {
             BrokerResponse::Writes(writes) => Ok(writes),
             _ => Err(mismatch(query)),
@@ -101,7 +101,7 @@ impl ObservedState {
     }
 
     pub(super) fn committed(&self, cluster: &ClusterName, group: &GroupName) -> Decision<&[Option<Commit>]> {
-        let query = BrokerQuery::Committed { cluster: cluster.clone(), group: group.clone() };
+        let query = BrokerQuery::committed(cluster, group);
         match self.answer(query.clone())? {
             BrokerResponse::Committed(commits) => Ok(commits),
             _ => Err(mismatch(query)),
@@ -206,18 +206,18 @@ impl<'a> StepContext<'a> {
 
     /// Returns the cutover offsets if they belong to this migration.
     pub(super) fn cutover_offsets(&self) -> Option<&'a CutoverOffsets> {
-        let offsets = self.observed.marks.content().map(|offsets| &offsets.value);
+        let offsets = self.state.marks.content().map(|offsets| &offsets.value);
         offsets.filter(|offsets| offsets.id == self.migration().id)
     }
 
     /// Returns a group's record if it belongs to this migration.
     pub(super) fn group_record(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
-        let group_record = self.observed.parts.get(group).and_then(NodeState::content);
+        let group_record = self.state.parts.get(group).and_then(NodeState::content);
         group_record.filter(|group_record| group_record.value.belongs_to(&self.migration().id))
     }
 
     pub(super) fn topic_node(&self) -> Decision<&'a Versioned<TopicMeta>> {
-        self.observed.topic.as_ref().ok_or_else(|| wait(Blocker::NoTopic))
+        self.state.topic.as_ref().ok_or_else(|| wait(Blocker::NoTopic))
     }
 
     /// Returns a step that writes `record` and `others` in one transaction.
@@ -251,17 +251,17 @@ impl<'a> StepContext<'a> {
     }
 
     pub(super) fn check_groups(&self) -> impl Iterator<Item = WriteOp> + 'a {
-        let groups = self.observed.groups.iter();
+        let groups = self.state.groups.iter();
         groups.map(|(group, node)| WriteOp::Check { path: path::group(group), version: node.version })
     }
 
     pub(super) fn put_offsets(&self, offsets: &CutoverOffsets) -> WriteOp {
-        put(path::migration_offsets(self.topic), &self.observed.marks, offsets.encode())
+        put(path::migration_offsets(self.topic), &self.state.marks, offsets.encode())
     }
 
     pub(super) fn put_group_record(&self, group: &GroupName, group_record: &GroupRecord) -> WriteOp {
         let path = path::migration_group(self.topic, group);
-        put(path, self.observed.parts.get(group).unwrap_or(&NodeState::Missing), group_record.encode())
+        put(path, self.state.parts.get(group).unwrap_or(&NodeState::Missing), group_record.encode())
     }
 
     /// Returns the operation that points the topic's entry at the target.
@@ -286,7 +286,7 @@ impl<'a> StepContext<'a> {
     /// Returns the groups that have a group record in this migration and are still in the registry.
     pub(super) fn migrating_groups(&self) -> impl Iterator<Item = MigratingGroup<'a>> {
         let context = *self;
-        let groups = self.observed.groups.iter();
+        let groups = self.state.groups.iter();
         groups.filter_map(move |(name, node)| {
             Some(MigratingGroup { name, node, record: context.group_record(name)? })
         })
@@ -294,7 +294,7 @@ impl<'a> StepContext<'a> {
 
     /// Returns a conflict unless the topic's entry names `needed`.
     pub(super) fn topic_conflict_with(&self, needed: &ClusterName) -> Option<Blocker> {
-        let found = match &self.observed.topic {
+        let found = match &self.state.topic {
             None => "nothing".to_owned(),
             Some(node) if node.value.cluster == *needed => return None,
             Some(node) => format!("cluster {}", node.value.cluster),
@@ -319,7 +319,7 @@ impl<'a> StepContext<'a> {
     pub(super) fn topic_conflict(&self) -> Option<Blocker> {
         let path = path::topic(self.topic);
         let needed = format!("cluster {} at version {}", self.from, self.migration().topic_version);
-        let found = match &self.observed.topic {
+        let found = match &self.state.topic {
             None => "nothing".to_owned(),
             Some(node) if node.version == self.migration().topic_version || self.is_rewrite(node) => {
                 return None;
@@ -340,7 +340,7 @@ impl<'a> StepContext<'a> {
 
     /// Returns a conflict for each group whose cluster is not in `allowed`.
     pub(super) fn group_conflicts(&self, allowed: &[&ClusterName]) -> Vec<Blocker> {
-        let foreign = self.observed.groups.iter().filter(|(_, node)| !allowed.contains(&&node.value.cluster));
+        let foreign = self.state.groups.iter().filter(|(_, node)| !allowed.contains(&&node.value.cluster));
         let conflict = |(group, node): (&GroupName, &Versioned<GroupMeta>)| Blocker::Conflict {
             path: path::group(group),
             found: format!("cluster {}", node.value.cluster),
@@ -354,14 +354,14 @@ impl<'a> StepContext<'a> {
 
     /// Returns `true` if the group has consumers that support migrations and commit the group's offsets.
     pub(super) fn has_sdk_consumers(&self, group: &GroupName) -> bool {
-        !self.is_broadcast(group) && self.observed.sdk_consumers(group).any(|(_, data)| !data.broadcast)
+        !self.is_broadcast(group) && self.state.sdk_consumers(group).any(|(_, data)| !data.broadcast)
     }
 
     /// Returns `true` if the group's entry or all of its registered consumers declare broadcast. A group
     /// without consumers keeps the kind in its group record.
     pub(super) fn is_broadcast(&self, group: &GroupName) -> bool {
-        let mut members = self.observed.members_of(group).peekable();
-        if self.observed.groups.get(group).is_some_and(|node| node.value.broadcast) {
+        let mut members = self.state.members_of(group).peekable();
+        if self.state.groups.get(group).is_some_and(|node| node.value.broadcast) {
             true
         } else if members.peek().is_none() {
             self.group_record(group)
@@ -378,7 +378,7 @@ impl<'a> StepContext<'a> {
         cluster: &ClusterName,
         partition: usize,
     ) -> Decision<Option<i64>> {
-        let commits = self.observed.committed(cluster, group)?;
+        let commits = self.state.committed(cluster, group)?;
         let commit = commits.get(partition).and_then(Option::as_ref).filter(|commit| self.is_valid(commit));
         let (commit, group_record) = (
             commit.map(|commit| commit.offset),

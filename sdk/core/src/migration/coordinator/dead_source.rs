@@ -26,8 +26,7 @@ impl StepContext<'_> {
             self.migrating_groups().filter(|group| group.node.value.cluster != *self.to).collect();
         for group in staying.iter().filter(|group| !self.without_offsets.contains(group.name)) {
             // SDK consumers commit their own start offsets, and so may other members that have joined the target.
-            if !self.has_sdk_consumers(group.name)
-                && self.observed.live_members(self.to, group.name)?.count == 0
+            if !self.has_sdk_consumers(group.name) && self.state.live_members(self.to, group.name)?.count == 0
             {
                 self.ensure_start_offsets(*group, memory)?;
             }

@@ -25,7 +25,7 @@ impl StepContext<'_> {
         if !pending_queries.is_empty() {
             return Ok(Step::Look(pending_queries));
         }
-        blockers.extend(self.observed.unreadable_nodes());
+        blockers.extend(self.state.unreadable_nodes());
         blockers.extend(self.group_conflicts(&[self.from, self.to]));
         blockers.extend(self.topic_conflict_with(self.to).filter(|conflict| !blockers.contains(conflict)));
         if !blockers.is_empty() {
@@ -50,7 +50,7 @@ impl StepContext<'_> {
         let offsets = self.cutover_offsets().filter(|offsets| !offsets.drain_to.is_empty());
         let offsets = offsets.ok_or_else(|| self.incomplete("the cutover offsets"))?;
         // While the driver's standby member is in the group, no other coordinator can commit these offsets.
-        if self.observed.is_java_group(group.name) {
+        if self.state.is_java_group(group.name) {
             self.ensure_start_offsets(group, memory)?;
             // The wait for the source runs while the group consumes its backlog, not during its pause.
             if !self.overrides.accept_stragglers && !without(Safeguard::FinalEndBeforeMove) {
@@ -79,7 +79,7 @@ impl StepContext<'_> {
 
     fn switch_group(&self, group: MigratingGroup<'_>, state: GroupState) -> Decision {
         // SDK consumers keep reading the source after the switch.
-        if self.observed.sdk_consumers(group.name).next().is_none() {
+        if self.state.sdk_consumers(group.name).next().is_none() {
             self.await_topic_on_target()?;
         }
         self.switch_write(group, state)

@@ -58,7 +58,7 @@ impl StepContext<'_> {
                 Stability::Moved { .. } => return pending(self.settings.lag),
             }
         }
-        *is_closed = *self.observed.writes(cluster)? == WriteState::Closed;
+        *is_closed = *self.state.writes(cluster)? == WriteState::Closed;
         let offsets = CutoverOffsets {
             id: record.id.clone(),
             final_to: ends,
@@ -77,14 +77,14 @@ impl StepContext<'_> {
     ) -> Decision<Vec<i64>> {
         match previous.filter(|_| self.migration().chosen_fence(cluster).is_some()) {
             Some(previous) if !self.has_records_after(cluster, previous)? => Ok(previous.to_vec()),
-            _ => Ok(self.observed.ends(cluster)?.iter().map(|ends| ends.high).collect()),
+            _ => Ok(self.state.ends(cluster)?.iter().map(|ends| ends.high).collect()),
         }
     }
 
     /// A range that cannot be read counts as holding records, and so does a log that has shrunk.
     fn has_records_after(&self, cluster: &ClusterName, offsets: &[i64]) -> Decision<bool> {
         let mut ranges = Vec::new();
-        for (partition, ends) in self.observed.ends(cluster)?.iter().enumerate() {
+        for (partition, ends) in self.state.ends(cluster)?.iter().enumerate() {
             let from = offsets.get(partition).copied().unwrap_or(0);
             if from > ends.high {
                 return Ok(true);
@@ -98,7 +98,7 @@ impl StepContext<'_> {
                 });
             }
         }
-        self.observed.ask(ranges.clone())?;
-        Ok(ranges.into_iter().any(|range| self.observed.has_remainder(range).unwrap_or(true)))
+        self.state.ask(ranges.clone())?;
+        Ok(ranges.into_iter().any(|range| self.state.has_remainder(range).unwrap_or(true)))
     }
 }

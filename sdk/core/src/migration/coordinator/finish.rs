@@ -44,7 +44,7 @@ impl StepContext<'_> {
         if let Some(step) = self.switch_late_group(kept, memory)? {
             return Ok(step);
         }
-        let mut blockers = self.observed.unreadable_nodes();
+        let mut blockers = self.state.unreadable_nodes();
         blockers.extend(self.group_conflicts(&[kept]));
         blockers.extend(self.topic_conflict_with(kept));
         // The linger only serves to catch late records.
@@ -112,7 +112,7 @@ impl StepContext<'_> {
             data: node.value.encode(),
             version: node.version,
         }];
-        others.extend(self.observed.groups.iter().map(|(group, node)| WriteOp::Set {
+        others.extend(self.state.groups.iter().map(|(group, node)| WriteOp::Set {
             path: path::group(group),
             data: node.value.encode(),
             version: node.version,
@@ -136,9 +136,9 @@ impl StepContext<'_> {
                 final_to: offsets.final_to,
                 base_start: offsets.base_start,
             };
-            let history = self.observed.history.content().map(|history| &history.value);
+            let history = self.state.history.content().map(|history| &history.value);
             let history = history.unwrap_or(&History::default()).with(past);
-            others.push(put(path::migration_history(self.topic), &self.observed.history, history.encode()));
+            others.push(put(path::migration_history(self.topic), &self.state.history, history.encode()));
         }
         Ok(self.commit(self.purpose("end"), record, others))
     }
@@ -172,7 +172,7 @@ impl StepContext<'_> {
         if self.migration().mode != crate::migration::Mode::Strict {
             return Ok(true);
         }
-        match self.observed.writes(self.to) {
+        match self.state.writes(self.to) {
             Ok(writes) => Ok(*writes != super::WriteState::Closed),
             Err(Step::Look(queries)) => Err(Step::Look(queries)),
             Err(_) => Ok(true),

@@ -29,7 +29,7 @@ impl StepContext<'_> {
             if position.is_some_and(|position| position >= *mark) || *mark <= 0 {
                 continue;
             }
-            let suspended = self.observed.groups.get(group).is_some_and(|node| node.value.suspend);
+            let suspended = self.state.groups.get(group).is_some_and(|node| node.value.suspend);
             let lag = || Blocker::GroupBehind {
                 group: group.clone(),
                 cluster: cluster.clone(),
@@ -78,11 +78,11 @@ impl StepContext<'_> {
 
     /// Registered Java consumers use only the group's current cluster. Unregistered ones are known only to the brokers.
     fn may_have_members(&self, group: &GroupName, cluster: &ClusterName) -> Decision<bool> {
-        let is_current = self.observed.groups.get(group).is_some_and(|node| node.value.cluster == *cluster);
-        if is_current && self.observed.members_of(group).next().is_some() {
+        let is_current = self.state.groups.get(group).is_some_and(|node| node.value.cluster == *cluster);
+        if is_current && self.state.members_of(group).next().is_some() {
             return Ok(true);
         }
-        match self.observed.live_members(cluster, group) {
+        match self.state.live_members(cluster, group) {
             Ok(members) => Ok(members.count > 0),
             Err(look @ Step::Look(_)) => Err(look),
             Err(_) => Ok(true),
@@ -101,7 +101,7 @@ impl StepContext<'_> {
         if self.has_sdk_consumers(group) {
             return Ok(false);
         }
-        let start = self.observed.ends(cluster)?.get(partition).map_or(0, |ends| ends.start);
+        let start = self.state.ends(cluster)?.get(partition).map_or(0, |ends| ends.start);
         let from =
             if position.is_some() { position } else { self.initial_offset(group, cluster, partition)? };
         let Some(from) = from else { return Ok(true) };
@@ -110,7 +110,7 @@ impl StepContext<'_> {
             return Ok(true);
         }
         let query = BrokerQuery::Remainder { cluster: cluster.clone(), partition, from, to: mark };
-        Ok(!self.observed.has_remainder(query)?)
+        Ok(!self.state.has_remainder(query)?)
     }
 
     /// Succeeds once every broadcast consumer of the group has acknowledged `phase`. One that does not
@@ -124,7 +124,7 @@ impl StepContext<'_> {
             ack.is_some_and(|ack| ack.phase == phase && ack.round.id == record.id)
         };
         let all = self.is_broadcast(group);
-        let members = self.observed.members_of(group).filter(|(_, client)| all || is_broadcast(client));
+        let members = self.state.members_of(group).filter(|(_, client)| all || is_broadcast(client));
         let late = members.filter(|(_, client)| !has_acknowledged(client));
         let behind: Vec<_> = late
             .map(|(client, _)| Blocker::BroadcastBehind {
@@ -141,7 +141,7 @@ impl StepContext<'_> {
         if self.without_offsets.contains(group.name) {
             return Ok(true);
         }
-        let committed = self.observed.committed(self.to, group.name)?;
+        let committed = self.state.committed(self.to, group.name)?;
         let valid = committed
             .iter()
             .map(|commit| commit.as_ref().filter(|commit| self.is_valid(commit)).map(|commit| commit.offset));
@@ -158,7 +158,7 @@ impl StepContext<'_> {
         if self.is_broadcast(group.name) || self.has_start_offsets(group)? {
             return Ok(());
         }
-        let members = self.observed.live_members(self.to, group.name)?;
+        let members = self.state.live_members(self.to, group.name)?;
         if members.count > 0 {
             return Err(wait(Blocker::GroupBusy {
                 group: group.name.clone(),

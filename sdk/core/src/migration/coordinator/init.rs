@@ -54,19 +54,19 @@ impl<'a> StepContext<'a> {
 
     /// Returns the groups on the source that have no group record in this migration yet.
     pub(super) fn groups_without_record(&self) -> Vec<&'a GroupName> {
-        let groups = self.observed.groups.iter();
+        let groups = self.state.groups.iter();
         let missing = groups
             .filter(|(group, node)| self.group_record(group).is_none() && node.value.cluster == *self.from);
         missing.map(|(group, _)| group).collect()
     }
 
     fn store_start_offsets(&self, groups: &[&GroupName]) -> Decision {
-        self.observed.ask(self.start_queries(groups))?;
+        self.state.ask(self.start_queries(groups))?;
         let busy = self.busy_on_target(groups)?;
         if !busy.is_empty() && !self.is_forced() {
             return Ok(Step::Wait(busy));
         }
-        let ends = self.observed.ends(self.to)?;
+        let ends = self.state.ends(self.to)?;
         let mut others = vec![self.check_topic()?];
         for group in groups {
             others.push(self.put_group_record(group, &self.initial_group_record(group, ends)?));
@@ -81,7 +81,7 @@ impl<'a> StepContext<'a> {
     }
 
     fn start_queries(&self, groups: &[&GroupName]) -> Vec<BrokerQuery> {
-        let mut queries = vec![BrokerQuery::Ends { cluster: self.to.clone() }];
+        let mut queries = vec![BrokerQuery::ends(self.to)];
         for group in groups {
             let (to, from) = (self.to.clone(), self.from.clone());
             queries.push(BrokerQuery::Members { cluster: to.clone(), group: (*group).clone() });
@@ -97,7 +97,7 @@ impl<'a> StepContext<'a> {
     fn busy_on_target(&self, groups: &[&GroupName]) -> Decision<Vec<Blocker>> {
         let mut found = Vec::new();
         for group in groups {
-            let members = self.observed.live_members(self.to, group)?;
+            let members = self.state.live_members(self.to, group)?;
             if members.count > 0 {
                 found.push(Blocker::ForeignMembers {
                     group: (*group).clone(),
@@ -112,7 +112,7 @@ impl<'a> StepContext<'a> {
     }
 
     fn initial_group_record(&self, group: &GroupName, ends: &[PartitionEnds]) -> Decision<GroupRecord> {
-        let committed = self.observed.committed(self.to, group)?;
+        let committed = self.state.committed(self.to, group)?;
         let start = |(partition, ends): (usize, &PartitionEnds)| {
             let commit =
                 committed.get(partition).and_then(Option::as_ref).filter(|commit| self.is_valid(commit));
@@ -130,7 +130,7 @@ impl<'a> StepContext<'a> {
 
     /// Creates the group record, including the group's committed offsets on the source if they were read.
     pub(super) fn new_group_record(&self, group: &GroupName, start_at: Vec<i64>) -> GroupRecord {
-        let from_at = self.observed.committed(self.from, group).map(|commits| {
+        let from_at = self.state.committed(self.from, group).map(|commits| {
             let offset = |commit: &Option<super::Commit>| commit.as_ref().map(|commit| commit.offset);
             commits.iter().map(offset).collect()
         });
@@ -148,7 +148,7 @@ impl<'a> StepContext<'a> {
     pub(super) fn kind_of(&self, group: &GroupName) -> GroupKind {
         if self.is_broadcast(group) {
             GroupKind::Broadcast
-        } else if !self.has_sdk_consumers(group) && self.observed.members_of(group).next().is_some() {
+        } else if !self.has_sdk_consumers(group) && self.state.members_of(group).next().is_some() {
             GroupKind::Java
         } else {
             GroupKind::Sdk
@@ -158,10 +158,9 @@ impl<'a> StepContext<'a> {
     /// Finds groups that have more members on the target than this migration has told to join.
     pub(super) fn foreign_members(&self) -> Decision<Vec<Blocker>> {
         let mut found = Vec::new();
-        for group in self.observed.groups.keys() {
-            let members = self.observed.live_members(self.to, group)?;
-            let expected: BTreeSet<&String> =
-                self.observed.sdk_consumers(group).map(|(name, _)| name).collect();
+        for group in self.state.groups.keys() {
+            let members = self.state.live_members(self.to, group)?;
+            let expected: BTreeSet<&String> = self.state.sdk_consumers(group).map(|(name, _)| name).collect();
             if members.count > expected.len() {
                 found.push(Blocker::ForeignMembers {
                     group: group.clone(),

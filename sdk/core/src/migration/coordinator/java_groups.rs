@@ -79,7 +79,7 @@ impl StepContext<'_> {
             Ok(None) => {
                 Ok(self.cutover_offsets().map(|offsets| offsets.final_to.clone()).unwrap_or_default())
             }
-            Err(Step::Wait(blockers)) if self.observed.is_java_group(group) => match blockers[..] {
+            Err(Step::Wait(blockers)) if self.state.is_java_group(group) => match blockers[..] {
                 [Blocker::EndsYoung { left, .. }] => self.replicated_ends(left, memory),
                 _ => Err(Step::Wait(blockers)),
             },
@@ -113,8 +113,8 @@ impl StepContext<'_> {
             return Ok(None);
         };
         let may_be_java = |group: &MigratingGroup<'_>| {
-            self.observed.is_java_group(group.name)
-                || (self.observed.members_of(group.name).next().is_none()
+            self.state.is_java_group(group.name)
+                || (self.state.members_of(group.name).next().is_none()
                     && !self.is_broadcast(group.name)
                     && !without(Safeguard::UnregisteredGroupReturns))
         };
@@ -138,14 +138,14 @@ impl StepContext<'_> {
                 Err(step) => return Err(step),
             }
         }
-        self.observed.ask(queries).map(|()| None)
+        self.state.ask(queries).map(|()| None)
     }
 
     /// A Java consumer whose session has expired still follows its entry, but registers again only when it restarts.
     /// Third-party consumers are unregistered too, and do not follow the entry.
     fn has_java_member_on_target(&self, group: MigratingGroup<'_>) -> Decision<bool> {
-        let members = self.observed.live_members(self.to, group.name);
-        if self.observed.is_java_group(group.name) || group.record.value.kind == GroupKind::Java {
+        let members = self.state.live_members(self.to, group.name);
+        if self.state.is_java_group(group.name) || group.record.value.kind == GroupKind::Java {
             return Ok(members?.count > 0);
         }
         match members {
@@ -207,7 +207,7 @@ impl StepContext<'_> {
             return consumed;
         }
         let (now, entry_version) = (self.now.monotonic, group.node.version);
-        let commits = self.observed.committed(self.from, group.name).ok().map(<[_]>::to_vec);
+        let commits = self.state.committed(self.from, group.name).ok().map(<[_]>::to_vec);
         let since = previous
             .filter(|stall| stall.entry_version == entry_version && stall.commits == commits)
             .map_or(now, |stall| stall.since);

@@ -140,34 +140,34 @@ impl Coordinator {
     }
 
     /// Returns the next step. `now` must not go backwards between calls.
-    pub fn step(&mut self, now: Now, observed: &ObservedState) -> Step {
-        let step = self.decide(now, observed);
+    pub fn step(&mut self, now: Now, state: &ObservedState) -> Step {
+        let step = self.decide(now, state);
         self.memory.fence_inputs.step_ended(&step);
         step
     }
 
-    fn decide(&mut self, now: Now, observed: &ObservedState) -> Step {
-        if let Some(reason) = observed.unreadable.get(&path::migration(&self.topic)) {
+    fn decide(&mut self, now: Now, state: &ObservedState) -> Step {
+        if let Some(reason) = state.unreadable.get(&path::migration(&self.topic)) {
             let path = path::migration(&self.topic);
             return context::wait(Blocker::Unreadable { path, reason: reason.clone() });
         }
-        match observed.current().filter(|record| record.value.is_running()) {
-            None => self.while_idle(now, observed),
-            Some(record) => self.while_running(now, observed, record),
+        match state.current().filter(|record| record.value.is_running()) {
+            None => self.while_idle(now, state),
+            Some(record) => self.while_running(now, state, record),
         }
     }
 
     /// Returns the dry run of a [`Task::Move`]. `now` is as in [`step`](Self::step).
-    pub fn survey(&self, now: Now, observed: &ObservedState) -> MigrationPlan {
+    pub fn survey(&self, now: Now, state: &ObservedState) -> MigrationPlan {
         let Task::Move(request) = &self.task else { return MigrationPlan::default() };
-        let running = observed.current().filter(|record| record.value.is_running());
+        let running = state.current().filter(|record| record.value.is_running());
         if let Some(record) = running {
             return MigrationPlan {
                 refusals: vec![another_migration(&record.value)],
                 ..MigrationPlan::default()
             };
         }
-        self.start_context(request, now, observed, std::time::Duration::ZERO).survey()
+        self.start_context(request, now, state, std::time::Duration::ZERO).survey()
     }
 
     /// Reports the outcome of a [`Step::Commit`].
@@ -217,7 +217,7 @@ impl Coordinator {
         &'a self,
         request: &'a MigrationRequest,
         now: Now,
-        observed: &'a ObservedState,
+        state: &'a ObservedState,
         waited: std::time::Duration,
     ) -> StartContext<'a> {
         StartContext {
@@ -225,15 +225,15 @@ impl Coordinator {
             topic: &self.topic,
             settings: &self.settings,
             now,
-            observed,
+            state,
             request,
             waited,
         }
     }
 
-    fn while_idle(&mut self, now: Now, observed: &ObservedState) -> Step {
-        if let Some(outcome) = self.outcome(observed) {
-            let source = observed.migration().and_then(|record| record.unconfirmed_source());
+    fn while_idle(&mut self, now: Now, state: &ObservedState) -> Step {
+        if let Some(outcome) = self.outcome(state) {
+            let source = state.migration().and_then(|record| record.unconfirmed_source());
             return match (outcome, source.cloned()) {
                 (TaskOutcome::Aborted { conflict, .. }, Some(cluster)) => Step::Refused(
                     conflict.into_iter().chain([Blocker::SourceUnconfirmed { cluster }]).collect(),
@@ -244,7 +244,7 @@ impl Coordinator {
         let Task::Move(request) = &self.task else { return Step::Done(TaskOutcome::NothingToDo) };
         let waited = self.memory.waited(now.monotonic);
         let mut memory = std::mem::take(&mut self.memory);
-        let step = self.start_context(request, now, observed, waited).step(&mut memory);
+        let step = self.start_context(request, now, state, waited).step(&mut memory);
         self.memory = memory;
         let refusals = match step.unwrap_or_else(|early| early) {
             Step::Commit(write) => match self.write_limit.trim(&self.topic, write) {
@@ -260,8 +260,8 @@ impl Coordinator {
     }
 
     /// Returns the outcome of this coordinator's migration if it has ended.
-    fn outcome(&self, observed: &ObservedState) -> Option<TaskOutcome> {
-        let record = observed.migration()?;
+    fn outcome(&self, state: &ObservedState) -> Option<TaskOutcome> {
+        let record = state.migration()?;
         let request = match &self.task {
             Task::Move(request) => Some(request.id.as_str()),
             Task::Resume | Task::Abort => self.memory.id.as_deref(),
@@ -272,7 +272,7 @@ impl Coordinator {
             PastOutcome::Aborted => Some(TaskOutcome::Aborted { id, conflict: self.memory.conflict.clone() }),
             PastOutcome::Moved => {
                 let to = record.to.clone().filter(|_| record.id == id);
-                let history = observed.history.content();
+                let history = state.history.content();
                 let past = history.and_then(|history| history.value.moves.iter().find(|past| past.id == id));
                 let to = to.or_else(|| past.map(|past| past.to.clone()))?;
                 Some(TaskOutcome::Moved { id, to })
@@ -280,7 +280,7 @@ impl Coordinator {
         }
     }
 
-    fn while_running(&mut self, now: Now, observed: &ObservedState, record: &Versioned<Record>) -> Step {
+    fn while_running(&mut self, now: Now, state: &ObservedState, record: &Versioned<Record>) -> Step {
         let migration = &record.value;
         if let Phase::Unknown(what) = &migration.phase {
             return Step::Refused(vec![Blocker::NotUnderstood { what: what.clone() }]);
@@ -292,7 +292,7 @@ impl Coordinator {
             let phase = migration.phase.to_string();
             return Step::Refused(vec![Blocker::Incomplete { phase, what: "the source or the target" }]);
         };
-        let unreadable = self.unreadable_children(observed);
+        let unreadable = self.unreadable_children(state);
         if !unreadable.is_empty() {
             return Step::Wait(unreadable);
         }
@@ -307,7 +307,7 @@ impl Coordinator {
             write_limit: &self.write_limit,
             time_offsets: &self.time_offsets,
             now,
-            observed,
+            state,
             record,
             from,
             to,
@@ -318,9 +318,9 @@ impl Coordinator {
     }
 
     /// Returns the unreadable children of the record, which must not be mistaken for absent ones.
-    fn unreadable_children(&self, observed: &ObservedState) -> Vec<Blocker> {
+    fn unreadable_children(&self, state: &ObservedState) -> Vec<Blocker> {
         let below = format!("{}/", path::migration(&self.topic));
-        let nodes = observed.unreadable_nodes().into_iter();
+        let nodes = state.unreadable_nodes().into_iter();
         nodes
             .filter(|node| matches!(node, Blocker::Unreadable { path, .. } if path.starts_with(&below)))
             .collect()

@@ -91,7 +91,7 @@ impl ObservedState {
 
     /// Returns the topic's metadata on `cluster`, or `None` if the topic does not exist there or was not read.
     pub fn known_topic(&self, cluster: &ClusterName) -> Option<&TopicFacts> {
-        match self.facts.get(&BrokerQuery::Topic { cluster: cluster.clone() })? {
+        match self.facts.get(&BrokerQuery::topic(cluster))? {
             BrokerResponse::Topic(topic) => topic.as_ref(),
             _ => None,
         }
@@ -154,6 +154,31 @@ pub enum BrokerQuery {
 }
 
 impl BrokerQuery {
+    /// Creates a [`Topic`](Self::Topic) query.
+    pub fn topic(cluster: &ClusterName) -> Self {
+        Self::Topic { cluster: cluster.clone() }
+    }
+
+    /// Creates a [`Access`](Self::Access) query.
+    pub fn access(cluster: &ClusterName) -> Self {
+        Self::Access { cluster: cluster.clone() }
+    }
+
+    /// Creates a [`Ends`](Self::Ends) query.
+    pub fn ends(cluster: &ClusterName) -> Self {
+        Self::Ends { cluster: cluster.clone() }
+    }
+
+    /// Creates a [`Writes`](Self::Writes) query.
+    pub fn writes(cluster: &ClusterName) -> Self {
+        Self::Writes { cluster: cluster.clone() }
+    }
+
+    /// Creates a [`Committed`](Self::Committed) query.
+    pub fn committed(cluster: &ClusterName, group: &GroupName) -> Self {
+        Self::Committed { cluster: cluster.clone(), group: group.clone() }
+    }
+
     /// Returns the cluster to query.
     pub fn cluster(&self) -> &ClusterName {
         match self {

@@ -39,8 +39,8 @@ impl StepContext<'_> {
         wait_for_all(self.group_conflicts(&[self.from]))?;
         self.await_producer_acks(AckPhase::Fence)?;
         let (from, to) = (self.from.clone(), self.to.clone());
-        self.observed.ask(vec![
-            BrokerQuery::Topic { cluster: from.clone() },
+        self.state.ask(vec![
+            BrokerQuery::topic(from),
             BrokerQuery::Topic { cluster: to },
             BrokerQuery::Ends { cluster: from },
         ])?;
@@ -68,7 +68,7 @@ impl StepContext<'_> {
     /// before its first send.
     fn await_producer_acks(&self, phase: AckPhase) -> Decision<()> {
         let round = self.migration().round;
-        let late = self.observed.sdk_producers().filter(|(_, data)| !self.has_acknowledged(data, phase));
+        let late = self.state.sdk_producers().filter(|(_, data)| !self.has_acknowledged(data, phase));
         let mut blockers: Vec<_> = late
             .map(|(client, _)| match phase {
                 AckPhase::Settle => Blocker::ProducerNotLeft { client: client.clone(), round },
@@ -89,7 +89,7 @@ impl StepContext<'_> {
     }
 
     pub(super) fn ends_now(&self) -> Decision<Vec<i64>> {
-        Ok(self.observed.ends(self.from)?.iter().map(|ends| ends.high).collect())
+        Ok(self.state.ends(self.from)?.iter().map(|ends| ends.high).collect())
     }
 
     /// Returns the source's log end offsets once they are unchanged over two readings. This detects an
@@ -155,7 +155,7 @@ impl StepContext<'_> {
     pub(super) fn with_drain_to(&self, ends: &[i64]) -> Decision<CutoverOffsets> {
         let offsets = self.cutover_offsets().ok_or_else(|| self.incomplete("the cutover offsets"))?;
         let mut drain_to = ends.to_vec();
-        let acked = self.observed.sdk_producers().filter(|(_, data)| {
+        let acked = self.state.sdk_producers().filter(|(_, data)| {
             let ack = data.ack.as_ref();
             ack.is_some_and(|ack| ack.round.id == self.migration().id) && !without(Safeguard::AckedOffsets)
         });

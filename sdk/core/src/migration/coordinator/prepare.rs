@@ -20,14 +20,14 @@ impl StepContext<'_> {
         if !self.groups_without_record().is_empty() {
             return self.adopt_late_groups();
         }
-        let mut blockers = self.observed.unreadable_nodes();
+        let mut blockers = self.state.unreadable_nodes();
         blockers.extend(self.group_conflicts(&[self.from]));
-        blockers.extend(self.observed.mixed_groups());
+        blockers.extend(self.state.mixed_groups());
         blockers.extend(self.unready_clients());
         if !blockers.is_empty() {
             return Ok(Step::Wait(blockers));
         }
-        self.observed.ask(self.cutover_queries())?;
+        self.state.ask(self.cutover_queries())?;
         blockers.extend(self.cluster_blockers()?);
         blockers.extend(self.foreign_members()?);
         if self.migration().mode == Mode::Strict {
@@ -87,7 +87,7 @@ impl StepContext<'_> {
         let id = &self.migration().id;
         let is_ready = |data: &RegistrationData| data.ack.as_ref().is_some_and(|ack| ack.is_ready(id));
         let mut found = Vec::new();
-        for (client, data) in self.observed.sdk_producers() {
+        for (client, data) in self.state.sdk_producers() {
             if !is_ready(data) {
                 found.push(Blocker::ProducerNotReady { client: client.clone() });
             } else if RegistrationData::is_slow(data.oldest_in_flight_ms, self.migration().hold_limit_ms()) {
@@ -98,8 +98,8 @@ impl StepContext<'_> {
                 });
             }
         }
-        for group in self.observed.groups.keys() {
-            let late = self.observed.sdk_consumers(group).filter(|(_, data)| !is_ready(data));
+        for group in self.state.groups.keys() {
+            let late = self.state.sdk_consumers(group).filter(|(_, data)| !is_ready(data));
             let late = late.filter(|_| !without(Safeguard::ReadyMembers));
             found.extend(
                 late.map(|(client, _)| Blocker::MemberNotReady {
@@ -116,23 +116,20 @@ impl StepContext<'_> {
         if self.migration().mode != Mode::Ordered || self.migration().legacy {
             return Vec::new();
         }
-        let clients = self.observed.legacy_clients(self.topic).into_iter();
+        let clients = self.state.legacy_clients(self.topic).into_iter();
         clients.map(|(path, client)| Blocker::Legacy { path, client }).collect()
     }
 
     /// Returns the queries that must succeed before producers are paused.
     fn cutover_queries(&self) -> Vec<BrokerQuery> {
-        let mut queries = vec![
-            BrokerQuery::Writes { cluster: self.to.clone() },
-            BrokerQuery::Ends { cluster: self.from.clone() },
-        ];
+        let mut queries = vec![BrokerQuery::writes(self.to), BrokerQuery::ends(self.from)];
         for cluster in [self.from, self.to] {
             queries.push(BrokerQuery::Identity { cluster: cluster.clone() });
-            queries.push(BrokerQuery::Topic { cluster: cluster.clone() });
+            queries.push(BrokerQuery::topic(cluster));
         }
         // ACL differences only cause warnings, since the principal may no longer be in use.
         queries.extend(access_queries(self.from, self.to));
-        let groups = self.observed.groups.keys().cloned();
+        let groups = self.state.groups.keys().cloned();
         queries.extend(groups.map(|group| BrokerQuery::Members { cluster: self.to.clone(), group }));
         queries
     }
@@ -144,10 +141,10 @@ impl StepContext<'_> {
             .filter_map(|(cluster, stated)| self.changed_cluster_id(cluster, stated.as_ref()?))
             .collect();
         found.extend(self.too_few_partitions()?);
-        self.observed.ends(self.from)?;
+        self.state.ends(self.from)?;
         let opens_later = self.migration().mode == Mode::Strict && self.migration().was_closed;
         // Always queried: an unreachable target could not be reopened once the source is closed.
-        let is_fit = match self.observed.writes(self.to)? {
+        let is_fit = match self.state.writes(self.to)? {
             WriteState::Open { .. } => true,
             WriteState::Closed => opens_later,
             WriteState::Changing => opens_later && self.migration().write_fence(self.to).is_some(),
@@ -159,7 +156,7 @@ impl StepContext<'_> {
     }
 
     fn changed_cluster_id(&self, cluster: &ClusterName, stated: &String) -> Option<Blocker> {
-        match self.observed.facts.get(&BrokerQuery::Identity { cluster: cluster.clone() })? {
+        match self.state.facts.get(&BrokerQuery::Identity { cluster: cluster.clone() })? {
             BrokerResponse::Identity(found) if found != stated => Some(Blocker::AnotherKafka {
                 cluster: cluster.clone(),
                 stated: stated.clone(),
@@ -171,7 +168,7 @@ impl StepContext<'_> {
 
     pub(super) fn too_few_partitions(&self) -> Decision<Option<Blocker>> {
         let count = |cluster: &ClusterName| -> Decision<usize> {
-            let topic = self.observed.topic_on(cluster)?;
+            let topic = self.state.topic_on(cluster)?;
             topic
                 .map(|topic| topic.partitions)
                 .ok_or_else(|| wait(Blocker::NoSuchTopic { cluster: cluster.clone() }))
@@ -187,8 +184,7 @@ impl StepContext<'_> {
 
     /// Returns a blocker for each partition with an open transaction.
     fn open_transactions(&self, cluster: &ClusterName) -> Decision<Vec<Blocker>> {
-        let open =
-            self.observed.ends(cluster)?.iter().enumerate().filter(|(_, ends)| ends.stable < ends.high);
+        let open = self.state.ends(cluster)?.iter().enumerate().filter(|(_, ends)| ends.stable < ends.high);
         Ok(open
             .map(|(partition, ends)| Blocker::OpenTransaction {
                 cluster: cluster.clone(),

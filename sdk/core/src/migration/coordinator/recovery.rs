@@ -197,7 +197,7 @@ impl StepContext<'_> {
         ));
         if lacks_only_ends
             && self.may_release_to_target()
-            && matches!(self.observed.writes(self.from), Ok(WriteState::Closed))
+            && matches!(self.state.writes(self.from), Ok(WriteState::Closed))
             && self.has_opened_target()?
         {
             return self.release_to_target(self.migration().clone());
@@ -207,7 +207,7 @@ impl StepContext<'_> {
 
     pub(super) fn begin_rollback(&self, rollback: Rollback) -> Decision {
         if without(Safeguard::RollbackMark)
-            && matches!(self.observed.writes(self.from)?, WriteState::Open { .. })
+            && matches!(self.state.writes(self.from)?, WriteState::Open { .. })
         {
             return Ok(self.end_round());
         }
@@ -259,7 +259,7 @@ impl StepContext<'_> {
 
     /// Producers use the source again. A delayed request of another coordinator could still close it.
     fn finish_rollback(&self, task: &Task, memory: &mut Memory) -> Decision {
-        let unreadable = match self.observed.writes(self.from) {
+        let unreadable = match self.state.writes(self.from) {
             Err(look @ Step::Look(_)) => return Err(look),
             Ok(WriteState::Closed | WriteState::Changing) if self.may_have_closed_source() => {
                 let step = self.open(self.from, memory);
@@ -338,7 +338,7 @@ impl StepContext<'_> {
     /// Succeeds once the cluster accepts writes. If its settings may not be read, an acknowledged request counts.
     fn ensure_open(&self, cluster: &ClusterName, may_be_closed: bool, memory: &mut Memory) -> Decision<()> {
         let opened_for = memory.recovery.opened_for(cluster, self.now.monotonic);
-        match (self.observed.writes(cluster), opened_for) {
+        match (self.state.writes(cluster), opened_for) {
             (Ok(WriteState::Open { .. }), _) => Ok(()),
             (Err(step), _) if memory.recovery.blocking(&step).is_empty() => Err(step),
             (Err(_), _) if !may_be_closed => Ok(()),
@@ -357,14 +357,14 @@ impl StepContext<'_> {
     }
 
     fn has_opened_target(&self) -> Decision<bool> {
-        match self.migration().was_closed.then(|| self.observed.writes(self.to)) {
+        match self.migration().was_closed.then(|| self.state.writes(self.to)) {
             Some(Err(look @ Step::Look(_))) => Err(look),
             writes => Ok(matches!(writes, Some(Ok(WriteState::Open { .. })))),
         }
     }
 
     fn may_release_to_target(&self) -> bool {
-        let cluster = self.observed.topic.as_ref().map(|node| &node.value.cluster);
+        let cluster = self.state.topic.as_ref().map(|node| &node.value.cluster);
         [Some(self.from), Some(self.to)].contains(&cluster) && !without(Safeguard::ReleaseToTarget)
     }
 

@@ -23,15 +23,15 @@ impl Coordinator {
     /// Returns the timestamps to look up on the source together with `queries`, for
     /// [`found_time_offsets`](Self::found_time_offsets). Without the lookup, a group that starts at a
     /// timestamp has to consume from the log start.
-    pub fn timestamps_to_look_up(observed: &ObservedState, queries: &[BrokerQuery]) -> BTreeSet<i64> {
-        let Some(source) = source(observed) else { return BTreeSet::new() };
+    pub fn timestamps_to_look_up(state: &ObservedState, queries: &[BrokerQuery]) -> BTreeSet<i64> {
+        let Some(source) = source(state) else { return BTreeSet::new() };
         if !queries
             .iter()
             .any(|query| matches!(query, BrokerQuery::Remainder { cluster, .. } if cluster == source))
         {
             return BTreeSet::new();
         }
-        let timestamps = observed.groups.values().filter_map(|entry| match entry.value.consume_from {
+        let timestamps = state.groups.values().filter_map(|entry| match entry.value.consume_from {
             ConsumeFrom::Timestamp(timestamp_ms) => Some(timestamp_ms),
             ConsumeFrom::Earliest | ConsumeFrom::Latest => None,
         });
@@ -39,14 +39,14 @@ impl Coordinator {
     }
 
     /// Records each partition's first offset at or after a timestamp; `None` if it has no such record. The
-    /// lookup must follow the reading of the end offsets in `observed`.
+    /// lookup must follow the reading of the end offsets in `state`.
     pub fn found_time_offsets(
         &mut self,
-        observed: &ObservedState,
+        state: &ObservedState,
         timestamp_ms: i64,
         offsets: &[(i32, Option<i64>)],
     ) {
-        let Some(Ok(ends)) = source(observed).map(|source| observed.ends(source)) else { return };
+        let Some(Ok(ends)) = source(state).map(|source| state.ends(source)) else { return };
         self.time_offsets.extend(offsets.iter().filter_map(|&(partition, offset)| {
             let partition = usize::try_from(partition).ok()?;
             Some(((timestamp_ms, partition), offset.unwrap_or(ends.get(partition)?.high)))
@@ -54,8 +54,8 @@ impl Coordinator {
     }
 }
 
-fn source(observed: &ObservedState) -> Option<&ClusterName> {
-    observed.migration()?.from.as_ref()
+fn source(state: &ObservedState) -> Option<&ClusterName> {
+    state.migration()?.from.as_ref()
 }
 
 impl StepContext<'_> {
@@ -71,7 +71,7 @@ impl StepContext<'_> {
         if offset <= Some(cutover_offset) || cluster != self.from || self.is_running(group) {
             return Ok(offset);
         }
-        let overrun = self.observed.ends(cluster)?.get(partition).filter(|ends| offset > Some(ends.high));
+        let overrun = self.state.ends(cluster)?.get(partition).filter(|ends| offset > Some(ends.high));
         Ok(overrun.map(|ends| ends.start).or(offset))
     }
 
@@ -82,7 +82,7 @@ impl StepContext<'_> {
         cluster: &ClusterName,
         partition: usize,
     ) -> Decision<Option<i64>> {
-        let consume_from = self.observed.groups.get(group).map(|entry| entry.value.consume_from);
+        let consume_from = self.state.groups.get(group).map(|entry| entry.value.consume_from);
         // `consumeFrom` applies only to a group that has never started.
         Ok(match consume_from {
             _ if self.has_started(group, cluster)? => Some(0),
@@ -100,11 +100,11 @@ impl StepContext<'_> {
             group_record.value.kind == GroupKind::Java
                 || group_record.value.from_at.iter().any(Option::is_some)
         });
-        let has_offsets = self.observed.committed(cluster, group)?.iter().any(Option::is_some);
+        let has_offsets = self.state.committed(cluster, group)?.iter().any(Option::is_some);
         Ok(was_started || has_offsets || self.is_running(group))
     }
 
     fn is_running(&self, group: &GroupName) -> bool {
-        self.observed.members_of(group).next().is_some()
+        self.state.members_of(group).next().is_some()
     }
 }

@@ -130,7 +130,7 @@ impl StepContext<'_> {
             memory.copy.order_copy(until, true);
             return Err(wait(self.copy_progress(&offsets.source)?));
         }
-        let target = self.observed.ends(self.to)?.iter().zip(&offsets.target);
+        let target = self.state.ends(self.to)?.iter().zip(&offsets.target);
         if target.clone().all(|(ends, end)| ends.high == *end && ends.stable == *end) {
             return Ok(());
         }
@@ -181,7 +181,7 @@ impl StepContext<'_> {
     }
 
     fn copy_bulk(&self, memory: &mut Memory) -> Decision {
-        let mut blockers = self.observed.too_old_to_copy(&self.migration().mode);
+        let mut blockers = self.state.too_old_to_copy(&self.migration().mode);
         let offsets = match self.own_copier(memory) {
             Err(Step::Wait(mut found)) => {
                 if blockers.is_empty() && !self.copy.has_copier {
@@ -192,7 +192,7 @@ impl StepContext<'_> {
             }
             offsets => offsets?,
         };
-        let until: Vec<i64> = self.observed.ends(self.from)?.iter().map(|ends| ends.stable).collect();
+        let until: Vec<i64> = self.state.ends(self.from)?.iter().map(|ends| ends.stable).collect();
         let remainder = distance(&offsets.source, &until);
         if !memory.copy.fits(remainder, self.hold_limit()) {
             blockers.insert(0, self.copy_progress(&offsets.source)?);
@@ -219,10 +219,9 @@ impl StepContext<'_> {
     /// Returns the offsets of this coordinator's copier once it is open and no other copier can write.
     fn own_copier(&self, memory: &mut Memory) -> Decision<CopyOffsets> {
         let copy = self.migration().history_copy().unwrap_or_default();
-        self.observed
-            .ask([self.from, self.to].map(|cluster| BrokerQuery::Ends { cluster: cluster.clone() }).into())?;
-        let source = self.observed.ends(self.from)?;
-        let (from_count, to_count) = (source.len(), self.observed.ends(self.to)?.len());
+        self.state.ask([self.from, self.to].map(|cluster| BrokerQuery::ends(cluster)).into())?;
+        let source = self.state.ends(self.from)?;
+        let (from_count, to_count) = (source.len(), self.state.ends(self.to)?.len());
         if !Self::owns_copy(copy, memory) {
             return Err(self.await_copy_owner(copy, memory)?);
         }
@@ -271,15 +270,15 @@ impl StepContext<'_> {
 
     /// Returns the source offsets that any copier has committed. They only indicate progress, so errors are ignored.
     fn copy_checkpoint(&self) -> Decision<Vec<i64>> {
-        let group = HistoryCopy::group(self.topic);
-        self.observed.ask(vec![BrokerQuery::Committed { cluster: self.to.clone(), group: group.clone() }])?;
-        let commits = self.observed.committed(self.to, &group).unwrap_or_default();
+        let group = &HistoryCopy::group(self.topic);
+        self.state.ask(vec![BrokerQuery::committed(self.to, group)])?;
+        let commits = self.state.committed(self.to, group).unwrap_or_default();
         Ok(commits.iter().map(|commit| commit.as_ref().map_or(0, |commit| commit.offset)).collect())
     }
 
     fn copy_progress(&self, offsets: &[i64]) -> Decision<Blocker> {
         let (starts, ends): (Vec<_>, Vec<_>) =
-            self.observed.ends(self.from)?.iter().map(|ends| (ends.start, ends.high)).unzip();
+            self.state.ends(self.from)?.iter().map(|ends| (ends.start, ends.high)).unzip();
         let total = distance(&starts, &ends);
         Ok(Blocker::Copying { copied: distance(&starts, offsets).min(total), total })
     }
@@ -293,13 +292,10 @@ impl StepContext<'_> {
             return Ok(Some("the target is closed for writes".to_owned()));
         }
         let groups = self.groups_without_record();
-        let queries = groups
-            .iter()
-            .map(|&group| BrokerQuery::Committed { cluster: self.to.clone(), group: group.clone() });
-        self.observed.ask(queries.chain([BrokerQuery::Ends { cluster: self.to.clone() }]).collect())?;
+        let queries = groups.iter().map(|&group| BrokerQuery::committed(self.to, group));
+        self.state.ask(queries.chain([BrokerQuery::ends(self.to)]).collect())?;
         for group in groups {
-            for (commit, ends) in
-                self.observed.committed(self.to, group)?.iter().zip(self.observed.ends(self.to)?)
+            for (commit, ends) in self.state.committed(self.to, group)?.iter().zip(self.state.ends(self.to)?)
             {
                 if commit.as_ref().is_some_and(|commit| self.is_valid(commit) && commit.offset > ends.high) {
                     return Ok(Some(format!("group {group} has an offset beyond the target's log end")));

@@ -14,7 +14,7 @@ impl StepContext<'_> {
         mut offsets: CutoverOffsets,
     ) -> Decision<Vec<WriteOp>> {
         if self.migration().is_copying() && !without(Safeguard::StartAfterCopy) {
-            offsets.base_start = self.observed.ends(self.to)?.iter().map(|ends| ends.high).collect();
+            offsets.base_start = self.state.ends(self.to)?.iter().map(|ends| ends.high).collect();
         }
         let mut writes = vec![self.put_offsets(&offsets)];
         writes.extend(self.complete_group_records(&offsets.base_start));
