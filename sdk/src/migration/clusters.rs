@@ -14,11 +14,10 @@ use zms_core::{
         name::{ClusterName, GroupName, TopicName},
         path,
     },
-    migration::{BrokerAction, BrokerQuery, BrokerResponse, Coordinator},
+    migration::{BrokerAction, BrokerQuery, BrokerResponse},
     routing::resolve::resolve_cluster,
 };
 
-use super::refusals::query_failed;
 use crate::{
     engine::{
         EngineError, Engines, FailureKind,
@@ -86,27 +85,11 @@ impl Clusters {
         .await
     }
 
-    /// Like [`ask`](Self::ask), and reports the refused queries to the coordinator.
-    pub(super) async fn ask_for(
-        &self,
-        coordinator: &mut Coordinator,
-        topic: &TopicName,
-        queries: Vec<BrokerQuery>,
-    ) -> Vec<(BrokerQuery, BrokerResponse)> {
-        let results = join_all(queries.iter().map(|query| self.try_answer(topic, query))).await;
-        let answers = queries.into_iter().zip(results).map(|(query, result)| {
-            let answer = result
-                .unwrap_or_else(|error| BrokerResponse::Unreadable(query_failed(coordinator, &query, error)));
-            (query, answer)
-        });
-        answers.collect()
-    }
-
     pub(super) async fn answer(&self, topic: &TopicName, query: BrokerQuery) -> BrokerResponse {
         self.try_answer(topic, &query).await.unwrap_or_else(|error| BrokerResponse::Unreadable(error.reason))
     }
 
-    async fn try_answer(
+    pub(super) async fn try_answer(
         &self,
         topic: &TopicName,
         query: &BrokerQuery,

@@ -9,7 +9,7 @@ use futures_util::{
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::{
-    sync::{Semaphore, watch},
+    sync::{Semaphore, SemaphorePermit, watch},
     task::JoinHandle,
 };
 use zms_core::{
@@ -122,14 +122,10 @@ impl ClusterDrain {
     pub(super) fn begin(migrator: Migrator, from: ClusterName, options: DrainOptions) -> Self {
         let (sender, progress) = watch::channel(DrainProgress::default());
         let slots = Arc::new(Semaphore::new(options.concurrency));
-        let own = Arc::clone(&slots);
         let preflights = Arc::<Preflights>::default();
-        let results = Arc::clone(&preflights);
-        let task =
-            tokio::spawn(
-                async move { drain(&migrator, &from, &options.each, &own, &sender, &results).await },
-            );
-        Self { slots, progress, preflights, task }
+        let (own, results) = (Arc::clone(&slots), Arc::clone(&preflights));
+        let run = async move { drain(&migrator, &from, &options.each, &own, &sender, &results).await };
+        Self { slots, progress, preflights, task: tokio::spawn(run) }
     }
 
     /// Returns the preflight results of the topics that were checked since the last call.
@@ -175,11 +171,8 @@ async fn drain(
 ) -> Result<(), MigrationError> {
     let batch = &Arc::<DrainCache>::default();
     let topics = topics_of(migrator, from, each).await?;
-    let begin = |(topic, _): &(TopicName, TopicAction)| TopicDrain {
-        topic: topic.clone(),
-        state: TopicState::Waiting,
-    };
-    progress.send_replace(DrainProgress { topics: topics.iter().map(begin).collect() });
+    let waiting = topics.iter().map(|it| TopicDrain { topic: it.0.clone(), state: TopicState::Waiting });
+    progress.send_replace(DrainProgress { topics: waiting.collect() });
     let mut all: FuturesUnordered<_> = topics
         .into_iter()
         .enumerate()
@@ -240,14 +233,8 @@ pub(super) async fn plan(
             TopicAction::Unreadable { path, error } => {
                 let refusal = Blocker::Unreadable { path, reason: error.to_string() };
                 let checks = vec![Check::block("registry", refusal.to_string(), "zmsctl doctor")];
-                (
-                    None,
-                    Preflight {
-                        fence: None,
-                        checks,
-                        survey: MigrationPlan { refusals: vec![refusal], ..MigrationPlan::default() },
-                    },
-                )
+                let survey = MigrationPlan { refusals: vec![refusal], ..MigrationPlan::default() };
+                (None, Preflight { fence: None, checks, survey })
             }
         };
         Ok((TopicPlan { topic, resumes, survey: preflight.survey.clone() }, preflight))
@@ -256,9 +243,9 @@ pub(super) async fn plan(
 }
 
 /// Runs one migration to its end, and releases `slot` at the cutover.
-async fn follow<T>(
+async fn follow(
     mut run: MigrationHandle,
-    slot: T,
+    slot: SemaphorePermit<'_>,
     publish: &impl Fn(TopicState),
 ) -> Result<MigrationReport, MigrationError> {
     let mut slot = Some(slot);

@@ -76,7 +76,6 @@ mod preflight;
 mod progress;
 mod queries;
 mod reader;
-mod refusals;
 mod reopen;
 mod report;
 mod shared;

@@ -175,17 +175,18 @@ impl MigrationProgress {
 
     /// Describes the record alone, without groups and clients.
     pub(super) fn of(topic: &TopicName, record: Option<&Record>) -> Self {
+        let record = record.cloned().unwrap_or_default();
         Self {
             topic: topic.clone(),
-            id: record.map(|record| record.id.clone()).unwrap_or_default(),
-            phase: record.map_or(Phase::Idle, |record| record.phase.clone()),
-            mode: record.map_or(Mode::Ordered, |record| record.mode.clone()),
-            round: record.map_or(0, |record| record.round),
-            from: record.and_then(|record| record.from.clone()),
-            to: record.and_then(|record| record.to.clone()),
-            left: record.and_then(|record| record.tail.clone()),
-            begun_by: record.map(|record| record.coordinator.clone()).unwrap_or_default(),
-            started_at_ms: record.map_or(0, |record| record.started_at_ms),
+            id: record.id,
+            phase: record.phase,
+            mode: record.mode,
+            round: record.round,
+            from: record.from,
+            to: record.to,
+            left: record.tail,
+            begun_by: record.coordinator,
+            started_at_ms: record.started_at_ms,
             waits_for: Vec::new(),
             warnings: Vec::new(),
             trouble: None,
@@ -219,6 +220,11 @@ fn groups(state: &ObservedState, record: Option<&Record>) -> Vec<GroupProgress> 
         members: state.members.get(name).map_or(0, BTreeMap::len),
     };
     state.groups.iter().map(of).collect()
+}
+
+pub(super) fn was_skipped(state: &ObservedState, record: &Record, group: &GroupName) -> bool {
+    let stored = state.parts.get(group).and_then(migration::NodeState::content);
+    stored.is_some_and(|stored| stored.value.id == record.id && stored.value.state == GroupState::Skipped)
 }
 
 /// Returns the group's lag on the old cluster, if its committed offsets were queried.

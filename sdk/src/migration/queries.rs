@@ -1,11 +1,15 @@
-//! Executes a coordinator's broker queries.
+//! Executes a coordinator's broker queries, and reports the permanent failures of queries and actions to it.
 
+use futures_util::future::join_all;
 use zms_core::{
     metadata::name::TopicName,
-    migration::{BrokerQuery, Coordinator, ObservedState, ReplicationQuery},
+    migration::{
+        BrokerAction, BrokerQuery, BrokerResponse, Coordinator, ObservedState, Refusal, ReplicationQuery,
+    },
 };
 
-use super::{clusters::Clusters, refusals::query_failed};
+use super::clusters::Clusters;
+use crate::engine::{EngineError, FailureKind};
 
 /// Adds the brokers' responses to `state`, and resolves the start timestamps that the same decision depends on.
 pub(super) async fn look_up(
@@ -32,7 +36,11 @@ pub(super) async fn look_up(
         return coordinator.replication_answered(response.unwrap_or(false));
     }
     let timestamps = Coordinator::timestamps_to_look_up(state, &queries);
-    state.facts.extend(clusters.ask_for(coordinator, topic, queries).await);
+    let results = join_all(queries.iter().map(|query| clusters.try_answer(topic, query))).await;
+    for (query, result) in queries.into_iter().zip(results) {
+        let response = result.map_err(|error| query_failed(coordinator, &query, error));
+        state.facts.insert(query, response.unwrap_or_else(BrokerResponse::Unreadable));
+    }
     let Some(source) = state.migration().and_then(|record| record.from.as_ref()) else { return };
     for timestamp_ms in timestamps {
         let name = topic.clone();
@@ -48,4 +56,29 @@ pub(super) async fn look_up(
             }
         }
     }
+}
+
+/// Reports a failed query if it was refused, and returns the error text.
+fn query_failed(coordinator: &mut Coordinator, query: &BrokerQuery, error: EngineError) -> String {
+    report(coordinator, Refusal::of_query(query.clone(), error.reason.clone()), error)
+}
+
+/// Reports the outcome of an action.
+pub(super) fn action_ended(
+    coordinator: &mut Coordinator,
+    action: &BrokerAction,
+    outcome: Result<(), EngineError>,
+) {
+    let outcome = outcome.map_err(|error| {
+        report(coordinator, Refusal::of_action(action.clone(), error.reason.clone()), error)
+    });
+    coordinator.acted(action, outcome);
+}
+
+fn report(coordinator: &mut Coordinator, refusal: Refusal, error: EngineError) -> String {
+    use FailureKind::{Denied, Rejected, TooLarge, Undecodable, Unsuited};
+    if matches!(error.kind, Denied | Rejected | TooLarge | Undecodable | Unsuited) {
+        coordinator.refused(refusal.denied(error.kind == Denied));
+    }
+    error.reason
 }

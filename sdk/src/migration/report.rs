@@ -5,10 +5,10 @@ use std::{fmt, time::Duration};
 use serde::{Serialize, ser::SerializeStruct};
 use zms_core::{
     metadata::name::{ClusterName, GroupName, TopicName},
-    migration::{self, CutoverOffsets, GroupState, ObservedState, Record},
+    migration::{CutoverOffsets, Mode, ObservedState, TaskOutcome},
 };
 
-use super::json;
+use super::{json, progress::was_skipped};
 
 /// The result of a run. Counts cover the whole migration, and durations only the part that this run observed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,27 +66,26 @@ impl MigrationReport {
         self.rounds == 0 || !self.longest_hold.is_zero()
     }
 
-    pub(super) fn new(topic: &TopicName, ending: migration::TaskOutcome, state: &ObservedState) -> Self {
+    pub(super) fn new(topic: &TopicName, ending: TaskOutcome, state: &ObservedState) -> Self {
         let record = state.migration();
         let offsets = state.marks.content().map(|offsets| &offsets.value);
         let offsets = offsets.filter(|offsets| record.is_some_and(|record| record.id == offsets.id));
+        let is_skipped = |group: &&GroupName| record.is_some_and(|record| was_skipped(state, record, group));
         Self {
             topic: topic.clone(),
             // Fast mode counts a round without pausing producers.
-            rounds: record
-                .filter(|record| record.mode != migration::Mode::Fast)
-                .map_or(0, |record| record.round),
+            rounds: record.filter(|record| record.mode != Mode::Fast).map_or(0, |record| record.round),
             longest_hold: Duration::ZERO,
             took: Duration::ZERO,
             followed: Vec::new(),
             stragglers: offsets.map_or(0, stragglers),
-            skipped: record.map(|record| skipped(state, record)).unwrap_or_default(),
+            skipped: state.parts.keys().filter(is_skipped).cloned().collect(),
             ending: match ending {
-                migration::TaskOutcome::Moved { to, .. } => MigrationOutcome::Moved(to),
-                migration::TaskOutcome::Aborted { conflict, .. } => {
+                TaskOutcome::Moved { to, .. } => MigrationOutcome::Moved(to),
+                TaskOutcome::Aborted { conflict, .. } => {
                     MigrationOutcome::Aborted(conflict.map(|conflict| conflict.to_string()))
                 }
-                migration::TaskOutcome::NothingToDo => MigrationOutcome::NothingToDo,
+                TaskOutcome::NothingToDo => MigrationOutcome::NothingToDo,
             },
         }
     }
@@ -95,15 +94,6 @@ impl MigrationReport {
 fn stragglers(offsets: &CutoverOffsets) -> u64 {
     let late = offsets.final_to.iter().zip(&offsets.drain_to).map(|(last, mark)| last - mark);
     late.filter_map(|late| u64::try_from(late).ok()).sum()
-}
-
-fn skipped(state: &ObservedState, record: &Record) -> Vec<GroupName> {
-    let group_records =
-        state.parts.iter().filter_map(|(group, group_record)| Some((group, &group_record.content()?.value)));
-    let skipped = group_records.filter(|(_, group_record)| {
-        group_record.id == record.id && group_record.state == GroupState::Skipped
-    });
-    skipped.map(|(group, _)| group.clone()).collect()
 }
 
 fn milliseconds<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {

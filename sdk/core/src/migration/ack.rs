@@ -31,14 +31,8 @@ impl AckPhase {
     }
 
     fn from_text(text: &str) -> Option<Self> {
-        Some(match text {
-            "prepare" => Self::Prepare,
-            "fence" => Self::Fence,
-            "settle" => Self::Settle,
-            "drain" => Self::Drain,
-            "closing" => Self::Closing,
-            _ => return None,
-        })
+        let all = [Self::Prepare, Self::Fence, Self::Settle, Self::Drain, Self::Closing];
+        all.into_iter().find(|phase| phase.as_str() == text)
     }
 }
 

@@ -6,9 +6,7 @@
 
 use bytes::Bytes;
 
-use super::{
-    GroupKind, GroupRecord, GroupState, NodeState, ObservedState, OtherFields, Record, Write, WriteOp,
-};
+use super::{GroupKind, GroupRecord, GroupState, NodeState, ObservedState, OtherFields, Record, Write};
 use crate::metadata::{
     name::{GroupName, TopicName},
     path,
@@ -40,10 +38,7 @@ impl Write {
         if is_needed != node.content().is_some() {
             let path = path::migration_group(topic, &name);
             let data = if is_needed { Bytes::from_static(DATA) } else { Bytes::new() };
-            self.ops.push(match node.version() {
-                None => WriteOp::Create { path, data },
-                Some(version) => WriteOp::Set { path, data, version },
-            });
+            self.ops.push(node.put(path, data));
         }
         self
     }

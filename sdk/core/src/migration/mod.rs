@@ -67,10 +67,10 @@ pub use consumers::ObservedConsumers;
 pub use coordinator::{
     Acl, AclGrant, AclOperation, Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit,
     Coordinator, CoordinatorConfig, FenceQuery, FenceResponse, GroupMembers, MigrationPlan, MigrationRequest,
-    NodeState, Now, ObservedState, PartitionEnds, SafetyOverrides, Step, Task, TaskOutcome, TopicAccess,
-    TopicFacts, Warning, WriteState,
+    NodeState, Now, ObservedState, PartitionEnds, Refusal, ReplicationQuery, SafetyOverrides, Step,
+    StoppedMigration, Task, TaskOutcome, TopicAccess, TopicFacts, Warning, WriteState,
 };
-pub use coordinator::{Refusal, ReplicationQuery, StoppedMigration};
+
 pub use copy::{COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};
 pub use member::{ConsumerParticipant, MemberEffect, Membership, Watch};
 pub use phase::{Mode, Phase};

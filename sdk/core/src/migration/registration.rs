@@ -104,11 +104,8 @@ impl StartedAt {
 
 impl fmt::Display for StartedAt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let time = Timestamp::from_millisecond(self.ms).unwrap_or(if self.ms < 0 {
-            Timestamp::MIN
-        } else {
-            Timestamp::MAX
-        });
+        let bound = if self.ms < 0 { Timestamp::MIN } else { Timestamp::MAX };
+        let time = Timestamp::from_millisecond(self.ms).unwrap_or(bound);
         write!(f, "{:.3}", Offset::UTC.to_datetime(time))
     }
 }

@@ -109,7 +109,7 @@ struct Group<'a> {
 
 impl<'a> Group<'a> {
     fn new(migration: &'a Migration<'a>, name: &'a GroupName) -> Self {
-        let group_record = migration.group_record(name).map(|group_record| &group_record.value);
+        let group_record = migration.group_record(name).map(|stored| &stored.value);
         // A coordinator of version 0.1.0 stores only the group's kind.
         let by_kind = || {
             (group_record?.kind == GroupKind::Java)
@@ -204,10 +204,7 @@ impl<'a> Group<'a> {
             }
         };
         let remedy = format!("restart {}", before_cutover.names.join(", "));
-        if self
-            .migration
-            .group_record(group)
-            .is_some_and(|group_record| group_record.value.state == GroupState::Skipped)
+        if self.migration.group_record(group).is_some_and(|stored| stored.value.state == GroupState::Skipped)
         {
             return Check::warn(NAME, detail, remedy);
         }
@@ -306,7 +303,7 @@ impl<'a> Group<'a> {
         let starts = self
             .migration
             .group_record(self.name)
-            .map(|group_record| group_record.value.resume_offsets())
+            .map(|stored| stored.value.resume_offsets())
             .unwrap_or_default();
         commits.iter().enumerate().filter(|(partition, _)| includes(*partition)).any(|(partition, commit)| {
             commit

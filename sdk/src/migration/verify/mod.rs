@@ -17,8 +17,8 @@ use tokio::{
 use zms_core::{
     metadata::name::{ClusterName, GroupName, TopicName},
     migration::{
-        self, Blocker, Check, CheckStatus, GroupRecord, Mode, ObservedState, PastOutcome, Record, Risk,
-        Versioned, Warning,
+        Blocker, Check, CheckStatus, GroupRecord, Mode, ObservedState, PastOutcome, Record, Risk,
+        TaskOutcome, Versioned, Warning,
     },
 };
 
@@ -127,11 +127,8 @@ impl Migrator {
         if record
             .is_some_and(|record| record.from.as_ref() == Some(source) && record.to.as_ref() == Some(target))
         {
-            let report = MigrationReport::new(
-                topic,
-                migration::TaskOutcome::NothingToDo,
-                &self.reader().read(topic).await?,
-            );
+            let state = self.reader().read(topic).await?;
+            let report = MigrationReport::new(topic, TaskOutcome::NothingToDo, &state);
             if let Some(mut verification) =
                 poll(&self.shared, topic, self.verify_timeout, false, |_| ()).await?
             {
@@ -288,11 +285,7 @@ impl<'a> Migration<'a> {
     }
 
     fn group_record(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
-        self.state
-            .parts
-            .get(group)?
-            .content()
-            .filter(|group_record| group_record.value.belongs_to(&self.record.id))
+        self.state.parts.get(group)?.content().filter(|stored| stored.value.belongs_to(&self.record.id))
     }
 
     async fn verify(&self) -> Verification {

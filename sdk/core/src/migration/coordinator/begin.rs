@@ -6,7 +6,7 @@ use super::{
     Blocker, BrokerAction, BrokerQuery, BrokerResponse, CoordinatorConfig, MigrationPlan, MigrationRequest,
     Now, ObservedState, Safeguard, Step, TopicFacts, Warning, WriteState,
     access::access_queries,
-    context::{Decision, put, wait},
+    context::{Decision, wait},
     memory::Memory,
     without,
 };
@@ -291,7 +291,7 @@ impl StartContext<'_> {
         };
         let record = self.with_fence_plan(record, fence);
         let record = record.with_history_copy(self.copy.initial());
-        let mut ops = vec![put(path::migration(self.topic), &self.state.record, record.encode())];
+        let mut ops = vec![self.state.record.put(path::migration(self.topic), record.encode())];
         // The topic or one of its groups may have changed cluster since it was read.
         if !without(Safeguard::CheckedBeginning) {
             ops.push(WriteOp::Check { path: path::topic(self.topic), version: node.version });

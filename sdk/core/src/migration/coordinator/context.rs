@@ -66,11 +66,11 @@ impl ObservedState {
     }
 
     /// Returns the response to a query. Fails with a step that sends the query, or that waits if the query failed.
-    pub(super) fn answer(&self, query: BrokerQuery) -> Decision<&BrokerResponse> {
-        match self.facts.get(&query) {
-            None => Err(Step::Look(vec![query])),
+    fn answer(&self, query: &BrokerQuery) -> Decision<&BrokerResponse> {
+        match self.facts.get(query) {
+            None => Err(Step::Look(vec![query.clone()])),
             Some(BrokerResponse::Unreadable(reason)) => {
-                Err(wait(Blocker::NoAnswer { reason: reason.clone(), fact: query }))
+                Err(wait(Blocker::NoAnswer { reason: reason.clone(), fact: query.clone() }))
             }
             Some(answer) => Ok(answer),
         }
@@ -78,49 +78,37 @@ impl ObservedState {
 
     pub(super) fn topic_on(&self, cluster: &ClusterName) -> Decision<Option<&TopicFacts>> {
         let query = BrokerQuery::topic(cluster);
-        match self.answer(query.clone())? {
-            BrokerResponse::Topic(topic) => Ok(topic.as_ref()),
-            _ => Err(mismatch(query)),
-        }
+        let BrokerResponse::Topic(topic) = self.answer(&query)? else { return Err(mismatch(query)) };
+        Ok(topic.as_ref())
     }
 
     pub(super) fn ends(&self, cluster: &ClusterName) -> Decision<&[PartitionEnds]> {
         let query = BrokerQuery::ends(cluster);
-        match self.answer(query.clone())? {
-            BrokerResponse::Ends(ends) => Ok(ends),
-            _ => Err(mismatch(query)),
-        }
+        let BrokerResponse::Ends(ends) = self.answer(&query)? else { return Err(mismatch(query)) };
+        Ok(ends)
     }
 
     pub(super) fn writes(&self, cluster: &ClusterName) -> Decision<&WriteState> {
         let query = BrokerQuery::writes(cluster);
-        match self.answer(query.clone())? {
-            BrokerResponse::Writes(writes) => Ok(writes),
-            _ => Err(mismatch(query)),
-        }
+        let BrokerResponse::Writes(writes) = self.answer(&query)? else { return Err(mismatch(query)) };
+        Ok(writes)
     }
 
     pub(super) fn committed(&self, cluster: &ClusterName, group: &GroupName) -> Decision<&[Option<Commit>]> {
         let query = BrokerQuery::committed(cluster, group);
-        match self.answer(query.clone())? {
-            BrokerResponse::Committed(commits) => Ok(commits),
-            _ => Err(mismatch(query)),
-        }
+        let BrokerResponse::Committed(commits) = self.answer(&query)? else { return Err(mismatch(query)) };
+        Ok(commits)
     }
 
     pub(super) fn live_members(&self, cluster: &ClusterName, group: &GroupName) -> Decision<&GroupMembers> {
         let query = BrokerQuery::Members { cluster: cluster.clone(), group: group.clone() };
-        match self.answer(query.clone())? {
-            BrokerResponse::Members(members) => Ok(members),
-            _ => Err(mismatch(query)),
-        }
+        let BrokerResponse::Members(members) = self.answer(&query)? else { return Err(mismatch(query)) };
+        Ok(members)
     }
 
     pub(super) fn has_remainder(&self, query: BrokerQuery) -> Decision<bool> {
-        match self.answer(query.clone())? {
-            BrokerResponse::Remainder(some) => Ok(*some),
-            _ => Err(mismatch(query)),
-        }
+        let BrokerResponse::Remainder(some) = self.answer(&query)? else { return Err(mismatch(query)) };
+        Ok(*some)
     }
 
     /// Returns the registered consumers of a group.
@@ -187,14 +175,6 @@ fn mismatch(query: BrokerQuery) -> Step {
     wait(Blocker::NoAnswer { fact: query, reason: "the response does not match the query".to_owned() })
 }
 
-/// Returns the operation that creates or overwrites a znode.
-pub(super) fn put<T>(path: String, found: &NodeState<T>, data: bytes::Bytes) -> WriteOp {
-    match found.version() {
-        None => WriteOp::Create { path, data },
-        Some(version) => WriteOp::Set { path, data, version },
-    }
-}
-
 impl<'a> StepContext<'a> {
     pub(super) fn migration(&self) -> &'a Record {
         &self.record.value
@@ -213,7 +193,7 @@ impl<'a> StepContext<'a> {
     /// Returns a group's record if it belongs to this migration.
     pub(super) fn group_record(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
         let group_record = self.state.parts.get(group).and_then(NodeState::content);
-        group_record.filter(|group_record| group_record.value.belongs_to(&self.migration().id))
+        group_record.filter(|stored| stored.value.belongs_to(&self.migration().id))
     }
 
     pub(super) fn topic_node(&self) -> Decision<&'a Versioned<TopicMeta>> {
@@ -256,12 +236,12 @@ impl<'a> StepContext<'a> {
     }
 
     pub(super) fn put_offsets(&self, offsets: &CutoverOffsets) -> WriteOp {
-        put(path::migration_offsets(self.topic), &self.state.marks, offsets.encode())
+        self.state.marks.put(path::migration_offsets(self.topic), offsets.encode())
     }
 
     pub(super) fn put_group_record(&self, group: &GroupName, group_record: &GroupRecord) -> WriteOp {
         let path = path::migration_group(self.topic, group);
-        put(path, self.state.parts.get(group).unwrap_or(&NodeState::Missing), group_record.encode())
+        self.state.parts.get(group).unwrap_or(&NodeState::Missing).put(path, group_record.encode())
     }
 
     /// Returns the operation that points the topic's entry at the target.
@@ -364,8 +344,7 @@ impl<'a> StepContext<'a> {
         if self.state.groups.get(group).is_some_and(|node| node.value.broadcast) {
             true
         } else if members.peek().is_none() {
-            self.group_record(group)
-                .is_some_and(|group_record| group_record.value.kind == GroupKind::Broadcast)
+            self.group_record(group).is_some_and(|stored| stored.value.kind == GroupKind::Broadcast)
         } else {
             members.all(|(_, client)| is_broadcast(client))
         }
@@ -380,17 +359,13 @@ impl<'a> StepContext<'a> {
     ) -> Decision<Option<i64>> {
         let commits = self.state.committed(cluster, group)?;
         let commit = commits.get(partition).and_then(Option::as_ref).filter(|commit| self.is_valid(commit));
-        let (commit, group_record) = (
-            commit.map(|commit| commit.offset),
-            self.group_record(group).map(|group_record| &group_record.value),
-        );
+        let (commit, group_record) =
+            (commit.map(|commit| commit.offset), self.group_record(group).map(|stored| &stored.value));
         if cluster == self.to {
-            return Ok(commit
-                .max(group_record.and_then(|group_record| group_record.start_at.get(partition).copied())));
+            return Ok(commit.max(group_record.and_then(|stored| stored.start_at.get(partition).copied())));
         }
-        Ok(commit.or_else(|| {
-            group_record.and_then(|group_record| group_record.from_at.get(partition).copied().flatten())
-        }))
+        Ok(commit
+            .or_else(|| group_record.and_then(|stored| stored.from_at.get(partition).copied().flatten())))
     }
 
     /// Returns `false` for a start offset that an aborted migration committed.

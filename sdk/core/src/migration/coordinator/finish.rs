@@ -5,7 +5,7 @@
 
 use super::{
     Blocker, Safeguard, Step,
-    context::{Decision, MigratingGroup, StepContext, put, wait_for_all},
+    context::{Decision, MigratingGroup, StepContext, wait_for_all},
     memory::Memory,
     without,
 };
@@ -138,7 +138,7 @@ impl StepContext<'_> {
             };
             let history = self.state.history.content().map(|history| &history.value);
             let history = history.unwrap_or(&History::default()).with(past);
-            others.push(put(path::migration_history(self.topic), &self.state.history, history.encode()));
+            others.push(self.state.history.put(path::migration_history(self.topic), history.encode()));
         }
         Ok(self.commit(self.purpose("end"), record, others))
     }

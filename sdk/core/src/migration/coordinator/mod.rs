@@ -51,11 +51,14 @@ pub use step::{
     TaskOutcome,
 };
 
-#[cfg(all(test, not(loom)))]
-pub(crate) use self::safeguard::take_away;
 pub(crate) use self::safeguard::{Safeguard, without};
 #[cfg(all(test, not(loom)))]
-pub(crate) use refusal::{Overrides, Remedy};
+pub(crate) use self::{
+    refusal::{Overrides, Remedy},
+    safeguard::take_away,
+};
+
+use std::time::Duration;
 
 use self::{
     batches::WriteLimit,
@@ -167,7 +170,7 @@ impl Coordinator {
                 ..MigrationPlan::default()
             };
         }
-        self.start_context(request, now, state, std::time::Duration::ZERO).survey()
+        self.start_context(request, now, state, Duration::ZERO).survey()
     }
 
     /// Reports the outcome of a [`Step::Commit`].
@@ -194,41 +197,15 @@ impl Coordinator {
         self.write_limit.reject(write, reason);
     }
 
-    /// Splits every write that can be split.
-    #[cfg(all(test, not(loom)))]
-    pub(crate) fn with_smallest_batches(mut self) -> Self {
-        self.write_limit.batch = 0;
-        self
-    }
-
-    /// The start of the current timeout in `cut`.
-    #[cfg(all(test, not(loom)))]
-    pub(crate) fn cut_since(&self) -> Option<std::time::Duration> {
-        self.memory.recovery.timeout_since()
-    }
-
-    /// Returns since when the final offsets have been unchanged.
-    #[cfg(all(test, not(loom)))]
-    pub(crate) fn final_end_since(&self) -> Option<std::time::Duration> {
-        self.memory.final_end_since()
-    }
-
     fn start_context<'a>(
         &'a self,
         request: &'a MigrationRequest,
         now: Now,
         state: &'a ObservedState,
-        waited: std::time::Duration,
+        waited: Duration,
     ) -> StartContext<'a> {
-        StartContext {
-            copy: self.copy,
-            topic: &self.topic,
-            settings: &self.settings,
-            now,
-            state,
-            request,
-            waited,
-        }
+        let Self { copy, topic, settings, .. } = self;
+        StartContext { copy: *copy, topic, settings, now, state, request, waited }
     }
 
     fn while_idle(&mut self, now: Now, state: &ObservedState) -> Step {
@@ -334,6 +311,26 @@ impl Coordinator {
                 own.is_some_and(|id| *id != record.id).then(|| another_migration(record))
             }
         }
+    }
+}
+
+/// Access for the model, which controls the clock.
+#[cfg(all(test, not(loom)))]
+impl Coordinator {
+    /// Splits every write that can be split.
+    pub(crate) fn with_smallest_batches(mut self) -> Self {
+        self.write_limit.batch = 0;
+        self
+    }
+
+    /// Returns the start of the current timeout in `cut`.
+    pub(crate) fn cut_since(&self) -> Option<Duration> {
+        self.memory.recovery.timeout_since()
+    }
+
+    /// Returns since when the final offsets have been unchanged.
+    pub(crate) fn final_end_since(&self) -> Option<Duration> {
+        self.memory.final_end_since()
     }
 }
 

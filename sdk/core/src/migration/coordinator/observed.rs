@@ -9,7 +9,9 @@ use crate::{
         GroupMeta, TopicMeta,
         name::{ClusterName, GroupName},
     },
-    migration::{CutoverOffsets, GroupRecord, History, Record, Versioned, registration::RegistrationData},
+    migration::{
+        CutoverOffsets, GroupRecord, History, Record, Versioned, WriteOp, registration::RegistrationData,
+    },
 };
 
 /// The state of a znode.
@@ -30,6 +32,14 @@ impl<T> NodeState<T> {
         match self {
             Self::There(content) => Some(content),
             Self::Missing | Self::Empty(_) => None,
+        }
+    }
+
+    /// Returns the operation that creates or overwrites the znode.
+    pub(crate) fn put(&self, path: String, data: bytes::Bytes) -> WriteOp {
+        match self.version() {
+            None => WriteOp::Create { path, data },
+            Some(version) => WriteOp::Set { path, data, version },
         }
     }
 

@@ -205,16 +205,13 @@ impl Scenario {
             }
             if send.stored.is_some() {
                 may(Does::Acked(place));
-                if state.budgets.timeouts > 0 {
-                    may(Does::TimesOut(place, false));
-                    may(Does::TimesOut(place, true));
-                }
+            } else if std::mem::replace(&mut behind[send.cluster], true) {
                 continue;
+            } else if state.brokers[send.cluster].closed {
+                may(Does::Refused(place));
+            } else {
+                may(Does::Stored(place));
             }
-            if std::mem::replace(&mut behind[send.cluster], true) {
-                continue;
-            }
-            may(if state.brokers[send.cluster].closed { Does::Refused(place) } else { Does::Stored(place) });
             if state.budgets.timeouts > 0 {
                 may(Does::TimesOut(place, false));
                 may(Does::TimesOut(place, true));
@@ -244,7 +241,6 @@ impl Scenario {
                 let producer = &mut state.producers[who];
                 let round = producer.holding.take().expect("holding");
                 let acked = producer.max_acked[source].clone();
-                let producer = &mut state.producers[who];
                 let effects = producer.part.quiet(&round, &acked);
                 self.producer_effects(state, who, effects);
             }
