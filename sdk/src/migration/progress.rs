@@ -210,12 +210,7 @@ fn groups(state: &ObservedState, record: Option<&Record>) -> Vec<GroupProgress> 
         name: name.clone(),
         cluster: node.value.cluster.clone(),
         behind: record.and_then(|record| behind(state, record, name)),
-        was_skipped: state.parts.get(name).and_then(migration::NodeState::content).is_some_and(
-            |group_record| {
-                record.is_some_and(|record| record.id == group_record.value.id)
-                    && group_record.value.state == GroupState::Skipped
-            },
-        ),
+        was_skipped: record.is_some_and(|record| was_skipped(state, record, name)),
         is_suspended: node.value.suspend,
         members: state.members.get(name).map_or(0, BTreeMap::len),
     };

@@ -91,7 +91,7 @@ fn lost(source: &[Acl], target: &[Acl]) -> Vec<AclGrant> {
 
 /// Returns the queries that [`ObservedState::access_warnings`] needs.
 pub(super) fn access_queries(from: &ClusterName, to: &ClusterName) -> [BrokerQuery; 2] {
-    [from, to].map(|cluster| BrokerQuery::access(cluster))
+    [from, to].map(BrokerQuery::access)
 }
 
 impl ObservedState {

@@ -3,10 +3,8 @@
 //! The order matters. While the target is closed, no record can appear above the offsets being read. And because the
 //! offsets are stored first, an abort can tell whether the target may have been reopened.
 
-use std::collections::BTreeSet;
-
 use super::{
-    Blocker, BrokerQuery, PartitionEnds, Safeguard, Step,
+    Blocker, BrokerQuery, GroupMembers, PartitionEnds, Safeguard, Step,
     context::{Decision, StepContext},
     memory::Memory,
     without,
@@ -83,11 +81,10 @@ impl<'a> StepContext<'a> {
     fn start_queries(&self, groups: &[&GroupName]) -> Vec<BrokerQuery> {
         let mut queries = vec![BrokerQuery::ends(self.to)];
         for group in groups {
-            let (to, from) = (self.to.clone(), self.from.clone());
-            queries.push(BrokerQuery::Members { cluster: to.clone(), group: (*group).clone() });
-            queries.push(BrokerQuery::Committed { cluster: to, group: (*group).clone() });
+            queries.push(BrokerQuery::Members { cluster: self.to.clone(), group: (*group).clone() });
+            queries.push(BrokerQuery::committed(self.to, group));
             if !self.is_forced() {
-                queries.push(BrokerQuery::Committed { cluster: from, group: (*group).clone() });
+                queries.push(BrokerQuery::committed(self.from, group));
             }
         }
         queries
@@ -95,20 +92,7 @@ impl<'a> StepContext<'a> {
 
     /// No consumer has been told to join the target yet, so every member there is foreign.
     fn busy_on_target(&self, groups: &[&GroupName]) -> Decision<Vec<Blocker>> {
-        let mut found = Vec::new();
-        for group in groups {
-            let members = self.state.live_members(self.to, group)?;
-            if members.count > 0 {
-                found.push(Blocker::ForeignMembers {
-                    group: (*group).clone(),
-                    cluster: self.to.clone(),
-                    count: members.count,
-                    expected: 0,
-                    names: members.names.join(", "),
-                });
-            }
-        }
-        Ok(found)
+        self.unexpected_members(groups.iter().map(|&group| (group, 0)))
     }
 
     fn initial_group_record(&self, group: &GroupName, ends: &[PartitionEnds]) -> Decision<GroupRecord> {
@@ -157,18 +141,20 @@ impl<'a> StepContext<'a> {
 
     /// Finds groups that have more members on the target than this migration has told to join.
     pub(super) fn foreign_members(&self) -> Decision<Vec<Blocker>> {
+        let groups = self.state.groups.keys();
+        self.unexpected_members(groups.map(|group| (group, self.state.sdk_consumers(group).count())))
+    }
+
+    fn unexpected_members<'g>(
+        &self,
+        expected: impl Iterator<Item = (&'g GroupName, usize)>,
+    ) -> Decision<Vec<Blocker>> {
         let mut found = Vec::new();
-        for group in self.state.groups.keys() {
-            let members = self.state.live_members(self.to, group)?;
-            let expected: BTreeSet<&String> = self.state.sdk_consumers(group).map(|(name, _)| name).collect();
-            if members.count > expected.len() {
-                found.push(Blocker::ForeignMembers {
-                    group: group.clone(),
-                    cluster: self.to.clone(),
-                    count: members.count,
-                    expected: expected.len(),
-                    names: members.names.join(", "),
-                });
+        for (group, expected) in expected {
+            let GroupMembers { count, names } = self.state.live_members(self.to, group)?;
+            if *count > expected {
+                let (group, cluster, names) = (group.clone(), self.to.clone(), names.join(", "));
+                found.push(Blocker::ForeignMembers { group, cluster, count: *count, expected, names });
             }
         }
         Ok(found)

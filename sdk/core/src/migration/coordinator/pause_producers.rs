@@ -38,12 +38,8 @@ impl StepContext<'_> {
     fn try_cutover(&self, memory: &mut Memory) -> Decision {
         wait_for_all(self.group_conflicts(&[self.from]))?;
         self.await_producer_acks(AckPhase::Fence)?;
-        let (from, to) = (self.from.clone(), self.to.clone());
-        self.state.ask(vec![
-            BrokerQuery::topic(from),
-            BrokerQuery::Topic { cluster: to },
-            BrokerQuery::Ends { cluster: from },
-        ])?;
+        let [source, target] = [self.from, self.to].map(BrokerQuery::topic);
+        self.state.ask(vec![source, target, BrokerQuery::ends(self.from)])?;
         if let Some(few) = self.too_few_partitions()? {
             return Err(wait(few));
         }

@@ -32,7 +32,7 @@ pub(super) struct CoordinatorActor {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 enum Stage {
     #[default]
-    Rests,
+    Idle,
     /// Has read the registry, and is about to query the brokers.
     Looks(Box<(ObservedState, Vec<BrokerQuery>)>),
     Commits(Write),
@@ -59,8 +59,8 @@ pub(super) enum Does {
 }
 
 impl Scenario {
-    pub(super) fn chiefs_may(state: &State, out: &mut Vec<(usize, Does)>) {
-        for (who, chief) in state.chiefs.iter().enumerate() {
+    pub(super) fn coordinator_actions(state: &State, out: &mut Vec<(usize, Does)>) {
+        for (who, actor) in state.coordinators.iter().enumerate() {
             let mut may = |does: Does| out.push((who, does));
             // The operator can kill the coordinator in any stage and start one that aborts.
             let can_abort =
@@ -70,9 +70,9 @@ impl Scenario {
             {
                 may(Does::BeginsToAbort);
             }
-            if let Stage::Stopped(_) = chief.stage {
+            if let Stage::Stopped(_) = actor.stage {
                 may(Does::GrantsRights);
-            } else if chief.machine.is_none() {
+            } else if actor.machine.is_none() {
                 match state.running() {
                     None if state.budgets.moves > 0 => may(Does::Begins),
                     None => {}
@@ -80,8 +80,8 @@ impl Scenario {
                 }
                 continue;
             }
-            may(match &chief.stage {
-                Stage::Rests => Does::Reads,
+            may(match &actor.stage {
+                Stage::Idle => Does::Reads,
                 Stage::Looks(_) => Does::Looks,
                 Stage::Commits(_) => Does::Commits,
                 Stage::Copies(_) => Does::Copies,
@@ -94,7 +94,7 @@ impl Scenario {
         }
     }
 
-    pub(super) fn chief_does(&self, state: &mut State, who: usize, does: &Does) {
+    pub(super) fn coordinator_step(&self, state: &mut State, who: usize, does: &Does) {
         match does {
             Does::Begins => {
                 state.budgets.moves -= 1;
@@ -107,19 +107,21 @@ impl Scenario {
                     legacy: self.has_java(),
                     hold_limit: Duration::from_secs(10),
                 });
-                state.chiefs[who].machine = Some(self.coordinator(task, state));
+                state.coordinators[who].machine = Some(self.coordinator(task, state));
             }
-            Does::Resumes => state.chiefs[who].machine = Some(self.coordinator(Task::Resume, state)),
+            Does::Resumes => state.coordinators[who].machine = Some(self.coordinator(Task::Resume, state)),
             Does::BeginsToAbort => {
                 state.budgets.aborts -= 1;
-                *state.chiefs[who] = CoordinatorActor {
+                *state.coordinators[who] = CoordinatorActor {
                     machine: Some(self.coordinator(Task::Abort, state)),
-                    stage: Stage::Rests,
+                    stage: Stage::Idle,
                 };
             }
             Does::Reads => self.decide(state, who, state.observed()),
             Does::Looks => {
-                let Stage::Looks(looking) = std::mem::take(&mut state.chiefs[who].stage) else { return };
+                let Stage::Looks(looking) = std::mem::take(&mut state.coordinators[who].stage) else {
+                    return;
+                };
                 let (mut observed, queries) = *looking;
                 for query in queries {
                     let answer = self.answer_or_fail(state, who, &query);
@@ -128,25 +130,29 @@ impl Scenario {
                 self.decide(state, who, observed);
             }
             Does::Commits => {
-                let Stage::Commits(mut write) = std::mem::take(&mut state.chiefs[who].stage) else { return };
+                let Stage::Commits(mut write) = std::mem::take(&mut state.coordinators[who].stage) else {
+                    return;
+                };
                 if self.uses_placeholders && state.create_placeholder(&mut write) {
-                    state.chiefs[who].stage = Stage::Commits(write);
+                    state.coordinators[who].stage = Stage::Commits(write);
                     return;
                 }
                 let written = Self::commit_as_coordinator(state, &write);
-                state.chiefs[who].machine.as_mut().expect("a coordinator").wrote(written);
+                state.coordinators[who].machine.as_mut().expect("a coordinator").wrote(written);
             }
             Does::Copies => {
-                let Stage::Copies(copier) = std::mem::take(&mut state.chiefs[who].stage) else { return };
+                let Stage::Copies(copier) = std::mem::take(&mut state.coordinators[who].stage) else {
+                    return;
+                };
                 match self.copy.advance(state, who, copier) {
                     Ok(outcome) => {
-                        state.chiefs[who].machine.as_mut().expect("a coordinator").copy_ended(outcome);
+                        state.coordinators[who].machine.as_mut().expect("a coordinator").copy_ended(outcome);
                     }
-                    Err(next) => state.chiefs[who].stage = Stage::Copies(next),
+                    Err(next) => state.coordinators[who].stage = Stage::Copies(next),
                 }
             }
             Does::Acts => {
-                let Stage::Acts(action, version) = std::mem::take(&mut state.chiefs[who].stage) else {
+                let Stage::Acts(action, version) = std::mem::take(&mut state.coordinators[who].stage) else {
                     return;
                 };
                 let outcome = if state.version(RECORD) == version {
@@ -154,24 +160,24 @@ impl Scenario {
                 } else {
                     Ok(())
                 };
-                state.chiefs[who].machine.as_mut().expect("a coordinator").acted(&action, outcome);
+                state.coordinators[who].machine.as_mut().expect("a coordinator").acted(&action, outcome);
             }
             Does::RunsRemedy | Does::GrantsRights => self.run_remedy(state, who, does),
             Does::Dies => {
                 state.budgets.crashes -= 1;
-                *state.chiefs[who] = CoordinatorActor::default();
+                *state.coordinators[who] = CoordinatorActor::default();
             }
         }
     }
 
     fn run_remedy(&self, state: &mut State, who: usize, does: &Does) {
-        let Stage::Stopped(remedies) = std::mem::take(&mut state.chiefs[who].stage) else { return };
+        let Stage::Stopped(remedies) = std::mem::take(&mut state.coordinators[who].stage) else { return };
         let (retry, alternative) = *remedies;
         let remedy = alternative.filter(|_| *does == Does::RunsRemedy).unwrap_or_else(|| {
             state.outage.failing = 0;
             retry
         });
-        state.chiefs[who].machine = Some(match remedy {
+        state.coordinators[who].machine = Some(match remedy {
             Remedy::Abort => self.coordinator(Task::Abort, state),
             Remedy::Resume(overrides) => {
                 state.accept(&overrides);
@@ -187,7 +193,7 @@ impl Scenario {
             return Self::answer(state, query);
         }
         if !self.times_out {
-            let machine = state.chiefs[who].machine.as_mut().expect("a coordinator");
+            let machine = state.coordinators[who].machine.as_mut().expect("a coordinator");
             machine.refused(Refusal::of_query(query.clone(), String::new()));
         }
         BrokerResponse::Unreadable(String::new())
@@ -205,7 +211,7 @@ impl Scenario {
             (state.brokers[at].closed, state.outage.half_closed) = (true, Some(at));
         }
         if !self.times_out {
-            let machine = state.chiefs[who].machine.as_mut().expect("a coordinator");
+            let machine = state.coordinators[who].machine.as_mut().expect("a coordinator");
             machine.refused(Refusal::of_action(action.clone(), String::new()));
         } else if let BrokerAction::Close { .. } = action {
             // The worse of the two outcomes of a timeout.
@@ -241,12 +247,12 @@ impl Scenario {
 
     fn decide(&self, state: &mut State, who: usize, observed: ObservedState) {
         let now = self.now(state, who);
-        let step = state.chiefs[who].machine.as_mut().expect("a coordinator").step(now, &observed);
-        self.judge_java_step(state, &step);
+        let step = state.coordinators[who].machine.as_mut().expect("a coordinator").step(now, &observed);
+        self.check_java_step(state, &step);
         self.end_unfenced_writes(state, &step);
         let fences = self.fence.map(|_| self.fence_response(state));
-        let chief = &mut state.chiefs[who];
-        let machine = chief.machine.as_mut().expect("a coordinator");
+        let actor = &mut state.coordinators[who];
+        let machine = actor.machine.as_mut().expect("a coordinator");
         match step {
             Step::Look(_) if machine.fence_query().is_some() => {
                 machine.fence_answered(Ok(fences));
@@ -264,9 +270,9 @@ impl Scenario {
                 }
                 self.decide(state, who, observed);
             }
-            Step::Look(queries) => chief.stage = Stage::Looks(Box::new((observed, queries))),
-            Step::Commit(write) => chief.stage = Stage::Commits(write),
-            Step::Broker { action, record_version } => chief.stage = Stage::Acts(action, record_version),
+            Step::Look(queries) => actor.stage = Stage::Looks(Box::new((observed, queries))),
+            Step::Commit(write) => actor.stage = Stage::Commits(write),
+            Step::Broker { action, record_version } => actor.stage = Stage::Acts(action, record_version),
             // A running group never passes a gap that cannot be checked. The operator grants the right or skips the group.
             Step::Wait(blockers)
                 if matches!(blockers[..], [Blocker::BacklogUnchecked { .. }, ..])
@@ -277,29 +283,29 @@ impl Scenario {
                 let mut skip = retry.clone();
                 skip.safety.skip = vec![group_name()];
                 let remedies = (Remedy::Resume(retry), Some(Remedy::Resume(skip)));
-                **chief = CoordinatorActor::default();
-                chief.stage = Stage::Stopped(Box::new(remedies));
+                **actor = CoordinatorActor::default();
+                actor.stage = Stage::Stopped(Box::new(remedies));
             }
             Step::Wait(_) => {
                 let has_just_begun = machine.cut_since() == Some(now.monotonic);
                 let order = machine.take_copy_order().zip(observed.current());
-                chief.stage = order.map_or(Stage::Rests, |(order, record)| {
+                actor.stage = order.map_or(Stage::Idle, |(order, record)| {
                     Stage::Copies(CopierStage::Ordered(order, Box::new(record.value.clone())))
                 });
                 if self.times_out && state.outage.failing != 0 && has_just_begun {
                     state.outage.clock += Duration::from_secs(10);
                 }
             }
-            Step::Done(_) => **chief = CoordinatorActor::default(),
+            Step::Done(_) => **actor = CoordinatorActor::default(),
             Step::Refused(blockers) => {
-                **chief = CoordinatorActor::default();
+                **actor = CoordinatorActor::default();
                 if let [Blocker::Stopped(stopped)] = &blockers[..]
                     && let Some(retry) = stopped.retry.clone()
                 {
-                    chief.stage = Stage::Stopped(Box::new((retry, stopped.alternative.clone())));
-                    state.judge_stop(stopped);
+                    actor.stage = Stage::Stopped(Box::new((retry, stopped.alternative.clone())));
+                    state.check_stop(stopped);
                 } else if let [Blocker::CopyRefused { .. }] = &blockers[..] {
-                    state.judge_copy_refusal();
+                    state.check_copy_refusal();
                 }
             }
         }
@@ -307,7 +313,7 @@ impl Scenario {
 
     /// Lets the replica lag elapse only once the followers have caught up.
     fn now(&self, state: &State, who: usize) -> Now {
-        let machine = state.chiefs[who].machine.as_ref().expect("a coordinator");
+        let machine = state.coordinators[who].machine.as_ref().expect("a coordinator");
         let caught_up = state.brokers.iter().all(|broker| broker.is_caught_up());
         let passes = Duration::from_secs(u64::from(self.acks_one && caught_up));
         let passes = if self.confirms_replication { state.time_unchanged() } else { passes };
@@ -379,7 +385,7 @@ impl Scenario {
         match action {
             BrokerAction::CreateTopic { .. } => {}
             BrokerAction::Close { .. } => {
-                self.judge_close(state, at);
+                self.check_close(state, at);
                 state.brokers[at].closed = true;
             }
             BrokerAction::Open { .. } => state.brokers[at].closed = false,

@@ -89,7 +89,7 @@ impl CopyScenario {
 
 impl State {
     /// At the cutover, the target holds the source's records once each, in order, below the start offsets.
-    pub(super) fn judge_copy(&mut self) {
+    pub(super) fn check_copy(&mut self) {
         let marks = self.marks().expect("written with the cutover");
         for (partition, end) in marks.value.drain_to.iter().enumerate() {
             let copied = self.transactions.committed.iter().filter(|entry| entry.partition == partition);
@@ -100,7 +100,7 @@ impl State {
     }
 
     /// A run that ends with a refusal must not leave producers paused.
-    pub(super) fn judge_copy_refusal(&mut self) {
+    pub(super) fn check_copy_refusal(&mut self) {
         if self.is_in(&Phase::Fence) || self.is_in(&Phase::Cut) {
             self.blame("a refused copy left producers paused");
         }

@@ -52,7 +52,7 @@ impl Scenario {
         }
     }
 
-    pub(super) fn judge_close(&self, state: &mut State, at: usize) {
+    pub(super) fn check_close(&self, state: &mut State, at: usize) {
         let (Some(_), Some(record)) = (self.fence, state.running()) else { return };
         if record.value.write_fence(&super::state::cluster(at)).is_none() {
             state.blame("a cluster was closed without a recorded fence");
@@ -74,7 +74,7 @@ fn an_unfenced_migration_consumes_late_records() {
     let scenario = Scenario { offline_producers: 1, ..with(FenceKind::Unfenced) };
     holds("unfenced", scenario.clone());
     holds("unfenced, Java group", Scenario { java_members: 1, ..scenario.clone() });
-    fails("unfenced", (Safeguard::FinalEndReadAgain, "the move ended with messages"), scenario);
+    fails("unfenced", (Safeguard::FinalEndReadAgain, "the migration ended with messages"), scenario);
 }
 
 #[test]
@@ -101,5 +101,8 @@ fn an_aborted_way_back_fences_the_target_again() {
 
 #[test]
 fn two_coordinators_agree_on_the_fence() {
-    holds("two coordinators", Scenario { chiefs: 2, producers: 0, members: 0, ..with(FenceKind::Config) });
+    holds(
+        "two coordinators",
+        Scenario { coordinators: 2, producers: 0, members: 0, ..with(FenceKind::Config) },
+    );
 }

@@ -6,9 +6,9 @@ use crate::migration::{
 };
 
 /// Returns `true` if the protocol allows this change of phase.
-fn is_step(before: &Phase, after: &Phase, mode: &Mode) -> bool {
+fn is_transition(before: &Phase, after: &Phase, mode: &Mode) -> bool {
     use Phase::{Closing, Cut, Drain, Fence, Idle, Init, Prepare, Settle};
-    let is_given_up = matches!((before, after), (Cut | Settle, Closing)) && *mode == Mode::Forced;
+    let is_forced = matches!((before, after), (Cut | Settle, Closing)) && *mode == Mode::Forced;
     let is_planned = matches!(
         (before, after),
         (Idle, Init)
@@ -20,28 +20,28 @@ fn is_step(before: &Phase, after: &Phase, mode: &Mode) -> bool {
             | (Drain, Closing)
             | (Closing, Idle)
     );
-    is_planned || is_given_up
+    is_planned || is_forced
 }
 
 impl State {
     /// Checks a committed write.
-    pub(super) fn judge_write(&mut self, before: &Self, write: &Write) {
+    pub(super) fn check_write(&mut self, before: &Self, write: &Write) {
         let record_path = crate::metadata::path::migration(&super::state::topic_name());
         let states_record = write.ops.iter().any(|op| op.path() == record_path);
         let moves = before.topic_on() != self.topic_on() || before.group_on() != self.group_on();
         if moves && !states_record && !without(Safeguard::CheckedGroupMove) {
-            self.blame("a node changed its cluster without the record being held to what was read");
+            self.blame("an entry changed its cluster without a check of the record's version");
         }
-        self.judge_record(before, write);
+        self.check_record(before, write);
         if before.group_on() != self.group_on() {
-            self.judge_group_move(before);
+            self.check_group_switch(before);
         }
     }
 
-    fn judge_record(&mut self, before: &Self, write: &Write) {
+    fn check_record(&mut self, before: &Self, write: &Write) {
         let (Some(old), Some(new)) = (before.record(), self.record()) else {
             if self.record().is_some() {
-                self.judge_begin(before);
+                self.check_start(before);
             }
             return;
         };
@@ -51,13 +51,13 @@ impl State {
         let (was, is) = (&old.value, &new.value);
         let begins = was.phase == Phase::Idle && is.phase == Phase::Init;
         let stays = was.phase == is.phase;
-        if !stays && !is_step(&was.phase, &is.phase, &is.mode) {
-            self.blame("the phase changed in a way that there is not");
+        if !stays && !is_transition(&was.phase, &is.phase, &is.mode) {
+            self.blame("the phase transition is not in the protocol");
         }
         if begins {
-            self.judge_begin(before);
+            self.check_start(before);
         } else if was.id != is.id {
-            self.blame("a write for one move took effect on another");
+            self.blame("a write for one migration took effect on another");
         }
         let data = write.ops.iter().find_map(|op| match op {
             WriteOp::Set { path, data, .. } | WriteOp::Create { path, data } if path.ends_with("/t/g-g") => {
@@ -66,30 +66,30 @@ impl State {
             _ => None,
         });
         if data.is_some() && self.part().is_some_and(|part| part.value.state == GroupState::Draining) {
-            self.judge_starts();
+            self.check_start_offsets();
         }
-        let flips = matches!(was.phase, Phase::Fence | Phase::Cut) && is.phase == Phase::Drain;
-        if flips && was.is_copying() {
-            self.judge_copy();
+        let cuts_over = matches!(was.phase, Phase::Fence | Phase::Cut) && is.phase == Phase::Drain;
+        if cuts_over && was.is_copying() {
+            self.check_copy();
         }
-        if flips && is.mode == Mode::Ordered {
-            self.judge_flip();
+        if cuts_over && is.mode == Mode::Ordered {
+            self.check_cutover();
         }
         if is.phase == Phase::Idle {
-            self.judge_end(was, is);
+            self.check_end(was, is);
         }
     }
 
-    fn judge_begin(&mut self, before: &Self) {
+    fn check_start(&mut self, before: &Self) {
         let record = self.record().expect("just written");
         let from = record.value.from.as_ref().map(index);
         if from != Some(before.topic_on()) || from != Some(before.group_on()) {
-            self.blame("a move began from another cluster than the topic and its group are on");
+            self.blame("a migration started from a cluster other than that of the topic and its group");
         }
     }
 
     /// No unconsumed record may lie below the start offsets.
-    fn judge_starts(&mut self) {
+    fn check_start_offsets(&mut self) {
         let (record, part) = (self.record().expect("running"), self.part().expect("just written"));
         let to = record.value.to.as_ref().map_or(B, index);
         let is_skipped = part.value.start_at.iter().enumerate().any(|(partition, start)| {
@@ -97,29 +97,27 @@ impl State {
             below.any(|message| self.acked >> message & 1 == 1 && self.handled >> message & 1 == 0)
         });
         if is_skipped {
-            self.blame("a start position was fixed above a message that is not handled");
+            self.blame("a start offset was stored above an unconsumed message");
         }
     }
 
     /// At the cutover, no producer with a session has sends in flight on the source.
-    fn judge_flip(&mut self) {
+    fn check_cutover(&mut self) {
         let record = self.record().expect("running");
         let from = record.value.from.as_ref().map_or(A, index);
         let sends = self.producers.iter().any(|producer| {
             producer.has_session() && producer.flight.iter().any(|send| send.bound && send.cluster == from)
         });
         if sends {
-            self.blame(
-                "the topic went to the target while a registered producer had sends in flight on the source",
-            );
+            self.blame("the topic cut over while a registered producer had sends in flight on the source");
         }
-        let marks = self.marks().expect("written with the flip");
+        let marks = self.marks().expect("written with the cutover");
         if self.producers.iter().any(|producer| producer.has_acked_above(from, &marks.value.drain_to)) {
-            self.blame("the marks lie below what was acknowledged");
+            self.blame("the cutover offsets are below an acknowledged message");
         }
     }
 
-    fn judge_group_move(&mut self, before: &Self) {
+    fn check_group_switch(&mut self, before: &Self) {
         let Some(record) = before.running() else { return };
         let (from, to) =
             (record.value.from.as_ref().map_or(A, index), record.value.to.as_ref().map_or(B, index));
@@ -134,15 +132,15 @@ impl State {
                 below.any(|message| self.acked >> message & 1 == 1 && self.handled >> message & 1 == 0)
             });
             if is_early {
-                self.blame("the group moved with an acknowledged message below the marks unhandled");
+                self.blame(
+                    "the group switched with an acknowledged message unconsumed below the cutover offsets",
+                );
             }
             let commits = self.brokers[to].committed();
             let covered =
                 part.value.start_at.iter().zip(commits).all(|(start, commit)| commit >= Some(*start));
             if !covered {
-                self.blame(
-                    "the group moved without a position at its start in every partition of the target",
-                );
+                self.blame("the group switched without its start offsets on the target");
             }
         }
         // SDK consumers keep reading the old cluster after the switch, even those that start later.
@@ -150,21 +148,21 @@ impl State {
         let is_unfenced =
             record.value.chosen_fence(&super::state::cluster(from)) == Some(FenceKind::Unfenced);
         if is_java && !is_unfenced && !self.lenient && !self.brokers[from].closed {
-            self.blame("a group of Java members moved while the source was open");
+            self.blame("a Java group switched while the source was open");
         }
     }
 
     /// When a migration ends, the old cluster is closed and has no unconsumed record.
-    fn judge_end(&mut self, was: &Record, is: &Record) {
+    fn check_end(&mut self, was: &Record, is: &Record) {
         if self.topic_on() != self.group_on() {
-            self.blame("the move ended with the topic and its group on different clusters");
+            self.blame("the migration ended with the topic and its group on different clusters");
         }
         let (Some(from), Some(to)) = (was.from.as_ref().map(index), was.to.as_ref().map(index)) else {
             return;
         };
         let stays = is.past.last().is_some_and(|past| past.outcome == PastOutcome::Aborted);
         if stays && was.was_closed && !self.brokers[to].closed {
-            self.blame("an aborted move left the target open that it found closed");
+            self.blame("an aborted migration left the target open after reopening it");
         }
         if stays || self.lenient {
             return;
@@ -177,18 +175,18 @@ impl State {
         });
         let is_open = !left.closed;
         if is_left {
-            self.blame("the move ended with messages on the cluster left behind that nobody will handle");
+            self.blame("the migration ended with messages unconsumed on the old cluster");
         }
         if is_open {
-            self.blame("the move ended with the cluster left behind still open");
+            self.blame("the migration ended with the old cluster still open");
         }
     }
 
     /// Checks the invariants of every state.
-    pub(super) fn judge_always(&mut self) {
+    pub(super) fn check_state(&mut self) {
         let is_cut = self.is_in(&Phase::Cut);
         if self.brokers[self.topic_on()].closed && !is_cut {
-            self.blame("the topic is closed on the cluster that it lives on");
+            self.blame("the topic is closed on its current cluster");
         }
         let Some(record) = self.running() else { return };
         let to = record.value.to.as_ref().map_or(B, index);
@@ -204,11 +202,11 @@ impl State {
         if record.value.phase != Phase::Fence {
             return;
         }
-        let breaks_its_word = self.producers.iter().any(|producer| {
+        let has_false_ack = self.producers.iter().any(|producer| {
             let ack = producer.registered.as_ref().and_then(|data| data.ack.as_ref());
             ack.is_some_and(|ack| ack.is_of(&record.value, AckPhase::Fence)) && !producer.flight.is_empty()
         });
-        if breaks_its_word {
+        if has_false_ack {
             self.blame("a producer has sends in flight although it acknowledges the fence");
         }
         let is_active = self.members.iter().any(|member| {

@@ -52,7 +52,7 @@ impl State {
 }
 
 impl Scenario {
-    pub(super) fn judge_java_step(&self, state: &mut State, step: &Step) {
+    pub(super) fn check_java_step(&self, state: &mut State, step: &Step) {
         let Step::Commit(write) = step else { return };
         if self.budgets.rewrites > 0 && write.purpose.starts_with("abort") {
             state.blame(ABORTED);
@@ -93,11 +93,11 @@ fn one_migration() -> Budgets {
 }
 
 /// Checks that the scenario holds, and that it can get stuck without `safeguard`.
-fn ends_only_with(name: &str, fix: Safeguard, scenario: Scenario) {
+fn ends_only_with(name: &str, safeguard: Safeguard, scenario: Scenario) {
     holds(name, scenario.clone());
     assert!(
-        tell(name, Scenario { without: Some(fix), ..scenario }, false).is_some(),
-        "{name} ends without {fix:?}"
+        tell(name, Scenario { without: Some(safeguard), ..scenario }, false).is_some(),
+        "{name} ends without {safeguard:?}"
     );
 }
 

@@ -11,7 +11,7 @@ use stateright::Model;
 
 use super::{
     scenario::{Action, Scenario},
-    shared::{Quick, print},
+    shared::{FastHasher, fingerprint},
     state::State,
 };
 
@@ -26,7 +26,7 @@ type Number = u32;
 struct Graph {
     /// The state being expanded.
     from: Number,
-    numbers: HashMap<u64, Number, BuildHasherDefault<Quick>>,
+    numbers: HashMap<u64, Number, BuildHasherDefault<FastHasher>>,
     /// The transitions without a fault, as source and destination.
     steps: Vec<(Number, Number)>,
     ends: Vec<End>,
@@ -44,7 +44,7 @@ enum End {
 impl Graph {
     fn number(&mut self, scenario: &Scenario, state: &State) -> Number {
         let next = Number::try_from(self.ends.len()).expect("fewer than 2^32 states");
-        match self.numbers.entry(print(state)) {
+        match self.numbers.entry(fingerprint(state)) {
             Entry::Occupied(known) => *known.get(),
             Entry::Vacant(entry) => {
                 self.ends.push(match state {
@@ -58,7 +58,7 @@ impl Graph {
     }
 
     /// Returns, for each state, whether it can reach a good end.
-    fn hopeful(&self) -> Vec<bool> {
+    fn can_end(&self) -> Vec<bool> {
         // The predecessors of a state are contiguous, starting at `first[state]`.
         let mut first = vec![0_usize; self.ends.len() + 1];
         for (_, to) in &self.steps {
@@ -73,17 +73,17 @@ impl Graph {
             before[free[*to as usize]] = *from;
             free[*to as usize] += 1;
         }
-        let mut hopeful: Vec<bool> = self.ends.iter().map(|end| *end == End::Good).collect();
-        let mut open: Vec<usize> = (0..hopeful.len()).filter(|state| hopeful[*state]).collect();
+        let mut can_end: Vec<bool> = self.ends.iter().map(|end| *end == End::Good).collect();
+        let mut open: Vec<usize> = (0..can_end.len()).filter(|state| can_end[*state]).collect();
         while let Some(state) = open.pop() {
             for from in &before[first[state]..first[state + 1]] {
                 let from = *from as usize;
-                if !std::mem::replace(&mut hopeful[from], true) {
+                if !std::mem::replace(&mut can_end[from], true) {
                     open.push(from);
                 }
             }
         }
-        hopeful
+        can_end
     }
 }
 
@@ -103,49 +103,49 @@ impl Recorder {
     }
 
     /// Returns the number of states that cannot reach a good end, and a shortest path to one of them.
-    pub(super) fn hopeless(&self, scenario: &Scenario) -> Option<(usize, Vec<String>)> {
-        let hopeless = self.without_end();
-        if hopeless.is_empty() {
+    pub(super) fn stuck(&self, scenario: &Scenario) -> Option<(usize, Vec<String>)> {
+        let stuck = self.stuck_states();
+        if stuck.is_empty() {
             return None;
         }
-        let way = way_to(scenario, &hopeless);
-        Some((hopeless.len(), way))
+        let path = path_to(scenario, &stuck);
+        Some((stuck.len(), path))
     }
 
-    fn without_end(&self) -> HashSet<u64> {
+    fn stuck_states(&self) -> HashSet<u64> {
         let graph = self.0.lock().unwrap();
-        let hopeful = graph.hopeful();
-        let is_hopeless = |number: Number| {
+        let can_end = graph.can_end();
+        let is_stuck = |number: Number| {
             let number = number as usize;
-            !hopeful[number] && graph.ends[number] != End::Wrong
+            !can_end[number] && graph.ends[number] != End::Wrong
         };
-        let hopeless = graph.numbers.iter().filter(|(_, number)| is_hopeless(**number));
-        hopeless.map(|(print, _)| *print).collect()
+        let stuck = graph.numbers.iter().filter(|(_, number)| is_stuck(**number));
+        stuck.map(|(fingerprint, _)| *fingerprint).collect()
     }
 }
 
 /// Returns the shortest path from the initial state to one of `goals`, followed by that state.
-fn way_to(scenario: &Scenario, goals: &HashSet<u64>) -> Vec<String> {
+fn path_to(scenario: &Scenario, goals: &HashSet<u64>) -> Vec<String> {
     let mut seen = HashMap::new();
     let mut open: VecDeque<State> = scenario.init_states().into();
     while let Some(state) = open.pop_front() {
-        let here = print(&state);
+        let here = fingerprint(&state);
         if goals.contains(&here) {
-            let mut way = vec![format!("{state:#?}")];
+            let mut path = vec![format!("{state:#?}")];
             let mut at = here;
             while let Some((before, action)) = seen.get(&at).cloned().flatten() {
-                way.push(action);
+                path.push(action);
                 at = before;
             }
-            way.reverse();
-            return way;
+            path.reverse();
+            return path;
         }
         seen.entry(here).or_insert(None);
         let mut actions = Vec::new();
         scenario.actions(&state, &mut actions);
         for action in actions {
             let Some(next) = scenario.next_state(&state, action.clone()) else { continue };
-            if let Entry::Vacant(entry) = seen.entry(print(&next)) {
+            if let Entry::Vacant(entry) = seen.entry(fingerprint(&next)) {
                 entry.insert(Some((here, format!("{action:?}"))));
                 open.push_back(next);
             }

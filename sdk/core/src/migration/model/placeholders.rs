@@ -39,7 +39,7 @@ fn a_coordinator_crashes_between_the_steps() {
 #[test]
 fn two_coordinators_compete_for_the_placeholders() {
     let scenario = scenario(Budgets { moves: 2, ..Budgets::default() });
-    holds("two coordinators", Scenario { chiefs: 2, producers: 0, members: 0, ..scenario });
+    holds("two coordinators", Scenario { coordinators: 2, producers: 0, members: 0, ..scenario });
 }
 
 #[test]

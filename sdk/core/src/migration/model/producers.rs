@@ -41,7 +41,7 @@ pub(super) struct Producer {
     session: u64,
     pub(super) registered: Option<RegistrationData>,
     /// The registration is out of date.
-    is_silent: bool,
+    is_unpublished: bool,
     /// The versions of the record and the topic's entry in its view.
     seen: (Option<i32>, Option<i32>),
     /// A record that was read while the entry has not been yet.
@@ -65,7 +65,7 @@ impl Producer {
             part: ProducerParticipant::new(topic_name(), Duration::ZERO),
             session: 0,
             registered: None,
-            is_silent: false,
+            is_unpublished: false,
             seen: (None, None),
             half_read: None,
             route: None,
@@ -86,9 +86,9 @@ impl Producer {
         matches!(self.status, Status::Running | Status::Lost)
     }
 
-    fn say(&mut self) {
+    fn publish(&mut self) {
         self.registered = Some(self.part.data(self.session));
-        self.is_silent = false;
+        self.is_unpublished = false;
     }
 
     /// Returns `true` if the producer never lost its session, and has an acknowledged record at or above `offsets`.
@@ -172,7 +172,7 @@ impl Scenario {
         {
             may(Does::LimitIsOver);
         }
-        if producer.is_silent {
+        if producer.is_unpublished {
             may(Does::Acknowledges);
         }
         if producer.pending.is_some() {
@@ -225,10 +225,10 @@ impl Scenario {
             Does::Registers => {
                 let producer = &mut state.producers[who];
                 producer.session += 1;
-                producer.say();
+                producer.publish();
                 producer.status = Status::Registered;
             }
-            Does::Acknowledges => state.producers[who].say(),
+            Does::Acknowledges => state.producers[who].publish(),
             Does::Reads => self.read_topic(state, who),
             Does::ReadsHalf => self.read_half(state, who),
             Does::Sends => self.send(state, who),
@@ -268,7 +268,7 @@ impl Scenario {
                 state.budgets.losses -= 1;
                 let producer = &mut state.producers[who];
                 (producer.status, producer.registered) = (Status::Lost, None);
-                producer.is_silent = false;
+                producer.is_unpublished = false;
                 (producer.half_read, producer.pending) = (None, None);
                 for send in &mut producer.flight {
                     send.bound = false;
@@ -362,9 +362,9 @@ impl Scenario {
                     Self::take_back(state, who, index(&from), index(&to));
                 }
                 ProducerEffect::Acknowledge => {
-                    producer.is_silent = producer.has_session();
-                    if producer.is_silent && !self.acknowledges_later {
-                        producer.say();
+                    producer.is_unpublished = producer.has_session();
+                    if producer.is_unpublished && !self.acknowledges_later {
+                        producer.publish();
                     }
                 }
                 ProducerEffect::Write(write) => {
@@ -386,7 +386,7 @@ impl Scenario {
             (send.cluster, send.stored) = (to, None);
             state.unknown |= 1 << message;
             if !was_stored {
-                state.haunt(message, from);
+                state.add_late_send(message, from);
             }
         }
     }
@@ -409,10 +409,10 @@ impl Scenario {
         let send = state.producers[who].flight[place].clone();
         let offset = self.append(state, send.message, send.cluster);
         state.producers[who].flight[place].stored = Some(offset);
-        self.judge_stored(state, &send, offset);
+        self.check_stored(state, &send, offset);
     }
 
-    fn judge_stored(&self, state: &mut State, send: &Send, offset: usize) {
+    fn check_stored(&self, state: &mut State, send: &Send, offset: usize) {
         let Some(record) = state.running() else { return };
         let is_source = record.value.from.as_ref().is_some_and(|from| index(from) == send.cluster);
         let is_bound = match record.value.mode {
@@ -430,7 +430,7 @@ impl Scenario {
             state.blame("a message was stored on the target before the topic was there");
         }
         if is_source && is_bound && left && mark.is_some_and(|mark| i64::try_from(offset).unwrap() >= mark) {
-            state.blame("a message was stored on the source at or above its marks");
+            state.blame("a message was stored on the source at or above the cutover offsets");
         }
     }
 
@@ -459,7 +459,7 @@ impl Scenario {
             && state.handled >> send.message & 1 == 0
             && state.topic_on() != send.cluster
         {
-            state.blame("a message was acknowledged on a cluster that nobody reads any more");
+            state.blame("a message was acknowledged on an abandoned cluster");
         }
     }
 
@@ -473,7 +473,7 @@ impl Scenario {
         state.unknown |= 1 << send.message;
         state.forget(send.message);
         if send.stored.is_none() {
-            state.haunt(send.message, send.cluster);
+            state.add_late_send(send.message, send.cluster);
         }
         if again {
             state.producers[who].next -= 1;
@@ -492,10 +492,10 @@ impl State {
     }
 
     /// Adds a timed-out send that may still arrive.
-    fn haunt(&mut self, message: u8, cluster: usize) {
-        if self.ghosts.len() < 2 {
-            self.ghosts.push((message, cluster));
-            self.ghosts.sort_unstable();
+    fn add_late_send(&mut self, message: u8, cluster: usize) {
+        if self.late_sends.len() < 2 {
+            self.late_sends.push((message, cluster));
+            self.late_sends.sort_unstable();
         }
     }
 

@@ -96,13 +96,13 @@ impl Scenario {
         }
         let Outage { has_begun, gives_up_backlog, gives_up_offsets, .. } = state.outage;
         let accepted = [
-            (has_begun && state.lenient, "an aborted move left the target open"),
-            (gives_up_backlog, "the group moved with an acknowledged message"),
-            (gives_up_backlog, "a group of Java members moved"),
-            (gives_up_backlog, "the move ended with messages"),
+            (has_begun && state.lenient, "an aborted migration left the target open"),
+            (gives_up_backlog, "the group switched with an acknowledged message"),
+            (gives_up_backlog, "a Java group switched while the source"),
+            (gives_up_backlog, "the migration ended with messages"),
             (gives_up_backlog, "a message was handled before"),
-            (gives_up_backlog, "a message was acknowledged on a cluster that nobody reads"),
-            (gives_up_offsets, "the group moved without a position"),
+            (gives_up_backlog, "a message was acknowledged on an abandoned cluster"),
+            (gives_up_offsets, "the group switched without its start offsets"),
             (gives_up_offsets, "an old message of the target"),
         ];
         state.wrong.retain(|wrong| !accepted.iter().any(|(is, start)| *is && wrong.starts_with(start)));
@@ -126,13 +126,13 @@ impl State {
     }
 
     /// A coordinator stops with producers released and a remedy that needs no new right, unless it may open neither cluster.
-    pub(super) fn judge_stop(&mut self, stopped: &StoppedMigration) {
+    pub(super) fn check_stop(&mut self, stopped: &StoppedMigration) {
         let Some(record) = self.running() else { return };
         let both = on(A, OPEN) | on(B, OPEN);
         let is_powerless = record.value.was_closed && self.outage.failing & both == both;
         let is_paused = matches!(record.value.phase, Phase::Fence | Phase::Cut);
         // Another coordinator has paused the producers again, and is responsible for them.
-        let is_taken_over = self.chiefs.len() > 1 && record.value.round > 1;
+        let is_taken_over = self.coordinators.len() > 1 && record.value.round > 1;
         let is_abort = stopped.retry == Some(crate::migration::coordinator::Remedy::Abort);
         if is_taken_over || (is_paused && is_powerless) {
             return;

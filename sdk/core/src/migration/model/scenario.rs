@@ -37,7 +37,7 @@ pub(super) struct Scenario {
     pub(super) members: usize,
     pub(super) late_members: Set,
     pub(super) java_members: Set,
-    pub(super) chiefs: usize,
+    pub(super) coordinators: usize,
     pub(super) partitions: [usize; 2],
     /// The number of existing records on each cluster.
     pub(super) old: [usize; 2],
@@ -105,7 +105,7 @@ impl Default for Scenario {
             members: 1,
             late_members: 0,
             java_members: 0,
-            chiefs: 1,
+            coordinators: 1,
             partitions: [1, 1],
             old: [0, 0],
             old_commit: None,
@@ -148,10 +148,10 @@ impl Default for Scenario {
 pub(super) enum Action {
     Producer(usize, producers::Does),
     Member(usize, members::Does),
-    Chief(usize, coordinators::Does),
+    Coordinator(usize, coordinators::Does),
     /// A timed-out send arrives after all, or is lost.
-    GhostArrives(usize),
-    GhostVanishes(usize),
+    LateSendArrives(usize),
+    LateSendIsLost(usize),
     /// A follower replicates one record.
     Replicates(usize, usize),
     SourceReturns,
@@ -182,18 +182,18 @@ impl Action {
                 use members::Does::{Crashes, LosesSession, Stops};
                 matches!(does, Crashes | LosesSession | Stops)
             }
-            Self::Chief(_, does) => {
+            Self::Coordinator(_, does) => {
                 use coordinators::Does::{Begins, BeginsToAbort, Dies, GrantsRights};
                 matches!(does, Begins | BeginsToAbort | Dies | GrantsRights)
             }
-            Self::GhostArrives(_)
+            Self::LateSendArrives(_)
             | Self::SourceDies
             | Self::Console
             | Self::SwitchBack(_)
             | Self::SwitchTopic
             | Self::Rewrite
             | Self::RequestsFail(_) => true,
-            Self::GhostVanishes(_)
+            Self::LateSendIsLost(_)
             | Self::Replicates(..)
             | Self::SourceReturns
             | Self::RestoreTopic
@@ -242,7 +242,7 @@ impl Scenario {
         broker.logs[partition].len() - 1
     }
 
-    fn beginning(&self) -> State {
+    fn initial_state(&self) -> State {
         let brokers = [A, B].map(|at| Shared::new(Broker::with(self.partitions[at], self.old[at])));
         let topic = TopicMeta::new("/", Format::Json, cluster(A)).encode();
         let mut group = GroupMeta::new("/", Format::Json, topic_name(), cluster(A));
@@ -258,12 +258,12 @@ impl Scenario {
             members: (0..self.members)
                 .map(|who| Shared::new(Member::new(is_in(self.java_members, who))))
                 .collect(),
-            chiefs: vec![Shared::new(coordinators::CoordinatorActor::default()); self.chiefs],
+            coordinators: vec![Shared::new(coordinators::CoordinatorActor::default()); self.coordinators],
             acked: 0,
             handled: 0,
             unknown: 0,
             before: [0; 8],
-            ghosts: Vec::new(),
+            late_sends: Vec::new(),
             transactions: Shared::new(Transactions::default()),
             budgets: self.budgets.clone(),
             next_id: 1,
@@ -284,15 +284,15 @@ impl Scenario {
             state.brokers[A].high[0] += 1;
         }
         state.brokers[B].commits[0] = self.old_commit.map(|offset| (offset, None));
-        self.start_everybody(&mut state);
-        let mut state = self.lead_on(state);
+        self.start_clients(&mut state);
+        let mut state = self.advance_to_first_phase(state);
         if self.down {
             state.source_dies();
         }
         state
     }
 
-    fn start_everybody(&self, state: &mut State) {
+    fn start_clients(&self, state: &mut State) {
         for who in (0..self.producers).filter(|who| !is_in(self.late_producers, *who)) {
             self.producer_does(state, who, &producers::Does::Registers);
             self.producer_does(state, who, &producers::Does::Reads);
@@ -308,9 +308,9 @@ impl Scenario {
     }
 
     /// Advances to `begins_in` with the first coordinator alone, without faults or sends.
-    fn lead_on(&self, mut state: State) -> State {
+    fn advance_to_first_phase(&self, mut state: State) -> State {
         if self.begins_in != Phase::Idle {
-            self.chief_does(&mut state, 0, &coordinators::Does::Begins);
+            self.coordinator_step(&mut state, 0, &coordinators::Does::Begins);
         }
         while self.begins_in != Phase::Idle && !state.is_in(&self.begins_in) {
             let mut actions = Vec::new();
@@ -318,7 +318,7 @@ impl Scenario {
             let leads = |action: &Action| match action {
                 Action::Producer(_, does) => *does != producers::Does::Sends && !action.is_fault(),
                 Action::Member(..) => !action.is_fault(),
-                Action::Chief(who, _) => *who == 0 && !action.is_fault(),
+                Action::Coordinator(who, _) => *who == 0 && !action.is_fault(),
                 _ => false,
             };
             let mut steps = actions.into_iter().filter(leads);
@@ -338,7 +338,7 @@ impl Model for Scenario {
 
     fn init_states(&self) -> Vec<State> {
         self.enter();
-        vec![self.beginning()]
+        vec![self.initial_state()]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
@@ -349,18 +349,18 @@ impl Model for Scenario {
         if !state.wrong.is_empty() {
             return;
         }
-        let (mut of_producers, mut of_members, mut of_chiefs) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut of_producers, mut of_members, mut of_coordinators) = (Vec::new(), Vec::new(), Vec::new());
         self.producers_may(state, &mut of_producers);
         self.members_may(state, &mut of_members);
-        Self::chiefs_may(state, &mut of_chiefs);
+        Self::coordinator_actions(state, &mut of_coordinators);
         actions.extend(of_producers.into_iter().map(|(who, does)| Action::Producer(who, does)));
         actions.extend(of_members.into_iter().map(|(who, does)| Action::Member(who, does)));
-        actions.extend(of_chiefs.into_iter().map(|(who, does)| Action::Chief(who, does)));
-        for (ghost, (_, at)) in state.ghosts.iter().enumerate() {
-            actions.push(Action::GhostVanishes(ghost));
+        actions.extend(of_coordinators.into_iter().map(|(who, does)| Action::Coordinator(who, does)));
+        for (send, (_, at)) in state.late_sends.iter().enumerate() {
+            actions.push(Action::LateSendIsLost(send));
             let is_dead = state.down && *at == A;
             if !state.brokers[*at].closed && !is_dead {
-                actions.push(Action::GhostArrives(ghost));
+                actions.push(Action::LateSendArrives(send));
             }
         }
         for (at, broker) in state.brokers.iter().enumerate() {
@@ -396,12 +396,12 @@ impl Model for Scenario {
                 }
             }
             Action::Member(who, does) => self.member_does(&mut next, *who, does),
-            Action::Chief(who, does) => self.chief_does(&mut next, *who, does),
-            Action::GhostVanishes(ghost) => {
-                next.ghosts.remove(*ghost);
+            Action::Coordinator(who, does) => self.coordinator_step(&mut next, *who, does),
+            Action::LateSendIsLost(send) => {
+                next.late_sends.remove(*send);
             }
-            Action::GhostArrives(ghost) => {
-                let (message, at) = next.ghosts.remove(*ghost);
+            Action::LateSendArrives(send) => {
+                let (message, at) = next.late_sends.remove(*send);
                 self.append(&mut next, message, at);
             }
             Action::Replicates(at, partition) => next.brokers[*at].high[*partition] += 1,
@@ -427,7 +427,7 @@ impl Model for Scenario {
             }
             Action::RequestsFail(requests) => next.outage.begin(*requests),
         }
-        next.judge_always();
+        next.check_state();
         self.after_outage_step(&mut next);
         if let Some(expected) = self.expects {
             next.wrong.retain(|wrong| wrong.starts_with(expected));
@@ -440,8 +440,8 @@ impl Model for Scenario {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("nothing goes wrong", |_, state: &State| state.wrong.is_empty()),
-            Property::sometimes("the topic moves", |scenario: &Self, state: &State| {
+            Property::always("the invariants hold", |_, state: &State| state.wrong.is_empty()),
+            Property::sometimes("the topic migrates", |scenario: &Self, state: &State| {
                 scenario.is_good(state) && state.next_id > 1 && state.topic_on() == B
             }),
         ]

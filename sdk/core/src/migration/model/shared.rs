@@ -8,9 +8,9 @@ use std::{
 
 /// A fast hasher for the many large states.
 #[derive(Default)]
-pub(super) struct Quick(u64);
+pub(super) struct FastHasher(u64);
 
-impl Hasher for Quick {
+impl Hasher for FastHasher {
     fn write(&mut self, bytes: &[u8]) {
         let (words, rest) = bytes.as_chunks();
         for word in words {
@@ -40,30 +40,30 @@ impl Hasher for Quick {
     }
 }
 
-pub(super) fn print(value: &impl Hash) -> u64 {
-    let mut hasher = Quick::default();
+pub(super) fn fingerprint(value: &impl Hash) -> u64 {
+    let mut hasher = FastHasher::default();
     value.hash(&mut hasher);
     hasher.finish()
 }
 
 /// A copy-on-write value with a cached hash.
 #[derive(Clone)]
-pub(super) struct Shared<T>(Arc<Printed<T>>);
+pub(super) struct Shared<T>(Arc<Hashed<T>>);
 
-struct Printed<T> {
+struct Hashed<T> {
     value: T,
-    print: OnceLock<u64>,
+    fingerprint: OnceLock<u64>,
 }
 
 impl<T> Shared<T> {
     pub(super) fn new(value: T) -> Self {
-        Self(Arc::new(Printed { value, print: OnceLock::new() }))
+        Self(Arc::new(Hashed { value, fingerprint: OnceLock::new() }))
     }
 }
 
-impl<T: Clone> Clone for Printed<T> {
+impl<T: Clone> Clone for Hashed<T> {
     fn clone(&self) -> Self {
-        Self { value: self.value.clone(), print: OnceLock::new() }
+        Self { value: self.value.clone(), fingerprint: OnceLock::new() }
     }
 }
 
@@ -77,15 +77,15 @@ impl<T> Deref for Shared<T> {
 
 impl<T: Clone> DerefMut for Shared<T> {
     fn deref_mut(&mut self) -> &mut T {
-        let printed = Arc::make_mut(&mut self.0);
-        printed.print.take();
-        &mut printed.value
+        let hashed = Arc::make_mut(&mut self.0);
+        hashed.fingerprint.take();
+        &mut hashed.value
     }
 }
 
 impl<T: Hash> Hash for Shared<T> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write_u64(*self.0.print.get_or_init(|| print(&self.0.value)));
+        state.write_u64(*self.0.fingerprint.get_or_init(|| fingerprint(&self.0.value)));
     }
 }
 

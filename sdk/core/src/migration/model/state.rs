@@ -64,7 +64,7 @@ pub(super) struct State {
     pub(super) brokers: [Shared<Broker>; 2],
     pub(super) producers: Vec<Shared<Producer>>,
     pub(super) members: Vec<Shared<Member>>,
-    pub(super) chiefs: Vec<Shared<CoordinatorActor>>,
+    pub(super) coordinators: Vec<Shared<CoordinatorActor>>,
     /// Bit sets of the messages that were acknowledged, were consumed, or have an unknown outcome.
     pub(super) acked: u8,
     pub(super) handled: u8,
@@ -72,7 +72,7 @@ pub(super) struct State {
     /// For each message, the unconsumed messages with the same key that causally precede it.
     pub(super) before: [u8; 8],
     /// Sends that timed out and may still arrive: message and cluster.
-    pub(super) ghosts: Vec<(u8, usize)>,
+    pub(super) late_sends: Vec<(u8, usize)>,
     pub(super) transactions: Shared<super::copy::Transactions>,
     pub(super) budgets: Budgets,
     pub(super) next_id: u8,
@@ -151,7 +151,7 @@ impl State {
                 }
             }
         }
-        self.judge_write(&before, write);
+        self.check_write(&before, write);
         Written::Done
     }
 
@@ -169,7 +169,7 @@ impl State {
     /// Kills the source. The operator restarts the coordinator with the matching override.
     pub(super) fn source_dies(&mut self) {
         self.down = true;
-        *self.chiefs[0] = CoordinatorActor::default();
+        *self.coordinators[0] = CoordinatorActor::default();
     }
 
     /// Switches the topic and its group as ZMS's console does.

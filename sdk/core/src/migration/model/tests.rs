@@ -10,8 +10,8 @@ use crate::migration::{FenceKind, Mode, Phase, Safeguard};
 
 /// Explores every interleaving. Panics with a shortest trace that violates an invariant or gets stuck.
 pub(super) fn holds(name: &str, scenario: Scenario) {
-    if let Some(hopeless) = tell(name, scenario, true) {
-        panic!("{name}: {hopeless}");
+    if let Some(stuck) = tell(name, scenario, true) {
+        panic!("{name}: {stuck}");
     }
 }
 
@@ -21,32 +21,32 @@ pub(super) fn tell(name: &str, scenario: Scenario, moves: bool) -> Option<String
     let scenario = Scenario { recorder: Some(recorder.clone()), ..scenario };
     let checker = scenario.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     println!("{name}: {} states, depth {}", checker.unique_state_count(), checker.max_depth());
-    if let Some(path) = checker.discovery("nothing goes wrong") {
-        panic!("{name}: {}", told(path));
+    if let Some(path) = checker.discovery("the invariants hold") {
+        panic!("{name}: {}", trace(path));
     }
     if moves {
-        checker.assert_any_discovery("the topic moves");
+        checker.assert_any_discovery("the topic migrates");
     }
-    let (count, way) = recorder.hopeless(checker.model())?;
-    Some(format!("{count} states have no good end, such as after\n{}", way.join("\n")))
+    let (count, path) = recorder.stuck(checker.model())?;
+    Some(format!("{count} states have no good end, such as after\n{}", path.join("\n")))
 }
 
 /// Formats the violations and the trace that led to them.
-fn told(path: stateright::Path<State, Action>) -> String {
+fn trace(path: stateright::Path<State, Action>) -> String {
     let wrong = path.last_state().wrong.join("; ");
     let steps: Vec<String> = path.into_actions().iter().map(|action| format!("{action:?}")).collect();
     format!("{wrong} after\n{}", steps.join("\n"))
 }
 
 /// Disables a safeguard, and asserts that the expected violation becomes reachable.
-pub(super) fn fails(name: &str, (fix, expected): (Safeguard, &'static str), scenario: Scenario) {
-    let scenario = Scenario { without: Some(fix), expects: Some(expected), ..scenario };
+pub(super) fn fails(name: &str, (safeguard, expected): (Safeguard, &'static str), scenario: Scenario) {
+    let scenario = Scenario { without: Some(safeguard), expects: Some(expected), ..scenario };
     let checker = scenario.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     println!("{name}: {} states, depth {}", checker.unique_state_count(), checker.max_depth());
-    let path = checker.discovery("nothing goes wrong");
+    let path = checker.discovery("the invariants hold");
     println!(
         "{}",
-        told(path.unwrap_or_else(|| panic!("{name}: the expected violation is unreachable: {expected}")))
+        trace(path.unwrap_or_else(|| panic!("{name}: the expected violation is unreachable: {expected}")))
     );
 }
 
@@ -78,7 +78,7 @@ fn dying(mode: Mode) -> Scenario {
     Scenario { mode, checks_order: false, budgets: Budgets { deaths: 1, ..budgets(1) }, ..one() }
 }
 
-macro_rules! stories {
+macro_rules! scenarios {
     ($($(#[$attribute:meta])* $name:ident = $scenario:expr;)*) => {$(
         #[test]
         $(#[$attribute])*
@@ -89,30 +89,30 @@ macro_rules! stories {
 }
 
 macro_rules! mutations {
-    ($($(#[$attribute:meta])* $name:ident = $fix:ident, $expected:expr, $scenario:expr;)*) => {$(
+    ($($(#[$attribute:meta])* $name:ident = $safeguard:ident, $expected:expr, $scenario:expr;)*) => {$(
         #[test]
         $(#[$attribute])*
         fn $name() {
-            fails(stringify!($name), (Safeguard::$fix, $expected), $scenario);
+            fails(stringify!($name), (Safeguard::$safeguard, $expected), $scenario);
         }
     )*};
 }
 
-stories! {
-    a_topic_moves = one();
-    a_topic_moves_there_and_back = Scenario { budgets: budgets(2), ..one() };
-    a_fence_ends_and_the_next_one_flips = Scenario { budgets: Budgets { limits: 1, ..budgets(1) }, ..one() };
+scenarios! {
+    a_topic_migrates = one();
+    a_topic_migrates_there_and_back = Scenario { budgets: budgets(2), ..one() };
+    the_second_cutover_attempt_succeeds = Scenario { budgets: Budgets { limits: 1, ..budgets(1) }, ..one() };
     a_coordinator_dies_anywhere = Scenario { budgets: Budgets { crashes: 1, ..budgets(1) }, ..one() };
-    a_move_is_aborted_and_begun_again = Scenario { budgets: Budgets { aborts: 1, ..budgets(2) }, ..no_producer() };
-    two_coordinators_at_once = Scenario { chiefs: 2, looks_apart: true, ..no_producer() };
+    a_migration_is_aborted_and_restarted = Scenario { budgets: Budgets { aborts: 1, ..budgets(2) }, ..no_producer() };
+    two_coordinators_at_once = Scenario { coordinators: 2, looks_apart: true, ..no_producer() };
     a_group_of_java_members_follows = Scenario { java_members: 1, old: [0, 2], ..one() };
     java_and_sdk_members_share_a_group = Scenario { members: 2, java_members: 2, old: [0, 2], ..one() };
-    a_log_ends_in_what_nobody_gets_to_see = Scenario { gap: true, ..one() };
-    a_log_of_a_java_group_ends_in_what_nobody_gets_to_see = Scenario { gap: true, java_members: 1, ..one() };
-    a_follower_lags_behind_what_is_acknowledged = Scenario { acks_one: true, ..one() };
-    strict_mode_moves_there_and_back = Scenario { mode: Mode::Strict, budgets: budgets(2), ..no_producer() };
-    strict_mode_moves_with_traffic = Scenario { mode: Mode::Strict, ..one() };
-    fast_mode_moves = Scenario { mode: Mode::Fast, ..one() };
+    the_log_ends_in_a_gap = Scenario { gap: true, ..one() };
+    the_log_of_a_java_group_ends_in_a_gap = Scenario { gap: true, java_members: 1, ..one() };
+    a_follower_lags_with_acks_one = Scenario { acks_one: true, ..one() };
+    strict_mode_there_and_back = Scenario { mode: Mode::Strict, budgets: budgets(2), ..no_producer() };
+    strict_mode_with_traffic = Scenario { mode: Mode::Strict, ..one() };
+    fast_mode_with_traffic = Scenario { mode: Mode::Fast, ..one() };
     a_dead_source_is_left_and_comes_back = Scenario { mode: Mode::Forced, down: true, checks_order: false, ..one() };
     a_source_dies_in_the_middle = dying(Mode::Ordered);
     a_source_dies_in_the_middle_of_strict_mode = dying(Mode::Strict);
@@ -120,7 +120,7 @@ stories! {
     a_source_dies_for_good_in_the_middle = Scenario { for_good: true, ..dying(Mode::Ordered) };
     a_source_dies_for_good_in_the_middle_of_strict_mode = Scenario { for_good: true, ..dying(Mode::Strict) };
     a_source_dies_for_good_in_the_middle_of_fast_mode = Scenario { for_good: true, ..dying(Mode::Fast) };
-    somebody_else_moves_the_topic_meanwhile =
+    the_console_switches_the_topic =
         Scenario { members: 0, budgets: Budgets { foreign: 1, ..budgets(1) }, ..no_producer() };
 }
 
@@ -141,7 +141,7 @@ fn refusing_on_return(mode: Mode) -> Scenario {
     Scenario { mode, failing, members: 0, budgets: budgets(2), ..no_producer() }
 }
 
-stories! {
+scenarios! {
     refusals_in_ordered_mode = Scenario { producers: 0, ..refusing(Mode::Ordered) };
     refusals_in_strict_mode = Scenario { producers: 0, ..refusing(Mode::Strict) };
     refusals_in_fast_mode = Scenario { producers: 0, ..refusing(Mode::Fast) };
@@ -161,7 +161,7 @@ stories! {
     refusals_with_a_crash_and_an_abort =
         Scenario { budgets: Budgets { crashes: 1, aborts: 1, ..budgets(2) }, ..refusing_on_return(Mode::Strict) };
     refusals_beside_a_coordinator_with_other_credentials = Scenario {
-        chiefs: 2,
+        coordinators: 2,
         begins_in: Phase::Fence,
         failing: vec![CLOSE | OPEN, CLOSE | OPEN | CONFIGS, ENDS],
         ..strict_refusing(0)
@@ -186,7 +186,7 @@ mutations! {
         strict_refusing(ALL);
     refusals_release_producers_onto_a_closed_source = ReopenSource, "the topic is closed on", strict_refusing(ENDS);
     refusals_race_with_another_coordinators_close = RollbackMark, "the topic is closed on",
-        Scenario { chiefs: 2, begins_in: Phase::Fence, ..strict_refusing(CLOSE) };
+        Scenario { coordinators: 2, begins_in: Phase::Fence, ..strict_refusing(CLOSE) };
 }
 
 #[test]
@@ -202,14 +202,14 @@ fn timeouts_are_a_dead_end_unless_cut_has_a_limit() {
 }
 
 // Larger scenarios, run by `./dev model`.
-stories! {
+scenarios! {
     #[ignore = "minutes"]
     two_producers = Scenario { budgets: Budgets { limits: 1, crashes: 1, ..budgets(1) }, ..two() };
     #[ignore = "minutes"]
-    three_moves_with_traffic = Scenario { budgets: budgets(3), ..one() };
+    three_migrations_with_traffic = Scenario { budgets: budgets(3), ..one() };
     #[ignore = "minutes"]
     two_coordinators_abort_and_begin_again =
-        Scenario { chiefs: 2, budgets: Budgets { aborts: 1, limits: 1, ..budgets(2) }, ..one() };
+        Scenario { coordinators: 2, budgets: Budgets { aborts: 1, limits: 1, ..budgets(2) }, ..one() };
     #[ignore = "minutes"]
     a_producer_loses_its_session =
         Scenario { checks_order: false, budgets: Budgets { losses: 1, ..budgets(1) }, ..two() };
@@ -225,7 +225,7 @@ stories! {
     #[ignore = "minutes"]
     members_start_late_and_share = Scenario { members: 2, late_members: 2, rebalances: true, old: [0, 2], ..one() };
     #[ignore = "minutes"]
-    two_members_move_there_and_back = Scenario { members: 2, rebalances: true, budgets: budgets(2), ..one() };
+    two_members_there_and_back = Scenario { members: 2, rebalances: true, budgets: budgets(2), ..one() };
     #[ignore = "minutes"]
     a_member_loses_its_session =
         Scenario { members: 2, checks_order: false, budgets: Budgets { member_losses: 1, ..budgets(1) }, ..one() };
@@ -250,7 +250,7 @@ stories! {
     #[ignore = "minutes"]
     a_java_member_stops_and_starts = Scenario {
         java_members: 1,
-        chiefs: 2,
+        coordinators: 2,
         budgets: Budgets { stops: 1, ..budgets(1) },
         ..one()
     };
@@ -275,13 +275,13 @@ stories! {
 }
 
 mutations! {
-    a_deleted_record_lets_an_old_write_through = KeptRecord, "a write for one move took effect on another",
+    a_deleted_record_lets_an_old_write_through = KeptRecord, "a write for one migration took effect on another",
         Scenario { budgets: Budgets { aborts: 1, limits: 1, ..budgets(2) }, ..no_member() };
-    an_acknowledgement_of_an_earlier_round_counts = AckOfRound, "the topic went to the target",
+    an_acknowledgement_of_an_earlier_round_counts = AckOfRound, "the topic cut over",
         Scenario { acknowledges_later: true, budgets: Budgets { limits: 1, ..budgets(1) }, ..no_member() };
     members_without_a_start_repeat_the_targets_past = FixedStart, "an old message of the target",
         Scenario { old: [0, 2], ..no_producer() };
-    a_start_at_the_end_skips_what_a_straggler_sent = OwnStart, "a start position was fixed above",
+    a_start_at_the_end_skips_what_a_straggler_sent = OwnStart, "a start offset was stored above",
         Scenario {
             checks_order: false,
             accepts_stragglers: true,
@@ -293,31 +293,31 @@ mutations! {
     a_plain_commit_rewinds_a_group = MemberCommit, "a message was handled twice",
         Scenario {
             java_members: 1,
-            chiefs: 2,
+            coordinators: 2,
             budgets: Budgets { stops: 1, ..budgets(1) },
             begins_in: Phase::Drain,
             // Closing the source would change the record's version, which also stops a stale commit.
             accepts_stragglers: true,
             ..one()
         };
-    a_source_left_open_takes_messages = Closing, "the move ended with the cluster left behind still open", one();
+    a_source_left_open_takes_messages = Closing, "the migration ended with the old cluster still open", one();
     a_record_and_a_node_read_apart_mislead = ReadingOrder, "a message was stored on the target",
         Scenario { reads_in_halves: true, budgets: budgets(2), ..no_member() };
-    a_move_begins_from_where_the_topic_was = CheckedBeginning, "a move began from another cluster",
+    a_migration_starts_from_a_stale_source = CheckedBeginning, "a migration started from a cluster other",
         Scenario { members: 0, budgets: Budgets { foreign: 1, ..budgets(1) }, ..no_producer() };
-    marks_below_what_was_acknowledged = AckedOffsets, "the marks lie below",
+    cutover_offsets_miss_acked_records = AckedOffsets, "the cutover offsets are below",
         Scenario { acks_one: true, ..no_member() };
-    marks_read_before_producers_have_left = Settling, "a message was handled before one that precedes it",
+    cutover_offsets_are_read_too_early = Settling, "a message was handled before one that precedes it",
         Scenario { mode: Mode::Fast, messages: 2, ..one() };
-    an_aborted_way_back_leaves_the_target_open = CloseAfterAbort, "an aborted move left the target open",
+    an_aborted_way_back_leaves_the_target_open = CloseAfterAbort, "an aborted migration left the target open",
         Scenario { budgets: Budgets { aborts: 1, ..budgets(2) }, ..no_producer() };
-    who_leaves_before_all_is_reported_is_not_waited_for = LeavingLast, "a message was stored on the source",
+    a_producer_deregisters_with_sends_in_flight = LeavingLast, "a message was stored on the source",
         Scenario { budgets: Budgets { leaves: 1, ..budgets(1) }, ..no_member() };
-    a_dead_source_is_forgotten = ForcedTail, "the move ended with messages",
+    a_dead_source_is_forgotten = ForcedTail, "the migration ended with messages",
         Scenario { mode: Mode::Forced, down: true, checks_order: false, late_members: 1, ..one() };
-    a_group_of_java_members_moves_too_early = FinalEndBeforeMove, "a group of Java members moved",
+    a_java_group_switches_too_early = FinalEndBeforeMove, "a Java group switched while the source",
         Scenario { java_members: 1, ..one() };
-    a_final_end_is_read_too_early = StillFinalEnd, "the move ended with messages",
+    final_offsets_are_read_too_early = StillFinalEnd, "the migration ended with messages",
         Scenario { acks_one: true, checks_order: false, budgets: Budgets { losses: 1, ..budgets(1) }, ..one() };
     a_target_is_opened_too_early = LateOpening, "strict mode opened its target",
         Scenario { mode: Mode::Strict, budgets: budgets(2), ..no_producer() };
@@ -345,7 +345,7 @@ fn a_group_switch_is_safe_without_the_record_check() {
 fn listing_again_does_not_restore_the_order_of_a_lost_session() {
     let scenario = Scenario { messages: 1, budgets: Budgets { losses: 1, ..budgets(1) }, ..two() };
     let checker = scenario.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
-    let path = checker.discovery("nothing goes wrong").expect("a reordering");
+    let path = checker.discovery("the invariants hold").expect("a reordering");
     assert_eq!(path.last_state().wrong, ["a message was handled before one that precedes it"]);
 }
 
@@ -374,7 +374,7 @@ mod history_copy {
     /// A producer without a session can write to the source during the cutover, where a second copier finds the record.
     fn competing() -> Scenario {
         Scenario {
-            chiefs: 2,
+            coordinators: 2,
             members: 0,
             budgets: Budgets { losses: 1, ..budgets(1) },
             accepts_stragglers: true,
@@ -387,10 +387,10 @@ mod history_copy {
     /// The second migration copies nothing, and the first one's copier may still be running.
     fn aborted() -> Scenario {
         let budgets = Budgets { aborts: 1, ..budgets(2) };
-        Scenario { chiefs: 2, members: 0, budgets, begins_in: Phase::Prepare, ..copying(no_producer()) }
+        Scenario { coordinators: 2, members: 0, budgets, begins_in: Phase::Prepare, ..copying(no_producer()) }
     }
 
-    stories! {
+    scenarios! {
         is_complete_and_ordered = Scenario { messages: 2, gap: true, ..copying(one()) };
         works_in_strict_mode = strict();
         keeps_partitions = Scenario { partitions: [2, 2], keys: 2, messages: 2, begins_in: Phase::Fence, ..copying(one()) };
@@ -399,7 +399,7 @@ mod history_copy {
         survives_a_crash_in_strict_mode = Scenario { budgets: Budgets { crashes: 1, ..budgets(1) }, ..strict() };
         survives_hold_expiry = Scenario { budgets: Budgets { limits: 1, ..budgets(1) }, ..copying(one()) };
         finishes_with_two_coordinators =
-            Scenario { chiefs: 2, java_members: 1, begins_in: Phase::Prepare, ..copying(no_producer()) };
+            Scenario { coordinators: 2, java_members: 1, begins_in: Phase::Prepare, ..copying(no_producer()) };
         is_skipped_by_a_java_group = Scenario { java_members: 1, ..copying(one()) };
         is_skipped_by_a_late_consumer = Scenario { late_members: 1, members_read_in_halves: true, ..copying(no_producer()) };
         is_skipped_after_a_lost_session =

@@ -219,7 +219,7 @@ impl StepContext<'_> {
     /// Returns the offsets of this coordinator's copier once it is open and no other copier can write.
     fn own_copier(&self, memory: &mut Memory) -> Decision<CopyOffsets> {
         let copy = self.migration().history_copy().unwrap_or_default();
-        self.state.ask([self.from, self.to].map(|cluster| BrokerQuery::ends(cluster)).into())?;
+        self.state.ask([self.from, self.to].map(BrokerQuery::ends).into())?;
         let source = self.state.ends(self.from)?;
         let (from_count, to_count) = (source.len(), self.state.ends(self.to)?.len());
         if !Self::owns_copy(copy, memory) {
