@@ -12,7 +12,7 @@ use rdkafka::client::{Client, ClientContext};
 
 use super::{
     error::failure,
-    ffi::{self, ClientError, ErrorCode, deadline},
+    ffi::{self, ClientError, ErrorCode, deadline, remaining},
 };
 use crate::engine::{EngineError, FailureKind};
 
@@ -66,7 +66,7 @@ impl ConnectionMonitor {
     }
 
     /// The reason to fail requests early: a broker rejects the client, and none has ever accepted it.
-    pub(super) fn rejection<C: ClientContext>(&self, client: &Client<C>) -> Option<EngineError> {
+    pub(super) fn rejection(&self, client: &Client<impl ClientContext>) -> Option<EngineError> {
         self.errors.lock().first_rejected.filter(|first| first.elapsed() >= GRACE)?;
         if ffi::cluster_id(client, Duration::ZERO).is_some() {
             return None;
@@ -76,9 +76,9 @@ impl ConnectionMonitor {
 
     /// Waits until a client that uses TLS or SASL has connected once, and returns what is left of `timeout`. `poll` passes
     /// the client's errors to [`Self::record`], unless another thread does.
-    pub(super) fn await_handshake<C: ClientContext>(
+    pub(super) fn await_handshake(
         &self,
-        client: &Client<C>,
+        client: &Client<impl ClientContext>,
         timeout: Duration,
         poll: impl Fn(),
     ) -> Result<Duration, EngineError> {
@@ -89,15 +89,14 @@ impl ConnectionMonitor {
                 return Err(rejection);
             }
             // A broker need not report a cluster id, so the request itself gets the second half of the time.
-            if deadline.saturating_duration_since(Instant::now()) <= timeout / 2
-                && self.errors.lock().rejection.is_none()
+            if remaining(deadline) <= timeout / 2 && self.errors.lock().rejection.is_none()
                 || Instant::now() >= deadline
             {
                 break;
             }
             thread::sleep(POLL_INTERVAL);
         }
-        Ok(deadline.saturating_duration_since(Instant::now()))
+        Ok(remaining(deadline))
     }
 
     /// Adds the last connection error to a timeout.

@@ -1,22 +1,22 @@
 //! Looks up the partitions and the id of a topic.
 
-use std::{
-    collections::VecDeque,
-    time::{Duration, Instant},
-};
+use std::{collections::VecDeque, time::Duration};
 
 use parking_lot::Mutex;
 use rdkafka::{ClientContext, client::Client};
 
 use super::{
     error::from_code,
-    ffi::{self, ErrorCode, PartitionMetadata, TopicIdRequest, TopicOverview, deadline, topic_overview},
+    ffi::{
+        self, ErrorCode, PartitionMetadata, TopicIdRequest, TopicOverview, deadline, remaining,
+        topic_overview,
+    },
 };
 use crate::engine::{EngineError, TopicInfo, TopicMetadata};
 
 /// Describes a topic, or returns `None` if it does not exist.
-pub(super) fn topic_info<C: ClientContext>(
-    client: &Client<C>,
+pub(super) fn topic_info(
+    client: &Client<impl ClientContext>,
     topic: &str,
     timeout: Duration,
 ) -> Result<Option<TopicInfo>, EngineError> {
@@ -44,9 +44,9 @@ pub(super) struct TopicIdLookup {
 
 impl TopicIdLookup {
     /// Blocks until the cluster has described the topic.
-    pub(super) fn topic_metadata<C: ClientContext>(
+    pub(super) fn topic_metadata(
         &self,
-        client: &Client<C>,
+        client: &Client<impl ClientContext>,
         topic: &str,
         timeout: Duration,
     ) -> Result<TopicMetadata, EngineError> {
@@ -59,7 +59,7 @@ impl TopicIdLookup {
         *self.brokers.lock() = brokers.iter().copied().map(Some).chain([None]).collect();
         let mut failure = ErrorCode::OPERATION_TIMED_OUT;
         for _ in brokers {
-            let timeout = deadline.saturating_duration_since(Instant::now()) / 2;
+            let timeout = remaining(deadline) / 2;
             match self.send(client, topic, timeout).map_err(failed)?.response(timeout) {
                 Some(Ok(id)) => {
                     return Ok(TopicMetadata {
@@ -75,9 +75,9 @@ impl TopicIdLookup {
         Err(failed(failure))
     }
 
-    pub(super) fn send<C: ClientContext>(
+    pub(super) fn send(
         &self,
-        client: &Client<C>,
+        client: &Client<impl ClientContext>,
         topic: &str,
         timeout: Duration,
     ) -> Result<TopicIdRequest, ErrorCode> {

@@ -128,7 +128,7 @@ impl Engine for KafkaEngine {
         spec: &ConsumerSpec,
         timeout: Duration,
     ) -> Result<Option<GroupDescription>, EngineError> {
-        consumer::describe_group::describe_group(spec, &self.tokens, timeout).map(Some)
+        consumer::probe::describe_group(spec, &self.tokens, timeout).map(Some)
     }
 
     fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {

@@ -14,8 +14,8 @@ use super::{
 use crate::engine::{CommittedOffset, EngineError, FailureKind, LogRange, Start};
 
 /// Returns the log range of every partition, in the given order.
-pub(super) fn log_ranges<C: ClientContext>(
-    client: &Client<C>,
+pub(super) fn log_ranges(
+    client: &Client<impl ClientContext>,
     topic: &str,
     partitions: &[i32],
     timeout: Duration,
@@ -34,8 +34,8 @@ fn in_order<T>(topic: &str, partitions: &[i32], mut found: BTreeMap<i32, T>) -> 
 }
 
 /// Returns the offsets of each of `kinds` for every partition, in the given order.
-pub(super) fn log_ends<C: ClientContext, const N: usize>(
-    client: &Client<C>,
+pub(super) fn log_ends<const N: usize>(
+    client: &Client<impl ClientContext>,
     topic: &str,
     partitions: &[i32],
     kinds: [End; N],
@@ -59,8 +59,8 @@ pub(super) fn log_ends<C: ClientContext, const N: usize>(
 
 /// Returns the log ranges that are available, and the error of a partition that failed. Sends two concurrent requests to
 /// each leader.
-pub(super) fn known_log_ranges<C: ClientContext>(
-    client: &Client<C>,
+pub(super) fn known_log_ranges(
+    client: &Client<impl ClientContext>,
     topic: &str,
     partitions: &[i32],
     timeout: Duration,

@@ -122,7 +122,7 @@ impl ClusterTokenSource {
     }
 
     /// Sets the token of a client that is not polled for refresh events.
-    pub(super) fn provide<C: ClientContext>(&self, client: &Client<C>) {
+    pub(super) fn provide(&self, client: &Client<impl ClientContext>) {
         ffi::set_token(client, self.token());
     }
 }

@@ -194,7 +194,7 @@ impl MockCluster {
     /// If no thread or port is available.
     pub fn start(brokers: u16) -> Result<Self, MockClusterError> {
         let brokers = i32::from(brokers.max(1));
-        let native = MockHandle::new(brokers).map_err(|code| MockClusterError::new("start", code))?;
+        let native = MockHandle::new(brokers).map_err(failed("start"))?;
         native.set_group_timing(0, 100);
         let bootstrap = native.bootstrap();
         Ok(Self { native, bootstrap, brokers })
@@ -218,7 +218,7 @@ impl MockCluster {
     pub fn create_topic(&self, topic: &str, partitions: i32) -> Result<(), MockClusterError> {
         self.native
             .create_topic(topic, partitions, self.brokers.min(3))
-            .map_err(|code| MockClusterError::new(&format!("create topic {topic}"), code))
+            .map_err(failed(format!("create topic {topic}")))
     }
 
     /// Closes every connection and refuses new ones. Logs, groups and leaders are kept.
@@ -226,7 +226,7 @@ impl MockCluster {
     /// # Errors
     /// Never in practice.
     pub fn all_brokers_down(&self) -> Result<(), MockClusterError> {
-        self.native.set_down(ALL).map_err(|code| MockClusterError::new("take all brokers down", code))
+        self.native.set_down(ALL).map_err(failed("take all brokers down"))
     }
 
     /// Accepts connections again.
@@ -234,7 +234,7 @@ impl MockCluster {
     /// # Errors
     /// Never in practice.
     pub fn all_brokers_up(&self) -> Result<(), MockClusterError> {
-        self.native.set_up(ALL).map_err(|code| MockClusterError::new("bring all brokers up", code))
+        self.native.set_up(ALL).map_err(failed("bring all brokers up"))
     }
 
     /// Closes one broker's connections and refuses new ones.
@@ -242,9 +242,7 @@ impl MockCluster {
     /// # Errors
     /// If the broker does not exist.
     pub fn broker_down(&self, broker: i32) -> Result<(), MockClusterError> {
-        self.native
-            .set_down(broker)
-            .map_err(|code| MockClusterError::new(&format!("take broker {broker} down"), code))
+        self.native.set_down(broker).map_err(failed(format!("take broker {broker} down")))
     }
 
     /// Makes one broker accept connections again.
@@ -252,9 +250,7 @@ impl MockCluster {
     /// # Errors
     /// If the broker does not exist.
     pub fn broker_up(&self, broker: i32) -> Result<(), MockClusterError> {
-        self.native
-            .set_up(broker)
-            .map_err(|code| MockClusterError::new(&format!("bring broker {broker} up"), code))
+        self.native.set_up(broker).map_err(failed(format!("bring broker {broker} up")))
     }
 
     /// Delays every response of every broker. Zero removes the delay.
@@ -263,9 +259,7 @@ impl MockCluster {
     /// Never in practice.
     pub fn round_trip_time(&self, time: Duration) -> Result<(), MockClusterError> {
         let milliseconds = i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
-        self.native
-            .set_round_trip(ALL, milliseconds)
-            .map_err(|code| MockClusterError::new("set the round-trip time", code))
+        self.native.set_round_trip(ALL, milliseconds).map_err(failed("set the round-trip time"))
     }
 
     /// Makes `broker` the leader of a partition.
@@ -277,7 +271,7 @@ impl MockCluster {
         if !(1..=self.brokers).contains(&broker) {
             return Err(MockClusterError { action, reason: format!("brokers are 1 to {}", self.brokers) });
         }
-        self.native.set_leader(topic, partition, broker).map_err(|code| MockClusterError::new(&action, code))
+        self.native.set_leader(topic, partition, broker).map_err(failed(action))
     }
 
     /// Fails the next requests of a type, one for each of `errors`. librdkafka retries some errors internally, so the
@@ -299,7 +293,7 @@ impl MockCluster {
     pub fn hide_topic(&self, topic: &str) -> Result<(), MockClusterError> {
         self.native
             .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART.into())
-            .map_err(|code| MockClusterError::new(&format!("hide topic {topic}"), code))
+            .map_err(failed(format!("hide topic {topic}")))
     }
 
     /// Denies every client access to a topic until [`Self::show_topic`]. Its log is kept.
@@ -309,7 +303,7 @@ impl MockCluster {
     pub fn deny_topic(&self, topic: &str) -> Result<(), MockClusterError> {
         self.native
             .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED.into())
-            .map_err(|code| MockClusterError::new(&format!("deny topic {topic}"), code))
+            .map_err(failed(format!("deny topic {topic}")))
     }
 
     /// Undoes [`Self::hide_topic`] and [`Self::deny_topic`].
@@ -319,14 +313,12 @@ impl MockCluster {
     pub fn show_topic(&self, topic: &str) -> Result<(), MockClusterError> {
         self.native
             .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR.into())
-            .map_err(|code| MockClusterError::new(&format!("show topic {topic}"), code))
+            .map_err(failed(format!("show topic {topic}")))
     }
 }
 
-impl MockClusterError {
-    fn new(action: &str, code: ErrorCode) -> Self {
-        Self { action: action.to_owned(), reason: code.to_string() }
-    }
+fn failed(action: impl Into<String>) -> impl FnOnce(ErrorCode) -> MockClusterError {
+    |code| MockClusterError { action: action.into(), reason: code.to_string() }
 }
 
 impl fmt::Debug for MockCluster {

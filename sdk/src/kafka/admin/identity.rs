@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Fails if the brokers report another id than the registry. An unreachable cluster passes: no record can be sent to it or
 /// read from it, and an outage must not look like a wrong address.
-pub(in crate::kafka) fn check(cluster: &ClusterSpec, tokens: &TokenCache) -> Result<(), OpenError> {
+pub(crate) fn check(cluster: &ClusterSpec, tokens: &TokenCache) -> Result<(), OpenError> {
     let Some(stated) = &cluster.kafka_id else { return Ok(()) };
     match KafkaAdmin::open(cluster, tokens)?.cluster_id(TIMEOUT) {
         Ok(found) if found == *stated => Ok(()),

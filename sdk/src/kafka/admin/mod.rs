@@ -4,13 +4,7 @@ mod end_offsets;
 pub(super) mod identity;
 pub(super) mod migration;
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    ops::Range,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, fmt, ops::Range, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use rdkafka::{
@@ -31,7 +25,8 @@ use super::{
     error::{failure, from_client_error, from_code},
     ffi::{
         self, AdminClient, ConfigEntry, Consumer, ErrorCode, Resource, alter_group_offsets, deadline,
-        describe_configs, drop_in_background, fetch_group_offsets, may_describe_cluster, topic_acls,
+        describe_configs, drop_in_background, fetch_group_offsets, may_describe_cluster, remaining,
+        topic_acls,
     },
     metadata::topic_info,
     offsets::{commit_result, log_ranges, offset_list, offsets_for_times, parse_committed},
@@ -113,7 +108,7 @@ impl KafkaAdmin {
                     return result;
                 }
             }
-            attempt(deadline.saturating_duration_since(Instant::now()))
+            attempt(remaining(deadline))
         })
     }
 
@@ -124,20 +119,32 @@ impl KafkaAdmin {
 
     /// Returns the client for group requests, and opens it if necessary.
     pub(super) fn open_group_client(&self) -> Result<GroupClient, EngineError> {
-        let mut open = self.group_client.lock();
-        let group_client: GroupClient = if let Some(group_client) = &*open {
-            Arc::clone(group_client)
-        } else {
-            let opened = ClientSettings::admin(&self.cluster)
-                .and_then(|settings| settings.for_group("zms-admin").open(DefaultClientContext))
-                .map_err(|error| failure(FailureKind::Other, error.to_string()))?;
-            Arc::clone(open.insert(Arc::new(opened)))
+        let mut cached = self.group_client.lock();
+        let client = match &*cached {
+            Some(client) => Arc::clone(client),
+            None => {
+                Arc::clone(cached.insert(Arc::new(self.open_consumer("zms-admin", |settings| settings)?)))
+            }
         };
-        drop(open);
+        drop(cached);
+        self.provide_token(client.client());
+        Ok(client)
+    }
+
+    fn open_consumer(
+        &self,
+        group: &str,
+        configure: fn(ClientSettings) -> ClientSettings,
+    ) -> Result<Consumer<DefaultClientContext>, EngineError> {
+        ClientSettings::admin(&self.cluster)
+            .and_then(|settings| configure(settings.for_group(group)).open(DefaultClientContext))
+            .map_err(|error| failure(FailureKind::Other, error.to_string()))
+    }
+
+    fn provide_token(&self, client: &Client) {
         if let Some(token_source) = &self.token_source {
-            token_source.provide(group_client.client());
+            token_source.provide(client);
         }
-        Ok(group_client)
     }
 
     fn native(&self) -> &AdminClient {
@@ -146,9 +153,7 @@ impl KafkaAdmin {
 
     pub(super) fn client(&self) -> &Client {
         let client = self.native().client();
-        if let Some(token_source) = &self.token_source {
-            token_source.provide(client);
-        }
+        self.provide_token(client);
         client
     }
 
@@ -174,6 +179,20 @@ impl KafkaAdmin {
         self.topic(topic, timeout)?.ok_or_else(|| {
             let reason = format!("topic {topic} does not exist on cluster {}", self.cluster.name);
             failure(FailureKind::UnknownTopic, reason)
+        })
+    }
+
+    fn fetch_offsets(
+        &self,
+        group: &GroupName,
+        topic: &TopicName,
+        partitions: i32,
+        timeout: Duration,
+    ) -> Result<Vec<CommittedOffset>, EngineError> {
+        let mut list = TopicPartitionList::new();
+        list.add_partition_range(topic.as_str(), 0, partitions - 1);
+        self.group_request(timeout, |client, left| {
+            parse_committed(fetch_group_offsets(client, group.as_str(), &list, left).map_err(from_code)?)
         })
     }
 
@@ -211,9 +230,8 @@ impl ClusterAdmin for KafkaAdmin {
 
     fn create_topic(&self, topic: &NewTopic, timeout: Duration) -> Result<(), EngineError> {
         let deadline = deadline(timeout);
-        let left = || deadline.saturating_duration_since(Instant::now());
         let create = |topic: &NewTopic| {
-            self.request(left(), |client, left| {
+            self.request(remaining(deadline), |client, left| {
                 ffi::create_topic(client, topic, false, left).map_err(|error| {
                     let error = from_client_error(&error);
                     failure(error.kind, format!("topic {}: {error}", topic.topic))
@@ -223,7 +241,10 @@ impl ClusterAdmin for KafkaAdmin {
         match create(topic) {
             // Before Kafka 2.4 a request cannot leave the replication factor to the brokers.
             Err(error) if error.kind == FailureKind::Unsuited && topic.replication.is_none() => {
-                create(&NewTopic { replication: Some(self.default_replication(left())?), ..topic.clone() })
+                create(&NewTopic {
+                    replication: Some(self.default_replication(remaining(deadline))?),
+                    ..topic.clone()
+                })
             }
             result => result,
         }
@@ -258,7 +279,7 @@ impl ClusterAdmin for KafkaAdmin {
         let brokers =
             self.request(timeout, |client, left| ffi::broker_ids(client, left).map_err(from_code))?;
         // Each broker describes only itself, so all requests are sent before the first response is awaited.
-        let left = deadline.saturating_duration_since(Instant::now());
+        let left = remaining(deadline);
         let ask = |id| (id, describe_configs(self.client(), Resource::Broker(id), None, left));
         let responses: Vec<_> = brokers.into_iter().map(ask).collect();
         let (mut reported, mut last_error) = (Vec::new(), None);
@@ -276,18 +297,17 @@ impl ClusterAdmin for KafkaAdmin {
 
     fn access(&self, topic: &TopicName, timeout: Duration) -> Result<TopicAccess, EngineError> {
         let deadline = deadline(timeout);
-        let left = || deadline.saturating_duration_since(Instant::now());
         let acls = self
             .request(timeout, |client, left| topic_acls(client, topic.as_str(), left).map_err(from_code))?;
         if !acls.is_empty() {
             return Ok(TopicAccess::Acls(acls));
         }
         // An empty list has three causes: there is no authorizer, this client may not list ACLs, or there are none.
-        let settings = self.broker_settings(left())?;
+        let settings = self.broker_settings(remaining(deadline))?;
         let authorizer = settings.iter().find_map(|broker| broker.settings.get("authorizer.class.name"));
         match authorizer.map(String::as_str) {
             Some("") => Ok(TopicAccess::Unchecked),
-            Some(_) if may_describe_cluster(self.client(), left()).map_err(from_code)? => {
+            Some(_) if may_describe_cluster(self.client(), remaining(deadline)).map_err(from_code)? => {
                 Ok(TopicAccess::Acls(acls))
             }
             _ => Err(from_code(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)),
@@ -297,7 +317,7 @@ impl ClusterAdmin for KafkaAdmin {
     fn log_ranges(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<LogRange>, EngineError> {
         let deadline = deadline(timeout);
         let partitions: Vec<i32> = (0..self.existing_topic(topic, timeout)?.partitions).collect();
-        let left = deadline.saturating_duration_since(Instant::now());
+        let left = remaining(deadline);
         log_ranges(self.client(), topic.as_str(), &partitions, left)
     }
 
@@ -314,12 +334,7 @@ impl ClusterAdmin for KafkaAdmin {
     ) -> Result<Vec<CommittedOffset>, EngineError> {
         let deadline = deadline(timeout);
         let partitions = self.existing_topic(topic, timeout)?.partitions;
-        let mut list = TopicPartitionList::new();
-        list.add_partition_range(topic.as_str(), 0, partitions - 1);
-        let left = deadline.saturating_duration_since(Instant::now());
-        self.group_request(left, |client, left| {
-            parse_committed(fetch_group_offsets(client, group.as_str(), &list, left).map_err(from_code)?)
-        })
+        self.fetch_offsets(group, topic, partitions, remaining(deadline))
     }
 
     fn offsets_for_times(
@@ -331,7 +346,7 @@ impl ClusterAdmin for KafkaAdmin {
         let deadline = deadline(timeout);
         let mut list = TopicPartitionList::new();
         list.add_partition_range(topic.as_str(), 0, self.existing_topic(topic, timeout)?.partitions - 1);
-        let left = deadline.saturating_duration_since(Instant::now());
+        let left = remaining(deadline);
         offsets_for_times(&*self.open_group_client()?, list, timestamp_ms, left)
     }
 

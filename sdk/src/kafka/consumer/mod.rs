@@ -2,7 +2,7 @@
 
 mod context;
 mod control;
-pub(super) mod describe_group;
+
 mod fetch_error;
 mod leave_group;
 mod partition_queues;

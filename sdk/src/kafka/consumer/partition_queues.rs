@@ -97,7 +97,7 @@ pub(super) struct PartitionQueues {
 
 impl PartitionQueues {
     /// Creates active queues. Must be called before the partitions are fetched.
-    pub(super) fn add<C: ClientContext>(&self, client: &Client<C>, topic: &str, partitions: &[i32]) {
+    pub(super) fn add(&self, client: &Client<impl ClientContext>, topic: &str, partitions: &[i32]) {
         // An existing handle refers to the same librdkafka queue, so it is dropped first.
         self.remove(partitions);
         for &partition in partitions {

@@ -1,31 +1,29 @@
-//! Tries a consumer's settings on its cluster without joining its group.
+//! Uses a consumer's settings without joining its group: to try them on the cluster, and to describe the group.
 
 use std::time::{Duration, Instant};
 
-use rdkafka::{TopicPartitionList, client::DefaultClientContext};
+use rdkafka::client::DefaultClientContext;
 
 use crate::{
-    engine::{ConsumerSpec, EngineError, FailureKind, Membership, OpenError},
+    engine::{
+        ConsumerSpec, EngineError, FailureKind, GroupDescription, Membership, OpenError, inspect::Committer,
+    },
     kafka::{
         config::ClientSettings,
-        error::{failure, from_code},
-        ffi::{self, Consumer, deadline},
+        error::{failure, from_client_error, from_code},
+        ffi::{self, Consumer, ErrorCode, deadline, drop_in_background, remaining},
         metadata::topic_info,
-        offsets::parse_committed,
+        offsets::{parse_committed, partition_list},
         tokens::TokenCache,
     },
 };
 
-pub(in crate::kafka) fn probe_consumer(
+pub(crate) fn probe_consumer(
     spec: &ConsumerSpec,
     tokens: &TokenCache,
     timeout: Duration,
 ) -> Result<(), EngineError> {
-    let settings = ClientSettings::consumer(spec).map_err(|error| refused(&error))?.without_logs();
-    let consumer: Consumer<_> = settings.open(DefaultClientContext).map_err(|error| refused(&error))?;
-    if settings.needs_token() {
-        tokens.of(&spec.cluster.name).provide(consumer.client());
-    }
+    let (settings, consumer) = open(spec, tokens).map_err(|error| refused(&error))?;
     let monitor = settings.monitor();
     let poll = || consumer.errors().for_each(|error| drop(monitor.record(&error)));
     let left = monitor.await_handshake(consumer.client(), timeout, poll)?;
@@ -39,11 +37,11 @@ fn check_cluster(
     spec: &ConsumerSpec,
     deadline: Instant,
 ) -> Result<(), EngineError> {
-    let left = || deadline.saturating_duration_since(Instant::now());
     let ConsumerSpec { cluster, topic, .. } = spec;
-    let info = topic_info(consumer.client(), topic.as_str(), left())?;
+    let info = topic_info(consumer.client(), topic.as_str(), remaining(deadline))?;
     if let Some(stated) = cluster.kafka_id.clone()
-        && let Some(found) = ffi::cluster_id(consumer.client(), left()).filter(|found| *found != stated)
+        && let Some(found) =
+            ffi::cluster_id(consumer.client(), remaining(deadline)).filter(|found| *found != stated)
     {
         return Err(refused(&OpenError::OtherCluster { cluster: cluster.name.to_string(), stated, found }));
     }
@@ -55,13 +53,60 @@ fn check_cluster(
     }
     if spec.membership == Membership::Group {
         // Fails for a principal that has no access to the group.
-        let mut list = TopicPartitionList::new();
-        list.add_partition(topic.as_str(), 0);
-        parse_committed(consumer.committed(&mut list, left()).map_err(from_code)?)?;
+        let mut list = partition_list(topic.as_str(), &[0]);
+        parse_committed(consumer.committed(&mut list, remaining(deadline)).map_err(from_code)?)?;
     }
     Ok(())
 }
 
+fn open(
+    spec: &ConsumerSpec,
+    tokens: &TokenCache,
+) -> Result<(ClientSettings, Consumer<DefaultClientContext>), OpenError> {
+    let settings = ClientSettings::consumer(spec)?.without_logs();
+    let consumer: Consumer<_> = settings.open(DefaultClientContext)?;
+    if settings.needs_token() {
+        tokens.of(&spec.cluster.name).provide(consumer.client());
+    }
+    Ok((settings, consumer))
+}
+
 fn refused(error: &OpenError) -> EngineError {
     failure(FailureKind::Unsuited, error.to_string())
+}
+
+const CONNECT_POLL: Duration = Duration::from_millis(20);
+
+pub(crate) fn describe_group(
+    spec: &ConsumerSpec,
+    tokens: &TokenCache,
+    timeout: Duration,
+) -> Result<GroupDescription, EngineError> {
+    let (_, consumer) = open(spec, tokens).map_err(|error| refused(&error))?;
+    let description = request(&consumer, spec.group.as_str(), timeout);
+    drop_in_background(consumer);
+    description
+}
+
+fn request(
+    consumer: &Consumer<DefaultClientContext>,
+    group: &str,
+    timeout: Duration,
+) -> Result<GroupDescription, EngineError> {
+    let (client, deadline) = (consumer.client(), deadline(timeout));
+    // A subscription waits for this request before it opens the client that reports connection errors.
+    while remaining(deadline) > timeout / 2 && ffi::cluster_id(client, CONNECT_POLL).is_none() {
+        if let Some(error) = consumer.errors().find(|error| error.code == ErrorCode::ALL_BROKERS_DOWN) {
+            return Err(from_client_error(&error));
+        }
+    }
+    let mut description = ffi::describe_protocol(client, group, remaining(deadline)).map_err(from_code)?;
+    if description.consumers() == 0
+        && let Ok(group) = ffi::inspect_group(client, group, remaining(deadline))
+    {
+        let mut offsets = group.offsets.values().flat_map(|partitions| partitions.values());
+        description.has_foreign_offsets =
+            !group.is_simple && offsets.any(|offset| offset.committer == Committer::Other);
+    }
+    Ok(description)
 }

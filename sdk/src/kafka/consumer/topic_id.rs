@@ -57,9 +57,9 @@ impl TopicIdMonitor {
     }
 
     /// Looks for interruptions, handles a response, and sends a request if one is due.
-    pub(super) fn update<C: ClientContext>(
+    pub(super) fn update(
         &mut self,
-        client: &Client<C>,
+        client: &Client<impl ClientContext>,
         topic: &str,
         lookup: &TopicIdLookup,
         queues: &PartitionQueues,
@@ -122,7 +122,7 @@ impl TopicIdMonitor {
         if self.is_holding() { deadline.min(Instant::now() + RESPONSE_CHECK) } else { deadline }
     }
 
-    fn scan<C: ClientContext>(&mut self, client: &Client<C>, topic: &str, queues: &PartitionQueues) {
+    fn scan(&mut self, client: &Client<impl ClientContext>, topic: &str, queues: &PartitionQueues) {
         let state = |(partition, is_parked): (i32, bool)| {
             let is_fetching = !is_parked && known_log_end(client, topic, partition).is_some();
             let state = match self.partitions.get(&partition) {

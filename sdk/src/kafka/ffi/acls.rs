@@ -21,8 +21,8 @@ use super::{
 ///
 /// librdkafka ignores an error in the response, so the list is also empty if there is no authorizer or the request is
 /// denied. See [`may_describe_cluster`].
-pub(in crate::kafka) fn topic_acls<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn topic_acls(
+    client: &Client<impl ClientContext>,
     topic: &str,
     timeout: Duration,
 ) -> Result<Vec<Acl>, ErrorCode> {
@@ -30,8 +30,8 @@ pub(in crate::kafka) fn topic_acls<C: ClientContext>(
 }
 
 /// Like [`topic_acls`], for a group.
-pub(in crate::kafka) fn group_acls<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn group_acls(
+    client: &Client<impl ClientContext>,
     group: &str,
     timeout: Duration,
 ) -> Result<Vec<Acl>, ErrorCode> {
@@ -39,8 +39,8 @@ pub(in crate::kafka) fn group_acls<C: ClientContext>(
 }
 
 /// Whether any ACL matches a topic, whatever its operation. A refusal returns `false`, as in [`topic_acls`].
-pub(in crate::kafka) fn has_acls<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn has_acls(
+    client: &Client<impl ClientContext>,
     topic: &str,
     broker: i32,
     timeout: Duration,
@@ -49,8 +49,8 @@ pub(in crate::kafka) fn has_acls<C: ClientContext>(
 }
 
 /// Returns one element for each of Kafka's ACLs.
-fn matching_acls<C: ClientContext>(
-    client: &Client<C>,
+fn matching_acls(
+    client: &Client<impl ClientContext>,
     filter: &Filter,
     broker: Option<i32>,
     timeout: Duration,
@@ -106,8 +106,8 @@ unsafe fn read(acl: *const sys::rd_kafka_AclBinding_t) -> Vec<Acl> {
 }
 
 /// Returns whether this client may describe the cluster, and so list ACLs. True if there is no authorizer.
-pub(in crate::kafka) fn may_describe_cluster<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn may_describe_cluster(
+    client: &Client<impl ClientContext>,
     timeout: Duration,
 ) -> Result<bool, ErrorCode> {
     Ok(ClusterRight::Describe.is_granted(client, timeout)? == Some(true))
@@ -115,16 +115,16 @@ pub(in crate::kafka) fn may_describe_cluster<C: ClientContext>(
 
 /// An operation on the cluster resource.
 #[derive(Clone, Copy)]
-pub(in crate::kafka) enum ClusterRight {
+pub(crate) enum ClusterRight {
     Describe,
     ClusterAction,
 }
 
 impl ClusterRight {
     /// Whether this client has the right; `None` before Kafka 2.3.
-    pub(in crate::kafka) fn is_granted<C: ClientContext>(
+    pub(crate) fn is_granted(
         self,
-        client: &Client<C>,
+        client: &Client<impl ClientContext>,
         timeout: Duration,
     ) -> Result<Option<bool>, ErrorCode> {
         let queue = Queue::new(client);

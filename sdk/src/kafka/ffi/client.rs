@@ -13,19 +13,19 @@ use rdkafka::{
 use super::{code::ErrorCode, event::ClientError, raw::text, request::Queue, sys, timeout::milliseconds};
 
 /// A client for admin requests.
-pub(in crate::kafka) struct AdminClient {
+pub(crate) struct AdminClient {
     /// Dropped before the client.
     events: Queue,
     client: Client,
 }
 
 impl AdminClient {
-    pub(in crate::kafka) fn client(&self) -> &Client {
+    pub(crate) fn client(&self) -> &Client {
         &self.client
     }
 
     /// Takes the errors reported since the last call.
-    pub(in crate::kafka) fn errors(&self) -> impl Iterator<Item = ClientError> {
+    pub(crate) fn errors(&self) -> impl Iterator<Item = ClientError> {
         iter::from_fn(|| self.events.poll(Duration::ZERO)).filter_map(|event| event.serve(&self.client).err())
     }
 }
@@ -53,10 +53,7 @@ pub(super) fn create<C: ClientContext>(
 }
 
 /// The cluster id from the last metadata response. Waits up to `timeout` for the first one.
-pub(in crate::kafka) fn cluster_id<C: ClientContext>(
-    client: &Client<C>,
-    timeout: Duration,
-) -> Option<String> {
+pub(crate) fn cluster_id(client: &Client<impl ClientContext>, timeout: Duration) -> Option<String> {
     // SAFETY: the client is alive. The string is null or ours, and is freed once.
     unsafe {
         let id = sys::rd_kafka_clusterid(client.native_ptr(), milliseconds(timeout));
@@ -67,7 +64,7 @@ pub(in crate::kafka) fn cluster_id<C: ClientContext>(
 }
 
 /// The error that has made the client unusable, with its description.
-pub(in crate::kafka) fn fatal_error<C: ClientContext>(client: &Client<C>) -> Option<(ErrorCode, String)> {
+pub(crate) fn fatal_error(client: &Client<impl ClientContext>) -> Option<(ErrorCode, String)> {
     let mut buffer = [0; 512];
     // SAFETY: the client is alive, and the call leaves a terminated string within the buffer.
     unsafe {
@@ -77,7 +74,7 @@ pub(in crate::kafka) fn fatal_error<C: ClientContext>(client: &Client<C>) -> Opt
 }
 
 /// Returns the configuration that every librdkafka client starts from.
-pub(in crate::kafka) fn base_config() -> ClientConfig {
+pub(crate) fn base_config() -> ClientConfig {
     // Otherwise OpenSSL frees its state at exit, while librdkafka threads may still use it, even without TLS.
     #[cfg(feature = "ssl")]
     openssl_sys::init();
@@ -90,7 +87,7 @@ pub(in crate::kafka) fn base_config() -> ClientConfig {
 }
 
 /// Drops clients on a new thread, because destroying one joins its threads.
-pub(in crate::kafka) fn drop_in_background(clients: impl Send + 'static) {
+pub(crate) fn drop_in_background(clients: impl Send + 'static) {
     // If no thread can be started they are dropped here, which is only slower.
     let _ = std::thread::Builder::new().name("zms-admin-drop".to_owned()).spawn(move || drop(clients));
 }

@@ -23,7 +23,7 @@ type Response = Result<Vec<ListEntry>, ErrorCode>;
 
 /// The commits of one consumer. Must be dropped before its client.
 #[derive(Default)]
-pub(in crate::kafka) struct CommitQueue {
+pub(crate) struct CommitQueue {
     /// The reply queue of the commit that librdkafka holds, even if its caller has stopped waiting.
     in_flight: Option<Queue>,
     /// The latest asynchronous commit, until `poll` has returned its response.
@@ -38,17 +38,13 @@ enum AsyncCommit {
 
 impl CommitQueue {
     /// Starts an asynchronous commit. It replaces an earlier one that is still queued.
-    pub(in crate::kafka) fn begin<C: ClientContext>(
-        &mut self,
-        client: &Client<C>,
-        offsets: TopicPartitionList,
-    ) {
+    pub(crate) fn begin(&mut self, client: &Client<impl ClientContext>, offsets: TopicPartitionList) {
         self.latest = Some(AsyncCommit::Queued(offsets));
         self.advance(client);
     }
 
     /// Returns the response to the latest asynchronous commit, once.
-    pub(in crate::kafka) fn poll<C: ClientContext>(&mut self, client: &Client<C>) -> Option<Response> {
+    pub(crate) fn poll(&mut self, client: &Client<impl ClientContext>) -> Option<Response> {
         self.advance(client);
         match self.latest.take()? {
             AsyncCommit::Complete(response) => Some(response),
@@ -60,9 +56,9 @@ impl CommitQueue {
     }
 
     /// Waits up to `timeout` for the commit in flight, then commits `offsets` and waits as long for the response.
-    pub(in crate::kafka) fn commit<C: ClientContext>(
+    pub(crate) fn commit(
         &mut self,
-        client: &Client<C>,
+        client: &Client<impl ClientContext>,
         offsets: &TopicPartitionList,
         timeout: Duration,
     ) -> Response {
@@ -75,14 +71,14 @@ impl CommitQueue {
     }
 
     /// Fails a queued commit, and waits up to `timeout` for the one in flight.
-    pub(in crate::kafka) fn drain(&mut self, timeout: Duration) {
+    pub(crate) fn drain(&mut self, timeout: Duration) {
         if matches!(self.latest, Some(AsyncCommit::Queued(_))) {
             self.latest = Some(AsyncCommit::Complete(Err(ErrorCode::OPERATION_TIMED_OUT)));
         }
         self.complete(timeout);
     }
 
-    fn advance<C: ClientContext>(&mut self, client: &Client<C>) {
+    fn advance(&mut self, client: &Client<impl ClientContext>) {
         self.complete(Duration::ZERO);
         self.latest = match self.latest.take() {
             Some(AsyncCommit::Queued(offsets)) if self.in_flight.is_none() => {
@@ -103,9 +99,9 @@ impl CommitQueue {
         }
     }
 
-    fn send<C: ClientContext>(
+    fn send(
         &mut self,
-        client: &Client<C>,
+        client: &Client<impl ClientContext>,
         offsets: &TopicPartitionList,
     ) -> Result<(), ErrorCode> {
         let queue = Queue::new(client);

@@ -14,29 +14,29 @@ use super::{
 
 /// The owner of a configuration.
 #[derive(Clone, Copy)]
-pub(in crate::kafka) enum Resource<'a> {
+pub(crate) enum Resource<'a> {
     Topic(&'a str),
     Broker(i32),
 }
 
 /// One setting of a topic or broker.
-pub(in crate::kafka) struct ConfigEntry {
-    pub(in crate::kafka) name: String,
+pub(crate) struct ConfigEntry {
+    pub(crate) name: String,
     /// `None` when it is unset or sensitive.
-    pub(in crate::kafka) value: Option<String>,
+    pub(crate) value: Option<String>,
     /// Set on the topic itself, not inherited from the broker.
-    pub(in crate::kafka) is_topic_override: bool,
+    pub(crate) is_topic_override: bool,
 }
 
 /// A `DescribeConfigs` request in flight. Must be dropped before its client.
-pub(in crate::kafka) struct PendingConfigs {
+pub(crate) struct PendingConfigs {
     queue: Queue,
     timeout: Duration,
 }
 
 /// Requests a configuration, from `broker` if one is given.
-pub(in crate::kafka) fn describe_configs<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn describe_configs(
+    client: &Client<impl ClientContext>,
     resource: Resource<'_>,
     broker: Option<i32>,
     timeout: Duration,
@@ -54,7 +54,7 @@ pub(in crate::kafka) fn describe_configs<C: ClientContext>(
 
 impl PendingConfigs {
     /// Waits for the response.
-    pub(in crate::kafka) fn response(self) -> Result<Vec<ConfigEntry>, ErrorCode> {
+    pub(crate) fn response(self) -> Result<Vec<ConfigEntry>, ErrorCode> {
         const TOPIC: i32 = sys::rd_kafka_ConfigSource_t::RD_KAFKA_CONFIG_SOURCE_DYNAMIC_TOPIC_CONFIG as i32;
         let event = self.queue.response(self.timeout)?;
         // SAFETY: the result, its resource and that resource's `count` entries live as long as the event.
@@ -84,8 +84,8 @@ impl PendingConfigs {
 const ALTER: sys::rd_kafka_admin_op_t = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_INCREMENTALALTERCONFIGS;
 
 /// Changes these settings of a topic in one request, and no others. `None` restores the cluster's default.
-pub(in crate::kafka) fn set_topic_settings<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn set_topic_settings(
+    client: &Client<impl ClientContext>,
     topic: &str,
     settings: &[(&str, Option<&str>)],
     timeout: Duration,
@@ -94,8 +94,8 @@ pub(in crate::kafka) fn set_topic_settings<C: ClientContext>(
 }
 
 /// Checks that [`set_topic_settings`] would succeed, on `broker` if one is given.
-pub(in crate::kafka) fn validate_topic_settings<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn validate_topic_settings(
+    client: &Client<impl ClientContext>,
     topic: &str,
     settings: &[(&str, Option<&str>)],
     broker: Option<i32>,
@@ -109,8 +109,8 @@ pub(in crate::kafka) fn validate_topic_settings<C: ClientContext>(
     alter(client, topic, settings, &options, timeout)
 }
 
-fn alter<C: ClientContext>(
-    client: &Client<C>,
+fn alter(
+    client: &Client<impl ClientContext>,
     topic: &str,
     settings: &[(&str, Option<&str>)],
     options: &Options,

@@ -26,7 +26,7 @@ use super::{
 };
 
 /// A consumer with a `group.id`. Dropping it closes it, which blocks until it has left its group.
-pub(in crate::kafka) struct Consumer<C: RebalanceHandler> {
+pub(crate) struct Consumer<C: RebalanceHandler> {
     // Both are dropped before the client.
     events: Queue,
     commits: Mutex<CommitQueue>,
@@ -34,7 +34,7 @@ pub(in crate::kafka) struct Consumer<C: RebalanceHandler> {
 }
 
 /// The context of a [`Consumer`].
-pub(in crate::kafka) trait RebalanceHandler: ClientContext + Sized {
+pub(crate) trait RebalanceHandler: ClientContext + Sized {
     /// Must assign or unassign the partitions. Called while the consumer is polled or dropped.
     fn rebalance(&self, consumer: &Consumer<Self>, event: Rebalance, list: &mut TopicPartitionList);
 }
@@ -47,7 +47,7 @@ impl RebalanceHandler for DefaultClientContext {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::kafka) enum Rebalance {
+pub(crate) enum Rebalance {
     Assign,
     Revoke,
 }
@@ -69,20 +69,20 @@ impl<C: RebalanceHandler> FromClientConfigAndContext<C> for Consumer<C> {
 }
 
 impl<C: RebalanceHandler> Consumer<C> {
-    pub(in crate::kafka) fn client(&self) -> &Client<C> {
+    pub(crate) fn client(&self) -> &Client<C> {
         &self.client
     }
 
-    pub(in crate::kafka) fn context(&self) -> &Arc<C> {
+    pub(crate) fn context(&self) -> &Arc<C> {
         self.client.context()
     }
 
-    pub(in crate::kafka) fn commits(&self) -> MutexGuard<'_, CommitQueue> {
+    pub(crate) fn commits(&self) -> MutexGuard<'_, CommitQueue> {
         self.commits.lock()
     }
 
     /// Serves at most one event, and passes a message to `read`. `None` unless the event was a message or an error.
-    pub(in crate::kafka) fn poll<T>(
+    pub(crate) fn poll<T>(
         &self,
         timeout: Duration,
         read: impl FnOnce(MessageRef<'_>) -> T,
@@ -118,59 +118,59 @@ impl<C: RebalanceHandler> Consumer<C> {
         Ok(())
     }
 
-    pub(in crate::kafka) fn subscribe(&self, topic: &str) -> Result<(), ErrorCode> {
+    pub(crate) fn subscribe(&self, topic: &str) -> Result<(), ErrorCode> {
         let mut list = TopicPartitionList::new();
         list.add_topic_unassigned(topic);
         // SAFETY: the client and the list are alive during the call.
         succeeded(unsafe { sys::rd_kafka_subscribe(self.client.native_ptr(), list.ptr()) })
     }
 
-    pub(in crate::kafka) fn unsubscribe(&self) {
+    pub(crate) fn unsubscribe(&self) {
         // SAFETY: the client is alive.
         let _ = unsafe { sys::rd_kafka_unsubscribe(self.client.native_ptr()) };
     }
 
-    pub(in crate::kafka) fn is_cooperative(&self) -> bool {
+    pub(crate) fn is_cooperative(&self) -> bool {
         // SAFETY: the client is alive, and the string is static or null.
         unsafe { text(sys::rd_kafka_rebalance_protocol(self.client.native_ptr())) == "COOPERATIVE" }
     }
 
-    pub(in crate::kafka) fn assignment_lost(&self) -> bool {
+    pub(crate) fn assignment_lost(&self) -> bool {
         // SAFETY: the client is alive.
         unsafe { sys::rd_kafka_assignment_lost(self.client.native_ptr()) == 1 }
     }
 
-    pub(in crate::kafka) fn unassign(&self) -> Result<(), ErrorCode> {
+    pub(crate) fn unassign(&self) -> Result<(), ErrorCode> {
         // SAFETY: the client is alive; null clears the assignment.
         succeeded(unsafe { sys::rd_kafka_assign(self.client.native_ptr(), ptr::null()) })
     }
 
-    pub(in crate::kafka) fn assign(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
+    pub(crate) fn assign(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
         // SAFETY: the client and the list are alive during the call.
         succeeded(unsafe { sys::rd_kafka_assign(self.client.native_ptr(), list.ptr()) })
     }
 
-    pub(in crate::kafka) fn pause(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
+    pub(crate) fn pause(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
         // SAFETY: the client and the list are alive during the call.
         succeeded(unsafe { sys::rd_kafka_pause_partitions(self.client.native_ptr(), list.ptr()) })
     }
 
-    pub(in crate::kafka) fn resume(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
+    pub(crate) fn resume(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
         // SAFETY: the client and the list are alive during the call.
         succeeded(unsafe { sys::rd_kafka_resume_partitions(self.client.native_ptr(), list.ptr()) })
     }
 
-    pub(in crate::kafka) fn incremental_assign(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
+    pub(crate) fn incremental_assign(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
         // SAFETY: the client and the list are alive during the call, and the caller owns the error.
         unsafe { take_error(sys::rd_kafka_incremental_assign(self.client.native_ptr(), list.ptr())) }
     }
 
-    pub(in crate::kafka) fn incremental_unassign(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
+    pub(crate) fn incremental_unassign(&self, list: &TopicPartitionList) -> Result<(), ErrorCode> {
         // SAFETY: the client and the list are alive during the call, and the caller owns the error.
         unsafe { take_error(sys::rd_kafka_incremental_unassign(self.client.native_ptr(), list.ptr())) }
     }
 
-    pub(in crate::kafka) fn committed(
+    pub(crate) fn committed(
         &self,
         list: &mut TopicPartitionList,
         timeout: Duration,
@@ -182,7 +182,7 @@ impl<C: RebalanceHandler> Consumer<C> {
         Ok(entries(list))
     }
 
-    pub(in crate::kafka) fn offsets_for_times(
+    pub(crate) fn offsets_for_times(
         &self,
         list: &mut TopicPartitionList,
         timeout: Duration,
@@ -195,7 +195,7 @@ impl<C: RebalanceHandler> Consumer<C> {
     }
 
     /// With a zero timeout the seek completes in the background.
-    pub(in crate::kafka) fn seek(
+    pub(crate) fn seek(
         &self,
         topic: &str,
         partition: i32,
@@ -210,7 +210,7 @@ impl<C: RebalanceHandler> Consumer<C> {
 }
 
 /// A result of [`Consumer::fetch`].
-pub(in crate::kafka) enum Fetched<'a> {
+pub(crate) enum Fetched<'a> {
     Record(MessageRef<'a>),
     /// The consumer has read everything below `offset`, which is the partition's current end.
     End {
@@ -221,7 +221,7 @@ pub(in crate::kafka) enum Fetched<'a> {
 
 impl Consumer<DefaultClientContext> {
     /// Like [`poll`](Self::poll), but also passes the ends of partitions to `read`. Needs `enable.partition.eof`.
-    pub(in crate::kafka) fn fetch<T>(
+    pub(crate) fn fetch<T>(
         &self,
         timeout: Duration,
         read: impl FnOnce(Fetched<'_>) -> T,
@@ -252,7 +252,7 @@ impl Consumer<DefaultClientContext> {
     }
 
     /// Takes the errors reported since the last call. Only for a consumer without partitions.
-    pub(in crate::kafka) fn errors(&self) -> impl Iterator<Item = ClientError> {
+    pub(crate) fn errors(&self) -> impl Iterator<Item = ClientError> {
         iter::from_fn(|| self.events.poll(Duration::ZERO)).filter_map(|event| event.serve(&self.client).err())
     }
 }

@@ -14,8 +14,8 @@ use super::{
 use crate::engine::NewTopic;
 
 /// Creates a topic, or only validates the request, and waits for the controller's response.
-pub(in crate::kafka) fn create_topic<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn create_topic(
+    client: &Client<impl ClientContext>,
     topic: &NewTopic,
     validate_only: bool,
     timeout: Duration,

@@ -16,11 +16,11 @@ use super::{
 
 /// An error code with librdkafka's or the broker's description, which may be empty.
 #[derive(Debug, Clone)]
-pub(in crate::kafka) struct ClientError {
-    pub(in crate::kafka) code: ErrorCode,
-    pub(in crate::kafka) text: String,
+pub(crate) struct ClientError {
+    pub(crate) code: ErrorCode,
+    pub(crate) text: String,
     /// The client cannot be used any more.
-    pub(in crate::kafka) is_fatal: bool,
+    pub(crate) is_fatal: bool,
 }
 
 impl From<ErrorCode> for ClientError {
@@ -60,7 +60,7 @@ impl Event {
     }
 
     /// Handles the events that all clients get: passes log lines and token requests to the context, and returns errors.
-    pub(super) fn serve<C: ClientContext>(&self, client: &Client<C>) -> Result<(), ClientError> {
+    pub(super) fn serve(&self, client: &Client<impl ClientContext>) -> Result<(), ClientError> {
         match self.kind() {
             sys::RD_KAFKA_EVENT_LOG => self.log(client.context().as_ref()),
             sys::RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH if C::ENABLE_REFRESH_OAUTH_TOKEN => {

@@ -24,7 +24,7 @@ use super::{
 
 /// An ACL for one topic and every host.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::kafka) enum FenceAcl {
+pub(crate) enum FenceAcl {
     /// Deny `Write` to `User:*`.
     DenyWrite,
     /// Allow `All` to `User:*`.
@@ -35,9 +35,9 @@ pub(in crate::kafka) enum FenceAcl {
 
 impl FenceAcl {
     /// Succeeds also if the ACL exists.
-    pub(in crate::kafka) fn create<C: ClientContext>(
+    pub(crate) fn create(
         self,
-        client: &Client<C>,
+        client: &Client<impl ClientContext>,
         topic: &str,
         timeout: Duration,
     ) -> Result<(), ErrorCode> {
@@ -57,9 +57,9 @@ impl FenceAcl {
     }
 
     /// Succeeds also if the ACL does not exist.
-    pub(in crate::kafka) fn delete<C: ClientContext>(
+    pub(crate) fn delete(
         self,
-        client: &Client<C>,
+        client: &Client<impl ClientContext>,
         topic: &str,
         timeout: Duration,
     ) -> Result<(), ErrorCode> {
@@ -79,9 +79,9 @@ impl FenceAcl {
     }
 
     /// Whether `broker` lists the ACL. librdkafka drops the error of this response, so a refusal also returns `false`.
-    pub(in crate::kafka) fn exists<C: ClientContext>(
+    pub(crate) fn exists(
         self,
-        client: &Client<C>,
+        client: &Client<impl ClientContext>,
         topic: &str,
         broker: i32,
         timeout: Duration,

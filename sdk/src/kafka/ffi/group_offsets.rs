@@ -19,8 +19,8 @@ use super::{
 };
 
 /// Fetches a group's offsets for the partitions in `list`. Each entry has its own error code.
-pub(in crate::kafka) fn fetch_group_offsets<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn fetch_group_offsets(
+    client: &Client<impl ClientContext>,
     group: &str,
     list: &TopicPartitionList,
     timeout: Duration,
@@ -33,8 +33,8 @@ pub(in crate::kafka) fn fetch_group_offsets<C: ClientContext>(
 ///
 /// # Safety
 /// `list` must be null or live.
-pub(super) unsafe fn with_offsets<C: ClientContext, T>(
-    client: &Client<C>,
+pub(super) unsafe fn with_offsets<T>(
+    client: &Client<impl ClientContext>,
     group: &str,
     list: *const sys::rd_kafka_topic_partition_list_t,
     timeout: Duration,
@@ -65,8 +65,8 @@ pub(super) unsafe fn with_offsets<C: ClientContext, T>(
 }
 
 /// Commits the offsets in `list` for an empty group. Each entry has its own error code.
-pub(in crate::kafka) fn alter_group_offsets<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn alter_group_offsets(
+    client: &Client<impl ClientContext>,
     group: &str,
     list: &TopicPartitionList,
     timeout: Duration,
@@ -94,7 +94,7 @@ pub(in crate::kafka) fn alter_group_offsets<C: ClientContext>(
     }
 }
 
-fn check_group<C: ClientContext>(client: &Client<C>) -> Result<(), ErrorCode> {
+fn check_group(client: &Client<impl ClientContext>) -> Result<(), ErrorCode> {
     // SAFETY: the handle is alive while `client` is borrowed; what it answers is null without a group, else destroyed once.
     unsafe {
         let own = sys::rd_kafka_consumer_group_metadata(client.native_ptr());

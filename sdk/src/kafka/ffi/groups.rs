@@ -14,8 +14,8 @@ use super::{
 use crate::engine::{GroupDescription, GroupMember};
 
 /// The live members of a group of either protocol, with their partitions of `topic`. A missing group has none.
-pub(in crate::kafka) fn describe_group<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn describe_group(
+    client: &Client<impl ClientContext>,
     group: &str,
     topic: Option<&str>,
     timeout: Duration,
@@ -25,8 +25,8 @@ pub(in crate::kafka) fn describe_group<C: ClientContext>(
 }
 
 /// The assignor and the members of a group. A missing group has neither.
-pub(in crate::kafka) fn describe_protocol<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn describe_protocol(
+    client: &Client<impl ClientContext>,
     group: &str,
     timeout: Duration,
 ) -> Result<GroupDescription, ErrorCode> {
@@ -46,8 +46,8 @@ pub(in crate::kafka) fn describe_protocol<C: ClientContext>(
 }
 
 /// Passes a group's description to `read`. Returns the default value for a missing group.
-pub(super) fn with_description<C: ClientContext, T: Default>(
-    client: &Client<C>,
+pub(super) fn with_description<T: Default>(
+    client: &Client<impl ClientContext>,
     group: &str,
     timeout: Duration,
     read: impl FnOnce(*const sys::rd_kafka_ConsumerGroupDescription_t) -> T,
@@ -77,7 +77,7 @@ pub(super) fn with_description<C: ClientContext, T: Default>(
 }
 
 /// Returns whether the client has a member id. Always true with the group protocol `consumer`.
-pub(in crate::kafka) fn is_member<C: ClientContext>(client: &Client<C>) -> bool {
+pub(crate) fn is_member(client: &Client<impl ClientContext>) -> bool {
     // SAFETY: the client is alive. The text is ours until it is given back, and null when there is no group.
     unsafe {
         let id = sys::rd_kafka_memberid(client.native_ptr());

@@ -17,8 +17,8 @@ use super::{
 use crate::engine::inspect::{BrokerGroup, BrokerMember, Committer, GroupOffset};
 
 /// Lists the consumer groups that this client may describe. Fails unless every broker responds.
-pub(in crate::kafka) fn group_names<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn group_names(
+    client: &Client<impl ClientContext>,
     timeout: Duration,
 ) -> Result<BTreeSet<String>, ErrorCode> {
     let queue = Queue::new(client);
@@ -44,8 +44,8 @@ pub(in crate::kafka) fn group_names<C: ClientContext>(
 }
 
 /// Describes a group and fetches all of its offsets.
-pub(in crate::kafka) fn inspect_group<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn inspect_group(
+    client: &Client<impl ClientContext>,
     name: &str,
     timeout: Duration,
 ) -> Result<BrokerGroup, ErrorCode> {

@@ -17,16 +17,16 @@ use super::{
 
 /// One entry of a partition list.
 #[derive(Debug, Clone)]
-pub(in crate::kafka) struct ListEntry {
-    pub(in crate::kafka) partition: i32,
-    pub(in crate::kafka) offset: i64,
-    pub(in crate::kafka) metadata: String,
-    pub(in crate::kafka) error: ErrorCode,
+pub(crate) struct ListEntry {
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) metadata: String,
+    pub(crate) error: ErrorCode,
 }
 
 /// Reads a partition list. Metadata that is not UTF-8, which any client can commit, is returned as empty; the `rdkafka`
 /// crate's accessor panics on it.
-pub(in crate::kafka) fn entries(list: &TopicPartitionList) -> Vec<ListEntry> {
+pub(crate) fn entries(list: &TopicPartitionList) -> Vec<ListEntry> {
     // SAFETY: the list is alive and borrowed, so nobody changes it meanwhile.
     unsafe { raw_entries(list.ptr()) }
 }
@@ -66,7 +66,7 @@ pub(super) unsafe fn entry(element: *const sys::rd_kafka_topic_partition_t) -> L
 
 /// The offset that a `ListOffsets` request asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::kafka) enum End {
+pub(crate) enum End {
     /// The log start offset.
     Low,
     /// The high watermark at any isolation level. The `rdkafka` crate's call returns the last stable offset to a
@@ -77,17 +77,13 @@ pub(in crate::kafka) enum End {
 }
 
 /// The high watermark of the last fetch response.
-pub(in crate::kafka) fn known_log_end<C: ClientContext>(
-    client: &Client<C>,
-    topic: &str,
-    partition: i32,
-) -> Option<i64> {
+pub(crate) fn known_log_end(client: &Client<impl ClientContext>, topic: &str, partition: i32) -> Option<i64> {
     Some(watermarks(client, topic, partition)?.1)
 }
 
 /// The log start offset of the last fetch response.
-pub(in crate::kafka) fn known_log_start<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn known_log_start(
+    client: &Client<impl ClientContext>,
     topic: &str,
     partition: i32,
 ) -> Option<i64> {
@@ -95,11 +91,7 @@ pub(in crate::kafka) fn known_log_start<C: ClientContext>(
 }
 
 /// The offset after the last record or transaction marker that was taken from a partition's queue.
-pub(in crate::kafka) fn position<C: ClientContext>(
-    client: &Client<C>,
-    topic: &str,
-    partition: i32,
-) -> Option<i64> {
+pub(crate) fn position(client: &Client<impl ClientContext>, topic: &str, partition: i32) -> Option<i64> {
     let mut list = TopicPartitionList::with_capacity(1);
     list.add_partition(topic, partition);
     // SAFETY: the client and the list are alive, and the list is not shared. A failure leaves the offset negative.
@@ -107,7 +99,7 @@ pub(in crate::kafka) fn position<C: ClientContext>(
     Some(entries(&list).first()?.offset).filter(|offset| *offset >= 0)
 }
 
-fn watermarks<C: ClientContext>(client: &Client<C>, topic: &str, partition: i32) -> Option<(i64, i64)> {
+fn watermarks(client: &Client<impl ClientContext>, topic: &str, partition: i32) -> Option<(i64, i64)> {
     let topic = CString::new(topic).ok()?;
     let (mut low, mut high) = (-1, -1);
     // SAFETY: the client is alive, and the call reads the name and writes both numbers before it returns.
@@ -124,14 +116,14 @@ fn watermarks<C: ClientContext>(client: &Client<C>, topic: &str, partition: i32)
 }
 
 /// A `ListOffsets` request in flight.
-pub(in crate::kafka) struct LogEnds {
+pub(crate) struct LogEnds {
     queue: Queue,
     timeout: Duration,
 }
 
 /// Requests one offset of each partition in `list`.
-pub(in crate::kafka) fn request_log_ends<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn request_log_ends(
+    client: &Client<impl ClientContext>,
     mut list: TopicPartitionList,
     end: End,
     timeout: Duration,
@@ -157,12 +149,12 @@ pub(in crate::kafka) fn request_log_ends<C: ClientContext>(
 
 impl LogEnds {
     /// Waits for the response, which has an entry for each partition in any order.
-    pub(in crate::kafka) fn response(self) -> Result<Vec<ListEntry>, ErrorCode> {
+    pub(crate) fn response(self) -> Result<Vec<ListEntry>, ErrorCode> {
         Ok(self.by_topic()?.into_iter().map(|(_, entry)| entry).collect())
     }
 
     /// Like [`Self::response`], with the topic of each partition.
-    pub(in crate::kafka) fn by_topic(self) -> Result<Vec<(String, ListEntry)>, ErrorCode> {
+    pub(crate) fn by_topic(self) -> Result<Vec<(String, ListEntry)>, ErrorCode> {
         let event = self.queue.response(self.timeout)?;
         // SAFETY: the event is alive. Its result, which is null for another event type, the infos and their partitions live as long.
         unsafe {

@@ -14,8 +14,8 @@ use super::{
 
 /// Runs `act`, which must be short, while the client's main thread is paused. Fails without running it if the thread does
 /// not pause within `timeout`.
-pub(super) fn with_main_thread_paused<C: ClientContext, R>(
-    client: &Client<C>,
+pub(super) fn with_main_thread_paused<R>(
+    client: &Client<impl ClientContext>,
     timeout: Duration,
     act: impl FnOnce() -> R,
 ) -> Result<R, ErrorCode> {

@@ -1,10 +1,6 @@
 //! Metadata requests.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ptr,
-    time::Duration,
-};
+use std::{collections::BTreeMap, ptr, time::Duration};
 
 use rdkafka::client::{Client, ClientContext};
 
@@ -17,17 +13,17 @@ use super::{
 };
 
 /// A partition in a metadata response.
-pub(in crate::kafka) struct PartitionMetadata {
-    pub(in crate::kafka) id: i32,
+pub(crate) struct PartitionMetadata {
+    pub(crate) id: i32,
     /// Negative when there is none.
-    pub(in crate::kafka) leader: i32,
-    pub(in crate::kafka) replicas: i32,
-    pub(in crate::kafka) in_sync: i32,
+    pub(crate) leader: i32,
+    pub(crate) replicas: i32,
+    pub(crate) in_sync: i32,
 }
 
 /// Fetches the partitions of a topic. The error is that of the request or of the topic.
-pub(in crate::kafka) fn topic_partitions<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn topic_partitions(
+    client: &Client<impl ClientContext>,
     topic: &str,
     timeout: Duration,
 ) -> Result<Vec<PartitionMetadata>, ErrorCode> {
@@ -35,15 +31,15 @@ pub(in crate::kafka) fn topic_partitions<C: ClientContext>(
 }
 
 /// A topic's size and the brokers that can describe it.
-pub(in crate::kafka) struct TopicOverview {
-    pub(in crate::kafka) partitions: usize,
+pub(crate) struct TopicOverview {
+    pub(crate) partitions: usize,
     /// The live brokers, starting with the one that responded.
-    pub(in crate::kafka) brokers: Vec<i32>,
+    pub(crate) brokers: Vec<i32>,
 }
 
 /// Fetches a topic's overview. The error is that of the request or of the topic.
-pub(in crate::kafka) fn topic_overview<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn topic_overview(
+    client: &Client<impl ClientContext>,
     topic: &str,
     timeout: Duration,
 ) -> Result<TopicOverview, ErrorCode> {
@@ -74,21 +70,9 @@ fn partitions(metadata: &Metadata, topic: &str) -> Result<Vec<PartitionMetadata>
     }
 }
 
-/// Fetches the names of the topics that this client may describe.
-pub(in crate::kafka) fn topic_names<C: ClientContext>(
-    client: &Client<C>,
-    timeout: Duration,
-) -> Result<BTreeSet<String>, ErrorCode> {
-    let metadata = Metadata::fetch(client, None, timeout)?;
-    // SAFETY: the array has the stated length and lives as long as the response.
-    Ok(unsafe {
-        pointers((*metadata.0).topics, (*metadata.0).topic_cnt).map(|it| text((*it).topic)).collect()
-    })
-}
-
 /// Fetches the partition count of every topic that this client may describe.
-pub(in crate::kafka) fn partition_counts<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn partition_counts(
+    client: &Client<impl ClientContext>,
     timeout: Duration,
 ) -> Result<BTreeMap<String, Result<i32, ErrorCode>>, ErrorCode> {
     let metadata = Metadata::fetch(client, None, timeout)?;
@@ -104,8 +88,8 @@ pub(in crate::kafka) fn partition_counts<C: ClientContext>(
 }
 
 /// Fetches the ids of the live brokers.
-pub(in crate::kafka) fn broker_ids<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn broker_ids(
+    client: &Client<impl ClientContext>,
     timeout: Duration,
 ) -> Result<Vec<i32>, ErrorCode> {
     Ok(brokers(&Metadata::fetch(client, None, timeout)?))
@@ -120,8 +104,8 @@ struct Metadata(*const sys::rd_kafka_metadata_t);
 
 impl Metadata {
     /// Requests one topic, or all of them.
-    fn fetch<C: ClientContext>(
-        client: &Client<C>,
+    fn fetch(
+        client: &Client<impl ClientContext>,
         topic: Option<&str>,
         timeout: Duration,
     ) -> Result<Self, ErrorCode> {

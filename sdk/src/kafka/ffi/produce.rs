@@ -33,43 +33,43 @@ use super::{
 use crate::message::Header;
 
 /// A record's data, together with the state that the caller needs for its delivery report.
-pub(in crate::kafka) trait DeliveryOpaque: Send + Sync + 'static {
+pub(crate) trait DeliveryOpaque: Send + Sync + 'static {
     /// Passes the record to `read`. The payload and key must not move or change between the produce call and the delivery
     /// report or rejection.
     fn with_record<R>(&self, read: impl FnOnce(&RecordView<'_>) -> R) -> R;
 }
 
 /// A borrowed record in librdkafka's terms.
-pub(in crate::kafka) struct RecordView<'a> {
-    pub(in crate::kafka) payload: Option<&'a [u8]>,
-    pub(in crate::kafka) key: Option<&'a [u8]>,
-    pub(in crate::kafka) headers: &'a [Header],
+pub(crate) struct RecordView<'a> {
+    pub(crate) payload: Option<&'a [u8]>,
+    pub(crate) key: Option<&'a [u8]>,
+    pub(crate) headers: &'a [Header],
     /// -1 lets the partitioner choose.
-    pub(in crate::kafka) partition: i32,
+    pub(crate) partition: i32,
     /// 0 means the current time.
-    pub(in crate::kafka) timestamp_ms: i64,
+    pub(crate) timestamp_ms: i64,
     /// Makes librdkafka copy the payload next to its own message, where its threads read it faster.
-    pub(in crate::kafka) is_small: bool,
+    pub(crate) is_small: bool,
 }
 
 /// The delivery result of a record.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::kafka) struct DeliveryReport {
+pub(crate) struct DeliveryReport {
     /// `None` if the record was acknowledged.
-    pub(in crate::kafka) error: Option<ErrorCode>,
-    pub(in crate::kafka) persistence: Persistence,
-    pub(in crate::kafka) partition: i32,
-    pub(in crate::kafka) offset: i64,
-    pub(in crate::kafka) timestamp_ms: Option<i64>,
+    pub(crate) error: Option<ErrorCode>,
+    pub(crate) persistence: Persistence,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) timestamp_ms: Option<i64>,
     /// Whether the record was in the same batch as the one reported before it.
-    pub(in crate::kafka) continues_batch: bool,
+    pub(crate) continues_batch: bool,
 }
 
 /// A record that librdkafka did not accept, with the reason.
-pub(in crate::kafka) type Rejected<T> = (ErrorCode, Arc<T>);
+pub(crate) type Rejected<T> = (ErrorCode, Arc<T>);
 
 /// A producer whose opaque values all have type `T`, which makes it safe to restore them from delivery reports.
-pub(in crate::kafka) struct NativeProducer<C, T>
+pub(crate) struct NativeProducer<C, T>
 where
     C: ClientContext,
 {
@@ -92,12 +92,12 @@ where
     C: ClientContext,
     T: DeliveryOpaque,
 {
-    pub(in crate::kafka) fn client(&self) -> &Client<C> {
+    pub(crate) fn client(&self) -> &Client<C> {
         &self.client
     }
 
     /// Fails every record that is queued or in flight. Their reports still have to be served.
-    pub(in crate::kafka) fn purge(&self) {
+    pub(crate) fn purge(&self) {
         let flags =
             sys::RD_KAFKA_PURGE_F_QUEUE | sys::RD_KAFKA_PURGE_F_INFLIGHT | sys::RD_KAFKA_PURGE_F_NON_BLOCKING;
         // SAFETY: the client is alive. The call fails only for invalid flags or on a consumer.
@@ -105,7 +105,7 @@ where
     }
 
     /// Enqueues a record without blocking. Records of one partition are sent in call order.
-    pub(in crate::kafka) fn produce(&self, topic: &TopicName, record: Arc<T>) -> Result<(), Rejected<T>> {
+    pub(crate) fn produce(&self, topic: &TopicName, record: Arc<T>) -> Result<(), Rejected<T>> {
         let mut waiting = Some(record);
         let submitted = self.topics.with(self.client(), topic, |handle| {
             waiting.take().map_or(Ok(()), |record| self.submit(handle, record))
@@ -119,7 +119,7 @@ where
 
     /// Enqueues records in order, with one librdkafka call for each run that has the same partition setting. Appends the
     /// rejected ones to `refused`, in order.
-    pub(in crate::kafka) fn produce_all(
+    pub(crate) fn produce_all(
         &self,
         topic: &TopicName,
         records: &mut Vec<Arc<T>>,
@@ -165,7 +165,7 @@ where
 
     /// Waits for an event, then serves those that are ready, up to about `max` delivery reports. Appends the reports to
     /// `into` in order, passes log lines to the context, and passes errors to `on_error`.
-    pub(in crate::kafka) fn serve(
+    pub(crate) fn serve(
         &self,
         mut timeout: Duration,
         max: usize,
@@ -316,7 +316,7 @@ impl RawRecord {
 
 impl DeliveryReport {
     /// Returns the report for a record that librdkafka did not accept.
-    pub(in crate::kafka) fn rejected(code: ErrorCode) -> Self {
+    pub(crate) fn rejected(code: ErrorCode) -> Self {
         Self {
             error: Some(code),
             persistence: Persistence::Never,

@@ -11,13 +11,13 @@ use rdkafka::client::{Client, ClientContext};
 use super::{record::MessageRef, sys};
 
 /// The callback for a queue that becomes non-empty.
-pub(in crate::kafka) trait Wake: Send + Sync {
+pub(crate) trait Wake: Send + Sync {
     /// Runs on a librdkafka thread under the queue's lock, so it must be short and must not call librdkafka.
     fn wake(&self);
 }
 
 /// A queue that wakes `W` when it becomes non-empty.
-pub(in crate::kafka) struct WatchedQueue<W: Wake> {
+pub(crate) struct WatchedQueue<W: Wake> {
     queue: *mut sys::rd_kafka_queue_t,
     /// librdkafka holds a raw pointer to it while the callback is set.
     _wake: Arc<W>,
@@ -29,8 +29,8 @@ unsafe impl<W: Wake> Send for WatchedQueue<W> {}
 impl<W: Wake> WatchedQueue<W> {
     /// Returns a partition's queue, and detaches it from the consumer's queue. `None` if the topic name is not a valid C
     /// string.
-    pub(in crate::kafka) fn of_partition<C: ClientContext>(
-        client: &Client<C>,
+    pub(crate) fn of_partition(
+        client: &Client<impl ClientContext>,
         topic: &str,
         partition: i32,
         wake: Arc<W>,
@@ -49,14 +49,14 @@ impl<W: Wake> WatchedQueue<W> {
 
     /// Returns the consumer's event queue, for watching only. Reading it here would complete rebalances without the
     /// listener.
-    pub(in crate::kafka) fn of_events<C: ClientContext>(client: &Client<C>, wake: Arc<W>) -> Option<Self> {
+    pub(crate) fn of_events(client: &Client<impl ClientContext>, wake: Arc<W>) -> Option<Self> {
         // SAFETY: the client is alive while borrowed.
         let queue = unsafe { sys::rd_kafka_queue_get_consumer(client.native_ptr()) };
         (!queue.is_null()).then(|| Self::watched(queue, wake))
     }
 
     /// Creates a reply queue.
-    pub(super) fn for_responses<C: ClientContext>(client: &Client<C>, wake: Arc<W>) -> Self {
+    pub(super) fn for_responses(client: &Client<impl ClientContext>, wake: Arc<W>) -> Self {
         // SAFETY: the client is alive while borrowed.
         Self::watched(unsafe { sys::rd_kafka_queue_new(client.native_ptr()) }, wake)
     }
@@ -73,18 +73,18 @@ impl<W: Wake> WatchedQueue<W> {
     }
 
     /// Returns the number of queued operations.
-    pub(in crate::kafka) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         // SAFETY: the queue is alive until `self` is dropped.
         unsafe { sys::rd_kafka_queue_length(self.queue) }
     }
 
     /// Drops all queued messages.
-    pub(in crate::kafka) fn discard(&self) {
+    pub(crate) fn discard(&self) {
         while self.take(Messages::MAX).len() == Messages::MAX {}
     }
 
     /// Takes up to `max` messages, and at most [`Messages::MAX`]. Fewer mean that the queue was drained.
-    pub(in crate::kafka) fn take(&self, max: usize) -> Messages {
+    pub(crate) fn take(&self, max: usize) -> Messages {
         let mut messages = Messages { taken: [ptr::null_mut(); Messages::MAX], count: 0 };
         // SAFETY: the queue is alive until `self` is dropped, and there is room for what is asked for.
         let count = unsafe {
@@ -118,20 +118,20 @@ unsafe extern "C" fn woken<W: Wake>(_: *mut sys::rd_kafka_t, opaque: *mut c_void
 
 /// Messages taken from a queue, and released on drop. They must not outlive the poll that took them, because a consumer
 /// cannot be destroyed while one exists.
-pub(in crate::kafka) struct Messages {
+pub(crate) struct Messages {
     taken: [*mut sys::rd_kafka_message_t; Self::MAX],
     count: usize,
 }
 
 impl Messages {
     /// The largest batch.
-    pub(in crate::kafka) const MAX: usize = 256;
+    pub(crate) const MAX: usize = 256;
 
-    pub(in crate::kafka) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.count
     }
 
-    pub(in crate::kafka) fn iter(&self) -> impl Iterator<Item = MessageRef<'_>> + Clone {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = MessageRef<'_>> + Clone {
         // SAFETY: librdkafka filled in this many, and they live until `self` is dropped.
         self.taken[..self.count].iter().map(|message| unsafe { MessageRef::new(*message) })
     }

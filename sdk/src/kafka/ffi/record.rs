@@ -8,7 +8,7 @@ use super::{code::ErrorCode, raw::bytes_at, sys, timeout::milliseconds};
 
 /// Whether a record was written, according to its delivery report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::kafka) enum Persistence {
+pub(crate) enum Persistence {
     Never,
     Possible,
     Certain,
@@ -18,7 +18,7 @@ pub(in crate::kafka) enum Persistence {
 ///
 /// Fields are read through the pointer: a reference would assert that `err` is a valid value of the bindings' enum.
 #[derive(Clone, Copy)]
-pub(in crate::kafka) struct MessageRef<'a> {
+pub(crate) struct MessageRef<'a> {
     message: *mut sys::rd_kafka_message_t,
     lives: PhantomData<&'a sys::rd_kafka_message_t>,
 }
@@ -34,23 +34,23 @@ impl<'a> MessageRef<'a> {
         self.message
     }
 
-    pub(in crate::kafka) fn is_error(self) -> bool {
+    pub(crate) fn is_error(self) -> bool {
         self.error().is_some()
     }
 
     /// Returns the error that librdkafka delivered in place of a message.
-    pub(in crate::kafka) fn error(self) -> Option<ErrorCode> {
+    pub(crate) fn error(self) -> Option<ErrorCode> {
         // SAFETY: the message is live.
         let code = unsafe { ErrorCode::read(&raw const (*self.message).err) };
         (code != ErrorCode::NO_ERROR).then_some(code)
     }
 
     /// librdkafka's description of a fetch error. Not for delivery reports.
-    pub(in crate::kafka) fn error_text(self) -> String {
+    pub(crate) fn error_text(self) -> String {
         String::from_utf8_lossy(self.payload().unwrap_or_default()).into_owned()
     }
 
-    pub(in crate::kafka) fn persistence(self) -> Persistence {
+    pub(crate) fn persistence(self) -> Persistence {
         use sys::rd_kafka_msg_status_t as Status;
         // SAFETY: the message is live; the function only reads a field.
         match unsafe { sys::rd_kafka_message_status(self.message) } {
@@ -60,27 +60,27 @@ impl<'a> MessageRef<'a> {
         }
     }
 
-    pub(in crate::kafka) fn partition(self) -> i32 {
+    pub(crate) fn partition(self) -> i32 {
         // SAFETY: the message is live.
         unsafe { (*self.message).partition }
     }
 
-    pub(in crate::kafka) fn offset(self) -> i64 {
+    pub(crate) fn offset(self) -> i64 {
         // SAFETY: the message is live.
         unsafe { (*self.message).offset }
     }
 
-    pub(in crate::kafka) fn payload(self) -> Option<&'a [u8]> {
+    pub(crate) fn payload(self) -> Option<&'a [u8]> {
         // SAFETY: a payload that is not null has `len` bytes and lives as long as its message.
         unsafe { bytes_at((*self.message).payload, (*self.message).len) }
     }
 
-    pub(in crate::kafka) fn key(self) -> Option<&'a [u8]> {
+    pub(crate) fn key(self) -> Option<&'a [u8]> {
         // SAFETY: a key that is not null has `key_len` bytes and lives as long as its message.
         unsafe { bytes_at((*self.message).key, (*self.message).key_len) }
     }
 
-    pub(in crate::kafka) fn timestamp_ms(self) -> Option<i64> {
+    pub(crate) fn timestamp_ms(self) -> Option<i64> {
         let mut kind = sys::rd_kafka_timestamp_type_t::RD_KAFKA_TIMESTAMP_NOT_AVAILABLE;
         // SAFETY: the message is live; the call only reads it and fills in the kind.
         let timestamp = unsafe { sys::rd_kafka_message_timestamp(self.message, &raw mut kind) };
@@ -90,7 +90,7 @@ impl<'a> MessageRef<'a> {
 
     /// Visits the headers of a fetched message in order. Bytes of a name that are not UTF-8 become U+FFFD; the `rdkafka`
     /// crate's accessor panics on them.
-    pub(in crate::kafka) fn each_header(self, mut see: impl FnMut(&str, Option<&[u8]>)) {
+    pub(crate) fn each_header(self, mut see: impl FnMut(&str, Option<&[u8]>)) {
         let mut list = ptr::null_mut();
         // SAFETY: the message is live; on success `list` belongs to it and lives as long.
         let found = unsafe { sys::rd_kafka_message_headers(self.message, &raw mut list) };
@@ -128,7 +128,7 @@ pub(super) unsafe fn header<'a>(
 }
 
 /// Makes the broker threads send lingering records for the duration of `slice`. The caller must poll for the reports.
-pub(in crate::kafka) fn flush_slice<C: ClientContext>(client: &Client<C>, slice: Duration) {
+pub(crate) fn flush_slice(client: &Client<impl ClientContext>, slice: Duration) {
     // SAFETY: the handle is alive while `client` is borrowed; the call is documented as thread-safe. Its result tells
     // only whether reports are outstanding, which the caller counts itself.
     let _ = unsafe { sys::rd_kafka_flush(client.native_ptr(), milliseconds(slice)) };
@@ -136,11 +136,7 @@ pub(in crate::kafka) fn flush_slice<C: ClientContext>(client: &Client<C>, slice:
 
 /// Sends a record whose header name need not be UTF-8, as a client in another language can.
 #[cfg(all(test, feature = "testing"))]
-pub(in crate::kafka) fn send_foreign<C: ClientContext>(
-    client: &Client<C>,
-    topic: &CStr,
-    name: &[u8; 2],
-) -> bool {
+pub(crate) fn send_foreign(client: &Client<impl ClientContext>, topic: &CStr, name: &[u8; 2]) -> bool {
     use sys::rd_kafka_vtype_t as Tag;
     // SAFETY: the handle is alive; strings live through the call and are copied; the list of tagged arguments ends with
     // END; headers given over belong to the client when the call succeeds.

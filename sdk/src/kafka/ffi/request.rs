@@ -1,9 +1,6 @@
 //! Reply queues and options of admin requests.
 
-use std::{
-    ptr,
-    time::{Duration, Instant},
-};
+use std::{ptr, time::Duration};
 
 use rdkafka::client::{Client, ClientContext};
 
@@ -12,7 +9,7 @@ use super::{
     event::Event,
     raw::succeeded,
     sys,
-    timeout::{deadline, milliseconds},
+    timeout::{deadline, milliseconds, remaining},
 };
 
 /// Extra time for librdkafka to report a request's timeout itself.
@@ -29,13 +26,13 @@ unsafe impl Send for Queue {}
 unsafe impl Sync for Queue {}
 
 impl Queue {
-    pub(super) fn new<C: ClientContext>(client: &Client<C>) -> Self {
+    pub(super) fn new(client: &Client<impl ClientContext>) -> Self {
         // SAFETY: the handle is alive while `client` is borrowed.
         Self(unsafe { sys::rd_kafka_queue_new(client.native_ptr()) })
     }
 
     /// The queue of the client's log lines, errors and delivery reports. Must be dropped before the client.
-    pub(super) fn main<C: ClientContext>(client: &Client<C>) -> Self {
+    pub(super) fn main(client: &Client<impl ClientContext>) -> Self {
         // SAFETY: the handle is alive while `client` is borrowed.
         Self(unsafe { sys::rd_kafka_queue_get_main(client.native_ptr()) })
     }
@@ -61,7 +58,7 @@ impl Queue {
     pub(super) fn event(&self, timeout: Duration) -> Option<Event> {
         let deadline = deadline(timeout);
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
+            let left = remaining(deadline);
             if let Some(event) = self.poll(left) {
                 return Some(event);
             }
@@ -83,8 +80,8 @@ impl Drop for Queue {
 pub(super) struct Options(pub(super) *mut sys::rd_kafka_AdminOptions_t);
 
 impl Options {
-    pub(super) fn new<C: ClientContext>(
-        client: &Client<C>,
+    pub(super) fn new(
+        client: &Client<impl ClientContext>,
         request: sys::rd_kafka_admin_op_t,
         timeout: Duration,
     ) -> Self {
@@ -101,8 +98,8 @@ impl Options {
     ///
     /// librdkafka 2.16 uses freed memory if such a request times out and its coordinator is found afterwards, so its own
     /// timeout must never expire.
-    pub(super) fn for_coordinator<C: ClientContext>(
-        client: &Client<C>,
+    pub(super) fn for_coordinator(
+        client: &Client<impl ClientContext>,
         request: sys::rd_kafka_admin_op_t,
     ) -> Self {
         Self::new(client, request, MAX_TIMEOUT)

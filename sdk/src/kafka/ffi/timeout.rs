@@ -6,8 +6,13 @@ use std::time::{Duration, Instant};
 const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Returns the time at which a timeout that starts now expires.
-pub(in crate::kafka) fn deadline(timeout: Duration) -> Instant {
+pub(crate) fn deadline(timeout: Duration) -> Instant {
     Instant::now() + timeout.min(MAX_TIMEOUT)
+}
+
+/// Returns the time until a deadline, or zero after it.
+pub(crate) fn remaining(deadline: Instant) -> Duration {
+    deadline.saturating_duration_since(Instant::now())
 }
 
 pub(super) fn milliseconds(timeout: Duration) -> i32 {

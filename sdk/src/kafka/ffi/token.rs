@@ -8,10 +8,7 @@ use super::{raw::succeeded, sys};
 
 /// Sets a token, or a failure that the client reports as an authentication error. A client with another SASL mechanism
 /// ignores both.
-pub(in crate::kafka) fn set_token<C: ClientContext>(
-    client: &Client<C>,
-    token: Result<OAuthToken, Box<dyn Error>>,
-) {
+pub(crate) fn set_token(client: &Client<impl ClientContext>, token: Result<OAuthToken, Box<dyn Error>>) {
     let given = token.map_err(|error| error.to_string()).and_then(|token| set(client, token));
     if let Err(reason) = given {
         let reason = CString::new(reason.replace('\0', "")).unwrap_or_default();
@@ -20,7 +17,7 @@ pub(in crate::kafka) fn set_token<C: ClientContext>(
     }
 }
 
-fn set<C: ClientContext>(client: &Client<C>, token: OAuthToken) -> Result<(), String> {
+fn set(client: &Client<impl ClientContext>, token: OAuthToken) -> Result<(), String> {
     let text = |text: String| CString::new(text).map_err(|_| "the token contains a NUL byte".to_owned());
     let (value, principal) = (text(token.token)?, text(token.principal_name)?);
     // SAFETY: client and texts live through the call, which copies them; there are no extensions, and no error text is requested.

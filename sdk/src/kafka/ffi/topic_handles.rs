@@ -46,9 +46,9 @@ impl Drop for Handle {
 
 impl TopicHandles {
     /// Runs `act` with a topic's handle. `client` must be the same in every call.
-    pub(super) fn with<C: ClientContext, R>(
+    pub(super) fn with<R>(
         &self,
-        client: &Client<C>,
+        client: &Client<impl ClientContext>,
         name: &TopicName,
         act: impl FnOnce(*mut sys::rd_kafka_topic_t) -> R,
     ) -> Result<R, ErrorCode> {
@@ -59,9 +59,9 @@ impl TopicHandles {
         Ok(act(handle.0))
     }
 
-    fn get_or_create<C: ClientContext>(
+    fn get_or_create(
         &self,
-        client: &Client<C>,
+        client: &Client<impl ClientContext>,
         name: &TopicName,
     ) -> Result<Arc<Handle>, ErrorCode> {
         let mut by_name = self.by_name.lock();
@@ -79,7 +79,7 @@ impl TopicHandles {
 }
 
 /// The handle must be dropped before the client.
-pub(super) fn topic_handle<C: ClientContext>(client: &Client<C>, name: &str) -> Result<Handle, ErrorCode> {
+pub(super) fn topic_handle(client: &Client<impl ClientContext>, name: &str) -> Result<Handle, ErrorCode> {
     let name = CString::new(name).map_err(|_| ErrorCode::INVALID_TOPIC)?;
     // SAFETY: the client is alive while borrowed; the name is copied; without a configuration the client's holds.
     let handle = unsafe { sys::rd_kafka_topic_new(client.native_ptr(), name.as_ptr(), ptr::null_mut()) };

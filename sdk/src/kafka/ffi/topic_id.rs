@@ -15,12 +15,12 @@ use super::{
 };
 
 /// A `DescribeTopics` request in flight. Must be dropped before its client.
-pub(in crate::kafka) struct TopicIdRequest(Queue);
+pub(crate) struct TopicIdRequest(Queue);
 
 impl TopicIdRequest {
     /// Sends the request to `broker`, or to the controller if that is `None`.
-    pub(in crate::kafka) fn send<C: ClientContext>(
-        client: &Client<C>,
+    pub(crate) fn send(
+        client: &Client<impl ClientContext>,
         topic: &str,
         broker: Option<i32>,
         timeout: Duration,
@@ -29,14 +29,14 @@ impl TopicIdRequest {
     }
 
     /// Waits up to `timeout` for the response. A broker without topic ids responds with `Ok(None)`.
-    pub(in crate::kafka) fn response(&self, timeout: Duration) -> Option<Result<Option<TopicId>, ErrorCode>> {
+    pub(crate) fn response(&self, timeout: Duration) -> Option<Result<Option<TopicId>, ErrorCode>> {
         Some(self.0.event(timeout)?.checked().and_then(|event| topic_id(&event)))
     }
 }
 
 /// Returns whether the client has Write on a topic, or `None` if the brokers do not report it, as before Kafka 2.3.
-pub(in crate::kafka) fn may_write<C: ClientContext>(
-    client: &Client<C>,
+pub(crate) fn may_write(
+    client: &Client<impl ClientContext>,
     topic: &str,
     timeout: Duration,
 ) -> Result<Option<bool>, ErrorCode> {
@@ -54,8 +54,8 @@ pub(in crate::kafka) fn may_write<C: ClientContext>(
     Ok((!allowed.is_empty()).then(|| allowed.contains(&WRITE)))
 }
 
-fn options<C: ClientContext>(
-    client: &Client<C>,
+fn options(
+    client: &Client<impl ClientContext>,
     broker: Option<i32>,
     timeout: Duration,
 ) -> Result<Options, ErrorCode> {
@@ -66,11 +66,7 @@ fn options<C: ClientContext>(
     Ok(options)
 }
 
-fn describe<C: ClientContext>(
-    client: &Client<C>,
-    topic: &str,
-    options: &Options,
-) -> Result<Queue, ErrorCode> {
+fn describe(client: &Client<impl ClientContext>, topic: &str, options: &Options) -> Result<Queue, ErrorCode> {
     let topic = CString::new(topic).map_err(|_| ErrorCode::INVALID_TOPIC)?;
     let queue = Queue::new(client);
     let mut names = [topic.as_ptr()];

@@ -27,7 +27,7 @@ use super::{
 };
 
 /// A producer with a `transactional.id`, for one topic.
-pub(in crate::kafka) struct TransactionalProducer {
+pub(crate) struct TransactionalProducer {
     /// Dropped before the client, as is the queue.
     topic: Option<Handle>,
     events: Queue,
@@ -42,33 +42,33 @@ impl FromClientConfigAndContext<DefaultClientContext> for TransactionalProducer 
 }
 
 impl TransactionalProducer {
-    pub(in crate::kafka) fn client(&self) -> &Client {
+    pub(crate) fn client(&self) -> &Client {
         &self.client
     }
 
-    pub(in crate::kafka) fn set_topic(&mut self, topic: &str) -> Result<(), ErrorCode> {
+    pub(crate) fn set_topic(&mut self, topic: &str) -> Result<(), ErrorCode> {
         self.topic = Some(topic_handle(&self.client, topic)?);
         Ok(())
     }
 
-    pub(in crate::kafka) fn init_transactions(&self, timeout: Duration) -> Result<(), ClientError> {
+    pub(crate) fn init_transactions(&self, timeout: Duration) -> Result<(), ClientError> {
         // SAFETY: the client is alive, and the caller owns the error.
         unsafe { result(sys::rd_kafka_init_transactions(self.client.native_ptr(), milliseconds(timeout))) }
     }
 
-    pub(in crate::kafka) fn begin_transaction(&self) -> Result<(), ClientError> {
+    pub(crate) fn begin_transaction(&self) -> Result<(), ClientError> {
         // SAFETY: as above.
         unsafe { result(sys::rd_kafka_begin_transaction(self.client.native_ptr())) }
     }
 
     /// All delivery reports must have been polled.
-    pub(in crate::kafka) fn commit_transaction(&self, timeout: Duration) -> Result<(), ClientError> {
+    pub(crate) fn commit_transaction(&self, timeout: Duration) -> Result<(), ClientError> {
         // SAFETY: as above.
         unsafe { result(sys::rd_kafka_commit_transaction(self.client.native_ptr(), milliseconds(timeout))) }
     }
 
     /// Discards all records and aborts the transaction.
-    pub(in crate::kafka) fn abort_transaction(&self, timeout: Duration) -> Result<(), ClientError> {
+    pub(crate) fn abort_transaction(&self, timeout: Duration) -> Result<(), ClientError> {
         // SAFETY: the client is alive. The call fails only for invalid flags.
         let _ = unsafe { sys::rd_kafka_purge(self.client.native_ptr(), sys::RD_KAFKA_PURGE_F_QUEUE) };
         while self.poll(Duration::from_millis(50), |_, _| ()) {}
@@ -77,7 +77,7 @@ impl TransactionalProducer {
     }
 
     /// Adds offsets of a group without members to the transaction.
-    pub(in crate::kafka) fn send_offsets(
+    pub(crate) fn send_offsets(
         &self,
         group: &str,
         offsets: &TopicPartitionList,
@@ -96,11 +96,7 @@ impl TransactionalProducer {
 
     /// Queues a copy of a fetched record for the same partition, and returns the size of its key, value and headers.
     /// librdkafka replaces a `timestamp` of 0 with the current time.
-    pub(in crate::kafka) fn forward(
-        &self,
-        record: MessageRef<'_>,
-        timestamp: i64,
-    ) -> Result<usize, ErrorCode> {
+    pub(crate) fn forward(&self, record: MessageRef<'_>, timestamp: i64) -> Result<usize, ErrorCode> {
         let topic = self.topic.as_ref().ok_or(ErrorCode::UNKNOWN_TOPIC)?;
         let parts =
             |bytes: Option<&[u8]>| bytes.map_or((ptr::null(), 0), |bytes| (bytes.as_ptr(), bytes.len()));
@@ -144,11 +140,7 @@ impl TransactionalProducer {
     }
 
     /// Serves one event, and passes each delivery report with the record's size. Returns `false` if there was no event.
-    pub(in crate::kafka) fn poll(
-        &self,
-        timeout: Duration,
-        mut report: impl FnMut(MessageRef<'_>, usize),
-    ) -> bool {
+    pub(crate) fn poll(&self, timeout: Duration, mut report: impl FnMut(MessageRef<'_>, usize)) -> bool {
         let Some(event) = self.events.poll(timeout) else { return false };
         if event.kind() == sys::RD_KAFKA_EVENT_DR {
             while let Some(message) = event.next_message() {

@@ -11,7 +11,7 @@ use parking_lot::{Condvar, Mutex};
 use super::{
     Native, delivery_reports::DeliveryReportHandler, record_slot::RecordSlot, staging::StagingBuffer,
 };
-use crate::kafka::ffi::{self, DeliveryReport};
+use crate::kafka::ffi::{self, DeliveryReport, remaining};
 
 /// The timeout of one poll, and so the delay before a close is noticed.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
@@ -153,7 +153,7 @@ impl PollThread {
         while let Some(deadline) = self.close_signal.requested()
             && self.outstanding()
         {
-            let left = deadline.saturating_duration_since(Instant::now());
+            let left = remaining(deadline);
             if left.is_zero() {
                 return;
             }

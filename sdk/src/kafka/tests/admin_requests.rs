@@ -119,9 +119,7 @@ fn concurrent_offset_requests_with_unknown_leaders_are_safe() {
 
 fn opened(properties: &[(&str, &str)]) -> Result<(), OpenError> {
     let cluster = cluster_with("orders", 1);
-    let spec =
-        ProducerSpec { cluster: spec(&cluster), client_id: "test".to_owned(), properties: owned(properties) };
-    KafkaEngine::new().open_producer(&spec).map(drop)
+    KafkaEngine::new().open_producer(&producer_spec(spec(&cluster), owned(properties))).map(drop)
 }
 
 fn refused(properties: &[(&str, &str)]) -> OpenError {

@@ -21,10 +21,7 @@ fn unknown(outcome: &Outcome, kind: FailureKind) -> bool {
 fn closing_flushes_lingering_records() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[("linger.ms", "60000")]);
-    let outcomes = Outcomes::new();
-    for number in 0..10 {
-        producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(number)).unwrap();
-    }
+    let outcomes = Outcomes::of(&*producer, 10);
     assert_eq!(producer.close(TIMEOUT), 0);
     let ended = outcomes.taken();
     assert_eq!(ended.len(), 10, "completed before close returns");
@@ -38,10 +35,7 @@ fn a_record_purged_from_the_queue_is_not_sent() {
     let producer = producer(&cluster, &[]);
     producer.warm(&topic("orders"), TIMEOUT).unwrap();
     cluster.all_brokers_down().unwrap();
-    let outcomes = Outcomes::new();
-    for number in 0..10 {
-        producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(number)).unwrap();
-    }
+    let outcomes = Outcomes::of(&*producer, 10);
     assert_eq!(producer.close(Duration::from_millis(300)), 10);
     let ended = outcomes.taken();
     assert_eq!(ended.len(), 10, "completed before close returns");
@@ -54,8 +48,7 @@ fn a_record_purged_in_flight_is_unknown() {
     let producer = producer(&cluster, &[("linger.ms", "0")]);
     send_all(&*producer, "orders", numbered(0, 0..1));
     cluster.round_trip_time(TIMEOUT).unwrap();
-    let outcomes = Outcomes::new();
-    producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
+    let outcomes = Outcomes::of(&*producer, 1);
     assert_eq!(producer.close(Duration::from_secs(5)), 1);
     let ended = outcomes.taken();
     assert!(unknown(&ended[&0], FailureKind::Purged), "{ended:?}");
@@ -66,8 +59,7 @@ fn the_shortest_of_several_closes_counts() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[]);
     cluster.all_brokers_down().unwrap();
-    let outcomes = Outcomes::new();
-    producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
+    let outcomes = Outcomes::of(&*producer, 1);
     let started = Instant::now();
     thread::scope(|scope| {
         scope.spawn(|| assert_eq!(producer.close(TIMEOUT * 60), 1));
@@ -82,8 +74,7 @@ fn a_record_that_times_out_in_the_queue_is_not_sent() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[("message.timeout.ms", "500")]);
     cluster.all_brokers_down().unwrap();
-    let outcomes = Outcomes::new();
-    producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
+    let outcomes = Outcomes::of(&*producer, 1);
     let outcome = outcomes.next();
     assert!(not_sent(&outcome, FailureKind::Unreachable), "{outcome:?}");
     producer.close(TIMEOUT);
@@ -95,8 +86,7 @@ fn a_record_whose_response_is_lost_is_unknown() {
     let producer = producer(&cluster, &[("message.timeout.ms", "10000"), ("linger.ms", "0")]);
     send_all(&*producer, "orders", numbered(0, 0..1));
     cluster.round_trip_time(TIMEOUT).unwrap();
-    let outcomes = Outcomes::new();
-    producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
+    let outcomes = Outcomes::of(&*producer, 1);
     let outcome = outcomes.next();
     assert!(unknown(&outcome, FailureKind::Unreachable), "{outcome:?}");
     producer.close(Duration::ZERO);
@@ -126,10 +116,7 @@ fn each_record_of_a_batch_that_the_broker_finds_too_large_has_its_own_outcome() 
     let producer = producer(&cluster, &[("linger.ms", "60000"), ("enable.idempotence", "false")]);
     producer.warm(&topic("orders"), TIMEOUT).unwrap();
     cluster.fail_requests(Api::Produce, &[BrokerError::MessageTooLarge]);
-    let outcomes = Outcomes::new();
-    for number in 0..5 {
-        producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(number)).unwrap();
-    }
+    let outcomes = Outcomes::of(&*producer, 5);
     producer.close(TIMEOUT);
     let ended = outcomes.taken();
     assert_eq!(ended.len(), 5);
@@ -369,8 +356,7 @@ fn a_completion_that_panics_or_closes_harms_no_other_record() {
 fn success_without_an_offset_is_success() {
     let cluster = cluster_with("orders", 1);
     let producer = producer(&cluster, &[("acks", "0")]);
-    let outcomes = Outcomes::new();
-    producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
+    let outcomes = Outcomes::of(&*producer, 1);
     let outcome = outcomes.next();
     assert!(matches!(outcome, Outcome::Delivered { offset: None, .. }), "{outcome:?}");
     producer.close(TIMEOUT);

@@ -5,12 +5,6 @@ use crate::testing::FAST_CONSUMER_PROTOCOL_PROPERTIES;
 
 const COOPERATIVE: &[(&str, &str)] = &FAST_GROUP_PROPERTIES;
 
-fn eager() -> Vec<(&'static str, &'static str)> {
-    let mut properties = FAST_GROUP_PROPERTIES.to_vec();
-    properties.push(("partition.assignment.strategy", "range"));
-    properties
-}
-
 /// Uses long sessions, because the tests count deliveries and a busy machine must not evict a member.
 fn protocols() -> [(&'static str, Vec<(&'static str, &'static str)>); 3] {
     let steady = |mut properties: Vec<_>| {

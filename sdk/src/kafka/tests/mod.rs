@@ -71,8 +71,21 @@ fn owned(properties: &[(&str, &str)]) -> Vec<(String, String)> {
 fn producer(cluster: &MockCluster, properties: &[(&str, &str)]) -> Arc<dyn ProducerClient> {
     let mut all = owned(&[("reconnect.backoff.ms", "10"), ("reconnect.backoff.max.ms", "200")]);
     all.extend(owned(properties));
-    let spec = ProducerSpec { cluster: spec(cluster), client_id: "test".to_owned(), properties: all };
-    KafkaEngine::new().open_producer(&spec).unwrap()
+    KafkaEngine::new().open_producer(&producer_spec(spec(cluster), all)).unwrap()
+}
+
+/// Every rebalance revokes all partitions.
+fn eager() -> Vec<(&'static str, &'static str)> {
+    [&FAST_GROUP_PROPERTIES[..], &[("partition.assignment.strategy", "range")]].concat()
+}
+
+fn producer_spec(cluster: Arc<ClusterSpec>, properties: Vec<(String, String)>) -> ProducerSpec {
+    ProducerSpec { cluster, client_id: "test".to_owned(), properties }
+}
+
+fn consumer_spec(cluster: Arc<ClusterSpec>, to: &str, properties: Vec<(String, String)>) -> ConsumerSpec {
+    let (client_id, membership) = ("test".to_owned(), Membership::Group);
+    ConsumerSpec { cluster, client_id, group: group(), topic: topic(to), membership, properties }
 }
 
 fn admin(cluster: &MockCluster) -> Arc<dyn ClusterAdmin> {
@@ -106,6 +119,15 @@ impl Outcomes {
 
     fn ticket(&self, number: usize) -> Ticket {
         Ticket::new(Box::new(Reported { number, sender: self.sender.clone() }))
+    }
+
+    /// Produces `count` records to `orders`, numbered from 0.
+    fn of(producer: &dyn ProducerClient, count: usize) -> Self {
+        let outcomes = Self::new();
+        for number in 0..count {
+            producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(number)).unwrap();
+        }
+        outcomes
     }
 
     fn next(&self) -> Outcome {
@@ -251,14 +273,7 @@ impl Member {
     ) -> Self {
         let mut all = owned(&[("auto.offset.reset", "earliest")]);
         all.extend(owned(properties));
-        let spec = ConsumerSpec {
-            cluster: spec(cluster),
-            client_id: "test".to_owned(),
-            group: group(),
-            topic: topic(to),
-            membership: Membership::Group,
-            properties: all,
-        };
+        let spec = consumer_spec(spec(cluster), to, all);
         let heard: Arc<dyn AssignmentListener> = Arc::clone(&listener) as _;
         let client = KafkaEngine::new().open_consumer(&spec, heard).unwrap();
         Self { client, listener, records: Vec::new(), errors: Vec::new() }

@@ -63,8 +63,7 @@ fn dropping_clients_during_an_outage_does_not_block() {
     let asker = admin(&cluster);
     asker.topic(&topic("orders"), TIMEOUT).unwrap();
     cluster.round_trip_time(TIMEOUT).unwrap();
-    let outcomes = Outcomes::new();
-    producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
+    let outcomes = Outcomes::of(&*producer, 1);
     cluster.all_brokers_down().unwrap();
     // The runtime's only thread drops all clients.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();

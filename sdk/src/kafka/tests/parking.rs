@@ -9,13 +9,6 @@ const MESSAGES: i64 = 3_000;
 /// A queue without records may hold a few of librdkafka's control operations.
 const CONTROL_OPS: usize = 10;
 
-/// Every rebalance revokes all partitions.
-fn eager() -> Vec<(&'static str, &'static str)> {
-    let mut properties = FAST_GROUP_PROPERTIES.to_vec();
-    properties.push(("partition.assignment.strategy", "range"));
-    properties
-}
-
 /// Partition 0 is full, and paused after its first few messages; partition 1 has as many messages.
 struct Stuck {
     cluster: MockCluster,
@@ -31,14 +24,7 @@ impl Stuck {
         }
         let mut properties = owned(&[("auto.offset.reset", "earliest")]);
         properties.extend(owned(&eager()));
-        let spec = ConsumerSpec {
-            cluster: spec(&cluster),
-            client_id: "test".to_owned(),
-            group: group(),
-            topic: topic("orders"),
-            membership: Membership::Group,
-            properties,
-        };
+        let spec = consumer_spec(spec(&cluster), "orders", properties);
         let on_assign: OnAssign = Box::new(|control, partitions| {
             control.pause(&[1]);
             partitions.iter().map(|partition| (*partition, Start::At(0))).collect()

@@ -17,18 +17,12 @@ fn scoped(scope: Scope, settings: &str) -> BTreeMap<String, String> {
 fn create(mock: &MockCluster, settings: &str) -> Result<(), OpenError> {
     let cluster =
         Arc::new(ClusterSpec { properties: scoped(Scope::Cluster, settings), ..(*spec(mock)).clone() });
-    let (client_id, own) = ("test".to_owned(), |scope| scoped(scope, settings).into_iter().collect());
-    let producer = ProducerSpec { cluster, client_id, properties: own(Scope::Producer) };
-    KafkaEngine::new().open_producer(&producer)?;
-    let ProducerSpec { cluster, client_id, .. } = producer;
+    let own = |scope| scoped(scope, settings).into_iter().collect();
+    KafkaEngine::new().open_producer(&producer_spec(Arc::clone(&cluster), own(Scope::Producer)))?;
     ClientSettings::admin(&cluster)?.for_group("g").open::<_, Consumer<_>>(DefaultClientContext)?;
     let consumer = ConsumerSpec {
-        cluster,
-        client_id,
-        group: group(),
-        topic: topic("orders"),
         membership: Membership::Alone,
-        properties: own(Scope::Consumer),
+        ..consumer_spec(cluster, "orders", own(Scope::Consumer))
     };
     KafkaEngine::new().open_consumer(&consumer, Listener::passive()).map(drop)
 }

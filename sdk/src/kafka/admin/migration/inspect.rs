@@ -1,16 +1,14 @@
 //! The queries of the preflight checks.
 
-use std::{
-    collections::BTreeMap,
-    ops::Range,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, ops::Range, thread, time::Duration};
 
 use rdkafka::{Offset, TopicPartitionList, client::Client, error::RDKafkaErrorCode as Code};
 use zms_core::{metadata::name::TopicName, migration::Acl};
 
-use super::{log_scan::open_reader, queries::partition_ends, replication::logs_end_at};
+use super::{
+    log_scan::{logs_end_at, open_reader},
+    queries::partition_ends,
+};
 use crate::{
     config::secret,
     engine::{
@@ -19,8 +17,9 @@ use crate::{
     },
     kafka::{
         admin::KafkaAdmin,
-        error::{failure, from_client_error, from_code, from_kafka_error},
-        ffi::{self, ErrorCode, deadline},
+        config::ClientSettings,
+        error::{from_client_error, from_code, from_kafka_error},
+        ffi::{self, ErrorCode, deadline, remaining},
         metadata::topic_info,
     },
 };
@@ -51,12 +50,12 @@ fn coordinator_request<T>(
         )
     };
     let deadline = deadline(timeout);
-    let left = || deadline.saturating_duration_since(Instant::now());
     loop {
-        let response = admin.group_request(left(), |client, timeout| match send(client, timeout) {
-            Err(code) if is_transient(code) && left() > RETRY_BACKOFF => Ok(None),
-            response => response.map(Some).map_err(from_code),
-        })?;
+        let response =
+            admin.group_request(remaining(deadline), |client, timeout| match send(client, timeout) {
+                Err(code) if is_transient(code) && remaining(deadline) > RETRY_BACKOFF => Ok(None),
+                response => response.map(Some).map_err(from_code),
+            })?;
         match response {
             Some(response) => return Ok(response),
             None => thread::sleep(RETRY_BACKOFF),
@@ -67,8 +66,8 @@ fn coordinator_request<T>(
 impl Inspector for KafkaAdmin {
     fn topics(&self, timeout: Duration) -> Result<Listing, EngineError> {
         self.request(timeout, |client, left| {
-            let mut names = ffi::topic_names(client, left).map_err(from_code)?;
-            names.retain(|name| !INTERNAL_TOPICS.contains(&name.as_str()));
+            let topics = ffi::partition_counts(client, left).map_err(from_code)?;
+            let names = topics.into_keys().filter(|name| !INTERNAL_TOPICS.contains(&name.as_str())).collect();
             Ok(Listing { names, is_complete: is_authorized(topic_info(client, UNUSED_NAME, left))? })
         })
     }
@@ -130,17 +129,11 @@ impl Inspector for KafkaAdmin {
         timeout: Duration,
     ) -> Result<bool, EngineError> {
         let deadline = deadline(timeout);
-        let reader =
-            open_reader(self, topic).map_err(|error| failure(FailureKind::Other, error.to_string()))?;
-        let mut starts = TopicPartitionList::new();
-        for (partition, range) in ranges {
-            let added = starts.add_partition_offset(topic.as_str(), *partition, Offset::Offset(range.start));
-            added.map_err(|error| from_kafka_error(&error))?;
-        }
-        reader.assign(&starts).map_err(from_code)?;
+        let starts = ranges.iter().map(|(partition, range)| (*partition, range.start));
+        let reader = open_reader(self, topic, ClientSettings::read_committed, starts)?;
         let mut unread = ranges.clone();
         while unread.values().any(|range| !range.is_empty()) {
-            let left = deadline.saturating_duration_since(Instant::now());
+            let left = remaining(deadline);
             if left.is_zero() {
                 return Err(from_code(ErrorCode::OPERATION_TIMED_OUT));
             }

@@ -11,20 +11,19 @@ use zms_core::metadata::name::TopicName;
 
 use super::queries::partition_ends;
 use crate::{
-    engine::{EngineError, FailureKind, OpenError},
+    engine::{EngineError, FailureKind},
     kafka::{
         admin::KafkaAdmin,
         config::ClientSettings,
         error::{failure, from_client_error, from_code, from_kafka_error},
-        ffi::{Consumer, ErrorCode, deadline, position},
-        tokens::needs_token,
+        ffi::{Consumer, ErrorCode, deadline, position, remaining},
     },
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Reads the range with `read_committed`, without joining a group.
-pub(in crate::kafka) fn has_records(
+pub(crate) fn has_records(
     admin: &KafkaAdmin,
     topic: &TopicName,
     partition: i32,
@@ -33,13 +32,9 @@ pub(in crate::kafka) fn has_records(
 ) -> Result<bool, EngineError> {
     let deadline = deadline(timeout);
     let Range { start: from, end: to } = offsets;
-    let reader = open_reader(admin, topic).map_err(|error| failure(FailureKind::Other, error.to_string()))?;
-    let mut assignment = TopicPartitionList::new();
-    let added = assignment.add_partition_offset(topic.as_str(), partition, Offset::Offset(from));
-    added.map_err(|error| from_kafka_error(&error))?;
-    reader.assign(&assignment).map_err(from_code)?;
+    let reader = open_reader(admin, topic, ClientSettings::read_committed, [(partition, from)])?;
     loop {
-        let left = deadline.saturating_duration_since(Instant::now());
+        let left = remaining(deadline);
         if left.is_zero() {
             let reason = format!("{topic}/{partition} was not read from {from} to {to} in time");
             return Err(failure(FailureKind::Unreachable, reason));
@@ -76,23 +71,50 @@ fn check_no_open_transaction(
     Err(failure(FailureKind::Other, reason))
 }
 
+/// Opens a consumer that reads each partition from its offset.
 pub(super) fn open_reader(
     admin: &KafkaAdmin,
     topic: &TopicName,
-) -> Result<Consumer<DefaultClientContext>, OpenError> {
-    open_reader_with(admin, topic, ClientSettings::read_committed)
+    configure: fn(ClientSettings) -> ClientSettings,
+    offsets: impl IntoIterator<Item = (i32, i64)>,
+) -> Result<Consumer<DefaultClientContext>, EngineError> {
+    // librdkafka requires a `group.id`. The reader never joins the group.
+    let reader = admin.open_consumer(&format!("zms-remainder-{topic}"), configure)?;
+    admin.provide_token(reader.client());
+    let mut list = TopicPartitionList::new();
+    for (partition, offset) in offsets {
+        list.add_partition_offset(topic.as_str(), partition, Offset::Offset(offset))
+            .map_err(|error| from_kafka_error(&error))?;
+    }
+    reader.assign(&list).map_err(from_code)?;
+    Ok(reader)
 }
 
-pub(super) fn open_reader_with(
+/// Returns `true` if every leader rejects a fetch just above these offsets within the timeout.
+///
+/// `ListOffsets` hides the records above the high watermark, but a fetch reveals them: the leader responds with
+/// `OFFSET_OUT_OF_RANGE` only beyond its log end offset.
+pub(super) fn logs_end_at(
     admin: &KafkaAdmin,
     topic: &TopicName,
-    configure: fn(ClientSettings) -> ClientSettings,
-) -> Result<Consumer<DefaultClientContext>, OpenError> {
-    // librdkafka requires a `group.id`. The reader never joins the group.
-    let settings = ClientSettings::admin(&admin.cluster)?.for_group(&format!("zms-remainder-{topic}"));
-    let reader: Consumer<_> = configure(settings).open(DefaultClientContext)?;
-    if needs_token(&admin.cluster) {
-        admin.tokens.of(&admin.cluster.name).provide(reader.client());
+    offsets: &[i64],
+    timeout: Duration,
+) -> Result<bool, EngineError> {
+    let deadline = deadline(timeout);
+    let above = (0..).zip(offsets.iter().map(|offset| offset + 1));
+    let reader = open_reader(admin, topic, ClientSettings::without_offset_reset, above)?;
+    // librdkafka reports the error once per partition, and only from the leader.
+    let mut unconfirmed = offsets.len();
+    while unconfirmed > 0 {
+        let Some(left) = deadline.checked_duration_since(Instant::now()) else { return Ok(false) };
+        match reader.poll(left, |_| ()) {
+            Some(Ok(())) => return Ok(false),
+            Some(Err(error)) if error.code == ErrorCode::AUTO_OFFSET_RESET => unconfirmed -= 1,
+            Some(Err(error)) if error.code != ErrorCode::GROUP_AUTHORIZATION_FAILED => {
+                return Err(from_client_error(&error));
+            }
+            _ => {}
+        }
     }
-    Ok(reader)
+    Ok(true)
 }

@@ -6,12 +6,12 @@ mod inspect;
 pub(super) mod log_scan;
 mod member;
 mod queries;
-mod replication;
+
 mod topic_config;
 mod version;
 mod write_fence;
 
-pub(in crate::kafka) use copy::KafkaCopier;
+pub(crate) use copy::KafkaCopier;
 
 use std::time::Duration;
 
@@ -47,8 +47,8 @@ use crate::{
 
 /// The migration coordinator's client for one cluster.
 #[derive(Debug)]
-pub(in crate::kafka) struct KafkaMigrationClient {
-    pub(in crate::kafka) admin: KafkaAdmin,
+pub(crate) struct KafkaMigrationClient {
+    pub(crate) admin: KafkaAdmin,
 }
 
 impl MigrationClient for KafkaMigrationClient {

@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use rdkafka::TopicPartitionList;
 use zms_core::{
-    consumer::{assignor::MIGRATION_CLIENT_ID, commit_metadata::CommitMetadata},
+    consumer::commit_metadata::CommitMetadata,
     metadata::name::{GroupName, TopicName},
     migration::{Commit, ConfigFence, GroupMembers, PartitionEnds, TopicFacts},
 };
 
 use crate::{
-    engine::{ClusterAdmin, EngineError, NewTopic, TopicInfo},
+    engine::{ClusterAdmin, CommittedOffset, EngineError, NewTopic, TopicInfo},
     kafka::{
         admin::KafkaAdmin,
         error::from_code,
-        ffi::{self, End, ErrorCode, deadline},
+        ffi::{self, End, deadline, remaining},
         offsets::log_ends,
     },
 };
@@ -59,22 +58,14 @@ pub(super) fn committed_offsets(
     group: &GroupName,
     timeout: Duration,
 ) -> Result<Vec<Option<Commit>>, EngineError> {
-    let info = admin.existing_topic(topic, timeout)?;
-    let mut list = TopicPartitionList::new();
-    list.add_partition_range(topic.as_str(), 0, info.partitions - 1);
-    let found = admin.group_request(timeout, |client, left| {
-        ffi::fetch_group_offsets(client, group.as_str(), &list, left).map_err(from_code)
-    });
-    let mut commits = vec![None; partition_count(&info)];
-    for entry in found? {
-        if entry.error != ErrorCode::NO_ERROR {
-            return Err(from_code(entry.error));
-        }
-        let commit = usize::try_from(entry.partition).ok().and_then(|at| commits.get_mut(at));
-        if let Some(commit) = commit.filter(|_| entry.offset >= 0) {
-            let tag =
-                CommitMetadata::decode(entry.offset, &entry.metadata).and_then(|progress| progress.start);
-            *commit = Some(Commit { offset: entry.offset, tag });
+    let partitions = admin.existing_topic(topic, timeout)?.partitions;
+    let mut commits: Vec<_> = (0..partitions).map(|_| None).collect();
+    for CommittedOffset { partition, offset, metadata } in
+        admin.fetch_offsets(group, topic, partitions, timeout)?
+    {
+        if let Some(commit) = usize::try_from(partition).ok().and_then(|index| commits.get_mut(index)) {
+            let tag = CommitMetadata::decode(offset, &metadata).and_then(|metadata| metadata.start);
+            *commit = Some(Commit { offset, tag });
         }
     }
     Ok(commits)
@@ -110,13 +101,14 @@ pub(super) fn ensure_topic(
     timeout: Duration,
 ) -> Result<(), EngineError> {
     let deadline = deadline(timeout);
-    let left = || deadline.saturating_duration_since(std::time::Instant::now());
-    if admin.topic(&new_topic.topic, left())?.is_some() {
+    if admin.topic(&new_topic.topic, remaining(deadline))?.is_some() {
         return Ok(());
     }
-    let created = admin.create_topic(new_topic, left());
+    let created = admin.create_topic(new_topic, remaining(deadline));
     match created {
-        Err(error) if admin.topic(&new_topic.topic, left()).is_ok_and(|found| found.is_some()) => {
+        Err(error)
+            if admin.topic(&new_topic.topic, remaining(deadline)).is_ok_and(|found| found.is_some()) =>
+        {
             tracing::debug!(topic = %new_topic.topic, %error, "another client has created the topic");
             Ok(())
         }

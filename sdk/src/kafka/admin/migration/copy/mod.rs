@@ -7,7 +7,7 @@ mod writer;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use rdkafka::{client::Client, error::RDKafkaErrorCode as Code};
+use rdkafka::error::RDKafkaErrorCode as Code;
 use zms_core::{
     metadata::{ClusterSpec, name::TopicName},
     migration::{CopyError, CopyOffsets, HistoryCopy, PartitionEnds},
@@ -25,7 +25,7 @@ use crate::{
         admin::KafkaAdmin,
         error::{from_client_error, kind_of},
         ffi::{ClientError, drop_in_background},
-        tokens::{TokenCache, needs_token},
+        tokens::TokenCache,
     },
 };
 
@@ -33,7 +33,7 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(50);
 
-pub(in crate::kafka) struct KafkaCopier {
+pub(crate) struct KafkaCopier {
     source: Endpoint,
     target: Endpoint,
     /// An index into [`CODECS`].
@@ -42,7 +42,7 @@ pub(in crate::kafka) struct KafkaCopier {
 }
 
 impl KafkaCopier {
-    pub(in crate::kafka) fn new(
+    pub(crate) fn new(
         topic: &TopicName,
         source: &ClusterSpec,
         target: &ClusterSpec,
@@ -123,12 +123,6 @@ impl Endpoint {
     fn settings(&self) -> Result<BTreeMap<String, String>, CopyError> {
         let settings = self.admin.topic_settings(&self.topic, TIMEOUT);
         settings.map_err(|error| self.error("describing the topic", &error))
-    }
-
-    fn provide_token(&self, client: &Client) {
-        if needs_token(&self.admin.cluster) {
-            self.admin.tokens.of(&self.admin.cluster.name).provide(client);
-        }
     }
 
     /// Classifies an error and appends the fix, where one is known.

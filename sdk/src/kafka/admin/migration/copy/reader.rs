@@ -51,7 +51,7 @@ impl LogReader {
     }
 
     pub(super) fn refresh_token(&self) {
-        self.endpoint.provide_token(self.consumer.client());
+        self.endpoint.admin.provide_token(self.consumer.client());
     }
 
     /// Returns the offsets of the copier's group.

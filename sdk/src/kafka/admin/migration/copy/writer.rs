@@ -78,7 +78,7 @@ impl LogWriter {
         });
         let mut producer: TransactionalProducer =
             producer.map_err(|error| CopyError::Refused(error.to_string()))?;
-        endpoint.provide_token(producer.client());
+        endpoint.admin.provide_token(producer.client());
         let failed = |error: ClientError| endpoint.client_error("initializing transactions", &error);
         producer.set_topic(endpoint.topic.as_str()).map_err(|code| failed(code.into()))?;
         // Without a connection, `init_transactions` sleeps for 500 ms before its next attempt.
@@ -98,7 +98,7 @@ impl LogWriter {
     }
 
     pub(super) fn begin(&mut self) -> Result<(), CopyError> {
-        self.endpoint.provide_token(self.producer.client());
+        self.endpoint.admin.provide_token(self.producer.client());
         self.producer.begin_transaction().map_err(|error| self.error(error))?;
         self.in_transaction = true;
         self.acknowledged.clear();

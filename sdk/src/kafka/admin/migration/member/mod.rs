@@ -25,7 +25,12 @@ use crate::{
         AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, ConsumerSpec, EngineError,
         FailureKind, Membership, Start,
     },
-    kafka::{admin::KafkaAdmin, consumer::KafkaConsumer, error::failure, ffi::deadline},
+    kafka::{
+        admin::KafkaAdmin,
+        consumer::KafkaConsumer,
+        error::failure,
+        ffi::{deadline, remaining},
+    },
 };
 
 /// The brokers' default of `offset.metadata.max.bytes`.
@@ -93,7 +98,7 @@ fn await_assignment(
     deadline: Instant,
 ) -> Result<(), EngineError> {
     while assigned.0.lock().len() < partitions {
-        let left = deadline.saturating_duration_since(Instant::now());
+        let left = remaining(deadline);
         if left.is_zero() {
             let reason =
                 format!("{} of {partitions} partitions were assigned in time", assigned.0.lock().len());
@@ -112,7 +117,7 @@ fn await_assignment(
 fn commit(member: &KafkaConsumer, start: &StartOffsets<'_>, deadline: Instant) -> Result<(), EngineError> {
     let StartOffsets { offsets, tag, aborted } = *start;
     let partitions: Vec<i32> = (0..).take(offsets.len()).collect();
-    let known = member.committed(&partitions, deadline.saturating_duration_since(Instant::now()))?;
+    let known = member.committed(&partitions, remaining(deadline))?;
     let is_aborted = |known: &CommittedOffset| {
         let tag = CommitMetadata::decode(known.offset, &known.metadata).and_then(|progress| progress.start);
         tag.is_some_and(|tag| aborted.iter().any(|id| id == tag.as_str()))

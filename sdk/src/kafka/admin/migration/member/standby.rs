@@ -40,7 +40,7 @@ struct Standby {
     thread: JoinHandle<()>,
 }
 
-pub(in crate::kafka) fn join_as_standby(
+pub(crate) fn join_as_standby(
     admin: &KafkaAdmin,
     topic: &TopicName,
     group: &GroupName,
