@@ -84,8 +84,7 @@ impl Zms {
     ///
     /// ```
     /// # #[cfg(feature = "testing")]
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// # tokio::runtime::Runtime::new().unwrap().block_on(async {
     /// # let sandbox = zms_sdk::testing::Sandbox::start(["a"]).await?;
     /// # sandbox.topic("orders", 1, "a").await?;
     /// # let zms = sandbox.connect().await?;
@@ -100,11 +99,7 @@ impl Zms {
     ///     }
     ///     Err(error) => println!("{error}"),
     /// }
-    /// # Ok(())
-    /// # })
-    /// # }
-    /// # #[cfg(not(feature = "testing"))]
-    /// # fn main() {}
+    /// # Ok::<_, Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
     ///
     /// # Errors
@@ -124,8 +119,7 @@ impl Zms {
     ///
     /// ```
     /// # #[cfg(feature = "testing")]
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// # tokio::runtime::Runtime::new().unwrap().block_on(async {
     /// # let sandbox = zms_sdk::testing::Sandbox::start(["a"]).await?;
     /// # sandbox.topic("orders", 1, "a").await?;
     /// # let zms = sandbox.connect().await?;
@@ -135,11 +129,7 @@ impl Zms {
     /// let results = zms.send_batch("orders", messages).await;
     /// assert_eq!(results.len(), 2);
     /// assert!(results.iter().all(|result| result.is_ok()));
-    /// # Ok(())
-    /// # })
-    /// # }
-    /// # #[cfg(not(feature = "testing"))]
-    /// # fn main() {}
+    /// # Ok::<_, Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
     pub async fn send_batch(&self, topic: &str, messages: Vec<Message>) -> Vec<Result<Receipt, SendError>> {
         match self.producer_for(topic, &messages).await {
@@ -155,8 +145,7 @@ impl Zms {
     ///
     /// ```
     /// # #[cfg(feature = "testing")]
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// # tokio::runtime::Runtime::new().unwrap().block_on(async {
     /// # let sandbox = zms_sdk::testing::Sandbox::start(["a"]).await?;
     /// # sandbox.topic("orders", 1, "a").await?;
     /// # let zms = sandbox.connect().await?;
@@ -166,11 +155,7 @@ impl Zms {
     /// let order = std::collections::BTreeMap::from([("id", 42), ("cents", 1999)]);
     /// let receipt = zms.send_json("orders", Message::default().key("order-42"), &order).await?;
     /// assert_eq!(receipt.offset, Some(0));
-    /// # Ok(())
-    /// # })
-    /// # }
-    /// # #[cfg(not(feature = "testing"))]
-    /// # fn main() {}
+    /// # Ok::<_, Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
     ///
     /// # Errors
@@ -207,8 +192,7 @@ impl Zms {
     ///
     /// ```
     /// # #[cfg(feature = "testing")]
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// # tokio::runtime::Runtime::new().unwrap().block_on(async {
     /// # let sandbox = zms_sdk::testing::Sandbox::start(["a"]).await?;
     /// # sandbox.topic("orders", 1, "a").await?;
     /// # let zms = sandbox.connect().await?;
@@ -224,11 +208,7 @@ impl Zms {
     /// // It fails on a thread of an async runtime.
     /// let refused = zms.send_blocking("orders", Message::new("paid"));
     /// assert!(matches!(refused, Err(SendError::AsyncThread { .. })));
-    /// # Ok(())
-    /// # })
-    /// # }
-    /// # #[cfg(not(feature = "testing"))]
-    /// # fn main() {}
+    /// # Ok::<_, Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
     ///
     /// # Errors

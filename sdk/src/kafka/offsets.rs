@@ -15,16 +15,13 @@ use crate::engine::{CommittedOffset, EngineError, FailureKind, LogRange, Start};
 
 /// Returns the log range of every partition, in the given order.
 pub(super) fn log_ranges(
-    client: &Client<impl ClientContext>,
+    client: &Client,
     topic: &str,
     partitions: &[i32],
     timeout: Duration,
 ) -> Result<Vec<LogRange>, EngineError> {
-    let (found, failure) = known_log_ranges(client, topic, partitions, timeout)?;
-    if let Some(failure) = failure {
-        return Err(failure);
-    }
-    in_order(topic, partitions, found)
+    let [low, high] = log_ends(client, topic, partitions, [End::Low, End::High], timeout)?;
+    Ok(low.into_iter().zip(high).map(|(low, high)| LogRange { low, high }).collect())
 }
 
 fn in_order<T>(topic: &str, partitions: &[i32], mut found: BTreeMap<i32, T>) -> Result<Vec<T>, EngineError> {

@@ -24,9 +24,8 @@ use super::{
     connection::ConnectionMonitor,
     error::{failure, from_client_error, from_code},
     ffi::{
-        self, AdminClient, ConfigEntry, Consumer, ErrorCode, Resource, alter_group_offsets, deadline,
-        describe_configs, drop_in_background, fetch_group_offsets, may_describe_cluster, remaining,
-        topic_acls,
+        self, AdminClient, ClusterRight, ConfigEntry, Consumer, ErrorCode, Resource, alter_group_offsets,
+        deadline, describe_configs, drop_in_background, fetch_group_offsets, remaining, topic_acls,
     },
     metadata::topic_info,
     offsets::{commit_result, log_ranges, offset_list, offsets_for_times, parse_committed},
@@ -182,6 +181,11 @@ impl KafkaAdmin {
         })
     }
 
+    /// Returns whether this client may list ACLs and all groups. True if there is no authorizer.
+    fn may_describe_cluster(&self, timeout: Duration) -> Result<bool, EngineError> {
+        Ok(ClusterRight::Describe.is_granted(self.client(), timeout).map_err(from_code)? == Some(true))
+    }
+
     fn fetch_offsets(
         &self,
         group: &GroupName,
@@ -307,9 +311,7 @@ impl ClusterAdmin for KafkaAdmin {
         let authorizer = settings.iter().find_map(|broker| broker.settings.get("authorizer.class.name"));
         match authorizer.map(String::as_str) {
             Some("") => Ok(TopicAccess::Unchecked),
-            Some(_) if may_describe_cluster(self.client(), remaining(deadline)).map_err(from_code)? => {
-                Ok(TopicAccess::Acls(acls))
-            }
+            Some(_) if self.may_describe_cluster(remaining(deadline))? => Ok(TopicAccess::Acls(acls)),
             _ => Err(from_code(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)),
         }
     }

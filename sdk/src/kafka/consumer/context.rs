@@ -86,7 +86,9 @@ impl ConsumerContext {
         let is_closing = self.closing.load(Ordering::Relaxed);
         let starts = || if is_closing { Vec::new() } else { self.listener.assigned(&control, partitions) };
         let Some(starts) = self.call_listener(starts) else { return };
-        self.queues.set_starts(&starts);
+        for (partition, start) in &starts {
+            self.queues.set_position(*partition, *start);
+        }
         let unknown =
             partitions.iter().copied().filter(|partition| starts.iter().all(|(known, _)| known != partition));
         let unknown: Vec<i32> = unknown.collect();

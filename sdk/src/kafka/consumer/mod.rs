@@ -182,11 +182,11 @@ impl ConsumerClient for KafkaConsumer {
     }
 
     fn known_end(&self, partition: i32) -> Option<i64> {
-        ffi::known_log_end(self.native.client(), &self.topic, partition)
+        Some(ffi::watermarks(self.native.client(), &self.topic, partition)?.1)
     }
 
     fn known_start(&self, partition: i32) -> Option<i64> {
-        ffi::known_log_start(self.native.client(), &self.topic, partition)
+        Some(ffi::watermarks(self.native.client(), &self.topic, partition)?.0).filter(|low| *low >= 0)
     }
 
     fn known_topic_id(&self) -> Option<TopicId> {

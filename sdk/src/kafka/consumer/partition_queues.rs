@@ -136,14 +136,7 @@ impl PartitionQueues {
         self.partitions.lock().clear();
     }
 
-    /// Records the start offsets of new partitions.
-    pub(super) fn set_starts(&self, starts: &[(i32, Start)]) {
-        for (partition, start) in starts {
-            self.set_position(*partition, *start);
-        }
-    }
-
-    /// Records a seek.
+    /// Records a start offset or a seek.
     pub(super) fn set_position(&self, partition: i32, to: Start) {
         if let Some(partition) = self.partitions.lock().get_mut(&partition) {
             partition.next.set(if let Start::At(offset) = to { Some(offset) } else { None });

@@ -14,7 +14,7 @@ use zms_core::consumer::commit_metadata::TopicId;
 
 use super::partition_queues::PartitionQueues;
 use crate::kafka::{
-    ffi::{TopicIdRequest, known_log_end},
+    ffi::{TopicIdRequest, watermarks},
     metadata::TopicIdLookup,
 };
 
@@ -124,7 +124,7 @@ impl TopicIdMonitor {
 
     fn scan(&mut self, client: &Client<impl ClientContext>, topic: &str, queues: &PartitionQueues) {
         let state = |(partition, is_parked): (i32, bool)| {
-            let is_fetching = !is_parked && known_log_end(client, topic, partition).is_some();
+            let is_fetching = !is_parked && watermarks(client, topic, partition).is_some();
             let state = match self.partitions.get(&partition) {
                 None => is_fetching.then_some(FetchState::Continuous)?,
                 Some(FetchState::Continuous) if !is_fetching => FetchState::Interrupted,

@@ -12,7 +12,7 @@ use zms_core::migration::{Acl, AclGrant, AclOperation};
 
 use super::{
     code::ErrorCode,
-    raw::text,
+    raw::{array, text},
     request::{Options, Queue},
     sys,
 };
@@ -20,7 +20,7 @@ use super::{
 /// Lists the Read and Write ACLs that match a topic, including prefixed and wildcard ones.
 ///
 /// librdkafka ignores an error in the response, so the list is also empty if there is no authorizer or the request is
-/// denied. See [`may_describe_cluster`].
+/// denied. See [`ClusterRight::Describe`].
 pub(crate) fn topic_acls(
     client: &Client<impl ClientContext>,
     topic: &str,
@@ -63,7 +63,6 @@ fn matching_acls(
     // SAFETY: all are alive; the call copies the filter and the options, and answers with an event on `queue`.
     unsafe { sys::rd_kafka_DescribeAcls(client.native_ptr(), filter.0, options.0, queue.0) };
     let event = queue.response(timeout)?;
-    let mut count = 0;
     // SAFETY: the event is alive; the result is null when it is of another kind, and lives with it, as its ACLs do. Their
     // array is null when there are none.
     unsafe {
@@ -71,8 +70,7 @@ fn matching_acls(
         if result.is_null() {
             return Err(ErrorCode::FAIL);
         }
-        let acls = sys::rd_kafka_DescribeAcls_result_acls(result, &raw mut count);
-        let acls = if acls.is_null() { &[] } else { slice::from_raw_parts(acls, count) };
+        let acls = array(|count| sys::rd_kafka_DescribeAcls_result_acls(result, count).cast_const());
         Ok(acls.iter().map(|acl| read(*acl)).collect())
     }
 }
@@ -103,14 +101,6 @@ unsafe fn read(acl: *const sys::rd_kafka_AclBinding_t) -> Vec<Acl> {
         allows,
     };
     operations.iter().map(acl).collect()
-}
-
-/// Returns whether this client may describe the cluster, and so list ACLs. True if there is no authorizer.
-pub(crate) fn may_describe_cluster(
-    client: &Client<impl ClientContext>,
-    timeout: Duration,
-) -> Result<bool, ErrorCode> {
-    Ok(ClusterRight::Describe.is_granted(client, timeout)? == Some(true))
 }
 
 /// An operation on the cluster resource.

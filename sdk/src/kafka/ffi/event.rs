@@ -60,7 +60,7 @@ impl Event {
     }
 
     /// Handles the events that all clients get: passes log lines and token requests to the context, and returns errors.
-    pub(super) fn serve(&self, client: &Client<impl ClientContext>) -> Result<(), ClientError> {
+    pub(super) fn serve<C: ClientContext>(&self, client: &Client<C>) -> Result<(), ClientError> {
         match self.kind() {
             sys::RD_KAFKA_EVENT_LOG => self.log(client.context().as_ref()),
             sys::RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH if C::ENABLE_REFRESH_OAUTH_TOKEN => {

@@ -76,20 +76,6 @@ pub(crate) enum End {
     Stable,
 }
 
-/// The high watermark of the last fetch response.
-pub(crate) fn known_log_end(client: &Client<impl ClientContext>, topic: &str, partition: i32) -> Option<i64> {
-    Some(watermarks(client, topic, partition)?.1)
-}
-
-/// The log start offset of the last fetch response.
-pub(crate) fn known_log_start(
-    client: &Client<impl ClientContext>,
-    topic: &str,
-    partition: i32,
-) -> Option<i64> {
-    Some(watermarks(client, topic, partition)?.0).filter(|low| *low >= 0)
-}
-
 /// The offset after the last record or transaction marker that was taken from a partition's queue.
 pub(crate) fn position(client: &Client<impl ClientContext>, topic: &str, partition: i32) -> Option<i64> {
     let mut list = TopicPartitionList::with_capacity(1);
@@ -99,7 +85,12 @@ pub(crate) fn position(client: &Client<impl ClientContext>, topic: &str, partiti
     Some(entries(&list).first()?.offset).filter(|offset| *offset >= 0)
 }
 
-fn watermarks(client: &Client<impl ClientContext>, topic: &str, partition: i32) -> Option<(i64, i64)> {
+/// Returns the log start offset, or -1, and the high watermark of the last fetch response.
+pub(crate) fn watermarks(
+    client: &Client<impl ClientContext>,
+    topic: &str,
+    partition: i32,
+) -> Option<(i64, i64)> {
     let topic = CString::new(topic).ok()?;
     let (mut low, mut high) = (-1, -1);
     // SAFETY: the client is alive, and the call reads the name and writes both numbers before it returns.

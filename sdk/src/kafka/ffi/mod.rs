@@ -40,7 +40,7 @@ pub(crate) use self::mock::MockHandle;
 #[cfg(all(test, feature = "testing"))]
 pub(super) use self::record::send_foreign;
 pub(super) use self::{
-    acls::{ClusterRight, group_acls, has_acls, may_describe_cluster, topic_acls},
+    acls::{ClusterRight, group_acls, has_acls, topic_acls},
     client::{AdminClient, base_config, cluster_id, drop_in_background, fatal_error},
     configs::{ConfigEntry, Resource, describe_configs, set_topic_settings, validate_topic_settings},
     consumer::{Consumer, Fetched, Rebalance, RebalanceHandler},
@@ -50,7 +50,7 @@ pub(super) use self::{
     group_offsets::{alter_group_offsets, fetch_group_offsets},
     groups::{describe_group, describe_protocol, is_member},
     inventory::{group_names, inspect_group},
-    list::{End, ListEntry, LogEnds, entries, known_log_end, known_log_start, position, request_log_ends},
+    list::{End, ListEntry, LogEnds, entries, position, request_log_ends, watermarks},
     metadata::{
         PartitionMetadata, TopicOverview, broker_ids, partition_counts, topic_overview, topic_partitions,
     },

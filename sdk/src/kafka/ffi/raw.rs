@@ -71,11 +71,6 @@ pub(super) unsafe fn first<T>(
     if is_missing {
         return Err(ErrorCode::FAIL);
     }
-    let mut count = 0;
-    let results = results(&raw mut count);
-    if results.is_null() {
-        return Err(ErrorCode::FAIL);
-    }
     // SAFETY: by contract.
-    unsafe { slice::from_raw_parts(results, count) }.first().copied().ok_or(ErrorCode::FAIL)
+    unsafe { array(|count| results(count).cast_const()) }.first().copied().ok_or(ErrorCode::FAIL)
 }

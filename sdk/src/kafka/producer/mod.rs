@@ -118,10 +118,7 @@ impl KafkaProducer {
         let thread = thread::Builder::new()
             .name("zms-producer".to_owned())
             .spawn(move || poll_thread.run())
-            .map_err(|error| OpenError::Config {
-                cluster: spec.cluster.name.to_string(),
-                reason: format!("cannot start the poll thread: {error}"),
-            })?;
+            .map_err(|error| settings.unusable(&format!("cannot start the poll thread: {error}")))?;
         Ok(Self {
             cluster: spec.cluster.name.to_string(),
             native: ArcSwapOption::new(Some(native)),

@@ -76,8 +76,8 @@ impl Inspector for KafkaAdmin {
         let names =
             self.request(timeout, |client, left| ffi::group_names(client, left).map_err(from_code))?;
         // Brokers before Kafka 2.3 do not report rights on the cluster.
-        let is_complete = ffi::may_describe_cluster(self.client(), timeout).map_err(from_code)?
-            || is_authorized(self.group(UNUSED_NAME, timeout))?;
+        let is_complete =
+            self.may_describe_cluster(timeout)? || is_authorized(self.group(UNUSED_NAME, timeout))?;
         Ok(Listing { names, is_complete })
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use zms_core::{
-    consumer::commit_metadata::CommitMetadata,
+    consumer::{assignor::MIGRATION_CLIENT_ID, commit_metadata::CommitMetadata},
     metadata::name::{GroupName, TopicName},
     migration::{Commit, ConfigFence, GroupMembers, PartitionEnds, TopicFacts},
 };
