@@ -6,7 +6,7 @@
 //! | machine | runs in | decides |
 //! |---|---|---|
 //! | [`ProducerParticipant`] | each producer of the topic | when to pause, where to send, what to acknowledge |
-//! | [`ConsumerParticipant`] | each consumer of the topic | which clusters to join and consume, and when the group switches |
+//! | [`ConsumerParticipant`] | each consumer of the topic, inside its [`ConsumerCutover`](crate::routing::cutover::ConsumerCutover) | its placement in each phase, and when the group switches |
 //! | [`Coordinator`] | an operator's command; several may run at once | everything else |
 //!
 //! Each machine takes events and returns effects. Every [`Write`] names the record version that it is based

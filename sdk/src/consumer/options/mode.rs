@@ -166,7 +166,7 @@ impl AssignmentStrategy {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use zms_core::{
         metadata::{ChangeId, ClusterSpec, SecretsMark, name::TopicName},
         routing::route::Source,
@@ -174,7 +174,7 @@ mod tests {
 
     use super::*;
 
-    fn route() -> GroupRoute {
+    pub(crate) fn route() -> GroupRoute {
         let cluster = ClusterSpec {
             name: ClusterName::new("a").unwrap(),
             bootstrap: "h:1".to_owned(),

@@ -30,7 +30,8 @@ use crate::{
 const NOW: Duration = Duration::ZERO;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-type Seen = [Option<i32>; 4];
+/// The versions of the record, the cutover offsets, the group record and the group's entry.
+type Versions = [Option<i32>; 4];
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Member {
@@ -46,7 +47,7 @@ pub(super) struct Member {
     reading: Option<(OffsetsQuery, Vec<GroupOffsets>)>,
     session: u64,
     pub(super) registered: Option<RegistrationData>,
-    seen: Seen,
+    seen: Versions,
     half_read: Option<RecordRead>,
     pub(super) joined: [Option<ClusterPlacement>; 2],
     pub(super) pending: Option<Write>,
@@ -127,12 +128,12 @@ pub(super) enum Does {
     Registers,
     Reads,
     ReadsHalf,
-    /// Handles the next message of a partition.
+    /// Handles the next record, by cluster and partition.
     Handles(usize, usize),
-    /// Commits what was handled.
+    /// Commits the handled records.
     Commits(usize, usize),
-    /// Commits a mark, having got there.
-    Marks(usize, usize),
+    /// Commits the cutover offset after fetching up to it.
+    CommitsCutoverOffset(usize, usize),
     /// Reads the offsets for one of the machine's queries.
     Probes(usize),
     /// Passes an earlier reading to the machine.
@@ -143,7 +144,7 @@ pub(super) enum Does {
     LosesSession,
     Crashes,
     Stops,
-    /// Is given a partition that another one has.
+    /// Takes over a partition from another member in a rebalance.
     Takes(usize, usize),
 }
 
@@ -156,7 +157,7 @@ impl Scenario {
                 Status::Off | Status::Lost => may(Does::Registers),
                 Status::Registered => self.member_may_read(member, &mut may),
                 Status::Running => {
-                    if member.seen != state.group_seen(member.java) || member.half_read.is_some() {
+                    if member.seen != state.group_versions(member.java) || member.half_read.is_some() {
                         self.member_may_read(member, &mut may);
                     }
                     Self::running_member_may(state, who, &mut may);
@@ -232,7 +233,7 @@ impl Scenario {
                 }
                 let mark = joined.marks.as_ref().and_then(|marks| marks.get(partition).copied());
                 if joined.handled && mark.is_some_and(|mark| committed < mark && position >= mark) {
-                    may(Does::Marks(at, partition));
+                    may(Does::CommitsCutoverOffset(at, partition));
                 }
             }
         }
@@ -248,15 +249,15 @@ impl Scenario {
             }
             Does::Reads => {
                 let record = state.record();
-                self.adopt_group(state, who, record);
+                self.read_route(state, who, record);
             }
             Does::ReadsHalf => self.member_reads_half(state, who),
-            Does::Handles(at, partition) => self.handle(state, who, (*at, *partition)),
+            Does::Handles(at, partition) => self.handle(state, who, *at, *partition),
             Does::Commits(at, partition) => {
                 let broker = &mut state.brokers[*at];
                 broker.commits[*partition] = Some((i64::try_from(broker.at[*partition]).unwrap(), None));
             }
-            Does::Marks(at, partition) => {
+            Does::CommitsCutoverOffset(at, partition) => {
                 let joined = state.members[who].joined[*at].as_ref();
                 let mark = joined.and_then(|joined| joined.marks.as_ref()?.get(*partition).copied());
                 state.brokers[*at].commits[*partition] = mark.map(|mark| (mark, None));
@@ -299,30 +300,30 @@ impl Scenario {
             Does::Crashes => {
                 state.budgets.member_crashes -= 1;
                 state.dirty = true;
-                self.goes(state, who, false);
+                self.stop_member(state, who, false);
             }
             Does::Stops => {
                 state.budgets.stops -= 1;
-                self.goes(state, who, true);
+                self.stop_member(state, who, true);
             }
             Does::Takes(at, partition) => {
-                self.commit_at_release(state, (*at, *partition));
-                self.assign(state, who, (*at, *partition));
+                self.commit_at_release(state, *at, *partition);
+                self.assign(state, who, *at, *partition);
             }
         }
     }
 
-    fn goes(&self, state: &mut State, who: usize, cleanly: bool) {
+    fn stop_member(&self, state: &mut State, who: usize, cleanly: bool) {
         for at in [A, B] {
             if state.members[who].joined[at].is_some() {
-                self.release(state, who, (at, cleanly));
+                self.release(state, who, at, cleanly);
             }
         }
         *state.members[who] = Member::new(state.members[who].java);
     }
 
-    fn adopt_group(&self, state: &mut State, who: usize, record: Option<Arc<Versioned<Record>>>) {
-        let (on, seen) = (state.group_on(), state.group_seen(state.members[who].java));
+    fn read_route(&self, state: &mut State, who: usize, record: Option<Arc<Versioned<Record>>>) {
+        let (on, seen) = (state.group_on(), state.group_versions(state.members[who].java));
         let (marks, part) = (state.marks(), state.part());
         let part = part.filter(|part| self.copy != CopyScenario::OldConsumers || !part.value.is_pending());
         let node = state.group_node().expect("a group");
@@ -331,7 +332,7 @@ impl Scenario {
         member.seen = seen;
         member.status = Status::Running;
         if member.java {
-            return self.follow(state, who, on);
+            return self.follow_group_entry(state, who, on);
         }
         member.seen[0] = record.as_ref().map(|record| record.version);
         let at = index(&group_target(record.as_ref().map(|record| &record.value), &node.value, &[]).cluster);
@@ -369,11 +370,11 @@ impl Scenario {
         self.run_machine(state, who);
     }
 
-    /// A Java client is where the group's node says.
-    fn follow(&self, state: &mut State, who: usize, on: usize) {
+    /// A Java consumer restarts on the cluster in the group's entry.
+    fn follow_group_entry(&self, state: &mut State, who: usize, on: usize) {
         let other = 1 - on;
         if state.members[who].joined[other].is_some() {
-            self.release(state, who, (other, true));
+            self.release(state, who, other, true);
             // Every restart registers the consumer again.
             state.members[who].register();
         }
@@ -385,7 +386,7 @@ impl Scenario {
     fn member_reads_half(&self, state: &mut State, who: usize) {
         match state.members[who].half_read.take() {
             None => state.members[who].half_read = Some(RecordRead(state.record())),
-            Some(RecordRead(record)) => self.adopt_group(state, who, record),
+            Some(RecordRead(record)) => self.read_route(state, who, record),
         }
     }
 
@@ -418,17 +419,17 @@ impl Scenario {
                         member.machine().handle_connection(false);
                     }
                     if rejoin {
-                        self.release(state, who, (at, true));
+                        self.release(state, who, at, true);
                     }
                     self.join(state, who, target.placement);
                 }
                 CutoverEffect::RestartPrimary(target) => {
-                    self.release(state, who, (primary, true));
+                    self.release(state, who, primary, true);
                     self.open_primary(state, who, target);
                 }
                 CutoverEffect::SwitchPrimary { target, .. } => {
                     member.has_switched = self.latest;
-                    self.release(state, who, (primary, true));
+                    self.release(state, who, primary, true);
                     self.open_primary(state, who, target);
                 }
                 CutoverEffect::Promote(target) => {
@@ -436,7 +437,7 @@ impl Scenario {
                     self.open_primary(state, who, target);
                 }
                 CutoverEffect::OpenSecondary(target) => self.join(state, who, target.placement),
-                CutoverEffect::CloseSecondary => self.release(state, who, (1 - primary, true)),
+                CutoverEffect::CloseSecondary => self.release(state, who, 1 - primary, true),
                 CutoverEffect::Acknowledge { session, data } => {
                     if member.has_session() && session == member.session {
                         member.registered = Some(data);
@@ -464,15 +465,14 @@ impl Scenario {
         }
         for partition in 0..state.brokers[at].logs.len() {
             if state.brokers[at].owners[partition] == Some(who) {
-                self.apply_rule(state, who, (at, partition));
+                Self::apply_rule(state, who, at, partition);
             }
         }
-        self.take_free(state, who, at);
+        self.assign_unowned(state, who, at);
     }
 
-    /// On what is assigned already the rule can only lead on.
-    fn apply_rule(&self, state: &mut State, who: usize, (at, partition): (usize, usize)) {
-        let _ = self;
+    /// Applies a new start rule to an assigned partition. The offset never moves back.
+    fn apply_rule(state: &mut State, who: usize, at: usize, partition: usize) {
         let Some(ClusterPlacement { start: Some(rule), .. }) = &state.members[who].joined[at] else { return };
         if rule.is_pending() {
             return;
@@ -488,16 +488,16 @@ impl Scenario {
         state.pass_gaps((at, partition));
     }
 
-    fn take_free(&self, state: &mut State, who: usize, at: usize) {
+    fn assign_unowned(&self, state: &mut State, who: usize, at: usize) {
         for partition in 0..state.brokers[at].logs.len() {
             if state.brokers[at].owners[partition].is_none() {
-                self.assign(state, who, (at, partition));
+                self.assign(state, who, at, partition);
             }
         }
     }
 
-    /// A partition is given to a member, which finds its position.
-    fn assign(&self, state: &mut State, who: usize, (at, partition): (usize, usize)) {
+    /// Assigns a partition to a member, which looks up its start offset.
+    fn assign(&self, state: &mut State, who: usize, at: usize, partition: usize) {
         let member = &state.members[who];
         let rule = member.joined[at].as_ref().and_then(|joined| joined.start.clone());
         let (java, has_switched) = (member.java, member.has_switched);
@@ -522,67 +522,66 @@ impl Scenario {
         if !java && committed.is_none_or(|(offset, _)| offset != position) {
             broker.commits[partition] = Some((position, rule.map(|rule| rule.tag)));
         }
-        self.judge_position(state, (at, partition, position));
+        Self::check_start_offset(state, at, partition, position);
         state.pass_gaps((at, partition));
     }
 
-    /// Nothing unhandled may lie below a position that was made up.
-    fn judge_position(&self, state: &mut State, (at, partition, position): (usize, usize, i64)) {
-        let _ = self;
+    /// A start offset must not skip an unhandled record.
+    fn check_start_offset(state: &mut State, at: usize, partition: usize, position: i64) {
         let is_lost = |message: u8| state.acked >> message & 1 == 1 && state.handled >> message & 1 == 0;
         let is_skipped = state.brokers[at].messages(partition, 0, position).any(is_lost);
         if is_skipped {
-            state.blame("a position was set above an acknowledged message that is not handled");
+            state.blame("a start offset skips an acknowledged record");
         }
     }
 
-    fn commit_at_release(&self, state: &mut State, (at, partition): (usize, usize)) {
+    fn commit_at_release(&self, state: &mut State, at: usize, partition: usize) {
         let broker = &mut state.brokers[at];
         let position = i64::try_from(broker.at[partition]).unwrap();
         let committed = broker.committed()[partition];
-        // Gaps that were passed are not committed by themselves.
+        // Skipping a gap does not cause a commit.
         if self.commits_later && committed.is_some_and(|committed| committed < position) {
             broker.commits[partition] = Some((position, None));
         }
     }
 
-    fn release(&self, state: &mut State, who: usize, (at, cleanly): (usize, bool)) {
+    fn release(&self, state: &mut State, who: usize, at: usize, cleanly: bool) {
         state.members[who].joined[at] = None;
         for partition in 0..state.brokers[at].logs.len() {
             if state.brokers[at].owners[partition] != Some(who) {
                 continue;
             }
             if cleanly {
-                self.commit_at_release(state, (at, partition));
+                self.commit_at_release(state, at, partition);
             }
             state.brokers[at].owners[partition] = None;
             state.brokers[at].at[partition] = 0;
-            let heir = (0..state.members.len()).find(|other| state.members[*other].joined[at].is_some());
-            if let Some(heir) = heir {
-                self.assign(state, heir, (at, partition));
+            let successor = (0..state.members.len()).find(|other| state.members[*other].joined[at].is_some());
+            if let Some(successor) = successor {
+                self.assign(state, successor, at, partition);
             }
         }
     }
 
-    fn handle(&self, state: &mut State, who: usize, (at, partition): (usize, usize)) {
+    fn handle(&self, state: &mut State, who: usize, at: usize, partition: usize) {
         let broker = &mut state.brokers[at];
         let entry = broker.logs[partition][broker.at[partition]];
         broker.at[partition] += 1;
         if !self.commits_later {
             broker.commits[partition] = Some((i64::try_from(broker.at[partition]).unwrap(), None));
         }
-        self.judge_handled(state, who, (at, entry));
+        self.check_handled(state, who, at, entry);
         state.pass_gaps((at, partition));
     }
 
-    fn judge_handled(&self, state: &mut State, who: usize, (at, entry): (usize, u8)) {
+    fn check_handled(&self, state: &mut State, who: usize, at: usize, entry: u8) {
         if entry == OLD {
             if at == B {
                 state.blame("an old message of the target was handled again");
             }
             return;
         }
-        self.judge_active(state, who, at);
+        Self::check_target_is_paused(state, who, at);
         let bit = 1 << entry;
         if state.handled & bit != 0 {
             if self.checks_twice && state.unknown & bit == 0 && !state.dirty {
@@ -600,15 +599,14 @@ impl Scenario {
         state.before[usize::from(entry)] = 0;
     }
 
-    /// Nobody who holds a session handles the target before the group is there.
-    fn judge_active(&self, state: &mut State, who: usize, at: usize) {
-        let _ = self;
+    /// No member with a session consumes the target before its group has switched.
+    fn check_target_is_paused(state: &mut State, who: usize, at: usize) {
         let member = &state.members[who];
         let Some(record) = state.running() else { return };
         let is_target = record.value.to.as_ref().is_some_and(|to| index(to) == at);
         let fenced = matches!(record.value.phase, Phase::Fence | Phase::Cut | Phase::Drain);
         if is_target && fenced && member.has_session() && !member.java && state.group_on() != at {
-            state.blame("a member handled the target before its group had moved");
+            state.blame("a member consumed the target before its group had switched");
         }
     }
 }
@@ -637,14 +635,14 @@ impl State {
         query.clusters.iter().map(|spec| read(&self.brokers[index(&spec.name)])).collect()
     }
 
-    fn group_seen(&self, java: bool) -> Seen {
+    fn group_versions(&self, java: bool) -> Versions {
         if java {
             return [None, None, None, self.version(GROUP)];
         }
         [self.version(RECORD), self.version(MARKS), self.version(PART), self.version(GROUP)]
     }
 
-    /// What no consumer gets to see is passed without a word.
+    /// Advances the owner's offset over entries that consumers never receive.
     pub(super) fn pass_gaps(&mut self, (at, partition): (usize, usize)) {
         let broker = &mut self.brokers[at];
         while broker.at[partition] < broker.high[partition]
@@ -667,7 +665,7 @@ fn cluster_spec(at: usize) -> Arc<ClusterSpec> {
     SPECS.with(|specs| Arc::clone(&specs[at]))
 }
 
-/// Without the rule that a coordinator commits as a member, nothing but an empty group is asked for.
+/// Returns whether a coordinator commits without joining the group, which brokers accept for any empty group.
 pub(super) fn commits_plainly() -> bool {
     without(Safeguard::MemberCommit)
 }

@@ -198,3 +198,26 @@ fn can_roll_back(previous: &GroupRoute, next: &GroupRoute) -> bool {
     same_cluster(&previous.cluster, &next.cluster)
         && previous.consumer.get(ASSIGNOR_PROPERTY) == next.consumer.get(ASSIGNOR_PROPERTY)
 }
+
+#[cfg(test)]
+mod tests {
+    use zms_core::metadata::{ClusterSpec, name::ClusterName};
+
+    use super::*;
+    use crate::consumer::options::mode::tests::route;
+
+    #[test]
+    fn another_address_name_id_or_override_needs_a_new_client() {
+        let with_cluster = |change: fn(&mut ClusterSpec)| {
+            let mut changed = route();
+            change(Arc::make_mut(&mut changed.cluster));
+            same_settings(&route(), &changed)
+        };
+        assert!(with_cluster(|cluster| cluster.changed.0 += 1));
+        assert!(!with_cluster(|cluster| cluster.bootstrap = "h:2".to_owned()));
+        assert!(!with_cluster(|cluster| cluster.name = ClusterName::new("renamed").unwrap()));
+        assert!(!with_cluster(|cluster| cluster.kafka_id = Some("id-1".to_owned())));
+        let consumer = [("sessionTimeout".to_owned(), "10s".to_owned())].into();
+        assert!(!same_settings(&route(), &GroupRoute { consumer, ..route() }));
+    }
+}
