@@ -506,7 +506,10 @@ impl Scenario {
         if rule.as_ref().is_some_and(StartRule::is_pending) {
             return;
         }
-        let committed = broker.commits[partition].clone();
+        // The commit of an aborted migration counts as none, so the member replaces it even at the same offset.
+        let is_void = |tag: &StartTag| rule.as_ref().is_some_and(|rule| rule.voids(tag));
+        let committed =
+            broker.commits[partition].clone().filter(|(_, tag)| !tag.as_ref().is_some_and(is_void));
         let position = match (&rule, &committed) {
             (Some(rule), _) => {
                 rule.position(partition, committed.as_ref().map(|(offset, tag)| (*offset, tag.as_ref())))

@@ -431,7 +431,13 @@ impl ConsumerCutover {
 
     fn update_secondary(&mut self) {
         let Some(secondary) = &self.secondary else { return };
-        let Some(target) = self.target_on(secondary.cluster()) else { return };
+        let cluster = secondary.cluster();
+        if self.placement().on(cluster).is_none() && *cluster != self.route.cluster.name {
+            // An update would lift its pause and its start rule. On the target of an aborted migration, it would then
+            // deliver or commit offsets that the group must skip.
+            return self.close_secondary();
+        }
+        let Some(target) = self.target_on(cluster) else { return };
         let rejoin = secondary.must_rejoin_for(&target);
         self.secondary = Some(target.clone());
         self.effects.push_back(CutoverEffect::UpdateSecondary { target, rejoin });
