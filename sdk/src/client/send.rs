@@ -51,13 +51,9 @@ impl Zms {
         message: Message,
         callback: impl FnOnce(Result<Receipt, SendError>) + Send + 'static,
     ) {
-        match self
-            .inner
-            .resolver
-            .resolve_for(topic, slice::from_ref(&message), Demand::Detached)
-            .await
-            .map(Producer::new)
-        {
+        let resolved =
+            self.inner.resolver.resolve_for(topic, slice::from_ref(&message), Demand::Detached).await;
+        match resolved.map(Producer::new) {
             Ok(producer) => producer.send_with(message, callback).await,
             Err(error) => callback(Err(SendError::unresolved(topic, error, message))),
         }

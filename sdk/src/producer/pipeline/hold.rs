@@ -5,7 +5,10 @@ use std::{fmt, iter, time::Duration};
 use tokio::time::Instant;
 use zms_core::{metadata::name::ClusterName, producer::hold::HoldQueue};
 
-use super::{first_route::FailedAttempt, record::PendingRecord, retry::RetryQueue};
+use super::{
+    record::{FailedAttempt, PendingRecord},
+    retry::RetryQueue,
+};
 
 /// Held records are sent in chunks of this size, and other tasks may run between two chunks.
 const RELEASE_CHUNK: usize = 256;

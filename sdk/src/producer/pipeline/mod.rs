@@ -5,7 +5,6 @@
 
 mod acked;
 mod delivery;
-mod first_route;
 mod hold;
 mod record;
 mod reply;
@@ -16,9 +15,8 @@ mod topic;
 
 pub(super) use self::{
     delivery::in_delivery_report,
-    first_route::{FailedAttempt, RouteWait},
     hold::HoldReason,
-    record::{PendingRecord, SendContext},
+    record::{FailedAttempt, PendingRecord, RouteWait, SendContext},
     reply::{Reply, SendResult},
     retry::{DenialRetry, RejectionListener},
     route::{ActiveRoute, ClientBinding},

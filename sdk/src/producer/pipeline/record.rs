@@ -1,15 +1,16 @@
 //! A record between its admission to the send buffer and its hand-over to a client.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use zms_core::metadata::name::ClusterName;
 
-use super::{first_route::RouteWait, reply::Reply};
+use super::reply::Reply;
 use crate::{
     engine::{EngineError, FailureKind},
     message::Message,
-    producer::buffer::BufferPermit,
+    producer::{buffer::BufferPermit, status::Counters},
+    routing::ResolveError,
     trace,
 };
 
@@ -64,5 +65,40 @@ pub(super) struct PreviousAttempt {
 impl PreviousAttempt {
     pub(super) fn is_denial(&self) -> bool {
         self.error.kind == FailureKind::Denied
+    }
+}
+
+/// Marks a record that waits for the first route, and counts it in the wait statistics until dropped.
+///
+/// The resolver's attempts bound this wait. The delivery timeout starts when the route arrives.
+pub(crate) struct RouteWait {
+    last_attempt: u64,
+    counters: Arc<Counters>,
+    since: Instant,
+}
+
+impl RouteWait {
+    pub(crate) fn new(last_attempt: u64, counters: &Arc<Counters>) -> Self {
+        Self { last_attempt, counters: Arc::clone(counters), since: counters.waits.route.begin() }
+    }
+}
+
+impl Drop for RouteWait {
+    fn drop(&mut self) {
+        self.counters.waits.route.end(self.since);
+    }
+}
+
+/// A failed attempt of the resolver.
+#[derive(Clone)]
+pub(crate) struct FailedAttempt {
+    pub(crate) attempt: u64,
+    pub(crate) error: ResolveError,
+}
+
+impl FailedAttempt {
+    /// Returns whether this was the last attempt that `record` waits for.
+    pub(super) fn fails(&self, record: &PendingRecord) -> bool {
+        record.route_wait.as_ref().is_some_and(|wait| wait.last_attempt <= self.attempt)
     }
 }

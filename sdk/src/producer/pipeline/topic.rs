@@ -26,9 +26,8 @@ use zms_core::{
 use super::{
     acked::AckedByCluster,
     delivery::{InFlightRecord, PooledCompletion, explain_rejection},
-    first_route::FailedAttempt,
     hold::{CloseState, HoldReason, HoldState},
-    record::{PendingRecord, SendContext},
+    record::{FailedAttempt, PendingRecord, SendContext},
     reply::Reply,
     retry::{DenialRetry, RejectionListener},
     route::{ActiveRoute, ClientBinding},

@@ -78,10 +78,10 @@ impl TopicMeter {
     }
 
     pub(crate) fn recorder(&self) -> TopicRecorder<'_> {
-        let histograms = self.histograms.get_or_init(Box::default);
+        let live = self.histograms.get_or_init(Box::default);
         TopicRecorder {
-            histograms,
-            times: histograms.times.run(),
+            histograms: live,
+            times: live.times.run(),
             delivered: 0,
             latencies: [0; 8],
             sizes: [0; 8],
@@ -94,17 +94,10 @@ impl TopicMeter {
             return None;
         }
         let failed = self.failed.load(Relaxed);
-        let histograms = self.histograms.get_or_init(Box::default);
-        let totals = Totals {
-            succeeded: histograms.delivered.load(Relaxed),
-            failed,
-            times: histograms.times.counted(),
-        };
-        let sends = ProducerTotals {
-            totals,
-            latencies: histograms.latencies.counted(),
-            sizes: histograms.sizes.counted(),
-        };
+        let live = self.histograms.get_or_init(Box::default);
+        let totals = Totals { succeeded: live.delivered.load(Relaxed), failed, times: live.times.counted() };
+        let sends =
+            ProducerTotals { totals, latencies: live.latencies.counted(), sizes: live.sizes.counted() };
         Some(TopicMetrics {
             topic: route.topic.clone(),
             logger: route.statistics.clone(),

@@ -87,7 +87,7 @@ impl WaitTimes {
 }
 
 /// The live values behind [`SendWaits`].
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct WaitMeters {
     pub(crate) route: WaitMeter,
     topic_share: WaitMeter,
@@ -96,7 +96,7 @@ pub(crate) struct WaitMeters {
     pub(crate) held: Histogram,
     pub(crate) metadata: Histogram,
     pub(crate) broker: Histogram,
-    since: Instant,
+    origin: Origin,
 }
 
 /// Counts and times one kind of wait.
@@ -140,18 +140,13 @@ pub(crate) struct DeliveryRecorder<'a> {
     earliest: Instant,
 }
 
-impl Default for WaitMeters {
+/// The origin of the times in [`LastActivity`].
+#[derive(Debug)]
+struct Origin(Instant);
+
+impl Default for Origin {
     fn default() -> Self {
-        Self {
-            route: WaitMeter::default(),
-            topic_share: WaitMeter::default(),
-            cluster_share: WaitMeter::default(),
-            buffer: WaitMeter::default(),
-            held: Histogram::new(),
-            metadata: Histogram::new(),
-            broker: Histogram::new(),
-            since: Instant::now(),
-        }
+        Self(Instant::now())
     }
 }
 
@@ -193,7 +188,7 @@ impl WaitMeters {
     }
 
     fn since_start(&self, at: Instant) -> u64 {
-        micros(at.saturating_duration_since(self.since))
+        micros(at.saturating_duration_since(self.origin.0))
     }
 }
 

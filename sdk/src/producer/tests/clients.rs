@@ -5,7 +5,7 @@ use crate::producer::clients::MANY_TOPICS;
 async fn many_topics_on_an_unresponsive_cluster_block_few_threads() {
     let fixture = Fixture::new();
     let dead = fixture.engine.cluster("dead");
-    *dead.slow_to_warm.lock().unwrap() = Duration::from_millis(500);
+    *dead.slow_to_warm.lock() = Duration::from_millis(500);
     let mut warming = Vec::new();
     for number in 0..300 {
         let producer = fixture.producer(&format!("topic-{number}"), "dead").await;
@@ -85,8 +85,7 @@ async fn an_unused_client_is_closed_after_the_idle_timeout() {
 
 #[tokio::test(start_paused = true)]
 async fn another_bootstrap_of_the_same_cluster_gets_another_client() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let mut moved = route("orders", "a");
     moved.cluster = Arc::new(ClusterSpec {
         bootstrap: "elsewhere:9092".to_owned(),

@@ -75,8 +75,7 @@ async fn closing_flushes_what_is_queued() {
 
 #[tokio::test(start_paused = true)]
 async fn held_sends_go_out_if_their_route_opens_while_closing() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     fixture.adopt(held("orders", "a")).await;
     let waits = start(&fixture, &producer, "1").await;
     let producers = fixture.producers.clone();
@@ -91,14 +90,13 @@ async fn held_sends_go_out_if_their_route_opens_while_closing() {
 
 #[tokio::test(start_paused = true)]
 async fn a_held_send_completes_when_its_client_fails_during_close() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     fixture.adopt(held("orders", "a")).await;
     let waits = start(&fixture, &producer, "1").await;
     let producers = fixture.producers.clone();
     let closing = tokio::spawn(async move { producers.close(Duration::from_secs(8)).await });
     tokio::time::sleep(Duration::from_secs(1)).await;
-    fixture.engine.cluster("a").refusals.lock().unwrap().push_back(failure(FailureKind::Purged, "closing"));
+    fixture.engine.cluster("a").refusals.lock().push_back(failure(FailureKind::Purged, "closing"));
     fixture.adopt(route("orders", "a")).await;
     closing.await.unwrap();
     let error = within(Duration::from_secs(1), waits).await.unwrap().unwrap_err();
@@ -109,8 +107,7 @@ async fn a_held_send_completes_when_its_client_fails_during_close() {
 
 #[tokio::test(start_paused = true)]
 async fn sends_that_are_still_held_at_close_fail_as_not_sent() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     fixture.adopt(held("orders", "a")).await;
     let waits = start(&fixture, &producer, "1").await;
     producer.send_oneway(message("2"));
@@ -136,8 +133,7 @@ async fn a_topic_that_is_routed_after_close_accepts_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn a_flush_of_a_held_topic_waits_for_what_is_in_flight() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let sent = start(&fixture, &producer, "1").await;
     fixture.adopt(held("orders", "a")).await;
     assert_eq!(producer.in_flight(), 1);
@@ -153,8 +149,7 @@ async fn a_flush_of_a_held_topic_waits_for_what_is_in_flight() {
 
 #[tokio::test(start_paused = true)]
 async fn a_flush_waits_for_the_reports() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let sent = start(&fixture, &producer, "1").await;
     let waiting = producer.clone();
     let idle = tokio::spawn(async move { waiting.flush().await });

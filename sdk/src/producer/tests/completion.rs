@@ -1,8 +1,9 @@
 //! Combines every send method with every outcome. Each send gets one result and releases its memory once.
 
-use std::sync::{Mutex, atomic::Ordering};
+use std::sync::atomic::Ordering;
 
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::*;
@@ -49,7 +50,7 @@ impl SendMethod {
 
     /// Sends a message, and returns when it has its result or has been abandoned.
     async fn send(self, producer: Producer, message: Message, results: Results) {
-        let learnt = |result| results.lock().unwrap().push((self, result));
+        let learnt = |result| results.lock().push((self, result));
         match self {
             Self::Awaited => learnt(producer.send(message).await),
             Self::Dropped => drop(producer.send(message).now_or_never()),
@@ -66,7 +67,7 @@ impl SendMethod {
             Self::Callback | Self::PanickingCallback => {
                 let results = results.clone();
                 let callback = move |result| {
-                    results.lock().unwrap().push((self, result));
+                    results.lock().push((self, result));
                     assert_ne!(self, Self::PanickingCallback, "a callback that panics");
                 };
                 producer.send_with(message, callback).await;
@@ -109,7 +110,7 @@ fn unknown(result: &SendResult, expected: FailureKind) -> bool {
 /// Makes the client reject every message.
 fn refuse(fixture: &Fixture, kind: FailureKind) {
     let refusals = METHODS.map(|_| failure(kind, "refused"));
-    fixture.engine.cluster("a").refusals.lock().unwrap().extend(refusals);
+    fixture.engine.cluster("a").refusals.lock().extend(refusals);
 }
 
 /// Completes every message with the given outcome.
@@ -210,7 +211,7 @@ const SCENARIOS: &[Scenario] = &[
         size: 10,
         before: |fixture| Box::pin(fixture.adopt(held("orders", "a"))),
         after: |fixture| {
-            *fixture.engine.refuse_open.lock().unwrap() = Some("no such cluster".to_owned());
+            *fixture.engine.refuse_open.lock() = Some("no such cluster".to_owned());
             Box::pin(fixture.adopt(route("orders", "b")))
         },
         expected: |result| matches!(result, Err(SendError::Unusable { .. })),
@@ -219,7 +220,7 @@ const SCENARIOS: &[Scenario] = &[
         name: "sent when the route was gone",
         size: 10,
         before: |fixture| {
-            *fixture.engine.refuse_open.lock().unwrap() = Some("no such cluster".to_owned());
+            *fixture.engine.refuse_open.lock() = Some("no such cluster".to_owned());
             Box::pin(fixture.adopt(route("orders", "b")))
         },
         after: NOTHING,
@@ -238,7 +239,7 @@ const SCENARIOS: &[Scenario] = &[
         before: |fixture| {
             Box::pin(async {
                 let refusals = &fixture.engine.cluster("a").refusals;
-                refusals.lock().unwrap().push_back(failure(FailureKind::Fatal, "fenced"));
+                refusals.lock().push_back(failure(FailureKind::Fatal, "fenced"));
             })
         },
         after: |fixture| {
@@ -273,7 +274,7 @@ async fn every_method_completes_once_and_releases_its_memory_for_every_outcome()
         }
         until(|| completed(&fixture) >= METHODS.len()).await;
 
-        let results = std::mem::take(&mut *results.lock().unwrap());
+        let results = std::mem::take(&mut *results.lock());
         for method in METHODS {
             let count = results.iter().filter(|(of, _)| *of == method).count();
             assert_eq!(count, usize::from(method.reports_result()), "{name}, {method:?}: {results:?}");

@@ -4,12 +4,13 @@ use std::{
     collections::{BTreeMap, VecDeque},
     fmt,
     sync::{
-        Arc, Condvar, Mutex, MutexGuard, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::{Condvar, Mutex};
 use zms_core::metadata::{ClusterSpec, name::TopicName};
 
 use crate::{
@@ -48,18 +49,19 @@ pub(super) struct TimedBarrier {
 impl TimedBarrier {
     /// Returns whether `count` threads arrived in time.
     fn meet(&self, count: usize) -> bool {
-        let mut arrived = lock(&self.arrived);
+        let mut arrived = self.arrived.lock();
         *arrived += 1;
         self.changed.notify_all();
-        let patience = Duration::from_secs(20);
-        let (_arrived, timeout) =
-            self.changed.wait_timeout_while(arrived, patience, |arrived| *arrived < count).unwrap();
-        !timeout.timed_out()
+        !self
+            .changed
+            .wait_while_for(&mut arrived, |arrived| *arrived < count, Duration::from_secs(20))
+            .timed_out()
     }
 }
 
 type Hook = Box<dyn FnOnce() + Send>;
 
+#[derive(Default)]
 pub(super) struct FakeCluster {
     name: String,
     log: Arc<Mutex<Vec<Delivered>>>,
@@ -89,7 +91,7 @@ pub(super) struct FakeCluster {
     pub(super) closed: AtomicUsize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct FakeClient {
     bootstrap: String,
     cluster: Arc<FakeCluster>,
@@ -108,33 +110,20 @@ pub(super) fn failure(kind: FailureKind, reason: &str) -> EngineError {
 
 impl FakeEngine {
     pub(super) fn cluster(&self, name: &str) -> Arc<FakeCluster> {
-        let mut clusters = lock(&self.clusters);
+        let mut clusters = self.clusters.lock();
         let make = || {
             Arc::new(FakeCluster {
                 name: name.to_owned(),
                 log: self.log.clone(),
-                dead: AtomicBool::new(false),
-                refusing: AtomicBool::new(false),
                 largest: AtomicUsize::new(usize::MAX),
-                refusals: Mutex::default(),
-                recreated: AtomicBool::new(false),
-                unreachable_address: Mutex::default(),
-                clients: Mutex::default(),
-                warmed: Mutex::default(),
-                warming: AtomicUsize::new(0),
-                warming_most: AtomicUsize::new(0),
-                slow_to_warm: Mutex::default(),
-                on_produce: Mutex::default(),
-                close_with: Mutex::default(),
-                met: AtomicBool::new(false),
-                closed: AtomicUsize::new(0),
+                ..FakeCluster::default()
             })
         };
         clusters.entry(name.to_owned()).or_insert_with(make).clone()
     }
 
     pub(super) fn log(&self) -> Vec<Delivered> {
-        lock(&self.log).clone()
+        self.log.lock().clone()
     }
 
     pub(super) fn opened(&self) -> usize {
@@ -143,7 +132,7 @@ impl FakeEngine {
 
     /// Delivers the queued records of all live clusters.
     pub(super) fn pump(&self) {
-        let clusters: Vec<_> = lock(&self.clusters).values().cloned().collect();
+        let clusters: Vec<_> = self.clusters.lock().values().cloned().collect();
         for cluster in clusters {
             cluster.pump();
         }
@@ -181,17 +170,17 @@ impl FakeCluster {
     }
 
     pub(super) fn queued(&self) -> usize {
-        self.clients().iter().map(|client| lock(&client.queue).len()).sum()
+        self.clients().iter().map(|client| client.queue.lock().len()).sum()
     }
 
     pub(super) fn fail_clients(&self) {
         for client in self.clients() {
-            *lock(&client.fatal) = Some(failure(FailureKind::Fatal, "fenced"));
+            *client.fatal.lock() = Some(failure(FailureKind::Fatal, "fenced"));
         }
     }
 
     pub(super) fn close_with(&self, meeting: &Arc<TimedBarrier>, count: usize) {
-        *lock(&self.close_with) = Some((meeting.clone(), count));
+        *self.close_with.lock() = Some((meeting.clone(), count));
     }
 
     pub(super) fn met(&self) -> bool {
@@ -199,7 +188,7 @@ impl FakeCluster {
     }
 
     pub(super) fn warmed(&self) -> Vec<String> {
-        lock(&self.warmed).clone()
+        self.warmed.lock().clone()
     }
 
     pub(super) fn closed(&self) -> usize {
@@ -211,7 +200,7 @@ impl FakeCluster {
     }
 
     fn clients(&self) -> Vec<Arc<FakeClient>> {
-        lock(&self.clients).iter().filter_map(Weak::upgrade).collect()
+        self.clients.lock().iter().filter_map(Weak::upgrade).collect()
     }
 }
 
@@ -224,10 +213,10 @@ impl fmt::Debug for FakeCluster {
 impl FakeClient {
     fn deliver_all(&self) {
         // Serialized, so that records are logged in the order in which they leave the queue.
-        let _turn = lock(&self.delivering);
-        while let Some(message) = lock(&self.ghosts).pop_front() {
+        let _turn = self.delivering.lock();
+        while let Some(message) = self.ghosts.lock().pop_front() {
             self.outstanding.fetch_sub(1, Ordering::SeqCst);
-            lock(&self.cluster.log).push(Delivered { cluster: self.cluster.name.clone(), message });
+            self.cluster.log.lock().push(Delivered { cluster: self.cluster.name.clone(), message });
         }
         while let Some((_, message, ticket)) = self.next() {
             let cluster = self.cluster.name.clone();
@@ -237,7 +226,7 @@ impl FakeClient {
                 continue;
             }
             let offset = {
-                let mut log = lock(&self.cluster.log);
+                let mut log = self.cluster.log.lock();
                 log.push(Delivered { cluster, message });
                 i64::try_from(log.len()).ok()
             };
@@ -246,7 +235,7 @@ impl FakeClient {
     }
 
     fn next(&self) -> Option<(TopicName, Message, Ticket)> {
-        lock(&self.queue).pop_front()
+        self.queue.lock().pop_front()
     }
 
     fn report(&self, ticket: Ticket, outcome: Outcome) {
@@ -258,7 +247,7 @@ impl FakeClient {
 impl Engine for FakeEngine {
     fn open_producer(&self, spec: &ProducerSpec) -> Result<Arc<dyn ProducerClient>, OpenError> {
         let cluster = spec.cluster.name.to_string();
-        if let Some(reason) = lock(&self.refuse_open).clone() {
+        if let Some(reason) = self.refuse_open.lock().clone() {
             return Err(OpenError::Config { cluster, reason });
         }
         self.opened.fetch_add(1, Ordering::SeqCst);
@@ -266,14 +255,9 @@ impl Engine for FakeEngine {
         let client = Arc::new(FakeClient {
             bootstrap: spec.cluster.bootstrap.clone(),
             cluster: cluster.clone(),
-            queue: Mutex::default(),
-            ghosts: Mutex::default(),
-            delivering: Mutex::default(),
-            outstanding: AtomicUsize::new(0),
-            closed: AtomicBool::new(false),
-            fatal: Mutex::default(),
+            ..FakeClient::default()
         });
-        lock(&cluster.clients).push(Arc::downgrade(&client));
+        cluster.clients.lock().push(Arc::downgrade(&client));
         Ok(client)
     }
 
@@ -297,10 +281,10 @@ impl ProducerClient for FakeClient {
         if let Some(error) = self.fatal() {
             return Err(Refused { error, message, ticket });
         }
-        if let Some(error) = lock(&self.cluster.refusals).pop_front() {
+        if let Some(error) = self.cluster.refusals.lock().pop_front() {
             return Err(Refused { error, message, ticket });
         }
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         if self.closed.load(Ordering::SeqCst) {
             drop(queue);
             return Err(Refused { error: failure(FailureKind::Purged, "closed"), message, ticket });
@@ -308,7 +292,7 @@ impl ProducerClient for FakeClient {
         self.outstanding.fetch_add(1, Ordering::SeqCst);
         queue.push_back((topic.clone(), message, ticket));
         drop(queue);
-        let hook = lock(&self.cluster.on_produce).take();
+        let hook = self.cluster.on_produce.lock().take();
         if let Some(hook) = hook {
             hook();
         }
@@ -316,25 +300,25 @@ impl ProducerClient for FakeClient {
     }
 
     fn recall(&self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         let all = std::mem::take(&mut *queue);
         let is_wanted = |ticket: &Ticket| ticket.completion().is_some_and(wanted);
         let (recalled, rest): (VecDeque<_>, VecDeque<_>) =
             all.into_iter().partition(|(_, _, ticket)| is_wanted(ticket));
         *queue = rest;
-        lock(&self.ghosts).extend(recalled.iter().map(|(_, message, _)| message.clone()));
+        self.ghosts.lock().extend(recalled.iter().map(|(_, message, _)| message.clone()));
         recalled.into_iter().map(|(_, message, ticket)| (message, ticket)).collect()
     }
 
     fn warm(&self, topic: &TopicName, limit: Duration) -> Result<TopicInfo, EngineError> {
-        lock(&self.cluster.warmed).push(topic.to_string());
+        self.cluster.warmed.lock().push(topic.to_string());
         let together = self.cluster.warming.fetch_add(1, Ordering::SeqCst) + 1;
         self.cluster.warming_most.fetch_max(together, Ordering::SeqCst);
-        let patience = *lock(&self.cluster.slow_to_warm);
+        let patience = *self.cluster.slow_to_warm.lock();
         std::thread::sleep(patience);
         self.cluster.warming.fetch_sub(1, Ordering::SeqCst);
         if self.cluster.dead.load(Ordering::SeqCst)
-            || *lock(&self.cluster.unreachable_address) == Some(&self.bootstrap)
+            || *self.cluster.unreachable_address.lock() == Some(&self.bootstrap)
         {
             return Err(failure(FailureKind::Unreachable, &format!("no answer in {limit:?}")));
         }
@@ -350,16 +334,16 @@ impl ProducerClient for FakeClient {
     }
 
     fn fatal(&self) -> Option<EngineError> {
-        lock(&self.fatal).clone()
+        self.fatal.lock().clone()
     }
 
     fn close(&self, _: Duration) -> usize {
-        let meeting = lock(&self.cluster.close_with).take();
+        let meeting = self.cluster.close_with.lock().take();
         if let Some((meeting, count)) = meeting {
             self.cluster.met.store(meeting.meet(count), Ordering::SeqCst);
         }
         let given_up: Vec<_> = {
-            let mut queue = lock(&self.queue);
+            let mut queue = self.queue.lock();
             if self.closed.swap(true, Ordering::SeqCst) {
                 return 0;
             }
@@ -379,8 +363,4 @@ impl ProducerClient for FakeClient {
         }
         count
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap()
 }

@@ -83,6 +83,13 @@ impl Fixture {
     }
 }
 
+/// Returns a default fixture, and the producer of the topic `orders` on cluster `a`.
+async fn orders_on_a() -> (Fixture, Producer) {
+    let fixture = Fixture::new();
+    let producer = fixture.producer("orders", "a").await;
+    (fixture, producer)
+}
+
 fn cluster(name: &str) -> Arc<ClusterSpec> {
     Arc::new(ClusterSpec {
         name: ClusterName::new(name).unwrap(),

@@ -9,9 +9,8 @@ fn at_address(bootstrap: &str) -> TopicRoute {
 
 /// A producer whose cluster entry was changed to an address that does not answer.
 async fn after_a_bad_edit() -> (Fixture, Producer) {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
-    *fixture.engine.cluster("a").unreachable_address.lock().unwrap() = Some("new:9092");
+    let (fixture, producer) = orders_on_a().await;
+    *fixture.engine.cluster("a").unreachable_address.lock() = Some("new:9092");
     fixture.adopt(at_address("new:9092")).await;
     fixture.pump_forever(Duration::from_millis(10));
     (fixture, producer)
@@ -29,7 +28,7 @@ async fn an_unreachable_address_is_reported_once_and_used_when_it_answers() {
     assert_eq!(address_in_use(&producer), "a:9092");
     assert_eq!((fixture.producers.stats().unusable, fixture.producers.rejected_edits().len()), (1, 1));
 
-    *fixture.engine.cluster("a").unreachable_address.lock().unwrap() = None;
+    *fixture.engine.cluster("a").unreachable_address.lock() = None;
     until(|| address_in_use(&producer) == "new:9092").await;
     assert!(fixture.producers.rejected_edits().is_empty());
     assert_eq!(fixture.engine.opened(), 2);
@@ -55,9 +54,8 @@ async fn a_hold_after_a_bad_edit_is_released_to_the_previous_client() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_cannot_be_opened_leaves_the_previous_one_in_use() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
-    *fixture.engine.refuse_open.lock().unwrap() = Some("built without the feature ssl".to_owned());
+    let (fixture, producer) = orders_on_a().await;
+    *fixture.engine.refuse_open.lock() = Some("built without the feature ssl".to_owned());
     fixture.adopt(at_address("tls:9093")).await;
     fixture.pump_forever(Duration::from_millis(10));
     producer.send(message("1")).await.unwrap();

@@ -38,7 +38,6 @@ async fn try_send_returns_an_unaccepted_message_without_waiting() {
         .cluster("a")
         .refusals
         .lock()
-        .unwrap()
         .push_back(fake::failure(crate::engine::FailureKind::TooLarge, "the client's own limit"));
     assert_eq!(producer.try_send(rich(2)).unwrap_err().into_message(), Some(rich(2)));
     fixture.producers.close(Duration::from_secs(1)).await;
@@ -50,8 +49,7 @@ async fn try_send_returns_an_unaccepted_message_without_waiting() {
 
 #[tokio::test]
 async fn a_message_is_sent_although_its_future_was_dropped() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     drop(producer.try_send(message("dropped")).unwrap());
     assert!(fixture.producers.stats().free_bytes < fixture.producers_total());
     fixture.engine.pump();
@@ -61,8 +59,7 @@ async fn a_message_is_sent_although_its_future_was_dropped() {
 
 #[tokio::test]
 async fn a_batch_that_fits_acquires_once_and_releases_per_message() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let batch = tokio::spawn({
         let producer = producer.clone();
         async move { producer.send_batch((0..100).map(rich).collect()).await }
@@ -170,8 +167,7 @@ async fn dropping_a_batch_that_waits_leaves_nothing_behind() {
 
 #[tokio::test]
 async fn payloads_are_written_into_blocks_that_return_with_their_last_report() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let sends: Vec<_> = (0..8)
         .map(|number| {
             let producer = producer.clone();
@@ -196,8 +192,7 @@ async fn payloads_are_written_into_blocks_that_return_with_their_last_report() {
 
 #[tokio::test]
 async fn json_arrives_as_written_whether_it_fits_a_block_or_not() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     fixture.pump_forever(Duration::from_millis(1));
     for length in [0, 1, 1_000, 16_000, 100_000] {
         let value = serde_json::json!({ "text": "x".repeat(length), "none": null });
@@ -259,8 +254,7 @@ fn a_blocking_send_on_a_thread_of_a_runtime_is_refused_and_gives_the_message_bac
     let many = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     for runtime in [single, many] {
         runtime.block_on(async {
-            let fixture = Fixture::new();
-            let producer = fixture.producer("orders", "a").await;
+            let (_fixture, producer) = orders_on_a().await;
             refused(producer.send_blocking(rich(1)).unwrap_err());
             let task = producer.clone();
             tokio::spawn(async move { refused(task.send_blocking(rich(1)).unwrap_err()) }).await.unwrap();

@@ -1,8 +1,6 @@
-use std::sync::{
-    Mutex,
-    atomic::{AtomicUsize, Ordering},
-};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
+use parking_lot::Mutex;
 use proptest::prelude::*;
 
 use super::*;
@@ -14,8 +12,7 @@ use crate::{
 
 #[tokio::test(start_paused = true)]
 async fn a_receipt_names_the_cluster_partition_and_offset() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let sent = start(&fixture, &producer, "1").await;
     fixture.engine.pump();
     let receipt = sent.await.unwrap().unwrap();
@@ -26,8 +23,7 @@ async fn a_receipt_names_the_cluster_partition_and_offset() {
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: ./dev test full"]
 async fn every_outcome_releases_the_memory_once() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let a = fixture.engine.cluster("a");
     let delivered = Outcome::Delivered { partition: 0, offset: None, timestamp_ms: None };
     let timed_out = Outcome::NotSent(failure(FailureKind::Unreachable, "timed out"));
@@ -56,7 +52,7 @@ async fn every_outcome_releases_the_memory_once() {
             a.report_first(outcome);
         }
         for kind in [FailureKind::QueueFull, FailureKind::TooLarge] {
-            a.refusals.lock().unwrap().push_back(failure(kind, "refused"));
+            a.refusals.lock().push_back(failure(kind, "refused"));
             assert!(producer.send(message("x")).await.is_err());
         }
     }
@@ -82,11 +78,10 @@ async fn a_message_above_the_topic_cap_fails_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn one_message_too_large_fails_alone() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let before = start(&fixture, &producer, "before").await;
     let refusal = failure(FailureKind::TooLarge, "message size too large");
-    fixture.engine.cluster("a").refusals.lock().unwrap().push_back(refusal);
+    fixture.engine.cluster("a").refusals.lock().push_back(refusal);
     let error = producer.send(message("large")).await.unwrap_err();
     assert!(matches!(error, SendError::TooLarge { limit: 1_000_000, .. }), "{error}");
     let after = start(&fixture, &producer, "after").await;
@@ -97,10 +92,9 @@ async fn one_message_too_large_fails_alone() {
 
 #[tokio::test(start_paused = true)]
 async fn a_rejected_message_is_returned_intact_and_can_be_resent() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let original = Message::tombstone("k").header("h", "1").null_header("h").timestamp_ms(7).partition(3);
-    fixture.engine.cluster("a").refusals.lock().unwrap().push_back(failure(FailureKind::QueueFull, "full"));
+    fixture.engine.cluster("a").refusals.lock().push_back(failure(FailureKind::QueueFull, "full"));
     let error = producer.send(original.clone()).await.unwrap_err();
     assert!(error.is_retryable() && error.outcome() == SendOutcome::NotSent);
     assert!(error.to_string().contains("partition 3"), "{error}");
@@ -113,9 +107,8 @@ async fn a_rejected_message_is_returned_intact_and_can_be_resent() {
 
 #[tokio::test(start_paused = true)]
 async fn errors_show_no_content_of_messages() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
-    fixture.engine.cluster("a").refusals.lock().unwrap().push_back(failure(FailureKind::QueueFull, "full"));
+    let (fixture, producer) = orders_on_a().await;
+    fixture.engine.cluster("a").refusals.lock().push_back(failure(FailureKind::QueueFull, "full"));
     let error = producer.send(message("top secret")).await.unwrap_err();
     assert!(!format!("{error:?} {error}").contains("secret"));
 }
@@ -196,8 +189,7 @@ async fn an_unresolved_topic_returns_the_message() {
 
 #[tokio::test(start_paused = true)]
 async fn warm_up_fetches_metadata_and_tolerates_a_timeout() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let a = fixture.engine.cluster("a");
     warm_up(&producer).await;
     a.dead.store(true, Ordering::SeqCst);
@@ -237,7 +229,7 @@ async fn run(ops: Vec<Op>) {
     let mut tasks = std::collections::VecDeque::new();
     let adoptions = Mutex::new(Vec::new());
     let adopt = |route| {
-        adoptions.lock().unwrap().push(tokio::spawn(fixture.producers.clone().adopt(Arc::new(route))));
+        adoptions.lock().push(tokio::spawn(fixture.producers.clone().adopt(Arc::new(route))));
     };
     for op in ops {
         match op {

@@ -133,8 +133,7 @@ async fn order_survives_holds_switches_and_failing_clients_in_any_mixture() {
 
 #[tokio::test(start_paused = true)]
 async fn a_switch_waits_for_the_reports_of_the_old_cluster() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let first = start(&fixture, &producer, "1").await;
     let switching = tokio::spawn(fixture.producers.clone().adopt(Arc::new(route("orders", "b"))));
     until(|| fixture.producers.lookup("orders").unwrap().topic.is_held()).await;
@@ -203,8 +202,7 @@ async fn abandoned_messages_block_neither_later_sends_nor_the_next_switch() {
 
 #[tokio::test(start_paused = true)]
 async fn an_abandoned_client_is_closed_when_its_messages_complete() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let a = fixture.engine.cluster("a");
     a.dead.store(true, Ordering::SeqCst);
     let stuck = start(&fixture, &producer, "stuck").await;
@@ -218,8 +216,7 @@ async fn an_abandoned_client_is_closed_when_its_messages_complete() {
 
 #[tokio::test(start_paused = true)]
 async fn acked_offsets_are_reset_when_a_topic_returns_to_a_cluster() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let on_a = ClusterName::new("a").unwrap();
     producer.topic.acked.on(&on_a).record(0, 100);
     fixture.adopt(route("orders", "b")).await;
@@ -235,8 +232,7 @@ async fn acked_offsets_are_reset_when_a_topic_returns_to_a_cluster() {
 
 #[tokio::test(start_paused = true)]
 async fn old_acked_offsets_are_forgotten() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (_fixture, producer) = orders_on_a().await;
     let acked = producer.topic.acked.on(&ClusterName::new("a").unwrap());
     acked.record(0, 100);
     tokio::time::sleep(Duration::from_secs(60)).await;
@@ -267,8 +263,7 @@ async fn steady_reports_delay_a_switch_up_to_the_switch_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn held_sends_go_out_in_order_and_before_new_ones() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     fixture.adopt(held("orders", "a")).await;
     let mut tasks = Vec::new();
     for n in 0..1_000 {
@@ -287,15 +282,14 @@ async fn held_sends_go_out_in_order_and_before_new_ones() {
 
 #[tokio::test(start_paused = true)]
 async fn a_send_during_the_release_follows_the_held_ones() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     fixture.adopt(held("orders", "a")).await;
     for n in 0..3 {
         drop(start(&fixture, &producer, &n.to_string()).await);
     }
     let late = producer.clone();
     let hook = move || late.send_oneway(message("new"));
-    *fixture.engine.cluster("a").on_produce.lock().unwrap() = Some(Box::new(hook));
+    *fixture.engine.cluster("a").on_produce.lock() = Some(Box::new(hook));
     fixture.adopt(route("orders", "a")).await;
     fixture.engine.pump();
     assert_eq!(texts(&fixture), ["0", "1", "2", "new"]);
@@ -303,8 +297,7 @@ async fn a_send_during_the_release_follows_the_held_ones() {
 
 #[tokio::test(start_paused = true)]
 async fn a_send_held_past_its_deadline_fails_and_returns_the_message() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     fixture.adopt(held("orders", "a")).await;
     let error = send(&producer, "late").await.unwrap().unwrap_err();
     assert!(matches!(&error, SendError::Held { reason, waited, .. }
@@ -340,8 +333,7 @@ async fn a_held_topic_leaves_memory_for_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn adopting_the_same_route_again_changes_nothing() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     drop(start(&fixture, &producer, "in flight").await);
     fixture.adopt(route("orders", "a")).await;
     fixture.adopt(TopicRoute { changed: ChangeId(2), ..route("orders", "a") }).await;
@@ -351,8 +343,7 @@ async fn adopting_the_same_route_again_changes_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn an_adoption_finishes_when_its_future_is_dropped() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let in_flight = start(&fixture, &producer, "1").await;
     let adoption = fixture.producers.clone().adopt(Arc::new(route("orders", "b")));
     assert!(tokio::time::timeout(Duration::from_millis(100), adoption).await.is_err());
@@ -366,8 +357,7 @@ async fn an_adoption_finishes_when_its_future_is_dropped() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_client_is_replaced_without_failing_a_send() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     fixture.engine.cluster("a").fail_clients();
     let tasks: Vec<_> = (0..10).map(|n| send(&producer, &n.to_string())).collect();
     until(|| fixture.engine.cluster("a").queued() == 10).await;
@@ -382,14 +372,13 @@ async fn a_failed_client_is_replaced_without_failing_a_send() {
 
 #[tokio::test(start_paused = true)]
 async fn held_sends_keep_their_order_when_the_client_fails_under_them() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     fixture.adopt(held("orders", "a")).await;
     let mut tasks = Vec::new();
     for n in 0..10 {
         tasks.push(start(&fixture, &producer, &n.to_string()).await);
     }
-    fixture.engine.cluster("a").refusals.lock().unwrap().push_back(failure(FailureKind::Fatal, "fenced"));
+    fixture.engine.cluster("a").refusals.lock().push_back(failure(FailureKind::Fatal, "fenced"));
     fixture.adopt(route("orders", "a")).await;
     until(|| fixture.engine.cluster("a").queued() == 10).await;
     fixture.engine.pump();
@@ -401,8 +390,7 @@ async fn held_sends_keep_their_order_when_the_client_fails_under_them() {
 
 #[tokio::test(start_paused = true)]
 async fn a_fatal_report_ends_its_own_send_and_has_the_client_replaced() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let first = start(&fixture, &producer, "1").await;
     fixture.engine.cluster("a").report_first(&Outcome::Unknown(failure(FailureKind::Fatal, "fenced")));
     let error = first.await.unwrap().unwrap_err();
@@ -416,14 +404,13 @@ async fn a_fatal_report_ends_its_own_send_and_has_the_client_replaced() {
 
 #[tokio::test(start_paused = true)]
 async fn sends_fail_until_a_client_can_be_opened() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
-    *fixture.engine.refuse_open.lock().unwrap() = Some("no such property: lingr".to_owned());
+    let (fixture, producer) = orders_on_a().await;
+    *fixture.engine.refuse_open.lock() = Some("no such property: lingr".to_owned());
     fixture.adopt(route("orders", "b")).await;
     let error = producer.send(message("1")).await.unwrap_err();
     assert!(error.to_string().contains("lingr") && error.cluster().unwrap().as_str() == "b", "{error}");
     assert_eq!(error.into_message(), Some(message("1")));
-    *fixture.engine.refuse_open.lock().unwrap() = None;
+    *fixture.engine.refuse_open.lock() = None;
     until(|| producer.cluster().unwrap().as_str() == "b").await;
     let sent = start(&fixture, &producer, "2").await;
     fixture.engine.pump();
@@ -433,8 +420,7 @@ async fn sends_fail_until_a_client_can_be_opened() {
 
 #[tokio::test(start_paused = true)]
 async fn settings_that_cannot_work_leave_the_client_of_the_same_cluster_in_use() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let mut broken = route("orders", "a");
     broken.producer.insert("linger".to_owned(), "40s".to_owned());
     fixture.adopt(broken).await;

@@ -85,8 +85,7 @@ async fn a_timed_out_wait_on_a_full_buffer_is_counted() {
 
 #[tokio::test(start_paused = true)]
 async fn held_messages_are_reported_by_topic_and_not_as_broker_waits() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let first = start(&fixture, &producer, "first").await;
     fixture.engine.pump();
     first.await.unwrap().unwrap();
@@ -114,8 +113,7 @@ async fn held_messages_are_reported_by_topic_and_not_as_broker_waits() {
 
 #[tokio::test(start_paused = true)]
 async fn the_first_messages_of_a_topic_wait_for_metadata_and_later_ones_for_the_broker() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let first = start(&fixture, &producer, "first").await;
     let second = start(&fixture, &producer, "second").await;
     assert_eq!((waits(&fixture).metadata.now, waits(&fixture).broker.now), (2, 0));
@@ -137,8 +135,7 @@ async fn the_first_messages_of_a_topic_wait_for_metadata_and_later_ones_for_the_
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_whose_metadata_was_fetched_before_waits_for_the_broker_alone() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     warm_up(&producer).await;
     let _first = start(&fixture, &producer, "first").await;
     assert_eq!((waits(&fixture).metadata.now, waits(&fixture).broker.now), (0, 1));
@@ -146,8 +143,7 @@ async fn a_topic_whose_metadata_was_fetched_before_waits_for_the_broker_alone() 
 
 #[tokio::test(start_paused = true)]
 async fn a_silent_cluster_shows_its_current_and_longest_stall() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let other = fixture.producer("lively", "a").await;
     fixture.engine.cluster("a").dead.store(true, SeqCst);
     tokio::time::sleep(AGE).await;
@@ -177,8 +173,7 @@ async fn a_silent_cluster_shows_its_current_and_longest_stall() {
 
 #[tokio::test(start_paused = true)]
 async fn stats_are_serialized_with_their_units() {
-    let fixture = Fixture::new();
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
     let first = start(&fixture, &producer, "first").await;
     fixture.engine.pump();
     first.await.unwrap().unwrap();

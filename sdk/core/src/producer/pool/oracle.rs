@@ -27,204 +27,194 @@ fn shares(topic_cap: u8, cluster_floor: u8, cluster_ceiling: u8) -> Shares {
 
 /// Returns a pool with one topic that may use all of it.
 fn undivided(total: usize) -> (PoolAccounting<&'static str>, TopicKey) {
-    let mut accounting = PoolAccounting::new(total, 10, shares(100, 0, 100));
-    let topic = accounting.open();
-    (accounting, topic)
+    let mut pool = PoolAccounting::new(total, 10, shares(100, 0, 100));
+    let topic = pool.open();
+    (pool, topic)
 }
 
 fn names<W>(grants: Vec<Grant<W>>) -> Vec<W> {
     grants.into_iter().map(|grant| grant.reach).collect()
 }
 
-fn open_on(accounting: &mut PoolAccounting<&'static str>, cluster: usize) -> TopicKey {
-    let topic = accounting.open();
-    let _nobody_waits = accounting.assign_cluster(topic, &name(cluster));
+fn open_on(pool: &mut PoolAccounting<&'static str>, cluster: usize) -> TopicKey {
+    let topic = pool.open();
+    let _nobody_waits = pool.assign_cluster(topic, &name(cluster));
     topic
 }
 
 #[test]
 fn a_withdrawn_waiter_blocks_no_other() {
-    let (mut accounting, topic) = undivided(100);
-    let all = accounting.take(topic, 100).unwrap();
-    let a = accounting.enqueue(topic, 60, "a");
-    accounting.enqueue(topic, 50, "b");
-    assert_eq!(accounting.withdraw(a), Some(vec![]));
-    assert_eq!(accounting.withdraw(a), None, "it has left");
-    assert_eq!(names(accounting.give_back(all)), ["b"]);
-    assert_eq!((accounting.free(), accounting.waiting()), (50, 0));
+    let (mut pool, topic) = undivided(100);
+    let all = pool.take(topic, 100).unwrap();
+    let a = pool.enqueue(topic, 60, "a");
+    pool.enqueue(topic, 50, "b");
+    assert_eq!(pool.withdraw(a), Some(vec![]));
+    assert_eq!(pool.withdraw(a), None, "it has left");
+    assert_eq!(names(pool.give_back(all)), ["b"]);
+    assert_eq!((pool.free(), pool.waiting()), (50, 0));
 }
 
 #[test]
 fn giving_up_at_the_head_lets_smaller_ones_through_at_once() {
-    let (mut accounting, topic) = undivided(100);
-    let _some = accounting.take(topic, 60).unwrap();
-    let big = accounting.enqueue(topic, 60, "big");
-    accounting.enqueue(topic, 40, "small");
-    assert_eq!(accounting.withdraw(big).map(names), Some(vec!["small"]));
+    let (mut pool, topic) = undivided(100);
+    let _some = pool.take(topic, 60).unwrap();
+    let big = pool.enqueue(topic, 60, "big");
+    pool.enqueue(topic, 40, "small");
+    assert_eq!(pool.withdraw(big).map(names), Some(vec!["small"]));
 }
 
 #[test]
 fn a_large_request_at_the_head_is_not_overtaken() {
-    let (mut accounting, topic) = undivided(100);
-    let [a, b] = [50, 50].map(|bytes| accounting.take(topic, bytes).unwrap());
-    accounting.enqueue(topic, 90, "large");
-    assert!(accounting.give_back(a).is_empty());
-    assert_eq!(accounting.take(topic, 10), Err(TryAcquireError::Wait));
-    assert_eq!(names(accounting.give_back(b)), ["large"]);
+    let (mut pool, topic) = undivided(100);
+    let [a, b] = [50, 50].map(|bytes| pool.take(topic, bytes).unwrap());
+    pool.enqueue(topic, 90, "large");
+    assert!(pool.give_back(a).is_empty());
+    assert_eq!(pool.take(topic, 10), Err(TryAcquireError::Wait));
+    assert_eq!(names(pool.give_back(b)), ["large"]);
 }
 
 #[test]
 fn one_return_serves_several_in_order() {
-    let (mut accounting, topic) = undivided(100);
-    let all = accounting.take(topic, 100).unwrap();
+    let (mut pool, topic) = undivided(100);
+    let all = pool.take(topic, 100).unwrap();
     for waiter in ["a", "b", "c"] {
-        accounting.enqueue(topic, 40, waiter);
+        pool.enqueue(topic, 40, waiter);
     }
-    assert_eq!(names(accounting.give_back(all)), ["a", "b"]);
-    assert_eq!(accounting.waiting(), 1);
+    assert_eq!(names(pool.give_back(all)), ["a", "b"]);
+    assert_eq!(pool.waiting(), 1);
 }
 
 #[test]
 fn split_charges_are_released_separately() {
-    let (mut accounting, topic) = undivided(100);
-    let mut rest = accounting.take(topic, 100).unwrap();
-    accounting.enqueue(topic, 40, "a");
-    accounting.enqueue(topic, 40, "b");
+    let (mut pool, topic) = undivided(100);
+    let mut rest = pool.take(topic, 100).unwrap();
+    pool.enqueue(topic, 40, "a");
+    pool.enqueue(topic, 40, "b");
     let parts = [30, 20, 0].map(|bytes| rest.split(bytes));
-    let served = parts.map(|part| names(accounting.give_back(part)));
+    let served = parts.map(|part| names(pool.give_back(part)));
     assert_eq!(served, [vec![], vec!["a"], vec![]]);
     let all_that_is_left = rest.split(1_000);
-    assert!(accounting.give_back(rest).is_empty(), "nothing is left of it");
-    assert_eq!(names(accounting.give_back(all_that_is_left)), ["b"]);
-    assert_eq!((accounting.free(), accounting.waiting()), (20, 0));
+    assert!(pool.give_back(rest).is_empty(), "nothing is left of it");
+    assert_eq!(names(pool.give_back(all_that_is_left)), ["b"]);
+    assert_eq!((pool.free(), pool.waiting()), (20, 0));
 }
 
 #[test]
 fn an_oversized_request_fails_at_once_and_names_the_limit() {
-    let mut accounting = PoolAccounting::<()>::new(1_000, 10, shares(50, 0, 75));
-    let topic = accounting.open();
-    assert_eq!(
-        accounting.take(topic, 501),
-        Err(TryAcquireError::TooLarge { limit: 500, bound: Bound::Topic })
-    );
-    let mut accounting = PoolAccounting::<()>::new(1_000, 10, shares(80, 0, 75));
-    let topic = accounting.open();
-    assert_eq!(
-        accounting.take(topic, 751),
-        Err(TryAcquireError::TooLarge { limit: 750, bound: Bound::Cluster })
-    );
-    let mut accounting = PoolAccounting::<()>::new(1_000, 10, shares(100, 20, 100));
-    let [here, there] = [accounting.open(), accounting.open()];
-    let _ = (accounting.assign_cluster(here, &name(1)), accounting.assign_cluster(there, &name(2)));
-    assert_eq!(accounting.take(here, 801), Err(TryAcquireError::TooLarge { limit: 800, bound: Bound::Pool }));
-    assert_eq!(accounting.free(), 1_000);
+    let mut pool = PoolAccounting::<()>::new(1_000, 10, shares(50, 0, 75));
+    let topic = pool.open();
+    assert_eq!(pool.take(topic, 501), Err(TryAcquireError::TooLarge { limit: 500, bound: Bound::Topic }));
+    let mut pool = PoolAccounting::<()>::new(1_000, 10, shares(80, 0, 75));
+    let topic = pool.open();
+    assert_eq!(pool.take(topic, 751), Err(TryAcquireError::TooLarge { limit: 750, bound: Bound::Cluster }));
+    let mut pool = PoolAccounting::<()>::new(1_000, 10, shares(100, 20, 100));
+    let [here, there] = [pool.open(), pool.open()];
+    let _ = (pool.assign_cluster(here, &name(1)), pool.assign_cluster(there, &name(2)));
+    assert_eq!(pool.take(here, 801), Err(TryAcquireError::TooLarge { limit: 800, bound: Bound::Pool }));
+    assert_eq!(pool.free(), 1_000);
 }
 
 #[test]
 fn a_topic_at_its_cap_blocks_only_its_own_sends() {
-    let mut accounting = PoolAccounting::new(100, 10, shares(50, 0, 100));
-    let [flood, other] = [1, 1].map(|cluster| open_on(&mut accounting, cluster));
-    let flooding = accounting.take(flood, 50).unwrap();
-    assert_eq!(accounting.take(flood, 1), Err(TryAcquireError::Wait));
-    accounting.enqueue(flood, 1, "flood");
-    assert_eq!(accounting.cause(flood, 1), Cause::Topic { used: 50, cap: 50 });
-    let _fits = accounting.take(other, 50).unwrap();
-    assert_eq!(names(accounting.give_back(flooding)), ["flood"]);
+    let mut pool = PoolAccounting::new(100, 10, shares(50, 0, 100));
+    let [flood, other] = [1, 1].map(|cluster| open_on(&mut pool, cluster));
+    let flooding = pool.take(flood, 50).unwrap();
+    assert_eq!(pool.take(flood, 1), Err(TryAcquireError::Wait));
+    pool.enqueue(flood, 1, "flood");
+    assert_eq!(pool.cause(flood, 1), Cause::Topic { used: 50, cap: 50 });
+    let _fits = pool.take(other, 50).unwrap();
+    assert_eq!(names(pool.give_back(flooding)), ["flood"]);
 }
 
 #[test]
 fn a_cluster_within_its_floor_never_waits_for_the_messages_of_another() {
-    let mut accounting = PoolAccounting::new(100, 10, shares(100, 20, 100));
-    let [dead, healthy] = [1, 2].map(|cluster| open_on(&mut accounting, cluster));
-    let _stuck = accounting.take(dead, 80).unwrap();
-    assert_eq!(accounting.take(dead, 1), Err(TryAcquireError::Wait), "the rest is the other cluster's floor");
-    accounting.enqueue(dead, 1, "dead");
+    let mut pool = PoolAccounting::new(100, 10, shares(100, 20, 100));
+    let [dead, healthy] = [1, 2].map(|cluster| open_on(&mut pool, cluster));
+    let _stuck = pool.take(dead, 80).unwrap();
+    assert_eq!(pool.take(dead, 1), Err(TryAcquireError::Wait), "the rest is the other cluster's floor");
+    pool.enqueue(dead, 1, "dead");
     for _ in 0..1_000 {
-        let charge = accounting.take(healthy, 20).unwrap();
-        assert_eq!(
-            accounting.take(healthy, 1),
-            Err(TryAcquireError::Wait),
-            "above its floor it would borrow"
-        );
-        assert!(accounting.give_back(charge).is_empty(), "no other cluster can use this floor");
+        let charge = pool.take(healthy, 20).unwrap();
+        assert_eq!(pool.take(healthy, 1), Err(TryAcquireError::Wait), "above its floor it would borrow");
+        assert!(pool.give_back(charge).is_empty(), "no other cluster can use this floor");
     }
     let mostly = Some(name(1));
-    assert_eq!(accounting.cause(healthy, 21), Cause::Pool { used: 80, total: 100, mostly, holds: 80 });
+    assert_eq!(pool.cause(healthy, 21), Cause::Pool { used: 80, total: 100, mostly, holds: 80 });
 }
 
 #[test]
 fn a_cluster_at_its_ceiling_leaves_the_rest_to_others() {
-    let mut accounting = PoolAccounting::new(100, 10, shares(100, 0, 75));
-    let [a, a_too, b] = [1, 1, 2].map(|cluster| open_on(&mut accounting, cluster));
-    let stuck = accounting.take(a, 70).unwrap();
-    assert_eq!(accounting.take(a, 10), Err(TryAcquireError::Wait));
-    accounting.enqueue(a, 10, "a");
+    let mut pool = PoolAccounting::new(100, 10, shares(100, 0, 75));
+    let [a, a_too, b] = [1, 1, 2].map(|cluster| open_on(&mut pool, cluster));
+    let stuck = pool.take(a, 70).unwrap();
+    assert_eq!(pool.take(a, 10), Err(TryAcquireError::Wait));
+    pool.enqueue(a, 10, "a");
     assert_eq!(
-        accounting.take(a_too, 5),
+        pool.take(a_too, 5),
         Err(TryAcquireError::Wait),
         "no request of the cluster overtakes the waiter"
     );
-    assert_eq!(accounting.cause(a, 10), Cause::Cluster { cluster: Some(name(1)), used: 70, ceiling: 75 });
-    let _borrowed = accounting.take(b, 30).unwrap();
-    assert_eq!(names(accounting.give_back(stuck)), ["a"]);
+    assert_eq!(pool.cause(a, 10), Cause::Cluster { cluster: Some(name(1)), used: 70, ceiling: 75 });
+    let _borrowed = pool.take(b, 30).unwrap();
+    assert_eq!(names(pool.give_back(stuck)), ["a"]);
 }
 
 #[test]
 fn no_request_takes_shared_memory_ahead_of_a_pool_waiter() {
-    let mut accounting = PoolAccounting::new(100, 10, shares(100, 10, 100));
-    let [a, b] = [1, 2].map(|cluster| open_on(&mut accounting, cluster));
-    let first = accounting.take(a, 50).unwrap();
-    let _second = accounting.take(b, 30).unwrap();
-    accounting.enqueue(a, 40, "large");
-    assert_eq!(accounting.take(b, 1), Err(TryAcquireError::Wait), "it would fit, and starve the large one");
-    assert_eq!(names(accounting.give_back(first)), ["large"]);
-    let _now = accounting.take(b, 1).unwrap();
+    let mut pool = PoolAccounting::new(100, 10, shares(100, 10, 100));
+    let [a, b] = [1, 2].map(|cluster| open_on(&mut pool, cluster));
+    let first = pool.take(a, 50).unwrap();
+    let _second = pool.take(b, 30).unwrap();
+    pool.enqueue(a, 40, "large");
+    assert_eq!(pool.take(b, 1), Err(TryAcquireError::Wait), "it would fit, and starve the large one");
+    assert_eq!(names(pool.give_back(first)), ["large"]);
+    let _now = pool.take(b, 1).unwrap();
 }
 
 #[test]
 fn shrinking_is_gradual_and_rejects_oversized_waiters_at_once() {
-    let (mut accounting, topic) = undivided(100);
-    let [a, b] = [60, 40].map(|bytes| accounting.take(topic, bytes).unwrap());
-    accounting.enqueue(topic, 80, "too large");
-    accounting.enqueue(topic, 50, "fitting");
-    let outcome = accounting.resize(50);
+    let (mut pool, topic) = undivided(100);
+    let [a, b] = [60, 40].map(|bytes| pool.take(topic, bytes).unwrap());
+    pool.enqueue(topic, 80, "too large");
+    pool.enqueue(topic, 50, "fitting");
+    let outcome = pool.resize(50);
     assert!(outcome.grants.is_empty());
     assert_eq!(outcome.refused, [Rejection { reach: "too large", limit: 50, bound: Bound::Topic }]);
-    assert_eq!(accounting.free(), 0);
-    assert!(accounting.give_back(a).is_empty());
-    assert_eq!(accounting.free(), 10);
-    assert_eq!(names(accounting.give_back(b)), ["fitting"]);
+    assert_eq!(pool.free(), 0);
+    assert!(pool.give_back(a).is_empty());
+    assert_eq!(pool.free(), 10);
+    assert_eq!(names(pool.give_back(b)), ["fitting"]);
 }
 
 #[test]
 fn growing_serves_waiters_at_once() {
-    let (mut accounting, topic) = undivided(100);
-    let _all = accounting.take(topic, 100).unwrap();
-    accounting.enqueue(topic, 50, "a");
-    assert_eq!(names(accounting.resize(150).grants), ["a"]);
+    let (mut pool, topic) = undivided(100);
+    let _all = pool.take(topic, 100).unwrap();
+    pool.enqueue(topic, 50, "a");
+    assert_eq!(names(pool.resize(150).grants), ["a"]);
 }
 
 #[test]
 fn waiters_follow_their_topic_to_a_new_cluster() {
-    let mut accounting = PoolAccounting::new(100, 10, shares(100, 0, 50));
-    let [topic, other] = [1, 1].map(|cluster| open_on(&mut accounting, cluster));
-    let stuck = accounting.take(other, 50).unwrap();
-    accounting.enqueue(topic, 10, "waits for the dead cluster");
-    assert_eq!(names(accounting.assign_cluster(topic, &name(2)).grants), ["waits for the dead cluster"]);
-    assert!(accounting.give_back(stuck).is_empty());
-    assert_eq!(accounting.usage().clusters.iter().map(|cluster| cluster.used).sum::<usize>(), 10);
+    let mut pool = PoolAccounting::new(100, 10, shares(100, 0, 50));
+    let [topic, other] = [1, 1].map(|cluster| open_on(&mut pool, cluster));
+    let stuck = pool.take(other, 50).unwrap();
+    pool.enqueue(topic, 10, "waits for the dead cluster");
+    assert_eq!(names(pool.assign_cluster(topic, &name(2)).grants), ["waits for the dead cluster"]);
+    assert!(pool.give_back(stuck).is_empty());
+    assert_eq!(pool.usage().clusters.iter().map(|cluster| cluster.used).sum::<usize>(), 10);
 }
 
 #[test]
 fn charges_from_before_a_renewal_do_not_count_against_the_cap() {
-    let mut accounting = PoolAccounting::new(100, 10, shares(50, 0, 100));
-    let topic = open_on(&mut accounting, 1);
-    let left_behind = accounting.take(topic, 50).unwrap();
-    accounting.enqueue(topic, 40, "next");
-    assert_eq!(names(accounting.renew(topic)), ["next"]);
-    assert!(accounting.give_back(left_behind).is_empty());
+    let mut pool = PoolAccounting::new(100, 10, shares(50, 0, 100));
+    let topic = open_on(&mut pool, 1);
+    let left_behind = pool.take(topic, 50).unwrap();
+    pool.enqueue(topic, 40, "next");
+    assert_eq!(names(pool.renew(topic)), ["next"]);
+    assert!(pool.give_back(left_behind).is_empty());
     assert_eq!(
-        accounting.take(topic, 11),
+        pool.take(topic, 11),
         Err(TryAcquireError::Wait),
         "releasing old charges does not raise the cap"
     );
@@ -232,32 +222,32 @@ fn charges_from_before_a_renewal_do_not_count_against_the_cap() {
 
 #[test]
 fn closing_removes_waiters_and_still_accepts_releases() {
-    let (mut accounting, topic) = undivided(100);
-    let all = accounting.take(topic, 100).unwrap();
-    let a = accounting.enqueue(topic, 10, "a");
-    assert_eq!(accounting.close(), ["a"]);
-    assert_eq!(accounting.withdraw(a), None);
-    assert_eq!(accounting.take(topic, 1), Err(TryAcquireError::Closed));
-    assert!(accounting.give_back(all).is_empty());
-    assert_eq!(accounting.free(), 100);
+    let (mut pool, topic) = undivided(100);
+    let all = pool.take(topic, 100).unwrap();
+    let a = pool.enqueue(topic, 10, "a");
+    assert_eq!(pool.close(), ["a"]);
+    assert_eq!(pool.withdraw(a), None);
+    assert_eq!(pool.take(topic, 1), Err(TryAcquireError::Closed));
+    assert!(pool.give_back(all).is_empty());
+    assert_eq!(pool.free(), 100);
 }
 
 #[test]
 fn idle_blocks_and_what_is_taken_never_exceed_the_total() {
-    let (mut accounting, topic) = undivided(30);
-    assert!(!accounting.reuse_block(), "there is none yet");
-    let blocks = [(); 3].map(|()| accounting.take(topic, 10).unwrap());
+    let (mut pool, topic) = undivided(30);
+    assert!(!pool.reuse_block(), "there is none yet");
+    let blocks = [(); 3].map(|()| pool.take(topic, 10).unwrap());
     for block in blocks {
-        assert!(accounting.give_back(block).is_empty());
-        assert!(accounting.keep_block());
+        assert!(pool.give_back(block).is_empty());
+        assert!(pool.keep_block());
     }
-    assert!(!accounting.keep_block(), "the free bytes cover only three blocks");
-    let _bytes = accounting.take(topic, 15).unwrap();
-    assert_eq!(accounting.shed_blocks(), 2);
-    assert_eq!(accounting.usage().idle_blocks, 1);
-    let _block = accounting.take(topic, 10).unwrap();
-    assert!(accounting.reuse_block());
-    assert!(!accounting.reuse_block());
+    assert!(!pool.keep_block(), "the free bytes cover only three blocks");
+    let _bytes = pool.take(topic, 15).unwrap();
+    assert_eq!(pool.shed_blocks(), 2);
+    assert_eq!(pool.usage().idle_blocks, 1);
+    let _block = pool.take(topic, 10).unwrap();
+    assert!(pool.reuse_block());
+    assert!(!pool.reuse_block());
 }
 
 #[derive(Debug, Clone)]
@@ -387,7 +377,7 @@ impl Naive {
 
 /// Runs the real and the naive implementation side by side.
 struct Pair {
-    accounting: PoolAccounting<usize>,
+    pool: PoolAccounting<usize>,
     keys: [TopicKey; TOPICS],
     naive: Naive,
     charges: BTreeMap<usize, Charge>,
@@ -396,10 +386,10 @@ struct Pair {
 
 impl Pair {
     fn new(shares: Shares) -> Self {
-        let mut accounting = PoolAccounting::new(TOTAL, 10, shares);
-        let keys = [(); TOPICS].map(|()| accounting.open());
+        let mut pool = PoolAccounting::new(TOTAL, 10, shares);
+        let keys = [(); TOPICS].map(|()| pool.open());
         let naive = Naive { shares, total: TOTAL, homes: [0; TOPICS], has: Vec::new(), queue: Vec::new() };
-        Self { accounting, keys, naive, charges: BTreeMap::new(), ids: BTreeMap::new() }
+        Self { pool, keys, naive, charges: BTreeMap::new(), ids: BTreeMap::new() }
     }
 
     fn granted(&mut self, grants: Vec<Grant<usize>>) -> Vec<usize> {
@@ -422,14 +412,14 @@ impl Pair {
         let hopeless = bytes > self.naive.largest(topic);
         self.naive.queue.push((name, topic, bytes));
         let served = if hopeless { Vec::new() } else { self.naive.serve() };
-        match self.accounting.take(self.keys[topic], bytes) {
+        match self.pool.take(self.keys[topic], bytes) {
             Ok(charge) => {
                 assert_eq!(served, [name]);
                 self.charges.insert(name, charge);
             }
             Err(TryAcquireError::Wait) => {
                 assert!(served.is_empty() && !hopeless);
-                self.ids.insert(name, self.accounting.enqueue(self.keys[topic], bytes, name));
+                self.ids.insert(name, self.pool.enqueue(self.keys[topic], bytes, name));
             }
             Err(TryAcquireError::TooLarge { limit, .. }) => {
                 assert!(hopeless && limit == self.naive.largest(topic));
@@ -442,20 +432,20 @@ impl Pair {
     fn give_back(&mut self, name: usize) {
         let charge = self.charges.remove(&name).unwrap();
         self.naive.has.retain(|has| has.0 != name);
-        let grants = self.accounting.give_back(charge);
+        let grants = self.pool.give_back(charge);
         assert_eq!(self.granted(grants), self.naive.serve());
     }
 
     fn withdraw(&mut self, name: usize) {
         let id = self.ids.remove(&name).unwrap();
         self.naive.queue.retain(|waiter| waiter.0 != name);
-        let grants = self.accounting.withdraw(id).expect("it waits");
+        let grants = self.pool.withdraw(id).expect("it waits");
         assert_eq!(self.granted(grants), self.naive.serve());
-        assert!(self.accounting.withdraw(id).is_none());
+        assert!(self.pool.withdraw(id).is_none());
     }
 
     fn assign_cluster(&mut self, topic: usize, cluster: usize) {
-        let outcome = self.accounting.assign_cluster(self.keys[topic], &name(cluster));
+        let outcome = self.pool.assign_cluster(self.keys[topic], &name(cluster));
         self.naive.homes[topic] = cluster;
         self.check(outcome);
     }
@@ -464,13 +454,13 @@ impl Pair {
         for has in self.naive.has.iter_mut().filter(|has| has.3 == Some(topic)) {
             has.3 = None;
         }
-        let grants = self.accounting.renew(self.keys[topic]);
+        let grants = self.pool.renew(self.keys[topic]);
         assert_eq!(self.granted(grants), self.naive.serve());
     }
 
     /// Closes a topic's account while it has outstanding charges, and opens another.
     fn reopen(&mut self, topic: usize) {
-        let (sent_away, outcome) = self.accounting.close_topic(self.keys[topic]);
+        let (sent_away, outcome) = self.pool.close_topic(self.keys[topic]);
         let waited: Vec<_> = self.naive.queue.iter().filter(|it| it.1 == topic).map(|it| it.0).collect();
         assert_eq!(sent_away, waited);
         self.ids.retain(|name, _| !sent_away.contains(name));
@@ -480,11 +470,11 @@ impl Pair {
         }
         self.naive.homes[topic] = 0;
         self.check(outcome);
-        self.keys[topic] = self.accounting.open();
+        self.keys[topic] = self.pool.open();
     }
 
     fn resize(&mut self, total: usize) {
-        let outcome = self.accounting.resize(total);
+        let outcome = self.pool.resize(total);
         self.naive.total = total;
         self.check(outcome);
     }
@@ -497,11 +487,11 @@ impl Pair {
     fn compare(&self) {
         let naive = &self.naive;
         let used: usize = naive.has.iter().map(|has| has.1).sum();
-        assert_eq!(self.accounting.free(), naive.total.saturating_sub(used));
-        assert_eq!(self.accounting.waiting(), naive.queue.len());
+        assert_eq!(self.pool.free(), naive.total.saturating_sub(used));
+        assert_eq!(self.pool.waiting(), naive.queue.len());
         assert_eq!(self.ids.len(), naive.queue.len());
         assert_eq!(self.charges.len(), naive.has.len());
-        for cluster in self.accounting.usage().clusters {
+        for cluster in self.pool.usage().clusters {
             let number = cluster.cluster.map_or(0, |it| it.as_str()[1..].parse().unwrap());
             assert_eq!((cluster.used, cluster.floor), (naive.on(number), naive.floor(number)));
         }
@@ -531,7 +521,7 @@ fn run(shares: Shares, ops: Vec<Op>) {
         pair.give_back(name);
     }
     pair.compare();
-    assert_eq!((pair.accounting.free(), pair.accounting.waiting()), (pair.naive.total, 0), "all is returned");
+    assert_eq!((pair.pool.free(), pair.pool.waiting()), (pair.naive.total, 0), "all is returned");
 }
 
 fn any_shares() -> impl Strategy<Value = Shares> {

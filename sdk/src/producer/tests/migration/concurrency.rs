@@ -10,7 +10,7 @@ async fn a_close_during_a_fence_ends_in_time_and_deregisters_when_drained() {
     fixture.holds().await;
     let held = fixture.start("2").await;
     let closing = tokio::spawn({
-        let (producers, router) = (fixture.fixture.producers.clone(), fixture.router.clone());
+        let (producers, router) = (fixture.base.producers.clone(), fixture.router.clone());
         async move {
             producers.close(Duration::from_secs(4)).await;
             router.close(Duration::from_secs(4)).await;
@@ -21,7 +21,7 @@ async fn a_close_during_a_fence_ends_in_time_and_deregisters_when_drained() {
     assert_eq!(cluster_of(in_flight).await, "a", "flushed");
     closing.await.unwrap();
     assert_eq!(fixture.operator.children(TOPIC).await.unwrap(), Some(Vec::new()));
-    assert_eq!(texts(&fixture.fixture), ["1"]);
+    assert_eq!(texts(&fixture.base), ["1"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -31,7 +31,7 @@ async fn a_handle_dropped_in_a_fence_stays_registered_until_nothing_is_in_flight
     fixture.write(record("fence", 1)).await;
     fixture.holds().await;
     let held = fixture.start("2").await;
-    let MigrationFixture { fixture, operator, lease, producer, .. } = fixture;
+    let MigrationFixture { base: fixture, operator, lease, producer, .. } = fixture;
     let engine = fixture.engine.clone();
     drop((lease, producer, fixture));
     let error = held.await.unwrap().unwrap_err();
@@ -52,7 +52,7 @@ async fn a_handle_dropped_in_a_fence_stays_registered_until_nothing_is_in_flight
 async fn sixty_four_tasks_keep_order_and_results_through_ten_migrations() {
     const TASKS: usize = 64;
     let fixture = MigrationFixture::on("a").await;
-    fixture.fixture.pump_forever(Duration::from_millis(1));
+    fixture.base.pump_forever(Duration::from_millis(1));
     let stop = Arc::new(AtomicUsize::new(0));
     let senders: Vec<_> = (0..TASKS)
         .map(|task| {
@@ -126,7 +126,7 @@ async fn sixty_four_tasks_keep_order_and_results_through_ten_migrations() {
         assert_eq!(number, *expected);
         *expected += 1;
     }
-    let stats = fixture.fixture.producers.stats();
+    let stats = fixture.base.producers.stats();
     assert_eq!((stats.switches, stats.late_switches, stats.not_sent, stats.unknown), (10, 0, 0, 0));
-    fixture.fixture.assert_everything_returned();
+    fixture.base.assert_everything_returned();
 }

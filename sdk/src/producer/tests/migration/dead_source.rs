@@ -17,15 +17,15 @@ async fn a_forced_migration_resends_unacknowledged_messages_first() {
     for task in stuck {
         assert_eq!(cluster_of(task).await, "b");
     }
-    assert_eq!(texts(&fixture.fixture), ["0", "1", "2", "3"]);
-    assert_eq!(fixture.fixture.producers.stats().recalled, 3);
+    assert_eq!(texts(&fixture.base), ["0", "1", "2", "3"]);
+    assert_eq!(fixture.base.producers.stats().recalled, 3);
     // The source recovers and persists its records, but their reports are ignored.
     fixture.engine().cluster("a").dead.store(false, Ordering::SeqCst);
     fixture.engine().pump();
-    assert_eq!(texts(&fixture.fixture).len(), 7);
-    let stats = fixture.fixture.producers.stats();
+    assert_eq!(texts(&fixture.base).len(), 7);
+    let stats = fixture.base.producers.stats();
     assert_eq!((stats.delivered, stats.unknown, stats.late_switches), (4, 0, 0));
-    fixture.fixture.assert_everything_returned();
+    fixture.base.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
@@ -44,8 +44,8 @@ async fn a_migration_forced_after_the_cutover_recalls_unacknowledged_messages() 
     until(|| fixture.engine().cluster("b").queued() == 2).await;
     fixture.engine().pump();
     assert_eq!([cluster_of(stuck).await, cluster_of(held).await], ["b", "b"]);
-    assert_eq!(texts(&fixture.fixture), ["1", "2"]);
-    fixture.fixture.assert_everything_returned();
+    assert_eq!(texts(&fixture.base), ["1", "2"]);
+    fixture.base.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,11 +68,11 @@ async fn a_recalled_message_stays_in_doubt_if_the_target_fails_it() {
     let fixture = MigrationFixture::on("a").await;
     fixture.engine().cluster("a").dead.store(true, Ordering::SeqCst);
     let stuck = fixture.start("1").await;
-    *fixture.engine().refuse_open.lock().unwrap() = Some("no such property".to_owned());
+    *fixture.engine().refuse_open.lock() = Some("no such property".to_owned());
     fixture.cut_over(record_of("forced", "closing", 0), "b").await;
     let error = stuck.await.unwrap().unwrap_err();
     assert_eq!((error.outcome(), error.cluster().unwrap().as_str()), (SendOutcome::Unknown, "a"), "{error}");
-    fixture.fixture.assert_everything_returned();
+    fixture.base.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
@@ -96,10 +96,10 @@ async fn messages_rejected_by_a_fenced_source_reach_the_target_first() {
     for task in sent {
         assert_eq!(cluster_of(task).await, "b");
     }
-    assert_eq!(texts(&fixture.fixture), ["0", "1", "2", "3", "4"]);
-    let stats = fixture.fixture.producers.stats();
+    assert_eq!(texts(&fixture.base), ["0", "1", "2", "3", "4"]);
+    let stats = fixture.base.producers.stats();
     assert_eq!((stats.returned, stats.delivered, stats.not_sent), (3, 5, 0));
-    fixture.fixture.assert_everything_returned();
+    fixture.base.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,13 +126,13 @@ async fn a_rejection_by_the_current_cluster_is_explained_and_blocks_no_other_mes
         assert!(!fixture.producer.topic.is_held());
     }
     assert_eq!(fixture.router.inspect().counters.adoptions, reads);
-    fixture.fixture.assert_everything_returned();
+    fixture.base.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_oversized_message_blocks_no_other_during_a_registry_outage() {
     let fixture = MigrationFixture::on("a").await;
-    fixture.fixture.pump_forever(Duration::from_millis(5));
+    fixture.base.pump_forever(Duration::from_millis(5));
     fixture.engine().cluster("a").largest.store(100, Ordering::SeqCst);
     fixture.session.disconnect();
     let large = fixture.start(&"x".repeat(200)).await;
@@ -143,18 +143,18 @@ async fn an_oversized_message_blocks_no_other_during_a_registry_outage() {
     assert!(error.to_string().contains("Message size too large"), "{error}");
     assert_eq!(error.outcome(), SendOutcome::NotSent);
     assert_eq!(cluster_of(send(&fixture.producer, "after")).await, "a");
-    fixture.fixture.assert_everything_returned();
+    fixture.base.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
 async fn retries_to_a_fenced_source_are_paced_during_a_registry_outage() {
     let fixture = MigrationFixture::on("a").await;
-    fixture.fixture.pump_forever(Duration::from_millis(5));
+    fixture.base.pump_forever(Duration::from_millis(5));
     fixture.engine().cluster("a").refusing.store(true, Ordering::SeqCst);
     fixture.session.disconnect();
     let refused: Vec<_> = (0..20).map(|n| send(&fixture.producer, &n.to_string())).collect();
     tokio::time::sleep(Duration::from_secs(20)).await;
-    let stats = fixture.fixture.producers.stats();
+    let stats = fixture.base.producers.stats();
     assert_eq!((stats.held, stats.not_sent), (20, 0));
     assert!(stats.returned <= 20 + 20, "{} refusals", stats.returned);
     fixture.cut_over(record("closing", 1), "b").await;
@@ -162,5 +162,5 @@ async fn retries_to_a_fenced_source_are_paced_during_a_registry_outage() {
     for task in refused {
         assert_eq!(cluster_of(task).await, "b");
     }
-    assert_eq!(texts(&fixture.fixture).len(), 20);
+    assert_eq!(texts(&fixture.base).len(), 20);
 }

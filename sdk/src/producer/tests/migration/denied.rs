@@ -4,7 +4,7 @@ use super::*;
 
 fn deny(fixture: &MigrationFixture, times: usize) {
     let denials = vec![failure(FailureKind::Denied, "TopicAuthorizationFailed"); times];
-    fixture.engine().cluster("a").refusals.lock().unwrap().extend(denials);
+    fixture.engine().cluster("a").refusals.lock().extend(denials);
 }
 
 #[tokio::test(start_paused = true)]
@@ -23,6 +23,6 @@ async fn a_missing_permission_fails_after_one_retry() {
     deny(&fixture, 3);
     let error = fixture.producer.send(Message::new("one")).await.unwrap_err();
     assert!(matches!(error, SendError::NotSent { kind: FailureKind::Denied, .. }), "{error}");
-    assert_eq!(fixture.engine().cluster("a").refusals.lock().unwrap().len(), 1);
+    assert_eq!(fixture.engine().cluster("a").refusals.lock().len(), 1);
     fixture.sends_to("a").await;
 }

@@ -25,7 +25,7 @@ const TOPIC: &str = "/zms/topic/orders";
 
 /// A handle that sends to `orders`, and the registry in which the test migrates that topic.
 struct MigrationFixture {
-    fixture: Fixture,
+    base: Fixture,
     operator: MemoryRegistry,
     session: MemoryRegistry,
     router: Arc<Router>,
@@ -57,15 +57,15 @@ impl MigrationFixture {
         let name = TopicName::new("orders").unwrap();
         let lease = router.topic(&name, fixture.producers.clone()).await.unwrap();
         let producer = fixture.producers.lookup("orders").unwrap();
-        Self { fixture, operator, session, router, lease, producer }
+        Self { base: fixture, operator, session, router, lease, producer }
     }
 
     fn engine(&self) -> &FakeEngine {
-        &self.fixture.engine
+        &self.base.engine
     }
 
     fn held(&self) -> usize {
-        self.fixture.producers.stats().held
+        self.base.producers.stats().held
     }
 
     async fn write(&self, record: String) {
@@ -125,7 +125,7 @@ impl MigrationFixture {
     }
 
     async fn start(&self, text: &str) -> SendTask {
-        start(&self.fixture, &self.producer, text).await
+        start(&self.base, &self.producer, text).await
     }
 }
 

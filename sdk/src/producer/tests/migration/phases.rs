@@ -41,11 +41,11 @@ async fn each_phase_is_acknowledged_and_every_send_arrives_once_and_in_order() {
         fixture.settle().await;
         fixture.sends_to("b").await;
     }
-    assert_eq!(texts(&fixture.fixture), ["1", "2", "3", "4"]);
-    let stats = fixture.fixture.producers.stats();
+    assert_eq!(texts(&fixture.base), ["1", "2", "3", "4"]);
+    let stats = fixture.base.producers.stats();
     assert!(stats.longest_stall >= Duration::from_secs(3), "{:?}", stats.longest_stall);
     assert_eq!((stats.late_switches, stats.not_sent, stats.ended_rounds), (0, 0, 0));
-    fixture.fixture.assert_everything_returned();
+    fixture.base.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
@@ -63,7 +63,7 @@ async fn a_round_without_a_cutover_resumes_on_the_source_and_the_next_is_acknowl
         assert_eq!(cluster_of(held).await, "a");
         fixture.acknowledges(AckPhase::Prepare, round).await;
     }
-    assert_eq!(texts(&fixture.fixture), ["1", "2"]);
+    assert_eq!(texts(&fixture.base), ["1", "2"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -80,7 +80,7 @@ async fn the_hold_timeout_ends_the_round_for_all_participants() {
     assert!(began.elapsed() >= Duration::from_millis(1_500), "{:?} of virtual time", began.elapsed());
     let (record, now) = fixture.record().await;
     assert_eq!((record.phase, record.round, now), (Phase::Prepare, 1, version + 1));
-    assert_eq!(fixture.fixture.producers.stats().ended_rounds, 1);
+    assert_eq!(fixture.base.producers.stats().ended_rounds, 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -93,7 +93,7 @@ async fn a_hold_timeout_that_races_with_the_cutover_changes_nothing() {
     // The producer does not see the cutover before its hold timeout expires.
     fixture.session.disconnect();
     fixture.cut_over(record("drain", 1), "b").await;
-    until(|| fixture.fixture.producers.stats().ended_rounds == 1).await;
+    until(|| fixture.base.producers.stats().ended_rounds == 1).await;
     fixture.session.reconnect();
     fixture.sends_to("b").await;
     fixture.engine().pump();
@@ -294,6 +294,6 @@ async fn a_fast_migration_keeps_order_and_reports_leaving_the_source() {
     fixture.sends_to("b").await;
     fixture.engine().pump();
     assert_eq!(cluster_of(second).await, "b");
-    assert_eq!(texts(&fixture.fixture), ["1", "2"]);
-    assert_eq!(fixture.fixture.producers.stats().late_switches, 0);
+    assert_eq!(texts(&fixture.base), ["1", "2"]);
+    assert_eq!(fixture.base.producers.stats().late_switches, 0);
 }
