@@ -71,7 +71,7 @@ impl Document {
     }
 }
 
-fn is_property(known: &[Key], name: &str) -> bool {
+pub(super) fn is_property(known: &[Key], name: &str) -> bool {
     known.iter().any(|key| name == key.properties || key.is_table() && name.starts_with(key.properties))
 }
 

@@ -94,7 +94,9 @@ impl Document {
         }
         let text = data.strip_prefix(BYTE_ORDER_MARK).unwrap_or(data);
         let body = match text.trim_ascii_start() {
-            [b'{', ..] => Body::Json(parse_json(path, text)?),
+            [b'{', ..] => {
+                Body::Json(parse_object(text).map_err(|error| syntax_error(path, Format::Json, error))?)
+            }
             _ => Body::Properties(parse_properties(path, text)?),
         };
         Ok(Some(Self { path: path.to_owned(), original: Some(Bytes::copy_from_slice(data)), body }))
@@ -120,11 +122,7 @@ impl Document {
     pub(crate) fn require_json(&self) -> Result<(), MetaError> {
         match self.body {
             Body::Json(_) => Ok(()),
-            Body::Properties(_) => Err(MetaError::Syntax {
-                path: self.path.clone(),
-                format: Format::Json,
-                reason: "it does not begin with '{'".to_owned(),
-            }),
+            Body::Properties(_) => Err(syntax_error(&self.path, Format::Json, "it does not begin with '{'")),
         }
     }
 
@@ -209,9 +207,9 @@ impl Document {
         let invalid = |value| self.invalid(key, json::kind(value), "an array of strings");
         let Some(value) = json::at(object, key.json) else { return Ok(Vec::new()) };
         let entries = value.as_array().ok_or_else(|| invalid(value))?;
-        let entries = entries.iter().map(|entry| Ok(entry.as_str().ok_or_else(|| invalid(entry))?.trim()));
-        let entries: Vec<&str> = entries.collect::<Result<_, MetaError>>()?;
-        Ok(entries.into_iter().filter(|entry| !entry.is_empty()).map(str::to_owned).collect())
+        let entries = entries.iter().map(|entry| entry.as_str().ok_or_else(|| invalid(entry)));
+        let entries: Vec<&str> = entries.collect::<Result<_, _>>()?;
+        Ok(entries.into_iter().map(str::trim).filter(|entry| !entry.is_empty()).map(str::to_owned).collect())
     }
 
     /// Returns a table with its values as strings. Errors never quote a value.
@@ -231,9 +229,14 @@ impl Document {
         let entries = value.as_object().ok_or_else(|| self.invalid(key, json::kind(value), accepted))?;
         let mut table = BTreeMap::new();
         for (name, value) in entries.iter().filter(|(_, value)| !value.is_null()) {
-            let text = scalar(value).ok_or_else(|| {
-                self.invalid_field(&format!("{}.{name}", self.field(key)), json::kind(value), "a string")
-            })?;
+            let text = match value {
+                Value::String(text) | Value::Number(text) => text.clone(),
+                Value::Bool(flag) => flag.to_string(),
+                _ => {
+                    let field = format!("{}.{name}", self.field(key));
+                    return Err(self.invalid_field(&field, json::kind(value), "a string"));
+                }
+            };
             table.insert(name.clone(), text);
         }
         Ok(table)
@@ -329,34 +332,20 @@ fn wide_encoding(data: &[u8]) -> Option<&'static str> {
     }
 }
 
-fn parse_json(path: &str, data: &[u8]) -> Result<Map, MetaError> {
-    parse_object(data).map_err(|error| MetaError::Syntax {
-        path: path.to_owned(),
-        format: Format::Json,
-        reason: error.to_string(),
-    })
+fn syntax_error(path: &str, format: Format, reason: impl fmt::Display) -> MetaError {
+    MetaError::Syntax { path: path.to_owned(), format, reason: reason.to_string() }
 }
 
 fn parse_properties(path: &str, data: &[u8]) -> Result<Properties, MetaError> {
-    let properties = Properties::parse(data).map_err(|malformed| MetaError::Syntax {
-        path: path.to_owned(),
-        format: Format::Properties,
-        reason: format!("line {}: \\u is not followed by four hexadecimal digits", malformed.line),
+    let properties = Properties::parse(data).map_err(|malformed| {
+        let reason = format!("line {}: \\u is not followed by four hexadecimal digits", malformed.line);
+        syntax_error(path, Format::Properties, reason)
     })?;
     // Almost any text is valid `.properties`, including JSON after a comment or inside a Markdown fence.
     let is_json = properties.pairs().any(|(key, _)| key.starts_with('{'))
         && properties.pairs().all(|(key, _)| !key.starts_with(char::is_alphabetic));
     if is_json {
-        let reason = "remove the text before '{'; JSON has no comments".to_owned();
-        return Err(MetaError::Syntax { path: path.to_owned(), format: Format::Json, reason });
+        return Err(syntax_error(path, Format::Json, "remove the text before '{'; JSON has no comments"));
     }
     Ok(properties)
-}
-
-fn scalar(value: &Value) -> Option<String> {
-    match value {
-        Value::String(text) | Value::Number(text) => Some(text.clone()),
-        Value::Bool(flag) => Some(flag.to_string()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-    }
 }

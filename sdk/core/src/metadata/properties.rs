@@ -36,9 +36,10 @@ impl Properties {
         while !rest.is_empty() {
             let (length, logical) = read_line(rest);
             let (raw, after) = rest.split_at(length);
-            let pair = logical.map(|line| split(&line)).transpose().map_err(|Malformed| MalformedEscape {
+            let malformed = || MalformedEscape {
                 line: text[..text.len() - rest.len()].split(|&byte| byte == b'\n').count(),
-            })?;
+            };
+            let pair = logical.map(|line| split(&line).ok_or_else(malformed)).transpose()?;
             lines.push(Line { raw: raw.to_vec(), pair });
             rest = after;
         }
@@ -99,15 +100,16 @@ impl Properties {
 
 impl Line {
     fn new(key: &str, value: &str, end: &[u8]) -> Self {
-        let mut raw = format!("{}={}", escape_key(key), escape_value(value)).into_bytes();
-        raw.extend_from_slice(end);
+        let raw_key = escape(key, |at, char| matches!((at, char), (_, ' ' | '=' | ':') | (0, '#' | '!')));
+        // Escape only what Java would misread, because ZMS itself writes values unescaped.
+        let raw_value = escape(value, |at, char| at == 0 && char == ' ');
+        let raw = [raw_key.as_bytes(), b"=", raw_value.as_bytes(), end].concat();
         Self { raw, pair: Some((key.to_owned(), value.to_owned())) }
     }
 
     /// Returns the line terminator, which the last line may lack.
     fn end(&self) -> &[u8] {
-        let content =
-            self.raw.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n')).map_or(0, |last| last + 1);
+        let content = self.raw.iter().rposition(|&byte| !is_end(byte)).map_or(0, |last| last + 1);
         &self.raw[content..]
     }
 
@@ -116,7 +118,7 @@ impl Line {
         let content = &self.raw[..self.raw.len() - self.end().len()];
         let backslashes = content.iter().rev().take_while(|&&byte| byte == b'\\').count();
         if let (1, Some((key, value))) = (backslashes % 2, &self.pair) {
-            *self = Self::new(&key.clone(), &value.clone(), end_of_line);
+            *self = Self::new(key, value, end_of_line);
         } else if self.end().is_empty() {
             self.raw.extend_from_slice(end_of_line);
         }
@@ -180,10 +182,9 @@ fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\x0c')
 }
 
-struct Malformed;
-
-/// Splits a logical line at the first separator that is not escaped: `=`, `:` or white space.
-fn split(line: &[u8]) -> Result<(String, String), Malformed> {
+/// Splits a logical line at the first separator that is not escaped: `=`, `:` or white space. Returns `None`
+/// if an escape is malformed.
+fn split(line: &[u8]) -> Option<(String, String)> {
     let mut backslash = false;
     let separator = line.iter().position(|&byte| {
         let found = !backslash && (matches!(byte, b'=' | b':') || is_blank(byte));
@@ -198,87 +199,57 @@ fn split(line: &[u8]) -> Result<(String, String), Malformed> {
         !is_blank(byte) && !first_separator
     });
     let value = value.map_or(&[][..], |start| &line[key + start..]);
-    Ok((unescape(&line[..key])?, unescape(value)?))
+    Some((unescape(&line[..key])?, unescape(value)?))
 }
 
-fn unescape(bytes: &[u8]) -> Result<String, Malformed> {
+fn unescape(bytes: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(bytes);
     if !text.contains('\\') {
-        return Ok(text.into_owned());
+        return Some(text.into_owned());
     }
     // Java's escapes are UTF-16 code units, so a character above U+FFFF takes two.
     let mut units = Vec::with_capacity(text.len());
     let mut chars = text.chars();
-    while let Some(char) = chars.next() {
-        let char = if char == '\\' {
-            chars.next().unwrap_or_default()
-        } else {
-            push(&mut units, char);
-            continue;
-        };
+    while let Some(mut char) = chars.next() {
+        if char == '\\' {
+            char = match chars.next().unwrap_or_default() {
+                'u' => {
+                    let unit = (0..4).try_fold(0, |unit, _| Some(unit * 16 + chars.next()?.to_digit(16)?))?;
+                    units.push(u16::try_from(unit).ok()?);
+                    continue;
+                }
+                't' => '\t',
+                'n' => '\n',
+                'r' => '\r',
+                'f' => '\x0c',
+                other => other,
+            };
+        }
+        units.extend_from_slice(char.encode_utf16(&mut [0; 2]));
+    }
+    Some(String::from_utf16_lossy(&units))
+}
+
+/// Escapes backslashes, line breaks, tabs and non-ASCII text, and the characters that `is_syntax` selects.
+fn escape(text: &str, is_syntax: fn(usize, char) -> bool) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for (at, char) in text.char_indices() {
         match char {
-            'u' => units.push(code_unit(&mut chars)?),
-            't' => push(&mut units, '\t'),
-            'n' => push(&mut units, '\n'),
-            'r' => push(&mut units, '\r'),
-            'f' => push(&mut units, '\x0c'),
-            other => push(&mut units, other),
-        }
-    }
-    Ok(String::from_utf16_lossy(&units))
-}
-
-fn push(units: &mut Vec<u16>, char: char) {
-    units.extend_from_slice(char.encode_utf16(&mut [0; 2]));
-}
-
-fn code_unit(chars: &mut std::str::Chars<'_>) -> Result<u16, Malformed> {
-    let mut unit = 0;
-    for _ in 0..4 {
-        let digit = chars.next().and_then(|char| char.to_digit(16)).ok_or(Malformed)?;
-        unit = unit << 4 | u16::try_from(digit).map_err(|_| Malformed)?;
-    }
-    Ok(unit)
-}
-
-fn escape_key(key: &str) -> String {
-    let mut escaped = String::with_capacity(key.len());
-    for (at, char) in key.char_indices() {
-        if matches!(char, ' ' | '=' | ':') || at == 0 && matches!(char, '#' | '!') {
-            escaped.push('\\');
-        }
-        escape_char(char, &mut escaped);
-    }
-    escaped
-}
-
-/// Escapes only what Java would misread, because ZMS itself writes values unescaped.
-fn escape_value(value: &str) -> String {
-    let mut escaped = String::with_capacity(value.len());
-    for (at, char) in value.char_indices() {
-        if at == 0 && char == ' ' {
-            escaped.push('\\');
-        }
-        escape_char(char, &mut escaped);
-    }
-    escaped
-}
-
-fn escape_char(char: char, escaped: &mut String) {
-    match char {
-        '\\' => escaped.push_str("\\\\"),
-        '\n' => escaped.push_str("\\n"),
-        '\r' => escaped.push_str("\\r"),
-        '\t' => escaped.push_str("\\t"),
-        '\x0c' => escaped.push_str("\\f"),
-        other if other.is_ascii() => escaped.push(other),
-        // ZMS decodes nodes as ISO 8859-1, so only an escape reads the same there.
-        other => {
-            for unit in other.encode_utf16(&mut [0; 2]) {
-                let _infallible = write!(escaped, "\\u{unit:04x}");
+            '\n' => escaped.push_str("\\n"),
+            '\r' => escaped.push_str("\\r"),
+            '\t' => escaped.push_str("\\t"),
+            '\x0c' => escaped.push_str("\\f"),
+            _ if char == '\\' || is_syntax(at, char) => escaped.extend(['\\', char]),
+            _ if char.is_ascii() => escaped.push(char),
+            // ZMS decodes nodes as ISO 8859-1, so only an escape reads the same there.
+            _ => {
+                for unit in char.encode_utf16(&mut [0; 2]) {
+                    let _infallible = write!(escaped, "\\u{unit:04x}");
+                }
             }
         }
     }
+    escaped
 }
 
 #[cfg(test)]
@@ -354,7 +325,7 @@ mod tests {
     }
 
     /// Generates text that is dense in syntax characters.
-    fn nasty_text() -> impl Strategy<Value = Vec<u8>> {
+    fn syntax_heavy_text() -> impl Strategy<Value = Vec<u8>> {
         let pieces: [&[u8]; 19] = [
             b"k",
             b"k=",
@@ -394,7 +365,7 @@ mod tests {
         }
 
         #[test]
-        fn setting_one_key_leaves_the_others_in_any_text(text in nasty_text(), key in "[kv]", value in "[ =:#\\\\\na\t]{0,6}") {
+        fn setting_one_key_leaves_the_others_in_any_text(text in syntax_heavy_text(), key in "[kv]", value in "[ =:#\\\\\na\t]{0,6}") {
             let Ok(before) = Properties::parse(&text) else { return Ok(()) };
             prop_assert_eq!(&before.encode(), &text);
             let mut changed = before.clone();

@@ -1,6 +1,9 @@
 //! Likely mistakes in a node that is otherwise valid.
 
-use super::document::{BYTE_ORDER_MARK, Body, Document, Key};
+use super::{
+    convert::is_property,
+    document::{BYTE_ORDER_MARK, Body, Document, Key},
+};
 use crate::metadata::property::nearest;
 
 /// A likely mistake in a node that clients accept.
@@ -42,13 +45,8 @@ impl Document {
         let object = match &self.body {
             Body::Json(object) => object,
             Body::Properties(properties) => {
-                let is_known = |name: &str| {
-                    known.iter().any(|key| {
-                        name == key.properties || key.is_table() && name.starts_with(key.properties)
-                    })
-                };
                 let names = properties.pairs().map(|(name, _)| name);
-                return names.filter(|name| !is_known(name)).map(str::to_owned).collect();
+                return names.filter(|name| !is_property(known, name)).map(str::to_owned).collect();
             }
         };
         let mut paths = Vec::new();

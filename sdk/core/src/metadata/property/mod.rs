@@ -175,11 +175,8 @@ pub fn is_reference(value: &str) -> bool {
 
 /// Parses a duration in the registry's grammar: `20ms`, `5s`, `2m` or `1h`. A bare number is in milliseconds.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let text = text.trim();
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().ok()?;
-    let millis = match unit.trim() {
+    let (number, unit) = number_and_unit(text)?;
+    let millis = match unit {
         "" | "ms" => 1,
         "s" => 1_000,
         "m" => 60_000,
@@ -191,17 +188,21 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 
 /// Parses a size: `512B`, `16KiB`, `32MiB` or `1GiB`. A bare number is in bytes.
 pub fn parse_size(text: &str) -> Option<u64> {
-    let text = text.trim();
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let shift = match unit.trim() {
+    let (number, unit) = number_and_unit(text)?;
+    let shift = match unit {
         "" | "B" => 0,
         "KiB" => 10,
         "MiB" => 20,
         "GiB" => 30,
         _ => return None,
     };
-    number.parse::<u64>().ok()?.checked_mul(1 << shift)
+    number.checked_mul(1 << shift)
+}
+
+fn number_and_unit(text: &str) -> Option<(u64, &str)> {
+    let text = text.trim();
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    Some((number.parse().ok()?, unit.trim()))
 }
 
 fn allowed(scope: Scope, name: &str) -> bool {

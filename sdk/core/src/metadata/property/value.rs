@@ -1,24 +1,22 @@
-//! Which values librdkafka takes for the properties that the registry may set.
+//! The values that librdkafka accepts for the properties that the registry may set.
 
-/// What librdkafka expects of a property, if it would not take this value; `None` also for properties whose values are
-/// not known here, and for references, which each client resolves for itself.
+/// Returns a description of the valid values if librdkafka would reject `value`. Returns `None` for an unknown property,
+/// and for a reference, which each client resolves locally.
 pub fn refused(name: &str, value: &str) -> Option<&'static str> {
     if value.contains("${env:") || value.contains("${file:") {
         return None;
     }
     let (_, accepted, expected) = VALUES.iter().find(|(known, ..)| *known == name)?;
-    let is_taken = match accepted {
-        Within(least, most) => {
-            value.trim().parse().is_ok_and(|number: i64| (*least..=*most).contains(&number))
-        }
-        Fraction(most) => value.trim().parse().is_ok_and(|number: f64| (0.0..=*most).contains(&number)),
+    let is_valid = match accepted {
+        Within(min, max) => value.trim().parse().is_ok_and(|number: i64| (*min..=*max).contains(&number)),
+        Fraction(max) => value.trim().parse().is_ok_and(|number: f64| (0.0..=*max).contains(&number)),
         OneOf(words) => words.iter().any(|word| word.eq_ignore_ascii_case(value.trim_start())),
         Exactly(words) => words.contains(&value.trim_start()),
         ListOf(families) => {
             families.iter().any(|words| value.split(',').all(|part| words.contains(&part.trim())))
         }
     };
-    (!is_taken).then_some(expected)
+    (!is_valid).then_some(expected)
 }
 
 enum Accepted {
@@ -134,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_of_known_properties_are_judged_and_all_others_left_alone() {
+    fn only_values_of_known_properties_are_checked() {
         for (name, value) in [
             ("linger.ms", "0.5"),
             ("compression.type", "LZ4"),

@@ -34,13 +34,10 @@ impl Meter {
         let rate = count.saturating_sub(self.count) as f64 / passed;
         self.averages = Some(match self.averages {
             None => [rate; 3],
-            Some(before) => {
-                let moved = |index: usize| {
-                    let old: f64 = before[index];
-                    old + (rate - old) * -(-passed / (60.0 * MINUTES[index])).exp_m1()
-                };
-                [moved(0), moved(1), moved(2)]
-            }
+            Some(before) => std::array::from_fn(|index| {
+                let weight = -(-passed / (60.0 * MINUTES[index])).exp_m1();
+                before[index] + (rate - before[index]) * weight
+            }),
         });
         (self.at, self.count) = (now, count);
     }
@@ -70,9 +67,9 @@ mod tests {
     use super::*;
 
     /// Dropwizard's computation, with one tick every five seconds.
-    fn by_steps(of_each_step: &[u64], minutes: f64) -> f64 {
+    fn by_steps(counts: &[u64], minutes: f64) -> f64 {
         let weight = 1.0 - (-5.0 / 60.0 / minutes).exp();
-        let mut rates = of_each_step.iter().map(|count| f64::from(u32::try_from(*count).unwrap()) / 5.0);
+        let mut rates = counts.iter().map(|count| f64::from(u32::try_from(*count).unwrap()) / 5.0);
         let first = rates.next().unwrap_or_default();
         rates.fold(first, |rate, now| rate + weight * (now - rate))
     }
@@ -80,13 +77,13 @@ mod tests {
     proptest! {
         #[test]
         fn averages_match_dropwizard(
-            looks in prop::collection::vec((0..10_000_u64, 1..5_usize), 1..40),
+            updates in prop::collection::vec((0..10_000_u64, 1..5_usize), 1..40),
         ) {
             let (mut meter, mut now, mut count, mut steps) = (Meter::new(Duration::ZERO), 0, 0, Vec::new());
-            for (of_a_step, between) in looks {
-                steps.extend(std::iter::repeat_n(of_a_step, between));
-                now += 5 * between as u64;
-                count += of_a_step * between as u64;
+            for (per_tick, ticks) in updates {
+                steps.extend(std::iter::repeat_n(per_tick, ticks));
+                now += 5 * ticks as u64;
+                count += per_tick * ticks as u64;
                 meter.update(Duration::from_secs(now), count);
             }
             prop_assert_eq!(meter.count(), count);

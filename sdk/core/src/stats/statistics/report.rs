@@ -110,10 +110,10 @@ fn client_info(ReportHeader { client, reporter, .. }: ReportHeader<'_>) -> Value
     object!({ "clientName": client, "zmsName": reporter.instance.as_str(), "ip": reporter.ip.as_str() })
 }
 
-fn meter(of: &str, meter: &Meter) -> Value {
+fn meter(name: &str, meter: &Meter) -> Value {
     let [one, five, fifteen] = meter.rates();
     object!({
-        "type": of,
+        "type": name,
         "count": meter.count(),
         "mean": meter.mean(),
         "min1Rate": one,
@@ -123,11 +123,11 @@ fn meter(of: &str, meter: &Meter) -> Value {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "times of more than 2^53 microseconds are 285 years")]
-fn timer(of: &str, times: &HistogramSnapshot) -> Value {
+fn timer(name: &str, times: &HistogramSnapshot) -> Value {
     let ms = |micros: u64| micros as f64 / 1000.0;
     let share = |per_mille| ms(times.per_mille(per_mille));
     object!({
-        "type": of,
+        "type": name,
         "min": ms(times.smallest()),
         "max": ms(times.largest()),
         "mean": ms(times.mean()),
@@ -143,13 +143,11 @@ fn timer(of: &str, times: &HistogramSnapshot) -> Value {
 }
 
 /// Returns the counts added since `before`, and sets `before` to `now`.
-fn distribution(of: &str, before: &mut [u64; 8], now: [u64; 8]) -> Value {
-    let mut steps = now;
-    for (count, before) in steps.iter_mut().zip(std::mem::replace(before, now)) {
-        *count = count.saturating_sub(before);
-    }
+fn distribution(name: &str, before: &mut [u64; 8], now: [u64; 8]) -> Value {
+    let steps: [u64; 8] = std::array::from_fn(|step| now[step].saturating_sub(before[step]));
+    *before = now;
     object!({
-        "type": of,
+        "type": name,
         "lessThan1Ms": steps[0],
         "lessThan5Ms": steps[1],
         "lessThan10Ms": steps[2],
@@ -192,8 +190,8 @@ mod tests {
             latencies: [1, 2, 0, 0, 0, 0, 0, 1],
             sizes: [0, 4, 0, 0, 0, 0, 0, 0],
         };
-        let mut account = ReportBuilder::new(Duration::ZERO);
-        let message = account.producer(Duration::from_secs(10), &sends, header("orders", &reporter()));
+        let mut builder = ReportBuilder::new(Duration::ZERO);
+        let message = builder.producer(Duration::from_secs(10), &sends, header("orders", &reporter()));
         let expected = concat!(
             r#"{"clientInfo":{"clientName":"orders","zmsName":"billing-7","ip":"10.1.1.1"},"timestamp":1700000000000,"#,
             r#""meters":[{"type":"messageSuccessRate","count":30,"mean":3.0,"min1Rate":3.0,"min5Rate":3.0,"min15Rate":3.0},"#,
@@ -213,9 +211,9 @@ mod tests {
     fn a_consumer_reports_in_the_documented_shape() {
         let times = Histogram::new();
         times.count(7);
-        let mut account = ReportBuilder::new(Duration::from_secs(90));
+        let mut builder = ReportBuilder::new(Duration::from_secs(90));
         let now = Duration::from_secs(100);
-        let message = account.consumer(now, &totals(5, 0, &times), header("billing", &reporter()));
+        let message = builder.consumer(now, &totals(5, 0, &times), header("billing", &reporter()));
         let expected = concat!(
             r#"{"clientInfo":{"clientName":"billing","zmsName":"billing-7","ip":"10.1.1.1"},"timestamp":1700000000000,"#,
             r#""meters":[{"type":"consumeSuccessRate","count":5,"mean":0.5,"min1Rate":0.5,"min5Rate":0.5,"min15Rate":0.5},"#,
@@ -232,9 +230,9 @@ mod tests {
         times.count(3_000_000);
         let mut sends = ProducerTotals { totals: totals(1, 0, &times), latencies: [0; 8], sizes: [0; 8] };
         sends.latencies[usize::from(Scale::Time.step(3_000_000))] = 1;
-        let mut account = ReportBuilder::new(Duration::ZERO);
-        account.producer(Duration::from_secs(10), &sends, header("orders", &reporter()));
-        let second = account.producer(Duration::from_secs(20), &sends, header("orders", &reporter()));
+        let mut builder = ReportBuilder::new(Duration::ZERO);
+        builder.producer(Duration::from_secs(10), &sends, header("orders", &reporter()));
+        let second = builder.producer(Duration::from_secs(20), &sends, header("orders", &reporter()));
         let second: serde_json::Value = serde_json::from_str(&second).unwrap();
         assert_eq!(second["meters"][0]["count"], 1);
         assert_eq!(second["timers"][0]["max"], 0.0);
