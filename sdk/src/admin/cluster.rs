@@ -12,7 +12,7 @@ use super::{
     Admin, Entry, Safety,
     error::AdminError,
     store::{ATTEMPTS, EntryKind, contended},
-    validate::{ensure_unused, may_use, refused_settings},
+    validate::{ensure_unused, refused_settings},
 };
 use crate::config::address;
 
@@ -118,40 +118,29 @@ impl Admin {
         after: &ClusterMeta,
     ) -> Result<(), AdminError> {
         let (before, after) = (&before.properties, &after.properties);
-        if ["message.max.bytes", "receive.message.max.bytes"]
-            .iter()
-            .all(|it| before.get(*it) == after.get(*it))
-        {
+        let limits = ["message.max.bytes", "receive.message.max.bytes"];
+        if limits.iter().all(|it| before.get(*it) == after.get(*it)) {
             return Ok(());
         }
-        let groups = self.store.list::<GroupMeta>().await?;
-        for entry in
-            groups.iter().filter(|entry| may_use(entry, name, |group| (&group.cluster, group.gate.as_ref())))
-        {
+        for entry in self.store.list_on::<GroupMeta>(name).await? {
             let Ok(Some(group)) = &entry.meta else { continue };
             let known = refused_settings(group, before);
             if let Some(new) =
                 refused_settings(group, after).iter().find(|new| known.iter().all(|it| it.name != new.name))
             {
                 let reason = format!("change group {} first: {}", entry.name, new.reason);
-                return Err(AdminError::Invalid { field: "properties".to_owned(), reason });
+                return Err(AdminError::invalid("properties", reason));
             }
         }
         Ok(())
     }
 
     async fn refuse_if_used(&self, name: &ClusterName) -> Result<(), AdminError> {
-        let topics = self.store.list::<TopicMeta>().await?;
-        let groups = self.store.list::<GroupMeta>().await?;
-        let topics =
-            topics.iter().filter(|entry| may_use(entry, name, |topic| (&topic.cluster, topic.gate.as_ref())));
-        let groups =
-            groups.iter().filter(|entry| may_use(entry, name, |group| (&group.cluster, group.gate.as_ref())));
-        let topics = topics.map(|entry| format!("topic {}", entry.name));
-        ensure_unused::<ClusterMeta>(
-            name.as_str(),
-            topics.chain(groups.map(|entry| format!("group {}", entry.name))),
-        )
+        let topics = self.store.list_on::<TopicMeta>(name).await?;
+        let groups = self.store.list_on::<GroupMeta>(name).await?;
+        let topics = topics.iter().map(|entry| format!("topic {}", entry.name));
+        let groups = groups.iter().map(|entry| format!("group {}", entry.name));
+        ensure_unused::<ClusterMeta>(name.as_str(), topics.chain(groups))
     }
 }
 
@@ -167,14 +156,14 @@ pub fn shown_properties(cluster: &ClusterMeta) -> BTreeMap<String, String> {
 /// Rejects unusable settings. Existing errors are ignored, so that they do not block a partial fix.
 fn check(before: &ClusterMeta, after: &ClusterMeta) -> Result<(), AdminError> {
     if after.bootstrap.trim_matches([',', ' ']).is_empty() {
-        let reason = "no server given; expected host:port, separated by commas".to_owned();
-        return Err(AdminError::Invalid { field: "bootstrap".to_owned(), reason });
+        let reason = "no server given; expected host:port, separated by commas";
+        return Err(AdminError::invalid("bootstrap", reason));
     }
     let servers = after.bootstrap.split(|c: char| c == ',' || c.is_whitespace());
     for server in servers.filter(|server| !server.is_empty()) {
         if !address::is_broker(server) && before.bootstrap != after.bootstrap {
             let reason = format!("{server} is not host:port; expected servers separated by commas");
-            return Err(AdminError::Invalid { field: "bootstrap".to_owned(), reason });
+            return Err(AdminError::invalid("bootstrap", reason));
         }
     }
     for (name, value) in
@@ -190,6 +179,6 @@ fn check(before: &ClusterMeta, after: &ClusterMeta) -> Result<(), AdminError> {
     let is_changed = |name: &str| before.properties.get(name) != after.properties.get(name);
     match refused.into_iter().find(|it| is_changed(&it.name) || !known.contains(it)) {
         None => Ok(()),
-        Some(refused) => Err(AdminError::Invalid { field: "properties".to_owned(), reason: refused.reason }),
+        Some(refused) => Err(AdminError::invalid("properties", refused.reason)),
     }
 }

@@ -117,6 +117,12 @@ pub enum AdminError {
     },
 }
 
+impl AdminError {
+    pub(super) fn invalid(field: &str, reason: impl Into<String>) -> Self {
+        Self::Invalid { field: field.to_owned(), reason: reason.into() }
+    }
+}
+
 impl From<Dropped> for AdminError {
     fn from(dropped: Dropped) -> Self {
         Self::Invalid { field: format!("property {}", dropped.name), reason: dropped.reason }

@@ -12,7 +12,7 @@ use super::{
     error::AdminError,
     java::JavaRoute,
     store::{ATTEMPTS, CONCURRENT_READS, EntryKind},
-    validate::{ensure_unused, may_use},
+    validate::ensure_unused,
 };
 use crate::registry::port::RegistryError;
 
@@ -67,7 +67,7 @@ impl Admin {
     async fn convert_topic(&self, name: &TopicName, format: Format) -> Result<bool, AdminError> {
         let found = self.store.find::<TopicMeta>(name.as_str()).await?;
         let meta = found.meta.converted(format).map_err(|error| not_convertible(&error))?;
-        let (_, mut guards) = self.store.clusters(&meta.cluster, meta.gate.as_ref()).await?;
+        let (_, mut guards) = self.store.clusters(&meta).await?;
         guards.push(self.store.no_migration_guard(name).await?);
         self.protect_java(Some(&JavaRoute::topic(name, &found.meta)), &JavaRoute::topic(name, &meta)).await?;
         self.store.replace(name.as_str(), &found, &meta, &guards).await
@@ -76,7 +76,7 @@ impl Admin {
     async fn convert_group(&self, name: &GroupName, format: Format) -> Result<bool, AdminError> {
         let found = self.store.find::<GroupMeta>(name.as_str()).await?;
         let meta = found.meta.converted(format).map_err(|error| not_convertible(&error))?;
-        let (_, mut guards) = self.store.clusters(&meta.cluster, meta.gate.as_ref()).await?;
+        let (_, mut guards) = self.store.clusters(&meta).await?;
         guards.push(self.store.no_migration_guard(&meta.topic).await?);
         self.protect_java(Some(&JavaRoute::group(name, &found.meta)), &JavaRoute::group(name, &meta)).await?;
         self.store.replace(name.as_str(), &found, &meta, &guards).await
@@ -92,25 +92,21 @@ impl Admin {
         if self.cluster(name).await?.format() == Format::Json {
             return Ok(());
         }
-        let (mut topics, mut groups) = (self.topics().await?, self.groups().await?);
-        topics.retain(|it| {
-            !is_json(it, TopicMeta::format) && may_use(it, name, |it| (&it.cluster, it.gate.as_ref()))
-        });
-        groups.retain(|it| {
-            !is_json(it, GroupMeta::format) && may_use(it, name, |it| (&it.cluster, it.gate.as_ref()))
-        });
-        let topics = topics.iter().map(|it| format!("topic {} in ZMS's format", it.name));
-        let groups = groups.iter().map(|it| format!("group {} in ZMS's format", it.name));
+        let topics = self.store.list_on::<TopicMeta>(name).await?;
+        let groups = self.store.list_on::<GroupMeta>(name).await?;
+        let topics = topics.iter().filter(|it| !is_json(it, TopicMeta::format));
+        let groups = groups.iter().filter(|it| !is_json(it, GroupMeta::format));
+        let topics = topics.map(|it| format!("topic {} in ZMS's format", it.name));
+        let groups = groups.map(|it| format!("group {} in ZMS's format", it.name));
         ensure_unused::<ClusterMeta>(name.as_str(), topics.chain(groups))
     }
 
     /// Skips entries that are invalid or hidden from this identity, so that they do not block the creation of others.
     pub(super) async fn any_cluster(&self, matches: fn(&ClusterMeta) -> bool) -> Result<bool, AdminError> {
-        let names =
-            unless_denied(self.store.registry().children(ClusterMeta::ROOT).await)?.unwrap_or_default();
+        let names = unless_denied(self.store.registry.children(ClusterMeta::ROOT).await)?.unwrap_or_default();
         let results = stream::iter(names).map(|name| async move {
             let path = ClusterMeta::path(&name);
-            let node = unless_denied(self.store.registry().read(&path).await)?;
+            let node = unless_denied(self.store.registry.read(&path).await)?;
             Ok(node
                 .and_then(|node| ClusterMeta::parse(&path, &node.data).ok()?)
                 .is_some_and(|it| matches(&it)))
@@ -124,7 +120,7 @@ fn is_json<M>(entry: &Entry<M>, format: fn(&M) -> Format) -> bool {
 }
 
 fn not_convertible(error: &MetaError) -> AdminError {
-    AdminError::Invalid { field: "format".to_owned(), reason: error.to_string() }
+    AdminError::invalid("format", error.to_string())
 }
 
 fn unless_denied<T>(result: Result<Option<T>, RegistryError>) -> Result<Option<T>, RegistryError> {

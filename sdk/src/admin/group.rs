@@ -11,7 +11,7 @@ use super::{
     client::LiveClient,
     error::AdminError,
     java::JavaRoute,
-    store::{ATTEMPTS, EntryKind, Properties, contended},
+    store::{ATTEMPTS, EntryKind, Properties, RoutedEntry, contended},
     validate::{check_gate, ensure_unused, refused_settings},
 };
 use crate::registry::port::Op;
@@ -163,7 +163,7 @@ impl Admin {
             });
         }
         let path = TopicMeta::path(group.topic.as_str());
-        let (_, mut guards) = self.store.clusters(&group.cluster, group.gate.as_ref()).await?;
+        let (_, mut guards) = self.store.clusters(group).await?;
         guards.push(Op::Check { path, version: topic.version });
         guards.push(self.store.no_migration_guard(&group.topic).await?);
         Ok(guards)
@@ -185,9 +185,7 @@ impl Admin {
         let known = self.refused_on_clusters(before).await?;
         match self.refused_on_clusters(after).await?.into_iter().find(|refused| !known.contains(refused)) {
             None => Ok(()),
-            Some(refused) => {
-                Err(AdminError::Invalid { field: "consumer".to_owned(), reason: refused.reason })
-            }
+            Some(refused) => Err(AdminError::invalid("consumer", refused.reason)),
         }
     }
 
@@ -196,8 +194,7 @@ impl Admin {
         if group.consumer.is_empty() {
             return Ok(refused);
         }
-        let gated = group.gate.as_ref().map(|gate| &gate.cluster);
-        for cluster in std::iter::once(&group.cluster).chain(gated) {
+        for cluster in group.clusters() {
             let properties = match self.store.find::<ClusterMeta>(cluster.as_str()).await {
                 Ok(found) => found.meta.properties,
                 Err(error @ AdminError::Registry(_)) => return Err(error),

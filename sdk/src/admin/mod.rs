@@ -41,8 +41,6 @@ mod topic;
 mod topic_updates;
 mod validate;
 
-use std::sync::Arc;
-
 pub use client::LiveClient;
 #[doc(hidden)]
 pub use cluster::shown_properties;
@@ -70,13 +68,13 @@ pub use self::GrayRelease as Gate;
 /// Dropping one of its futures does not cancel the request, so a write may still be applied.
 #[derive(Debug, Clone)]
 pub struct Admin {
-    store: Arc<Store>,
+    store: Store,
 }
 
 impl Admin {
     /// Creates a handle for `registry`.
     pub fn new(registry: SharedRegistry) -> Self {
-        Self { store: Arc::new(Store::new(registry)) }
+        Self { store: Store { registry } }
     }
 }
 

@@ -66,9 +66,8 @@ impl Admin {
     /// migration has not reached the cutover, because the write could abort it.
     pub async fn sync_settings(&self, entry: &UnsyncedEntry) -> Result<(), AdminError> {
         let UnsyncedEntry { kind, name, path, .. } = entry;
-        let registry = self.store.registry();
-        let refused =
-            |reason: &str| AdminError::Invalid { field: format!("{kind} {name}"), reason: reason.to_owned() };
+        let registry = &*self.store.registry;
+        let refused = |reason| AdminError::invalid(&format!("{kind} {name}"), reason);
         for _ in 0..ATTEMPTS {
             let Some(node) = registry.read(path).await? else { return Ok(()) };
             match self.backup_state(path).await? {
@@ -97,7 +96,7 @@ impl Admin {
     }
 
     async fn unsynced<K: EntryKind>(&self) -> Result<Vec<UnsyncedEntry>, RegistryError> {
-        let names = self.store.registry().children(K::ROOT).await?.unwrap_or_default();
+        let names = self.store.registry.children(K::ROOT).await?.unwrap_or_default();
         let entries = stream::iter(names).map(|name| async move {
             let path = K::path(&name);
             let state = self.backup_state(&path).await?;
@@ -113,7 +112,7 @@ impl Admin {
     /// Returns how an entry differs from its backup, and in which keys.
     async fn backup_state(&self, path: &str) -> Result<Option<(BackupState, Vec<String>)>, RegistryError> {
         let unreadable = |reason| Ok(Some((BackupState::Unreadable(reason), Vec::new())));
-        let registry = self.store.registry();
+        let registry = &*self.store.registry;
         let node = match registry.read(path).await {
             Err(error @ RegistryError::Denied { .. }) => return unreadable(error.to_string()),
             node => node?,

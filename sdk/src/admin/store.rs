@@ -16,8 +16,8 @@ use zms_core::{
 
 use super::{Entry, client::LiveClient, error::AdminError};
 use crate::{
-    registry::port::{Op, Registry, RegistryError, SharedRegistry},
-    settings::{self, BackupWrites, ReadError},
+    registry::port::{Op, RegistryError, SharedRegistry},
+    settings::{self, BackupWrites, ReadError, RestoredEntry},
 };
 
 /// The number of attempts for an edit that meets concurrent writes.
@@ -63,6 +63,33 @@ kind!(ClusterMeta, "cluster", path::CLUSTERS);
 kind!(TopicMeta, "topic", path::TOPICS);
 kind!(GroupMeta, "group", path::GROUPS);
 
+/// A topic or group.
+pub(super) trait RoutedEntry: EntryKind {
+    /// Returns the entry's cluster and that of its gray release.
+    fn clusters(&self) -> Vec<&ClusterName>;
+}
+
+impl RoutedEntry for TopicMeta {
+    fn clusters(&self) -> Vec<&ClusterName> {
+        clusters_of(&self.cluster, self.gate.as_ref())
+    }
+}
+
+impl RoutedEntry for GroupMeta {
+    fn clusters(&self) -> Vec<&ClusterName> {
+        clusters_of(&self.cluster, self.gate.as_ref())
+    }
+}
+
+/// Returns `cluster`, and the cluster of `gate` if that is another one.
+pub(super) fn clusters_of<'a>(
+    cluster: &'a ClusterName,
+    gate: Option<&'a GrayRelease>,
+) -> Vec<&'a ClusterName> {
+    let gated = gate.map(|gate| &gate.cluster).filter(|gated| *gated != cluster);
+    [cluster].into_iter().chain(gated).collect()
+}
+
 /// An entry and the version at which it was read.
 pub(super) struct VersionedEntry<K> {
     pub(super) meta: K,
@@ -73,33 +100,27 @@ pub(super) struct VersionedEntry<K> {
     pub(super) is_downgraded: bool,
 }
 
-#[derive(Debug)]
+impl<K> VersionedEntry<K> {
+    fn new(meta: K, path: &str, entry: &RestoredEntry) -> Self {
+        let (is_restored, is_downgraded) = (!entry.erased.is_empty(), entry.is_downgraded(path));
+        Self { meta, version: entry.node.version, is_restored, is_downgraded }
+    }
+}
+
+#[derive(Debug, Clone)]
 pub(super) struct Store {
-    registry: SharedRegistry,
+    pub(super) registry: SharedRegistry,
 }
 
 impl Store {
-    pub(super) fn new(registry: SharedRegistry) -> Self {
-        Self { registry }
-    }
-
-    pub(super) fn registry(&self) -> &dyn Registry {
-        &*self.registry
-    }
-
     /// Reads an entry. An empty node counts as missing.
     pub(super) async fn find<K: EntryKind>(&self, name: &str) -> Result<VersionedEntry<K>, AdminError> {
         let path = K::path(name);
         let missing = || AdminError::Missing { what: K::LABEL, name: name.to_owned() };
         let node = self.registry.read(&path).await?.ok_or_else(missing)?;
-        let entry = settings::restore(self.registry(), &path, node).await?;
+        let entry = settings::restore(&*self.registry, &path, node).await?;
         let meta = K::parse(&path, &entry.node.data)?.ok_or_else(missing)?;
-        Ok(VersionedEntry {
-            meta,
-            version: entry.node.version,
-            is_restored: !entry.erased.is_empty(),
-            is_downgraded: entry.is_downgraded(&path),
-        })
+        Ok(VersionedEntry::new(meta, &path, &entry))
     }
 
     /// Reads an entry to apply `change` to. If it has invalid fields and `change` assigns all of them, they are read as
@@ -114,8 +135,8 @@ impl Store {
             other => return other,
         };
         let path = K::path(name);
-        let Some(node) = self.registry().read(&path).await? else { return Err(error) };
-        let entry = settings::restore(self.registry(), &path, node).await?;
+        let Some(node) = self.registry.read(&path).await? else { return Err(error) };
+        let entry = settings::restore(&*self.registry, &path, node).await?;
         let Some([one, other]) = K::with_placeholders(&path, &entry.node.data) else { return Err(error) };
         let (Some(one), Some(other)) = (K::parse(&path, &one)?, K::parse(&path, &other)?) else {
             return Err(error);
@@ -129,12 +150,7 @@ impl Store {
         }
         // An edit that changes nothing is not written.
         let meta = if one.encode() == changed { other } else { one };
-        Ok(VersionedEntry {
-            meta,
-            version: entry.node.version,
-            is_restored: !entry.erased.is_empty(),
-            is_downgraded: entry.is_downgraded(&path),
-        })
+        Ok(VersionedEntry::new(meta, &path, &entry))
     }
 
     /// Lists all entries of a kind, sorted by name.
@@ -143,7 +159,7 @@ impl Store {
         let entries = stream::iter(names).map(|name| async move {
             let path = K::path(&name);
             let Some(node) = self.registry.read(&path).await? else { return Ok(None) };
-            let meta = match settings::restore(self.registry(), &path, node).await {
+            let meta = match settings::restore(&*self.registry, &path, node).await {
                 Ok(entry) => K::parse(&path, &entry.node.data),
                 Err(ReadError::Unreadable(error)) => Err(error),
                 Err(ReadError::Registry(error)) => return Err(error),
@@ -152,6 +168,19 @@ impl Store {
         });
         let entries: Vec<Option<Entry<K>>> = entries.buffered(CONCURRENT_READS).try_collect().await?;
         Ok(entries.into_iter().flatten().collect())
+    }
+
+    /// Lists the topics or groups that use `cluster`. An unreadable entry is assumed to.
+    pub(super) async fn list_on<K: RoutedEntry>(
+        &self,
+        cluster: &ClusterName,
+    ) -> Result<Vec<Entry<K>>, AdminError> {
+        let mut entries = self.list::<K>().await?;
+        entries.retain(|entry| match &entry.meta {
+            Ok(meta) => meta.as_ref().is_some_and(|meta| meta.clusters().contains(&cluster)),
+            Err(_) => true,
+        });
+        Ok(entries)
     }
 
     /// Creates an entry, or fills an empty node, in one transaction with `guards`. Returns `false` on a conflict.
@@ -168,7 +197,7 @@ impl Store {
             Some(node) if node.data.trim_ascii().is_empty() => Op::Set { path, data, version: node.version },
             Some(_) => return Err(AdminError::Exists { what: K::LABEL, name: name.to_owned() }),
         };
-        self.commit(with(guards, write)).await
+        self.commit([guards, &[write]].concat()).await
     }
 
     /// Replaces `found` with `meta`, in one transaction with `guards`. Returns `false` on a conflict.
@@ -180,7 +209,7 @@ impl Store {
         guards: &[Op],
     ) -> Result<bool, AdminError> {
         match replacement(name, found, meta)? {
-            Some(write) => self.commit(with(guards, write)).await,
+            Some(write) => self.commit([guards, &[write]].concat()).await,
             None => Ok(true),
         }
     }
@@ -227,12 +256,10 @@ impl Store {
     /// Returns the properties of an entry's clusters, and the version checks that guard them.
     pub(super) async fn clusters(
         &self,
-        cluster: &ClusterName,
-        gate: Option<&GrayRelease>,
+        entry: &impl RoutedEntry,
     ) -> Result<(Vec<Properties>, Vec<Op>), AdminError> {
         let (mut clusters, mut checks) = (Vec::new(), Vec::new());
-        let gated = gate.map(|gate| &gate.cluster).filter(|gated| *gated != cluster);
-        for cluster in [Some(cluster), gated].into_iter().flatten() {
+        for cluster in entry.clusters() {
             let found = self.find::<ClusterMeta>(cluster.as_str()).await?;
             checks.push(Op::Check { path: ClusterMeta::path(cluster.as_str()), version: found.version });
             clusters.push(found.meta.properties);
@@ -278,7 +305,7 @@ impl Store {
 
     /// Commits `ops` together with the backups of their entries. Returns `false` on a conflict.
     pub(super) async fn commit(&self, ops: Vec<Op>) -> Result<bool, AdminError> {
-        let mut writes = BackupWrites::prepare(self.registry(), ops).await?;
+        let mut writes = BackupWrites::prepare(&*self.registry, ops).await?;
         loop {
             match self.commit_with_directory(writes.ops.clone()).await {
                 Err(AdminError::Registry(RegistryError::Denied { path })) if writes.skip(&path) => {}
@@ -287,7 +314,7 @@ impl Store {
         }
     }
 
-    /// Creates the directory of a new node if it turns out to be missing.
+    /// Creates the directory of a new node if it turns out to be missing. Returns `false` on a conflict.
     async fn commit_with_directory(&self, ops: Vec<Op>) -> Result<bool, AdminError> {
         let is_directory = |missing: &str| {
             let is_in = |path: &str| path.rsplit_once('/').is_some_and(|(parent, _)| parent == missing);
@@ -302,7 +329,16 @@ impl Store {
             }
             outcome => outcome,
         };
-        was_applied(outcome)
+        match outcome {
+            Ok(()) => Ok(true),
+            Err(
+                RegistryError::Conflict { .. }
+                | RegistryError::Missing { .. }
+                | RegistryError::Exists { .. }
+                | RegistryError::NotEmpty { .. },
+            ) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
     }
 }
 
@@ -324,10 +360,6 @@ pub(super) fn replacement<K: EntryKind>(
     Ok(is_changed.then_some(Op::Set { path, data, version: found.version }))
 }
 
-fn with(guards: &[Op], write: Op) -> Vec<Op> {
-    guards.iter().cloned().chain([write]).collect()
-}
-
 pub(super) fn migration_running(topic: &TopicName, record: &MigrationRecord) -> AdminError {
     AdminError::Moving {
         topic: topic.to_string(),
@@ -344,18 +376,4 @@ fn encode<K: EntryKind>(path: &str, meta: &K) -> Result<Bytes, AdminError> {
     let data = meta.encode();
     K::parse(path, &data)?;
     Ok(data)
-}
-
-/// Returns whether a transaction was applied. A conflict with another writer gives `false`.
-fn was_applied(result: Result<(), RegistryError>) -> Result<bool, AdminError> {
-    match result {
-        Ok(()) => Ok(true),
-        Err(
-            RegistryError::Conflict { .. }
-            | RegistryError::Missing { .. }
-            | RegistryError::Exists { .. }
-            | RegistryError::NotEmpty { .. },
-        ) => Ok(false),
-        Err(error) => Err(error.into()),
-    }
 }

@@ -1,3 +1,5 @@
+use std::{collections::BTreeMap, fmt::Debug};
+
 use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
 
 use super::*;
@@ -23,15 +25,26 @@ fn group(name: &str) -> GroupName {
     GroupName::new(name).unwrap()
 }
 
+fn set(settings: &mut BTreeMap<String, String>, name: &str, value: &str) {
+    settings.insert(name.to_owned(), value.to_owned());
+}
+
+/// Returns the field that an [`AdminError::Invalid`] names.
+#[track_caller]
+fn invalid_field(result: Result<impl Debug, AdminError>) -> String {
+    match result {
+        Err(AdminError::Invalid { field, .. }) => field,
+        other => panic!("{other:?}"),
+    }
+}
+
 /// Clusters a and b, topic `orders` on a, group `billing` bound to it.
 async fn fixture(format: Format) -> Fixture {
     let registry = MemoryRegistry::new();
     let admin = Admin::new(registry.shared());
     for name in ["a", "b"] {
-        admin
-            .add_cluster(&cluster(name), format, |meta| meta.bootstrap = format!("{name}:9092"))
-            .await
-            .unwrap();
+        let bootstrap = |meta: &mut ClusterMeta| meta.bootstrap = format!("{name}:9092");
+        admin.add_cluster(&cluster(name), format, bootstrap).await.unwrap();
     }
     admin.add_topic(&topic("orders"), format, &cluster("a"), |_| ()).await.unwrap();
     admin.add_group(&group("billing"), format, &topic("orders"), |_| ()).await.unwrap();
@@ -47,7 +60,7 @@ impl Fixture {
     async fn record(&self, phase: &str) {
         let data = format!(r#"{{"schema":1,"id":"m1","phase":"{phase}","from":"a","to":"b"}}"#);
         let path = "/zms/migration/orders";
-        let node = self.registry.read(path).await.unwrap().expect("made by the estate");
+        let node = self.registry.read(path).await.unwrap().expect("the fixture created it");
         self.registry.set(path, data.into(), node.version).await.unwrap();
     }
 }
@@ -55,21 +68,12 @@ impl Fixture {
 #[tokio::test]
 async fn entries_keep_the_format_they_were_created_in() {
     let fixture = fixture(Format::Properties).await;
-    assert_eq!(
-        fixture.text("/zms/topic/orders").await,
-        "clusterName=a\ntype=topic\ngatedIps=\ngatedCluster="
-    );
-    fixture
-        .admin
-        .set_topic(&topic("orders"), Safety::Checked, |meta| {
-            meta.producer.insert("linger".to_owned(), "5ms".to_owned());
-        })
-        .await
-        .unwrap();
-    assert_eq!(
-        fixture.text("/zms/topic/orders").await,
-        "clusterName=a\ntype=topic\ngatedIps=\ngatedCluster=\nproducer.linger=5ms\nsdkSettingsSince=0"
-    );
+    let created = "clusterName=a\ntype=topic\ngatedIps=\ngatedCluster=";
+    assert_eq!(fixture.text("/zms/topic/orders").await, created);
+    let tune = |meta: &mut TopicMeta| set(&mut meta.producer, "linger", "5ms");
+    fixture.admin.set_topic(&topic("orders"), Safety::Checked, tune).await.unwrap();
+    let edited = format!("{created}\nproducer.linger=5ms\nsdkSettingsSince=0");
+    assert_eq!(fixture.text("/zms/topic/orders").await, edited);
     let billing = fixture.admin.group(&group("billing")).await.unwrap();
     assert_eq!((billing.format(), billing.cluster), (Format::Properties, cluster("a")));
 }
@@ -193,7 +197,7 @@ async fn a_running_migration_blocks_even_forced_edits() {
         );
     }
     let suspended = admin.set_group(&billing, Safety::Checked, |group| group.suspend = true).await;
-    assert!(suspended.unwrap().suspend, "what does not touch the route goes on");
+    assert!(suspended.unwrap().suspend, "edits that keep the route are allowed");
     fixture.record("idle").await;
     admin.set_topic(&orders, Safety::Forced, |topic| topic.cluster = cluster("b")).await.unwrap();
 }
@@ -230,49 +234,30 @@ async fn an_edit_that_changes_nothing_writes_nothing() {
 #[tokio::test]
 async fn settings_that_could_not_work_are_refused() {
     let Fixture { admin, .. } = fixture(Format::Json).await;
-    let set = |name: &'static str, value: &'static str| {
-        let admin = admin.clone();
-        async move {
-            admin
-                .set_cluster(&cluster("a"), |meta| {
-                    drop(meta.properties.insert(name.to_owned(), value.to_owned()));
-                })
-                .await
-        }
-    };
-    assert!(matches!(set("plugin.library.paths", "x.so").await, Err(AdminError::Invalid { .. })));
-    let plain = set("sasl.password", "hunter2").await.unwrap_err();
+    let (a, orders) = (cluster("a"), topic("orders"));
+    let property =
+        async |name, value| admin.set_cluster(&a, |meta| set(&mut meta.properties, name, value)).await;
+    assert_eq!(
+        invalid_field(property("plugin.library.paths", "x.so").await),
+        "property plugin.library.paths"
+    );
+    let plain = property("sasl.password", "hunter2").await.unwrap_err();
     assert!(matches!(plain, AdminError::Secret { .. }) && !plain.to_string().contains("hunter2"), "{plain}");
-    set("sasl.password", "${env:KAFKA_PW}").await.unwrap();
+    property("sasl.password", "${env:KAFKA_PW}").await.unwrap();
     let gate = GrayRelease { addresses: vec!["10.0.0.1 10.0.0.2".to_owned()], cluster: cluster("b") };
-    let two_in_one =
-        admin.set_topic(&topic("orders"), Safety::Checked, |topic| topic.gate = Some(gate.clone())).await;
-    assert!(
-        matches!(two_in_one, Err(AdminError::Invalid { ref field, .. }) if field == "gate"),
-        "{two_in_one:?}"
-    );
-    let no_servers = admin.add_cluster(&cluster("c"), Format::Json, |_| ()).await;
-    assert!(
-        matches!(no_servers, Err(AdminError::Invalid { ref field, .. }) if field == "bootstrap"),
-        "{no_servers:?}"
-    );
-    let tuned = admin
-        .set_topic(&topic("orders"), Safety::Checked, |t| {
-            drop(t.producer.insert("acks".to_owned(), "0".to_owned()));
-        })
-        .await;
-    assert!(matches!(tuned, Err(AdminError::Invalid { .. })), "{tuned:?}");
+    let two_in_one = admin.set_topic(&orders, Safety::Checked, |topic| topic.gate = Some(gate.clone())).await;
+    assert_eq!(invalid_field(two_in_one), "gate");
+    assert_eq!(invalid_field(admin.add_cluster(&cluster("c"), Format::Json, |_| ()).await), "bootstrap");
+    let tuned = admin.set_topic(&orders, Safety::Checked, |meta| set(&mut meta.producer, "acks", "0")).await;
+    assert_eq!(invalid_field(tuned), "property acks");
 }
 
 #[tokio::test]
 async fn producer_settings_are_checked_against_each_of_their_clusters() {
     let Fixture { admin, .. } = fixture(Format::Json).await;
-    let limit = |meta: &mut ClusterMeta| {
-        drop(meta.properties.insert("message.max.bytes".to_owned(), "200000".to_owned()));
-    };
+    let limit = |meta: &mut ClusterMeta| set(&mut meta.properties, "message.max.bytes", "200000");
     admin.set_cluster(&cluster("b"), limit).await.unwrap();
-    let batch =
-        |topic: &mut TopicMeta| drop(topic.producer.insert("batchSize".to_owned(), "500000".to_owned()));
+    let batch = |topic: &mut TopicMeta| set(&mut topic.producer, "batchSize", "500000");
     let orders = topic("orders");
     let refused = |result: Result<TopicMeta, AdminError>| match result {
         Err(AdminError::Invalid { field, reason }) => {
@@ -294,24 +279,17 @@ async fn existing_invalid_settings_do_not_block_a_fix() {
     registry.create("/zms/topic/odd", topics.into()).await.unwrap();
     let groups = r#"{"schema":1,"cluster":"a","topic":"orders","consumer":{"sessionTimeout":"soon"}}"#;
     registry.create("/zms/consumergroup/odd", groups.into()).await.unwrap();
-    let set = |name: &'static str, value: &'static str| {
-        move |settings: &mut std::collections::BTreeMap<String, String>| {
-            settings.insert(name.to_owned(), value.to_owned());
-        }
-    };
     let (topic, group) = (topic("odd"), group("odd"));
-    let other = set("compression", "lz4");
-    admin.set_topic(&topic, Safety::Checked, |meta| other(&mut meta.producer)).await.unwrap();
-    let worse = set("linger", "50s");
-    let worse = admin.set_topic(&topic, Safety::Checked, |meta| worse(&mut meta.producer)).await;
-    assert!(matches!(worse, Err(AdminError::Invalid { ref field, .. }) if field == "producer"), "{worse:?}");
-    let mended = set("linger", "20ms");
-    admin.set_topic(&topic, Safety::Checked, |meta| mended(&mut meta.producer)).await.unwrap();
+    let tune = async |name, value| {
+        admin.set_topic(&topic, Safety::Checked, |meta| set(&mut meta.producer, name, value)).await
+    };
+    tune("compression", "lz4").await.unwrap();
+    assert_eq!(invalid_field(tune("linger", "50s").await), "producer");
+    tune("linger", "20ms").await.unwrap();
 
     admin.set_group(&group, Safety::Checked, |group| group.suspend = true).await.unwrap();
-    let worse = set("maxPollInterval", "5 weeks");
-    let worse = admin.set_group(&group, Safety::Checked, |group| worse(&mut group.consumer)).await;
-    assert!(matches!(worse, Err(AdminError::Invalid { ref field, .. }) if field == "consumer"), "{worse:?}");
+    let worse = |group: &mut GroupMeta| set(&mut group.consumer, "maxPollInterval", "5 weeks");
+    assert_eq!(invalid_field(admin.set_group(&group, Safety::Checked, worse).await), "consumer");
 }
 
 #[tokio::test]
@@ -320,10 +298,7 @@ async fn servers_without_a_host_or_a_port_are_refused() {
     for servers in ["nonsense", "h:9092,nonsense", ":9092", "h:0", "h:port"] {
         let added =
             admin.add_cluster(&cluster("c"), Format::Json, |meta| meta.bootstrap = servers.to_owned()).await;
-        assert!(
-            matches!(added, Err(AdminError::Invalid { ref field, .. }) if field == "bootstrap"),
-            "{servers}: {added:?}"
-        );
+        assert_eq!(invalid_field(added), "bootstrap", "{servers}");
     }
     let servers = "h:9092, SASL_SSL://k:9093 [::1]:9094";
     admin.add_cluster(&cluster("c"), Format::Json, |meta| meta.bootstrap = servers.to_owned()).await.unwrap();
@@ -405,7 +380,7 @@ async fn many_topics_are_batched_and_fail_independently() {
     for name in &names {
         writes.insert(registry.read(&format!("/zms/topic/{name}")).await.unwrap().unwrap().changed);
     }
-    assert_eq!(writes.len(), 3, "a hundred topics by each");
+    assert_eq!(writes.len(), 3, "one transaction per hundred topics");
 
     // One topic is in use, one is being migrated, one is missing, and one is written concurrently.
     names.truncate(5);
@@ -442,7 +417,7 @@ async fn many_topics_are_batched_and_fail_independently() {
 async fn repair_and_conversion_keep_settings_that_the_console_erased() {
     let Fixture { admin, registry } = fixture(Format::Properties).await;
     let (billing, path) = (group("billing"), "/zms/consumergroup/billing");
-    let tune = |meta: &mut GroupMeta| drop(meta.consumer.insert("sessionTimeout".into(), "10s".into()));
+    let tune = |meta: &mut GroupMeta| set(&mut meta.consumer, "sessionTimeout", "10s");
     let settings = admin.set_group(&billing, Safety::Checked, tune).await.unwrap().consumer;
     let rewrite = async |broadcast: &str| {
         let data = format!("clusterName=a\nbindingTopic=orders\nbroadcast={broadcast}");

@@ -37,7 +37,7 @@ impl Admin {
         fill(&mut meta);
         check(&empty, &meta)?;
         for _ in 0..ATTEMPTS {
-            let (clusters, guards) = self.store.clusters(&meta.cluster, meta.gate.as_ref()).await?;
+            let (clusters, guards) = self.store.clusters(&meta).await?;
             check_producer_settings(None, &meta, &clusters)?;
             self.protect_java(None, &JavaRoute::topic(name, &meta)).await?;
             if self.store.add(name.as_str(), &meta, &guards).await? {
@@ -125,10 +125,7 @@ pub(super) fn check_producer_settings(
     if before.and_then(|(topic, clusters)| producer_error(topic, clusters)).as_ref() == Some(&error) {
         return Ok(());
     }
-    Err(AdminError::Invalid {
-        field: "producer".to_owned(),
-        reason: format!("no producer could be opened: {error}"),
-    })
+    Err(AdminError::invalid("producer", format!("no producer could be opened: {error}")))
 }
 
 /// Returns the first error of the topic's producer settings on any of its clusters.

@@ -13,7 +13,10 @@ use super::{
     Admin, Entry, Safety,
     error::AdminError,
     java::JavaRoute,
-    store::{ATTEMPTS, EntryKind, Properties, VersionedEntry, contended, migration_running, replacement},
+    store::{
+        ATTEMPTS, EntryKind, Properties, RoutedEntry, VersionedEntry, contended, migration_running,
+        replacement,
+    },
     topic::{check, check_producer_settings},
 };
 use crate::registry::port::{Op, RegistryError};
@@ -121,9 +124,7 @@ impl Admin {
         change: &Mutex<impl FnMut(&TopicName, &mut TopicMeta)>,
     ) -> Vec<Result<Option<TopicMeta>, AdminError>> {
         let found = join_all(names.iter().map(|name| {
-            self.store.find_for_edit::<TopicMeta>(name.as_str(), move |topic| {
-                change.lock()(name, topic);
-            })
+            self.store.find_for_edit::<TopicMeta>(name.as_str(), move |topic| change.lock()(name, topic))
         }))
         .await;
         let edits = names.iter().zip(found).map(|(name, found)| {
@@ -179,15 +180,14 @@ impl Admin {
             self.refuse_if_topic_used(name, &dependencies.groups).await?;
         }
         let keeps_route = (&before.cluster, &before.gate) == (&after.cluster, &after.gate);
-        let (clusters, mut ops) = if keeps_route {
-            // The route is unchanged, so its clusters need not exist.
-            (dependencies.properties(before), Vec::new())
-        } else {
-            let (clusters, mut guards) = dependencies.guarded_properties(after)?;
-            guards.push(self.store.no_migration_guard(name).await?);
+        // If the route is unchanged, its clusters need not exist.
+        let mut ops = Vec::new();
+        if !keeps_route {
+            ops = dependencies.guards(after)?;
+            ops.push(self.store.no_migration_guard(name).await?);
             self.protect_java(Some(&JavaRoute::topic(name, before)), &JavaRoute::topic(name, after)).await?;
-            (clusters, guards)
-        };
+        }
+        let clusters = dependencies.properties(after);
         check_producer_settings(Some((before, &dependencies.properties(before))), after, &clusters)?;
         let Some(write) = replacement(name.as_str(), found, after)? else { return Ok(Vec::new()) };
         if keeps_route
@@ -208,7 +208,7 @@ impl Admin {
         let (mut clusters, mut changes_cluster) = (BTreeMap::new(), false);
         for Edit { found, after, .. } in edits.iter().flatten() {
             changes_cluster |= found.meta.cluster != after.cluster;
-            for name in clusters_of(&found.meta).chain(clusters_of(after)) {
+            for name in [found.meta.clusters(), after.clusters()].concat() {
                 if clusters.contains_key(name) {
                     continue;
                 }
@@ -228,30 +228,24 @@ impl Admin {
 impl Dependencies {
     /// Returns the properties of a topic's clusters. They are empty for an unreadable cluster.
     fn properties(&self, topic: &TopicMeta) -> Vec<Properties> {
-        let found = clusters_of(topic).map(|name| self.clusters.get(name)?.as_ref().ok());
+        let found = topic.clusters().into_iter().map(|name| self.clusters.get(name)?.as_ref().ok());
         found.map(|found| found.map_or_else(Properties::new, |found| found.meta.properties.clone())).collect()
     }
 
-    /// Returns the properties of a topic's clusters, and the version checks that guard them.
-    fn guarded_properties(&self, topic: &TopicMeta) -> Result<(Vec<Properties>, Vec<Op>), AdminError> {
+    /// Returns the version checks that guard a topic's clusters.
+    fn guards(&self, topic: &TopicMeta) -> Result<Vec<Op>, AdminError> {
         let mut checks = Vec::new();
-        for name in clusters_of(topic) {
+        for name in topic.clusters() {
             if let Some(found) = self.clusters.get(name) {
                 let version = found.as_ref().map_err(Clone::clone)?.version;
                 checks.push(Op::Check { path: ClusterMeta::path(name.as_str()), version });
             }
         }
-        Ok((self.properties(topic), checks))
+        Ok(checks)
     }
 }
 
 /// Returns whether the error may be caused by a single topic, which individual retries will identify.
 fn may_be_single_topic(error: &AdminError) -> bool {
     matches!(error, AdminError::Registry(RegistryError::Denied { .. } | RegistryError::Invalid { .. }))
-}
-
-/// Returns the topic's cluster and that of its gray release.
-fn clusters_of(topic: &TopicMeta) -> impl Iterator<Item = &ClusterName> {
-    let gated = topic.gate.as_ref().map(|gate| &gate.cluster).filter(|gated| **gated != topic.cluster);
-    [Some(&topic.cluster), gated].into_iter().flatten()
 }

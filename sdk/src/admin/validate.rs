@@ -2,12 +2,10 @@
 
 use zms_core::metadata::{
     GrayRelease, GroupMeta,
-    name::ClusterName,
     property::{self, Dropped},
 };
 
 use super::{
-    Entry,
     error::AdminError,
     store::{EntryKind, Properties},
 };
@@ -40,23 +38,7 @@ pub(super) fn check_gate(gate: Option<&GrayRelease>) -> Result<(), AdminError> {
     };
     let reason =
         format!("{:?} are not addresses; expected single addresses, separated by commas", gate.addresses);
-    Err(AdminError::Invalid { field: "gate".to_owned(), reason })
-}
-
-/// Returns whether an entry uses a cluster. An unreadable entry is assumed to.
-pub(super) fn may_use<M>(
-    entry: &Entry<M>,
-    name: &ClusterName,
-    on: impl Fn(&M) -> (&ClusterName, Option<&GrayRelease>),
-) -> bool {
-    match &entry.meta {
-        Ok(None) => false,
-        Err(_) => true,
-        Ok(Some(meta)) => {
-            let (cluster, gate) = on(meta);
-            cluster == name || gate.is_some_and(|gate| &gate.cluster == name)
-        }
-    }
+    Err(AdminError::invalid("gate", reason))
 }
 
 /// Returns the group's settings that librdkafka would refuse on a cluster with these properties.

@@ -1,11 +1,10 @@
 //! Configuration errors.
 
-use std::fmt;
-
 use super::key::Feature;
 
 /// All errors found in a configuration. Displayed as one line per error.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}", faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
 pub struct ConfigError {
     pub(super) faults: Vec<ConfigFault>,
 }
@@ -16,17 +15,6 @@ impl ConfigError {
         &self.faults
     }
 }
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, fault) in self.faults.iter().enumerate() {
-            write!(f, "{}{fault}", if index == 0 { "" } else { "\n" })?;
-        }
-        Ok(())
-    }
-}
-
-impl std::error::Error for ConfigError {}
 
 /// A single error in a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

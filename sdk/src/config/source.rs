@@ -193,11 +193,10 @@ impl<'a> ConfigSource<'a> {
             .split_last()
             .map_or(("", String::new()), |(name, section)| (name.as_str(), section.join(".")));
         let siblings = || self.known.iter().filter(|(known, _)| *known == section).map(|(_, name)| *name);
+        let near = nearest(siblings(), name).or_else(|| nearest(names.iter().map(String::as_str), &key));
         let hint = if let Some(header) = quoted_group_header(&entry.path) {
             format!("quote a group name that has dots: {header}")
-        } else if let Some(near) = nearest(siblings(), name) {
-            format!("did you mean {near}?")
-        } else if let Some(near) = nearest(names.iter().map(String::as_str), &key) {
+        } else if let Some(near) = near {
             format!("did you mean {near}?")
         } else if let Some((elsewhere, _)) = self.known.iter().find(|(_, known)| *known == name) {
             if elsewhere.is_empty() {
@@ -208,10 +207,8 @@ impl<'a> ConfigSource<'a> {
         } else if siblings().next().is_some() {
             let names = siblings().collect::<Vec<_>>().join(", ");
             let client = if siblings().any(|name| name == "properties") {
-                format!(
-                    "; Kafka client properties such as {} belong in [{section}.properties]",
-                    example(&section)
-                )
+                let example = if section == "producer" { "linger.ms" } else { "fetch.min.bytes" };
+                format!("; Kafka client properties such as {example} belong in [{section}.properties]")
             } else {
                 String::new()
             };
@@ -229,11 +226,6 @@ fn quoted_group_header(path: &[String]) -> Option<String> {
     let properties = tables.iter().position(|table| nearest(["properties"].into_iter(), table).is_some());
     let (name, suffix) = properties.map_or((tables, ""), |end| (&tables[..end], ".properties"));
     (section == "group" && name.len() > 1).then(|| format!("[group.\"{}\"{suffix}]", name.join(".")))
-}
-
-/// Returns a typical Kafka client property for a section.
-fn example(section: &str) -> &'static str {
-    if section == "producer" { "linger.ms" } else { "fetch.min.bytes" }
 }
 
 fn dotted(section: &[&str], name: &str) -> String {

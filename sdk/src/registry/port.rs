@@ -60,6 +60,16 @@ pub enum Op {
     },
 }
 
+impl Op {
+    pub(crate) fn path(&self) -> &str {
+        let (Op::Check { path, .. }
+        | Op::Create { path, .. }
+        | Op::Set { path, .. }
+        | Op::Delete { path, .. }) = self;
+        path
+    }
+}
+
 /// An error from a registry call.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]

@@ -112,12 +112,9 @@ fn retained(path: &str, entry: &EntrySettings, backup: &Backup, previous: &Node)
 
 /// Returns the old and the new protocol of a secured cluster, if they differ.
 fn protocol_change(path: &str, previous: &Node, current: &Node) -> Option<(String, String)> {
-    let from = EntrySettings::of_entry(path, &previous.data)
-        .filter(EntrySettings::is_secured)?
-        .security_protocol()?;
-    let to = EntrySettings::of_entry(path, &current.data)?
-        .security_protocol()
-        .unwrap_or_else(|| "PLAINTEXT".to_owned());
+    let [previous, current] = [previous, current].map(|node| EntrySettings::of_entry(path, &node.data));
+    let from = previous.filter(EntrySettings::is_secured)?.security_protocol()?;
+    let to = current?.security_protocol().unwrap_or_else(|| "PLAINTEXT".to_owned());
     (!from.eq_ignore_ascii_case(&to)).then_some((from, to))
 }
 

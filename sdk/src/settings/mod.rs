@@ -9,7 +9,7 @@ mod read;
 mod write;
 
 pub(crate) use guard::SecurityGuard;
-pub(crate) use read::{Backup, ReadError, read_backup, restore};
+pub(crate) use read::{Backup, ReadError, RestoredEntry, read_backup, restore};
 pub(crate) use write::BackupWrites;
 
 /// Whether `path` is the entry of a cluster.

@@ -28,8 +28,7 @@ impl BackupWrites {
 
     /// Drops the write of the backup at `denied`. Returns `false` if the transaction has no such write.
     pub(crate) fn skip(&mut self, denied: &str) -> bool {
-        let index =
-            self.ops.iter().position(|op| denied.starts_with(path::SETTINGS) && path_of(op) == denied);
+        let index = self.ops.iter().position(|op| denied.starts_with(path::SETTINGS) && op.path() == denied);
         let Some(index) = index else { return false };
         self.ops.remove(index);
         report_denied(denied);
@@ -39,7 +38,7 @@ impl BackupWrites {
 
 async fn with_backup(registry: &dyn Registry, mut op: Op) -> Result<Vec<Op>, RegistryError> {
     let (backup, needs_marker) = match backup_write(registry, &op).await {
-        Ok(None) => (None, is_cluster(path_of(&op))),
+        Ok(None) => (None, is_cluster(op.path())),
         Ok(backup) => (backup, true),
         Err(RegistryError::Denied { path }) => {
             report_denied(&path);
@@ -61,7 +60,7 @@ async fn with_backup(registry: &dyn Registry, mut op: Op) -> Result<Vec<Op>, Reg
 
 /// Returns the write that makes the backup match the entry after `op`.
 async fn backup_write(registry: &dyn Registry, op: &Op) -> Result<Option<Op>, RegistryError> {
-    let entry_path = path_of(op);
+    let entry_path = op.path();
     let Some(path) = backup_path(entry_path) else { return Ok(None) };
     let entry = match op {
         Op::Check { .. } => None,
@@ -119,12 +118,6 @@ fn report_denied(path: &str) {
         "no permission to update the backup of the settings or its ACL, so the ZMS console can undo this change; \
          run `zmsctl settings sync` with an identity that has it"
     );
-}
-
-fn path_of(op: &Op) -> &str {
-    let (Op::Check { path, .. } | Op::Create { path, .. } | Op::Set { path, .. } | Op::Delete { path, .. }) =
-        op;
-    path
 }
 
 fn parent(path: &str) -> &str {

@@ -15,6 +15,7 @@ use crate::message::{Message, Receipt};
 pub(crate) const COST: usize = 2 * (PARENT.len() + 55) + 160;
 
 const SCOPE: &str = "zms-sdk";
+const PARTITION: &str = "messaging.destination.partition.id";
 
 /// The span of a send. If it is dropped before [`end`](Self::end), it records the message as not sent.
 pub(crate) struct SendSpan(Option<Context>);
@@ -63,10 +64,7 @@ impl SendSpan {
         match result {
             Ok(Receipt { cluster, partition, offset, .. }) => {
                 span.set_attribute(KeyValue::new("zms.cluster", cluster.to_string()));
-                span.set_attribute(KeyValue::new(
-                    "messaging.destination.partition.id",
-                    partition.to_string(),
-                ));
+                span.set_attribute(KeyValue::new(PARTITION, partition.to_string()));
                 if let Some(offset) = offset {
                     span.set_attribute(KeyValue::new("messaging.kafka.offset", *offset));
                 }
@@ -102,7 +100,7 @@ impl ProcessSpan {
         let mut attributes = attributes("process", topic);
         attributes.extend([
             KeyValue::new("messaging.consumer.group.name", first.group.to_owned()),
-            KeyValue::new("messaging.destination.partition.id", first.partition.to_string()),
+            KeyValue::new(PARTITION, first.partition.to_string()),
             KeyValue::new("messaging.kafka.offset", first.offset),
             KeyValue::new("zms.cluster", first.cluster.to_owned()),
         ]);

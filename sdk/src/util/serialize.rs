@@ -5,10 +5,10 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use serde::Serializer;
+use serde::{Serialize, Serializer};
 
 pub(crate) fn millis<S: Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_u64(whole(*duration))
+    to.serialize_u64(as_millis(*duration))
 }
 
 pub(crate) fn micros<S: Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
@@ -17,24 +17,18 @@ pub(crate) fn micros<S: Serializer>(duration: &Duration, to: S) -> Result<S::Ok,
 
 #[expect(clippy::ref_option, reason = "serde passes the field by reference")]
 pub(crate) fn some_millis<S: Serializer>(duration: &Option<Duration>, to: S) -> Result<S::Ok, S::Error> {
-    match duration {
-        Some(duration) => to.serialize_some(&whole(*duration)),
-        None => to.serialize_none(),
-    }
+    duration.map(as_millis).serialize(to)
 }
 
 /// Writes milliseconds since the Unix epoch.
 pub(crate) fn time<S: Serializer>(time: &SystemTime, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_u64(whole(time.duration_since(UNIX_EPOCH).unwrap_or_default()))
+    to.serialize_u64(as_millis(time.duration_since(UNIX_EPOCH).unwrap_or_default()))
 }
 
 /// Writes milliseconds since the Unix epoch.
 #[expect(clippy::ref_option, reason = "serde passes the field by reference")]
 pub(crate) fn some_time<S: Serializer>(at: &Option<SystemTime>, to: S) -> Result<S::Ok, S::Error> {
-    match at {
-        Some(at) => to.serialize_some(&whole(at.duration_since(UNIX_EPOCH).unwrap_or_default())),
-        None => to.serialize_none(),
-    }
+    at.map(|at| as_millis(at.duration_since(UNIX_EPOCH).unwrap_or_default())).serialize(to)
 }
 
 pub(crate) fn text<T: Display, S: Serializer>(shown: &T, to: S) -> Result<S::Ok, S::Error> {
@@ -47,21 +41,15 @@ pub(crate) fn texts<T: Display, S: Serializer>(shown: &[T], to: S) -> Result<S::
 
 #[expect(clippy::ref_option, reason = "serde passes the field by reference")]
 pub(crate) fn some_text<T: Display, S: Serializer>(shown: &Option<T>, to: S) -> Result<S::Ok, S::Error> {
-    match shown {
-        Some(shown) => to.serialize_some(&format_args!("{shown}")),
-        None => to.serialize_none(),
-    }
+    shown.as_ref().map(ToString::to_string).serialize(to)
 }
 
 /// Writes hex digits, because many JSON parsers keep only 53 bits of a number.
 #[expect(clippy::ref_option, reason = "serde passes the field by reference")]
 pub(crate) fn some_hash<S: Serializer>(hash: &Option<u64>, to: S) -> Result<S::Ok, S::Error> {
-    match hash {
-        Some(hash) => to.serialize_some(&format_args!("{hash:016x}")),
-        None => to.serialize_none(),
-    }
+    hash.map(|hash| format!("{hash:016x}")).serialize(to)
 }
 
-fn whole(duration: Duration) -> u64 {
+fn as_millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

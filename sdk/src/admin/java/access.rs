@@ -31,7 +31,7 @@ impl Admin {
     }
 
     async fn grant(&self, entry: &EntryName, rights: &[Right]) -> Result<(), AdminError> {
-        self.store.registry().grant_anonymous(&entry.path(), rights).await.map_err(|error| match error {
+        self.store.registry.grant_anonymous(&entry.path(), rights).await.map_err(|error| match error {
             RegistryError::Missing { .. } => {
                 AdminError::Missing { what: entry.kind(), name: entry.name().to_owned() }
             }
@@ -45,7 +45,7 @@ impl Admin {
         has_java: bool,
     ) -> Result<Option<Check>, AdminError> {
         let remedy = entry.command("allow-java");
-        let rights = match self.store.registry().anonymous_rights(&entry.path()).await {
+        let rights = match self.store.registry.anonymous_rights(&entry.path()).await {
             Err(RegistryError::Denied { .. }) => {
                 return Ok(Some(Check::unknown(ACCESS, "its ACL cannot be read", remedy)));
             }
@@ -76,7 +76,7 @@ impl Admin {
     }
 
     pub(super) async fn check_console_access(&self, entry: &EntryName) -> Result<Option<Check>, AdminError> {
-        let rights = self.store.registry().anonymous_rights(&entry.path()).await?;
+        let rights = self.store.registry.anonymous_rights(&entry.path()).await?;
         let is_denied = rights
             .is_some_and(|it| !it.granted.contains(&Right::Write) && !it.conditional.contains(&Right::Write));
         Ok(is_denied.then(|| {

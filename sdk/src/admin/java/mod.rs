@@ -10,7 +10,7 @@ use zms_core::{
     migration::{Check, CheckStatus},
 };
 
-use super::{Admin, entry_name::EntryName, error::AdminError};
+use super::{Admin, entry_name::EntryName, error::AdminError, store::clusters_of};
 
 pub(crate) const FORMAT: &str = "java-format";
 
@@ -34,14 +34,9 @@ struct JavaSubscription {
 
 impl JavaRoute {
     pub(crate) fn topic(name: &TopicName, meta: &TopicMeta) -> Self {
-        let (cluster, gate) = (meta.cluster.clone(), meta.gate.clone());
-        Self {
-            entry: EntryName::Topic(name.clone()),
-            fault: meta.java_fault(),
-            cluster,
-            gate,
-            subscription: None,
-        }
+        let (entry, cluster, gate) =
+            (EntryName::Topic(name.clone()), meta.cluster.clone(), meta.gate.clone());
+        Self { entry, fault: meta.java_fault(), cluster, gate, subscription: None }
     }
 
     pub(crate) fn group(name: &GroupName, meta: &GroupMeta) -> Self {
@@ -57,11 +52,6 @@ impl JavaRoute {
 
     pub(crate) fn is_json(&self) -> bool {
         self.fault == Some(JavaFault::Json)
-    }
-
-    fn clusters(&self) -> impl Iterator<Item = &ClusterName> {
-        let gated = self.gate.as_ref().map(|gate| &gate.cluster).filter(|gated| **gated != self.cluster);
-        [Some(&self.cluster), gated].into_iter().flatten()
     }
 }
 
@@ -91,12 +81,10 @@ impl Admin {
             return Ok(checks);
         }
         let has_java = self.has_java_clients(entry).await?;
-        for cluster in route.clusters() {
+        for cluster in clusters_of(&route.cluster, route.gate.as_ref()) {
             if let Some(check) = self.check_cluster_format(cluster).await? {
-                checks.push(block_if(
-                    has_java || self.any_cluster(ClusterMeta::expects_java_clients).await?,
-                    check,
-                ));
+                let expects_java = has_java || self.any_cluster(ClusterMeta::expects_java_clients).await?;
+                checks.push(block_if(expects_java, check));
             }
         }
         if route.subscription.is_some_and(|it| it.has_null_values) {
@@ -176,7 +164,7 @@ impl Admin {
                 checks = self.check_java_restart(before, &targets, false).await?;
             }
             None => {
-                for cluster in after.clusters() {
+                for cluster in clusters_of(&after.cluster, after.gate.as_ref()) {
                     checks.extend(self.check_new_entry_on(cluster).await?);
                 }
             }

@@ -15,10 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use zms_core::metadata::ChangeId;
 
-use self::{
-    store::{ClientId, Store, unavailable},
-    tree::Touched,
-};
+use self::store::{ClientId, Store, unavailable};
 use super::{
     path::check_path,
     port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session, SharedRegistry},
@@ -110,7 +107,7 @@ impl MemoryRegistry {
     /// Expires this client's session, which removes its ephemeral nodes and watches. A connected client gets a new
     /// session immediately, and a disconnected one on [`MemoryRegistry::reconnect`].
     pub fn expire_session(&self) {
-        self.client.write(|store, id| Ok(((), store.expire(id)))).unwrap_or_default();
+        self.client.write(Store::expire);
     }
 
     /// Makes the next call of this client fail. Several faults apply to consecutive calls.
@@ -127,7 +124,7 @@ impl MemoryRegistry {
     /// Runs a call, subject to the connection state and any injected fault.
     fn call<T>(
         &self,
-        act: impl FnOnce(&mut Store, ClientId) -> Result<(T, Touched), RegistryError>,
+        act: impl FnOnce(&mut Store, ClientId) -> Result<T, RegistryError>,
     ) -> Result<T, RegistryError> {
         let fault = self.client.store.lock().admit(self.client.id)?;
         if fault == Some(Fault::RequestLost) {
@@ -157,7 +154,7 @@ impl fmt::Debug for MemoryRegistry {
 
 impl Registry for MemoryRegistry {
     fn read<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
-        Box::pin(async move { self.call(|store, _| Ok((store.read(path)?, Touched::new()))) })
+        Box::pin(async move { self.call(|store, _| store.read(path)) })
     }
 
     fn watch<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
@@ -165,7 +162,7 @@ impl Registry for MemoryRegistry {
             self.call(|store, id| {
                 let node = store.read(path)?;
                 store.client(id).armed.insert(path.to_owned());
-                Ok((node, Touched::new()))
+                Ok(node)
             })
         })
     }
@@ -173,18 +170,16 @@ impl Registry for MemoryRegistry {
     fn children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Vec<String>>, RegistryError>> {
         Box::pin(async move {
             check_path(path)?;
-            self.call(|store, _| Ok((store.tree.children(path), Touched::new())))
+            self.call(|store, _| Ok(store.tree.children(path)))
         })
     }
 
     fn create<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<(), RegistryError>> {
-        Box::pin(async move { self.call(|store, _| Ok(((), store.tree.create_with_parents(path, data)?))) })
+        Box::pin(async move { self.call(|store, _| store.tree.create_with_parents(path, data)) })
     }
 
     fn created<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
-        Box::pin(async move {
-            self.call(|store, _| Ok((store.tree.get(path).map(|entry| entry.created), Touched::new())))
-        })
+        Box::pin(async move { self.call(|store, _| Ok(store.tree.get(path).map(|entry| entry.created))) })
     }
 
     fn set<'a>(
@@ -194,16 +189,15 @@ impl Registry for MemoryRegistry {
         version: i32,
     ) -> BoxFuture<'a, Result<i32, RegistryError>> {
         let op = Op::Set { path: path.to_owned(), data, version };
-        Box::pin(async move { self.call(|store, _| Ok((version + 1, store.tree.commit(&[op])?))) })
+        Box::pin(async move { self.call(|store, _| store.tree.commit(&[op]).map(|()| version + 1)) })
     }
 
     fn delete<'a>(&'a self, path: &'a str, version: i32) -> BoxFuture<'a, Result<(), RegistryError>> {
-        let op = Op::Delete { path: path.to_owned(), version };
-        Box::pin(async move { self.call(|store, _| Ok(((), store.tree.commit(&[op])?))) })
+        self.commit(vec![Op::Delete { path: path.to_owned(), version }])
     }
 
     fn commit(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<(), RegistryError>> {
-        Box::pin(async move { self.call(|store, _| Ok(((), store.tree.commit(&ops)?))) })
+        Box::pin(async move { self.call(|store, _| store.tree.commit(&ops)) })
     }
 
     fn register<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<u64, RegistryError>> {
@@ -211,13 +205,13 @@ impl Registry for MemoryRegistry {
             self.call(|store, id| {
                 let client = store.client(id);
                 let (owner, epoch) = (client.session, client.publish.borrow().epoch);
-                Ok((epoch, store.tree.register(path, data, owner)?))
+                store.tree.register(path, data, owner).map(|()| epoch)
             })
         })
     }
 
     fn unregister<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
-        Box::pin(async move { self.call(|store, _| Ok(((), store.tree.unregister(path)?))) })
+        Box::pin(async move { self.call(|store, _| store.tree.unregister(path)) })
     }
 
     fn listen(&self, listener: Weak<dyn ChangeListener>) {
@@ -229,9 +223,7 @@ impl Registry for MemoryRegistry {
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            self.client.write(|store, id| Ok(((), store.close(id)))).unwrap_or_default();
-        })
+        Box::pin(async move { self.client.write(Store::close) })
     }
 }
 
@@ -244,23 +236,20 @@ struct Client {
 
 impl Client {
     /// Calls listeners after releasing the lock, so that a listener that uses the registry does not deadlock.
-    fn write<T>(
-        &self,
-        act: impl FnOnce(&mut Store, ClientId) -> Result<(T, Touched), RegistryError>,
-    ) -> Result<T, RegistryError> {
+    fn write<T>(&self, act: impl FnOnce(&mut Store, ClientId) -> T) -> T {
         let mut store = self.store.lock();
-        let (value, touched) = act(&mut store, self.id)?;
-        let calls = store.fire_watches(&touched);
+        let result = act(&mut store, self.id);
+        let calls = store.fire_watches();
         drop(store);
         for (path, listener) in calls {
             listener.changed(&path);
         }
-        Ok(value)
+        result
     }
 }
 
 impl Drop for Client {
     fn drop(&mut self) {
-        self.write(|store, id| Ok(((), store.leave(id)))).unwrap_or_default();
+        self.write(Store::leave);
     }
 }

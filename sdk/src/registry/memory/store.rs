@@ -11,7 +11,7 @@ use zms_core::metadata::ChangeId;
 
 use super::{
     Fault,
-    tree::{SessionId, Touched, Tree},
+    tree::{SessionId, Tree},
 };
 use crate::registry::{
     listeners::Listeners,
@@ -30,6 +30,7 @@ pub(super) struct Store {
     last_session: SessionId,
 }
 
+#[derive(Default)]
 pub(super) struct ClientState {
     /// 0 if the client has no session.
     pub(super) session: SessionId,
@@ -42,14 +43,7 @@ pub(super) struct ClientState {
 impl Store {
     pub(super) fn join(&mut self, publish: watch::Sender<Session>) -> ClientId {
         self.last_client += 1;
-        let state = ClientState {
-            session: 0,
-            armed: BTreeSet::new(),
-            listeners: Listeners::default(),
-            faults: VecDeque::new(),
-            publish,
-        };
-        self.clients.insert(self.last_client, state);
+        self.clients.insert(self.last_client, ClientState { publish, ..ClientState::default() });
         self.last_client
     }
 
@@ -106,7 +100,7 @@ impl Store {
         }
     }
 
-    pub(super) fn expire(&mut self, id: ClientId) -> Touched {
+    pub(super) fn expire(&mut self, id: ClientId) {
         let client = self.client(id);
         let session = std::mem::take(&mut client.session);
         let was_connected = client.publish.borrow().state == SessionState::Connected;
@@ -114,10 +108,10 @@ impl Store {
         if was_connected {
             self.reconnect(id);
         }
-        self.tree.end_session(session)
+        self.tree.end_session(session);
     }
 
-    pub(super) fn close(&mut self, id: ClientId) -> Touched {
+    pub(super) fn close(&mut self, id: ClientId) {
         let client = self.client(id);
         client.armed.clear();
         let session = std::mem::take(&mut client.session);
@@ -126,20 +120,19 @@ impl Store {
             session.state = SessionState::Closed;
             open
         });
-        self.tree.end_session(session)
+        self.tree.end_session(session);
     }
 
-    pub(super) fn leave(&mut self, id: ClientId) -> Touched {
-        let touched = self.close(id);
+    pub(super) fn leave(&mut self, id: ClientId) {
+        self.close(id);
         self.clients.remove(&id);
-        touched
     }
 
-    pub(super) fn fire_watches(&mut self, touched: &[String]) -> Vec<(String, Arc<dyn ChangeListener>)> {
+    pub(super) fn fire_watches(&mut self) -> Vec<(String, Arc<dyn ChangeListener>)> {
         let mut calls = Vec::new();
-        for path in touched {
+        for path in std::mem::take(&mut self.tree.touched) {
             for client in self.clients.values_mut() {
-                if client.armed.remove(path) {
+                if client.armed.remove(&path) {
                     let live = client.listeners.live().into_iter();
                     calls.extend(live.map(|listener| (path.clone(), listener)));
                 }

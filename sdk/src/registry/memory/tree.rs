@@ -21,14 +21,13 @@ pub(super) struct Entry {
     pub(super) owner: Option<SessionId>,
 }
 
-/// The paths that a write modified, whose watches must fire.
-pub(super) type Touched = Vec<String>;
-
 /// The root always exists and is not stored.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Tree {
     nodes: BTreeMap<String, Entry>,
     last_change: ChangeId,
+    /// The modified paths whose watches have not fired yet.
+    pub(super) touched: Vec<String>,
 }
 
 impl Tree {
@@ -46,20 +45,20 @@ impl Tree {
     }
 
     /// Creates a persistent node and any missing parents.
-    pub(super) fn create_with_parents(&mut self, path: &str, data: Bytes) -> Result<Touched, RegistryError> {
-        self.transaction(|tree, touched| {
+    pub(super) fn create_with_parents(&mut self, path: &str, data: Bytes) -> Result<(), RegistryError> {
+        self.transaction(|tree| {
             check_path(path)?;
             for (end, _) in path.match_indices('/').skip(1) {
                 if !tree.nodes.contains_key(&path[..end]) {
-                    tree.create(&path[..end], Bytes::new(), None, touched)?;
+                    tree.create(&path[..end], Bytes::new(), None)?;
                 }
             }
-            tree.create(path, data, None, touched)
+            tree.create(path, data, None)
         })
     }
 
-    pub(super) fn commit(&mut self, ops: &[Op]) -> Result<Touched, RegistryError> {
-        self.transaction(|tree, touched| ops.iter().try_for_each(|op| tree.apply(op, touched)))
+    pub(super) fn commit(&mut self, ops: &[Op]) -> Result<(), RegistryError> {
+        self.transaction(|tree| ops.iter().try_for_each(|op| tree.apply(op)))
     }
 
     /// See [`crate::registry::port::Registry::register`].
@@ -68,77 +67,61 @@ impl Tree {
         path: &str,
         data: Bytes,
         owner: SessionId,
-    ) -> Result<Touched, RegistryError> {
+    ) -> Result<(), RegistryError> {
         let Some(entry) = self.nodes.get(path) else {
-            return self.transaction(|tree, touched| tree.create(path, data, Some(owner), touched));
+            return self.transaction(|tree| tree.create(path, data, Some(owner)));
         };
         let version = entry.node.version;
         match entry.owner {
             None => Err(RegistryError::Exists { path: path.to_owned() }),
-            Some(found) if found == owner && entry.node.data == data => Ok(Touched::new()),
-            Some(found) if found == owner => {
-                self.transaction(|tree, touched| tree.set(path, data, version, touched))
-            }
-            Some(_) => self.transaction(|tree, touched| {
-                tree.delete(path, version, touched)?;
-                tree.create(path, data, Some(owner), touched)
+            Some(found) if found == owner && entry.node.data == data => Ok(()),
+            Some(found) if found == owner => self.transaction(|tree| tree.set(path, data, version)),
+            Some(_) => self.transaction(|tree| {
+                tree.delete(path, version)?;
+                tree.create(path, data, Some(owner))
             }),
         }
     }
 
     /// Removes an ephemeral node of any session. Succeeds if it does not exist.
-    pub(super) fn unregister(&mut self, path: &str) -> Result<Touched, RegistryError> {
+    pub(super) fn unregister(&mut self, path: &str) -> Result<(), RegistryError> {
         match self.nodes.get(path).map(|entry| (entry.owner, entry.node.version)) {
-            None => Ok(Touched::new()),
+            None => Ok(()),
             Some((None, _)) => Err(RegistryError::Invalid { reason: format!("{path} is not ephemeral") }),
-            Some((Some(_), version)) => self.transaction(|tree, touched| tree.delete(path, version, touched)),
+            Some((Some(_), version)) => self.transaction(|tree| tree.delete(path, version)),
         }
     }
 
     /// Removes the ephemeral nodes of a session.
-    pub(super) fn end_session(&mut self, owner: SessionId) -> Touched {
+    pub(super) fn end_session(&mut self, owner: SessionId) {
         self.last_change.0 += 1;
-        let gone: Touched = self
-            .nodes
-            .iter()
-            .filter(|(_, entry)| entry.owner == Some(owner))
-            .map(|(path, _)| path.clone())
-            .collect();
-        for path in &gone {
-            self.nodes.remove(path);
-        }
-        gone
+        let ephemeral = self.nodes.iter().filter(|(_, entry)| entry.owner == Some(owner));
+        self.touched.extend(ephemeral.map(|(path, _)| path.clone()));
+        self.nodes.retain(|_, entry| entry.owner != Some(owner));
     }
 
     /// Applies `change` to a copy, which replaces the tree only if every step succeeds.
     fn transaction(
         &mut self,
-        change: impl FnOnce(&mut Self, &mut Touched) -> Result<(), RegistryError>,
-    ) -> Result<Touched, RegistryError> {
+        change: impl FnOnce(&mut Self) -> Result<(), RegistryError>,
+    ) -> Result<(), RegistryError> {
         let mut copy = self.clone();
         copy.last_change.0 += 1;
-        let mut touched = Touched::new();
-        change(&mut copy, &mut touched)?;
+        change(&mut copy)?;
         *self = copy;
-        Ok(touched)
+        Ok(())
     }
 
-    fn apply(&mut self, op: &Op, touched: &mut Touched) -> Result<(), RegistryError> {
+    fn apply(&mut self, op: &Op) -> Result<(), RegistryError> {
         match op {
             Op::Check { path, version } => self.expect(path, *version).map(drop),
-            Op::Create { path, data } => self.create(path, data.clone(), None, touched),
-            Op::Set { path, data, version } => self.set(path, data.clone(), *version, touched),
-            Op::Delete { path, version } => self.delete(path, *version, touched),
+            Op::Create { path, data } => self.create(path, data.clone(), None),
+            Op::Set { path, data, version } => self.set(path, data.clone(), *version),
+            Op::Delete { path, version } => self.delete(path, *version),
         }
     }
 
-    fn create(
-        &mut self,
-        path: &str,
-        data: Bytes,
-        owner: Option<SessionId>,
-        touched: &mut Touched,
-    ) -> Result<(), RegistryError> {
+    fn create(&mut self, path: &str, data: Bytes, owner: Option<SessionId>) -> Result<(), RegistryError> {
         check_path(path)?;
         check_data(path, &data)?;
         if path == "/" || self.nodes.contains_key(path) {
@@ -155,32 +138,26 @@ impl Tree {
         }
         let node = Node { data, version: 0, changed: self.last_change };
         self.nodes.insert(path.to_owned(), Entry { created: node.changed, node, owner });
-        touched.push(path.to_owned());
+        self.touched.push(path.to_owned());
         Ok(())
     }
 
-    fn set(
-        &mut self,
-        path: &str,
-        data: Bytes,
-        version: i32,
-        touched: &mut Touched,
-    ) -> Result<(), RegistryError> {
+    fn set(&mut self, path: &str, data: Bytes, version: i32) -> Result<(), RegistryError> {
         check_data(path, &data)?;
         let changed = self.last_change;
         let entry = self.expect(path, version)?;
         entry.node = Node { data, version: version + 1, changed };
-        touched.push(path.to_owned());
+        self.touched.push(path.to_owned());
         Ok(())
     }
 
-    fn delete(&mut self, path: &str, version: i32, touched: &mut Touched) -> Result<(), RegistryError> {
+    fn delete(&mut self, path: &str, version: i32) -> Result<(), RegistryError> {
         self.expect(path, version)?;
         if self.below(&child_prefix(path)).next().is_some() {
             return Err(RegistryError::NotEmpty { path: path.to_owned() });
         }
         self.nodes.remove(path);
-        touched.push(path.to_owned());
+        self.touched.push(path.to_owned());
         Ok(())
     }
 

@@ -3,9 +3,9 @@
 use std::{fmt, str::FromStr, sync::Arc};
 
 use zms_core::metadata::path::{GROUPS, TOPICS};
-use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, CreateOptions, Error, Permission};
+use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, CreateOptions, Permission};
 
-use super::error::translate;
+use super::error::{translate, translate_optional};
 use crate::registry::{
     path::{check_path, parent},
     port::{AnonymousRights, RegistryError, Right},
@@ -81,13 +81,10 @@ pub(super) async fn anonymous_rights(
     Ok(read(client, path).await?.map(|acl| rights_in(&acl)))
 }
 
-async fn read(client: &Client, path: &str) -> Result<Option<Vec<Acl>>, RegistryError> {
+/// Returns the ACL of a node, or `None` if the node is missing.
+pub(super) async fn read(client: &Client, path: &str) -> Result<Option<Vec<Acl>>, RegistryError> {
     check_path(path)?;
-    match client.get_acl(path).await {
-        Ok((acl, _)) => Ok(Some(acl)),
-        Err(Error::NoNode) => Ok(None),
-        Err(error) => Err(translate(path, error)),
-    }
+    Ok(translate_optional(path, client.get_acl(path).await)?.map(|(acl, _)| acl))
 }
 
 fn rights_in(acl: &[Acl]) -> AnonymousRights {
@@ -139,10 +136,7 @@ pub(super) async fn restrict_like(
     if is_masked(&wanted) {
         return Err(RegistryError::Denied { path: path.to_owned() });
     }
-    match client.set_acl(path, &wanted, None).await {
-        Ok(_) | Err(Error::NoNode) => Ok(()),
-        Err(error) => Err(translate(path, error)),
-    }
+    translate_optional(path, client.set_acl(path, &wanted, None).await).map(drop)
 }
 
 /// Whether `acl` gives an identity access to a node's data that `limit` does not. CREATE and DELETE concern only children.
@@ -186,13 +180,12 @@ impl FromStr for NodeAcl {
 
 impl fmt::Display for NodeAcl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, acl) in self.entries.iter().enumerate() {
+        let entries = self.entries.iter().map(|acl| {
             let letters = LETTERS.iter().filter(|(_, permission)| acl.permission().has(*permission));
             let letters: String = letters.map(|(letter, _)| letter).collect();
-            let comma = if index == 0 { "" } else { "," };
-            write!(f, "{comma}{}:{}:{letters}", acl.scheme(), acl.id())?;
-        }
-        Ok(())
+            format!("{}:{}:{letters}", acl.scheme(), acl.id())
+        });
+        f.write_str(&entries.collect::<Vec<_>>().join(","))
     }
 }
 

@@ -6,7 +6,11 @@ use tokio::{task::JoinHandle, time::timeout};
 use zookeeper_client::{Error, SessionInfo, SessionState, StateWatcher};
 
 use super::{
-    capture::capture, error::translate, options::ZooKeeperOptions, requests::RequestSender, watches::Watches,
+    capture::capture,
+    error::{translate, unavailable},
+    options::ZooKeeperOptions,
+    requests::RequestSender,
+    watches::Watches,
 };
 use crate::registry::{listeners::Listeners, port::RegistryError};
 
@@ -102,17 +106,15 @@ impl ConnectError {
         } else {
             ""
         };
-        match error {
-            Error::SessionExpired => Self::SessionExpired,
-            Error::AuthFailed => Self::Failed(options.credentials.refused()),
-            Error::NoHosts => Self::Failed(RegistryError::Unavailable {
-                reason: format!("no ZooKeeper can be reached at {}{hint}", options.connect),
-            }),
-            Error::Timeout => Self::Failed(RegistryError::Unavailable {
-                reason: format!("no response from {}", options.connect),
-            }),
-            error => Self::Failed(translate("/", error)),
-        }
+        Self::Failed(match error {
+            Error::SessionExpired => return Self::SessionExpired,
+            Error::AuthFailed => options.credentials.refused(),
+            Error::NoHosts => {
+                unavailable(format!("no ZooKeeper can be reached at {}{hint}", options.connect))
+            }
+            Error::Timeout => unavailable(format!("no response from {}", options.connect)),
+            error => translate("/", error),
+        })
     }
 }
 

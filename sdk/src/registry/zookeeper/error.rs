@@ -35,6 +35,17 @@ pub(super) fn translate(path: &str, error: Error) -> RegistryError {
     }
 }
 
+/// Translates the result of a request for which a missing node is not an error.
+pub(super) fn translate_optional<T>(
+    path: &str,
+    result: Result<T, Error>,
+) -> Result<Option<T>, RegistryError> {
+    match result {
+        Err(Error::NoNode) => Ok(None),
+        result => result.map(Some).map_err(|error| translate(path, error)),
+    }
+}
+
 /// Translates the error of a create request, where `NoNode` refers to the parent.
 pub(super) fn translate_creation(path: &str, error: Error) -> RegistryError {
     let path = if error == Error::NoNode { parent(path).unwrap_or("/") } else { path };

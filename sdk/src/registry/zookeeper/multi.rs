@@ -40,7 +40,7 @@ impl MultiSender<'_> {
     pub(super) async fn send(&self, ops: &[Op]) -> Result<Result<(), FailedOp>, RegistryError> {
         let mut writer = self.client.new_multi_writer();
         for op in ops {
-            self.add(&mut writer, op).map_err(|error| translate(path_of(op), error))?;
+            self.add(&mut writer, op).map_err(|error| translate(op.path(), error))?;
         }
         let size = self.request_size(ops);
         if let Some(probe) = self.limit.probe_for(size) {
@@ -100,7 +100,7 @@ impl FailedOp {
     pub(super) fn translate(self, ops: &[Op]) -> RegistryError {
         match ops.get(self.index) {
             Some(Op::Create { path, .. }) => translate_creation(path, self.error),
-            Some(op) => translate(path_of(op), self.error),
+            Some(op) => translate(op.path(), self.error),
             None => unavailable(self.error.to_string()),
         }
     }
@@ -108,16 +108,10 @@ impl FailedOp {
 
 /// Rejects a malformed operation.
 pub(super) fn validate(op: &Op) -> Result<(), RegistryError> {
-    check_path(path_of(op))?;
+    check_path(op.path())?;
     match op {
         Op::Check { path, version } | Op::Delete { path, version } => check_version(path, *version),
         Op::Create { path, data } => check_data(path, data),
         Op::Set { path, data, version } => check_data(path, data).and(check_version(path, *version)),
     }
-}
-
-pub(super) fn path_of(op: &Op) -> &str {
-    let (Op::Check { path, .. } | Op::Create { path, .. } | Op::Set { path, .. } | Op::Delete { path, .. }) =
-        op;
-    path
 }

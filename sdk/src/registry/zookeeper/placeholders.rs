@@ -15,7 +15,7 @@ use zookeeper_client::{Client, Error, Stat};
 
 use super::{
     error::translate_creation,
-    multi::{FailedOp, MultiSender, NO_VERSION, path_of},
+    multi::{FailedOp, MultiSender, NO_VERSION},
 };
 use crate::registry::{
     path::parent,
@@ -51,7 +51,7 @@ fn rewrite(ops: &[Op]) -> Result<Vec<Op>, RegistryError> {
     let (mut created, mut deleted) = (HashSet::new(), HashSet::new());
     let mut rewritten = ops.to_vec();
     for (original, op) in ops.iter().zip(&mut rewritten) {
-        let path = path_of(original);
+        let path = original.path();
         match op {
             Op::Create { .. } if deleted.contains(path) => {
                 let reason =
@@ -80,7 +80,7 @@ async fn dry_run(sender: &MultiSender<'_>, ops: &[Op]) -> Result<Option<FailedOp
     for (index, op) in ops.iter().enumerate() {
         if let Op::Create { path, .. } = op {
             created.insert(path.as_str());
-        } else if !created.contains(path_of(op)) {
+        } else if !created.contains(op.path()) {
             indexes.push(index);
             trial.push(op.clone());
         }
@@ -93,7 +93,8 @@ async fn dry_run(sender: &MultiSender<'_>, ops: &[Op]) -> Result<Option<FailedOp
 
     // That request has also brought a lagging follower up to date for these reads.
     let mut checks = Vec::new();
-    for (index, path) in creates(ops) {
+    for (index, op) in ops.iter().enumerate() {
+        let Op::Create { path, .. } = op else { continue };
         let parent = Some(parent(path).unwrap_or("/")).filter(|parent| !created.contains(parent));
         checks.push(async move {
             check_creatable(sender.client, path, parent).await.err().map(|error| FailedOp { index, error })
@@ -123,10 +124,4 @@ async fn create_placeholder(sender: &MultiSender<'_>, path: &str, data: &[u8]) -
 
 fn is_placeholder(stat: &Stat) -> bool {
     stat.version == 0 && stat.data_length == 0 && stat.ephemeral_owner == 0
-}
-
-/// Returns the index and path of each create.
-fn creates(ops: &[Op]) -> Vec<(usize, &str)> {
-    let creates = ops.iter().enumerate().filter(|(_, op)| matches!(op, Op::Create { .. }));
-    creates.map(|(index, op)| (index, path_of(op))).collect()
 }

@@ -5,9 +5,9 @@ use zms_core::metadata::ChangeId;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, Stat};
 
 use super::{
-    acl::NodeAcl,
+    acl::{self, NodeAcl},
     detection::VersionDetector,
-    error::{translate, translate_creation},
+    error::{translate, translate_creation, translate_optional},
     multi::{self, MultiSender},
     options::ZooKeeperOptions,
     placeholders,
@@ -42,11 +42,7 @@ impl RequestSender {
 
     pub(super) async fn read(&self, path: &str) -> Result<Option<Node>, RegistryError> {
         check_path(path)?;
-        match self.client.get_data(path).await {
-            Ok((data, stat)) => Ok(Some(node(data, &stat))),
-            Err(Error::NoNode) => Ok(None),
-            Err(error) => Err(translate(path, error)),
-        }
+        Ok(translate_optional(path, self.client.get_data(path).await)?.map(|(data, stat)| node(data, &stat)))
     }
 
     pub(super) async fn watch(&self, path: &str) -> Result<Option<Node>, RegistryError> {
@@ -60,14 +56,11 @@ impl RequestSender {
 
     pub(super) async fn children(&self, path: &str) -> Result<Option<Vec<String>>, RegistryError> {
         check_path(path)?;
-        match self.client.list_children(path).await {
-            Ok(mut names) => {
-                names.sort_unstable();
-                Ok(Some(names))
-            }
-            Err(Error::NoNode) => Ok(None),
-            Err(error) => Err(translate(path, error)),
-        }
+        let Some(mut names) = translate_optional(path, self.client.list_children(path).await)? else {
+            return Ok(None);
+        };
+        names.sort_unstable();
+        Ok(Some(names))
     }
 
     pub(super) async fn create(&self, path: &str, data: &[u8]) -> Result<(), RegistryError> {
@@ -83,13 +76,8 @@ impl RequestSender {
 
     pub(super) async fn create_like(&self, path: &str, model: &str) -> Result<(), RegistryError> {
         check_path(path)?;
-        check_path(model)?;
-        let acl = match self.client.get_acl(model).await {
-            Ok((acl, _)) => acl,
-            Err(Error::NoNode) => return self.create(path, &[]).await,
-            Err(error) => return Err(translate(model, error)),
-        };
-        if super::acl::is_masked(&acl) {
+        let Some(acl) = acl::read(&self.client, model).await? else { return self.create(path, &[]).await };
+        if acl::is_masked(&acl) {
             return Err(RegistryError::Denied { path: path.to_owned() });
         }
         let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
@@ -98,7 +86,7 @@ impl RequestSender {
     }
 
     pub(super) async fn restrict_like(&self, path: &str, model: &str) -> Result<(), RegistryError> {
-        super::acl::restrict_like(&self.client, path, model, &self.acl).await
+        acl::restrict_like(&self.client, path, model, &self.acl).await
     }
 
     pub(super) async fn created(&self, path: &str) -> Result<Option<ChangeId>, RegistryError> {
@@ -148,7 +136,7 @@ impl RequestSender {
                 Ok((_, stat)) if stat.ephemeral_owner == 0 => {
                     return Err(RegistryError::Exists { path: path.to_owned() });
                 }
-                Ok((found, stat)) if stat.ephemeral_owner == self.session_id() => {
+                Ok((found, stat)) if stat.ephemeral_owner == self.client.session_id().0 => {
                     if found == data {
                         return Ok(self.epoch);
                     }
@@ -174,10 +162,7 @@ impl RequestSender {
         if stat.ephemeral_owner == 0 {
             return Err(RegistryError::Invalid { reason: format!("{path} is not ephemeral") });
         }
-        match self.client.delete(path, None).await {
-            Ok(()) | Err(Error::NoNode) => Ok(()),
-            Err(error) => Err(translate(path, error)),
-        }
+        translate_optional(path, self.client.delete(path, None).await).map(drop)
     }
 
     /// Creates the missing parents of `path`, including the chroot.
@@ -208,10 +193,6 @@ impl RequestSender {
         writer.add_create(path, data, &EPHEMERAL)?;
         writer.commit().await?;
         Ok(())
-    }
-
-    fn session_id(&self) -> i64 {
-        self.client.session_id().0
     }
 }
 
