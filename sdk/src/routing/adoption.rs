@@ -18,8 +18,6 @@ pub(super) struct Adoption {
     /// The latest adopted version of each path. Clusters that are no longer used stay in the list, so that a switch
     /// back cannot adopt an older description.
     adopted: Vec<(Arc<str>, NodeVersion)>,
-    /// Whether the topic is being migrated.
-    moving: bool,
     rejection: Option<Rejection>,
     pub(super) group_format: Option<Format>,
 }
@@ -44,11 +42,12 @@ pub(super) enum Comparison {
 impl Adoption {
     /// Compares node by node, so that a newer cluster node cannot hide an older topic node.
     pub(super) fn compare(&self, resolution: &Resolution) -> Comparison {
+        let is_migrating = self.route.as_ref().and_then(Route::moving).is_some();
         for (path, node) in &resolution.nodes {
-            let Some(adopted) = self.stamp(path) else { continue };
+            let Some(adopted) = self.version_of(path) else { continue };
             let changed = node.as_ref().map(|node| node.changed);
             // Migration nodes are never deleted, so a missing one indicates a stale read.
-            let vanished = self.moving && path.starts_with(MIGRATIONS);
+            let vanished = is_migrating && path.starts_with(MIGRATIONS);
             if changed.map_or(vanished, |changed| changed < adopted.changed) {
                 let fault = RouteFault::Older { path: path.to_string() };
                 return Comparison::Older(Rejection { fault, changed });
@@ -61,7 +60,7 @@ impl Adoption {
     /// Returns whether the node at `path` was deleted and created again: it changed, but its version did not increase.
     pub(super) fn was_recreated(&self, resolution: &Resolution, path: &str) -> bool {
         let now = resolution.nodes.get(path).and_then(Option::as_ref);
-        let (Some(now), Some(adopted)) = (now, self.stamp(path)) else { return false };
+        let (Some(now), Some(adopted)) = (now, self.version_of(path)) else { return false };
         now.changed != adopted.changed && now.version <= adopted.version
     }
 
@@ -76,20 +75,19 @@ impl Adoption {
     pub(super) fn adopted(&mut self, resolution: &Resolution) {
         for (path, node) in &resolution.nodes {
             let Some(Node { changed, version, .. }) = node else { continue };
-            let stamp = NodeVersion { changed: *changed, version: *version };
+            let node_version = NodeVersion { changed: *changed, version: *version };
             match self.adopted.iter_mut().find(|(known, _)| known == path) {
-                Some((_, adopted)) => *adopted = stamp,
-                None => self.adopted.push((Arc::clone(path), stamp)),
+                Some((_, adopted)) => *adopted = node_version,
+                None => self.adopted.push((Arc::clone(path), node_version)),
             }
         }
         self.route = Some(resolution.route.clone());
-        self.moving = resolution.moving;
         self.rejection = None;
         self.group_format = group_format(&resolution.nodes);
     }
 
-    fn stamp(&self, path: &str) -> Option<NodeVersion> {
-        self.adopted.iter().find(|(known, _)| **known == *path).map(|(_, stamp)| *stamp)
+    fn version_of(&self, path: &str) -> Option<NodeVersion> {
+        self.adopted.iter().find(|(known, _)| **known == *path).map(|(_, node_version)| *node_version)
     }
 
     /// Returns whether no route has been adopted yet.
@@ -99,10 +97,6 @@ impl Adoption {
 
     /// Records a rejection. Returns `true` if it differs from the previous one and should be logged.
     pub(super) fn record_rejection(&mut self, rejection: &Rejection) -> bool {
-        let is_new = self.rejection.as_ref() != Some(rejection);
-        if is_new {
-            self.rejection = Some(rejection.clone());
-        }
-        is_new
+        self.rejection.replace(rejection.clone()).as_ref() != Some(rejection)
     }
 }

@@ -28,8 +28,6 @@ pub(crate) struct RoutingConfig {
     pub(crate) concurrent_calls: usize,
     /// The snapshot file. `None` disables the snapshot.
     pub(crate) snapshot: Option<PathBuf>,
-    /// How long changes are collected before the snapshot is written.
-    pub(crate) snapshot_debounce: Duration,
 }
 
 impl RoutingConfig {
@@ -57,7 +55,6 @@ impl RoutingConfig {
             reread_every: Duration::from_secs(60),
             concurrent_calls: 64,
             snapshot: None,
-            snapshot_debounce: Duration::from_secs(1),
         }
     }
 

@@ -26,7 +26,7 @@ pub(super) struct Entry {
     /// Held across registry calls.
     pub(super) registration: tokio::sync::Mutex<Registration>,
     /// The latest migration acknowledgement that has not been passed to the registration yet, and its session.
-    pending_ack: Mutex<Option<(u64, RegistrationData)>>,
+    pub(super) pending_ack: Mutex<Option<(u64, RegistrationData)>>,
     /// Held while a route is pushed, so that the routes of one entry are adopted in order.
     pub(super) adoption: tokio::sync::Mutex<Adoption>,
     status: watch::Sender<EntryStatus>,
@@ -91,16 +91,6 @@ impl Entry {
             wake: Notify::new(),
             retired: AtomicBool::new(false),
         }
-    }
-
-    /// Stores the client's latest acknowledgement.
-    pub(super) fn set_ack(&self, session: u64, data: RegistrationData) {
-        *self.pending_ack.lock() = Some((session, data));
-    }
-
-    /// Takes the acknowledgement that has not been written yet.
-    pub(super) fn take_ack(&self) -> Option<(u64, RegistrationData)> {
-        self.pending_ack.lock().take()
     }
 
     /// Marks the entry as needing a read. Returns `true` if the caller must spawn the reconciler.

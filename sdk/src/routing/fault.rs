@@ -1,23 +1,31 @@
 //! Reasons why a registry read yields no usable route.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use zms_core::metadata::ChangeId;
 
 use super::{error::ResolveError, target::RouteTarget};
 
 /// The reason why a route cannot be adopted.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum RouteFault {
     /// The entry's node does not exist, or has no data yet.
+    #[error("it is not in the registry")]
     Missing,
     /// The entry refers to a cluster that does not exist, or has no data yet.
+    #[error("its cluster {cluster} is not in the registry")]
     UnknownCluster { cluster: String },
     /// A node cannot be parsed.
+    #[error("{path} cannot be read: {reason}")]
     Unreadable { path: String, reason: String },
     /// There is no engine for the cluster.
+    #[error("its cluster {cluster} is of type {kind}, which is not supported")]
     Unsupported { cluster: String, kind: String },
     /// A node is older than the adopted one, because a server lags or the registry was restored from a backup.
+    #[error(
+        "the registry returned a version of {path} older than the one in use; if it was restored from a backup, \
+         restart this process"
+    )]
     Older { path: String },
 }
 
@@ -44,24 +52,6 @@ impl RouteFault {
             Self::Unreadable { path, reason } => ResolveError::Unreadable { path, reason },
             Self::Unsupported { cluster, kind } => ResolveError::UnsupportedBroker { entry, cluster, kind },
             Self::Older { .. } => ResolveError::RegistryUnavailable { entry, reason: self.to_string() },
-        }
-    }
-}
-
-impl fmt::Display for RouteFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Missing => f.write_str("it is not in the registry"),
-            Self::UnknownCluster { cluster } => write!(f, "its cluster {cluster} is not in the registry"),
-            Self::Unreadable { path, reason } => write!(f, "{path} cannot be read: {reason}"),
-            Self::Unsupported { cluster, kind } => {
-                write!(f, "its cluster {cluster} is of type {kind}, which is not supported")
-            }
-            Self::Older { path } => write!(
-                f,
-                "the registry returned a version of {path} older than the one in use; if it was restored from a backup, \
-                 restart this process"
-            ),
         }
     }
 }

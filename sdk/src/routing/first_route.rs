@@ -4,17 +4,13 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::FusedFuture};
 use tokio::time::Instant;
-use zms_core::{
-    metadata::{ChangeId, property::Dropped},
-    routing::route::Source,
-};
+use zms_core::routing::route::Source;
 
 use super::{
     adoption::Comparison,
     entry::{AdoptionGuard, Entry},
     error::ResolveError,
-    fault::RouteFault,
-    read::{self, NodeSource, ReadOutcome, ReadResult},
+    read::{self, NodeSource, ReadContext, ReadOutcome, ReadResult},
     route::Resolution,
     router::Router,
     snapshot::Saved,
@@ -25,15 +21,10 @@ use crate::{
 };
 
 impl Router {
-    /// Waits until the entry has adopted its first route.
-    pub(super) async fn first_adoption(self: &Arc<Self>, entry: &Arc<Entry>) -> Result<(), ResolveError> {
-        self.first_adoption_unless(entry, std::future::pending()).await.map(drop)
-    }
-
     /// Waits for the first route until `unwanted` completes, and returns whether there is one.
     ///
     /// An adoption in progress always finishes. Otherwise the entry is released and never adopts a route.
-    pub(super) async fn first_adoption_unless(
+    pub(super) async fn first_adoption(
         self: &Arc<Self>,
         entry: &Arc<Entry>,
         unwanted: impl Future<Output = ()>,
@@ -113,11 +104,11 @@ impl Router {
     async fn saved(&self, entry: &Entry) -> Option<Resolution> {
         let saved = self.snapshot.saved().await;
         let origin = Source::Snapshot { written_at_ms: self.snapshot.written_at_ms().unwrap_or_default() };
-        let context = self.read_context(&saved, origin, None);
-        let ReadResult { outcome, nodes, moving } = read::read(&entry.target, None, context).await.ok()?;
+        let context = ReadContext { router: self, source: &saved, origin, session: None };
+        let ReadResult { outcome, nodes } = read::read(&entry.target, None, context).await.ok()?;
         let ReadOutcome::Route(route) = outcome else { return None };
         saved.log_use();
-        Some(Resolution { route, nodes, moving })
+        Some(Resolution { route, nodes })
     }
 }
 
@@ -125,15 +116,6 @@ impl NodeSource for Saved<'_> {
     fn node<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, ReadError>> {
         Box::pin(async move { Ok(Saved::node(self, path)) })
     }
-
-    fn shared(&self, path: &str) -> Arc<str> {
-        Arc::from(path)
-    }
-
-    /// Both conditions were logged when the nodes were read from the registry.
-    fn report_skipped(&self, _: &str, _: Option<ChangeId>, _: &RouteFault) {}
-
-    fn dropped(&self, _: &str, _: ChangeId, _: &[Dropped]) {}
 }
 
 fn timed_out(entry: &Entry, waited: Duration) -> ResolveError {

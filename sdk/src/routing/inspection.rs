@@ -8,21 +8,6 @@ use zms_core::{
     routing::route::Source,
 };
 
-use crate::util::counter::Counter;
-
-#[derive(Debug, Default)]
-pub(super) struct Counters {
-    pub(super) adoptions: Counter,
-    pub(super) stale_reads: Counter,
-    pub(super) unreadable_nodes: Counter,
-    pub(super) missing_in_use: Counter,
-    pub(super) failed_reads: Counter,
-    pub(super) reconnects: Counter,
-    pub(super) rereads: Counter,
-    pub(super) failed_registrations: Counter,
-    pub(super) failed_adoptions: Counter,
-}
-
 /// Routing counters since the handle was created.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -48,23 +33,6 @@ pub struct RoutingCounters {
     pub failed_adoptions: u64,
     /// Snapshot writes that failed.
     pub failed_snapshots: u64,
-}
-
-impl Counters {
-    pub(super) fn values(&self, failed_snapshots: u64) -> RoutingCounters {
-        RoutingCounters {
-            adoptions: self.adoptions.value(),
-            stale_reads: self.stale_reads.value(),
-            unreadable_nodes: self.unreadable_nodes.value(),
-            missing_in_use: self.missing_in_use.value(),
-            failed_reads: self.failed_reads.value(),
-            reconnects: self.reconnects.value(),
-            rereads: self.rereads.value(),
-            failed_registrations: self.failed_registrations.value(),
-            failed_adoptions: self.failed_adoptions.value(),
-            failed_snapshots,
-        }
-    }
 }
 
 /// The state of the router at one point in time.

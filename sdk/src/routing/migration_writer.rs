@@ -43,7 +43,7 @@ impl EntryWriter {
 impl MigrationWriter for EntryWriter {
     fn acknowledge(&self, session: u64, data: RegistrationData) {
         let Some((router, entry)) = self.upgrade() else { return };
-        entry.set_ack(session, data);
+        *entry.pending_ack.lock() = Some((session, data));
         router.clone().runtime.spawn(async move {
             if let Err(error) = write_ack(&router, &entry).await {
                 tracing::debug!(entry = %entry.target, %error, "cannot write the acknowledgement; retrying");
@@ -55,9 +55,15 @@ impl MigrationWriter for EntryWriter {
     fn commit(&self, write: Write) -> BoxFuture<'_, Written> {
         Box::pin(async move {
             let Some((router, entry)) = self.upgrade() else { return Written::Unknown };
-            let written = write_step(&router, &entry, write).await;
+            tracing::debug!(entry = %entry.target, write = %write.purpose, "writing a migration step");
+            let permit = router.calls.acquire().await;
+            let result = commit(&*router.registry, write).await;
+            drop(permit);
+            if let Err(error) = &result {
+                tracing::debug!(entry = %entry.target, %error, "migration write failed");
+            }
             router.mark_dirty(&entry);
-            written
+            written(&result)
         })
     }
 
@@ -76,20 +82,10 @@ impl MigrationWriter for EntryWriter {
 /// Writes the latest acknowledgement, so the order in which concurrent tasks run does not matter.
 async fn write_ack(router: &Router, entry: &Entry) -> Result<(), RegistryError> {
     let mut registration = entry.registration.lock().await;
-    let Some((session, data)) = entry.take_ack() else { return Ok(()) };
+    let Some((session, data)) = entry.pending_ack.lock().take() else { return Ok(()) };
     if !registration.set_ack(session, &data) {
         return Ok(());
     }
     let _permit = router.calls.acquire().await;
     registration.renew(&*router.registry).await
-}
-
-async fn write_step(router: &Router, entry: &Entry, write: Write) -> Written {
-    tracing::debug!(entry = %entry.target, write = %write.purpose, "writing a migration step");
-    let _permit = router.calls.acquire().await;
-    let result = commit(&*router.registry, write).await;
-    if let Err(error) = &result {
-        tracing::debug!(entry = %entry.target, %error, "migration write failed");
-    }
-    written(&result)
 }

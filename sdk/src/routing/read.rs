@@ -7,23 +7,22 @@ use std::sync::Arc;
 
 use zms_core::{
     metadata::{
-        BrokerKind, ChangeId, ClusterMeta, ClusterSpec, GroupMeta, MetaError, TopicMeta,
+        ChangeId, ClusterMeta, ClusterSpec, GroupMeta, MetaError, TopicMeta,
         name::{ClusterName, GroupName, TopicName},
         path,
         property::Dropped,
     },
     migration::{ActiveMigration, CutoverOffsets, GroupRecord, History, Record, Versioned},
     routing::{
-        resolve::{ClusterFault, Target, group_target, resolve_cluster, topic_target},
+        resolve::{ClusterDescription, ClusterFault, Target, group_target, resolve_cluster, topic_target},
         route::{GroupRoute, Source, TopicRoute, Traffic},
     },
 };
 
 use super::{
     fault::{Rejection, RouteFault},
-    interner::Interner,
     route::Route,
-    secrets::Secrets,
+    router::Router,
     snapshot::Nodes,
     target::RouteTarget,
 };
@@ -36,15 +35,6 @@ use crate::{
 pub(super) trait NodeSource: Sync {
     /// Reads a node and restores any settings that the ZMS console has erased. Returns `None` if it does not exist.
     fn node<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, ReadError>>;
-
-    /// Returns the shared copy of `path`.
-    fn shared(&self, path: &str) -> Arc<str>;
-
-    /// Reports cluster properties that are ignored.
-    fn dropped(&self, path: &str, changed: ChangeId, dropped: &[Dropped]);
-
-    /// Reports an unusable node that the migration refers to, but that the route does not need.
-    fn report_skipped(&self, path: &str, changed: Option<ChangeId>, reason: &RouteFault);
 }
 
 #[derive(Debug)]
@@ -60,20 +50,13 @@ pub(super) enum ReadOutcome {
 pub(super) struct ReadResult {
     pub(super) outcome: ReadOutcome,
     pub(super) nodes: Nodes,
-    /// Whether the topic is being migrated.
-    pub(super) moving: bool,
 }
 
 /// The inputs of a read.
 #[derive(Clone, Copy)]
 pub(super) struct ReadContext<'a> {
     pub(super) source: &'a dyn NodeSource,
-    /// Local addresses, for gray release.
-    pub(super) addresses: &'a [String],
-    /// The kinds of broker that have an engine.
-    pub(super) broker_kinds: &'a [BrokerKind],
-    pub(super) secrets: &'a Secrets,
-    pub(super) clusters: &'a Interner<ClusterSpec>,
+    pub(super) router: &'a Router,
     pub(super) origin: Source,
     /// The registry session of the read. `None` for the snapshot.
     pub(super) session: Option<u64>,
@@ -85,15 +68,11 @@ pub(super) async fn read(
     bound: Option<TopicName>,
     context: ReadContext<'_>,
 ) -> Result<ReadResult, RegistryError> {
-    let mut reader = RouteReader { context, nodes: Nodes::new(), specs: Vec::new(), moving: false };
+    let mut reader = RouteReader { context, nodes: Nodes::new(), specs: Vec::new() };
     let read = match target {
-        RouteTarget::Topic { topic, .. } => {
-            reader.topic(topic, &target.path(), MigrationDetail::Record).await
-        }
-        RouteTarget::Reader { topic, .. } => {
-            reader.topic(topic, &target.path(), MigrationDetail::CutoverOffsets).await
-        }
-        RouteTarget::Group { group, .. } => reader.group(group, &target.path(), bound).await,
+        RouteTarget::Topic { topic, .. } => reader.topic(topic, MigrationDetail::Record).await,
+        RouteTarget::Reader { topic, .. } => reader.topic(topic, MigrationDetail::CutoverOffsets).await,
+        RouteTarget::Group { group, .. } => reader.group(group, bound).await,
     };
     let outcome = match read {
         Ok(Some(route)) => ReadOutcome::Route(route),
@@ -101,7 +80,7 @@ pub(super) async fn read(
         Err(ReadAbort::Refused(rejection)) => ReadOutcome::Refused(rejection),
         Err(ReadAbort::Failed(error)) => return Err(error),
     };
-    Ok(ReadResult { outcome, nodes: reader.nodes, moving: reader.moving })
+    Ok(ReadResult { outcome, nodes: reader.nodes })
 }
 
 /// The migration nodes to read with a topic. Cutover offsets are large, and only consumers need them.
@@ -116,7 +95,6 @@ struct RouteReader<'a> {
     nodes: Nodes,
     /// The clusters read so far. Each is read once, so that the route is consistent.
     specs: Vec<Arc<ClusterSpec>>,
-    moving: bool,
 }
 
 /// The reason why a read ended early.
@@ -129,21 +107,20 @@ impl RouteReader<'_> {
     async fn topic(
         &mut self,
         topic: &TopicName,
-        path: &str,
         detail: MigrationDetail,
     ) -> Result<Option<Route>, ReadAbort> {
         let mut moving = self.migration(topic).await?;
         if let Some(moving) = moving.as_mut().filter(|_| detail == MigrationDetail::CutoverOffsets) {
             self.add_cutover_offsets(topic, moving).await?;
         }
-        let meta = self.parsed(path, TopicMeta::parse).await?.ok_or_else(missing)?;
-        let target = topic_target(record_of(moving.as_ref()), &meta, self.context.addresses);
+        let meta = self.parsed(&path::topic(topic), TopicMeta::parse).await?.ok_or_else(missing)?.value;
+        let target = topic_target(record_of(moving.as_ref()), &meta, &self.context.router.config.addresses);
         let Target { cluster, traffic } = target;
-        let cluster = self.cluster(cluster).await?;
-        let mut moving = self.with_clusters(moving).await?;
-        if detail == MigrationDetail::CutoverOffsets {
-            moving = self.with_past_clusters(moving).await?;
-        }
+        let cluster = self.cluster(&cluster).await?;
+        // A lagging reader may have to drain the topic's former clusters first. Producers have no history.
+        let past = moving.iter().flat_map(|moving| &moving.history).flat_map(|history| &history.moves);
+        let former = past.map(|past| past.from.clone()).collect();
+        let moving = self.with_clusters(moving, former).await?;
         Ok(Some(Route::Topic(Arc::new(TopicRoute {
             topic: topic.clone(),
             cluster,
@@ -162,29 +139,30 @@ impl RouteReader<'_> {
     async fn group(
         &mut self,
         group: &GroupName,
-        path: &str,
         bound: Option<TopicName>,
     ) -> Result<Option<Route>, ReadAbort> {
+        let path = &path::group(group);
         let bound = match bound {
             Some(topic) => topic,
-            None => self.parsed(path, GroupMeta::parse).await?.ok_or_else(missing)?.topic,
+            None => self.parsed(path, GroupMeta::parse).await?.ok_or_else(missing)?.value.topic,
         };
         let mut moving = self.migration_for_group(&bound, group).await?;
-        let mut meta = self.versioned(path, GroupMeta::parse).await?.ok_or_else(missing)?;
+        let mut meta = self.parsed(path, GroupMeta::parse).await?.ok_or_else(missing)?;
         if meta.value.topic != bound {
             self.nodes.clear();
             let now_bound = meta.value.topic;
             moving = self.migration_for_group(&now_bound, group).await?;
-            meta = self.versioned(path, GroupMeta::parse).await?.ok_or_else(missing)?;
+            meta = self.parsed(path, GroupMeta::parse).await?.ok_or_else(missing)?;
             if meta.value.topic != now_bound {
                 return Ok(None);
             }
         }
-        let target = group_target(record_of(moving.as_ref()), &meta.value, self.context.addresses);
+        let target =
+            group_target(record_of(moving.as_ref()), &meta.value, &self.context.router.config.addresses);
         let Target { cluster, traffic } = target;
-        let cluster = self.cluster(cluster).await?;
+        let cluster = self.cluster(&cluster).await?;
         let moving = moving.map(|moving| ActiveMigration { node: Some(meta.clone()), ..moving });
-        let moving = self.with_clusters(moving).await?;
+        let moving = self.with_clusters(moving, Vec::new()).await?;
         let meta = meta.value;
         Ok(Some(Route::Group(Arc::new(GroupRoute {
             group: group.clone(),
@@ -203,8 +181,7 @@ impl RouteReader<'_> {
 
     /// Reads only the migration record of a topic.
     async fn migration(&mut self, topic: &TopicName) -> Result<Option<ActiveMigration>, ReadAbort> {
-        let record = self.versioned(&path::migration(topic), Record::parse).await?;
-        self.moving = record.as_ref().is_some_and(|record| record.value.is_running());
+        let record = self.parsed(&path::migration(topic), Record::parse).await?;
         let bare = |record| ActiveMigration {
             record,
             marks: None,
@@ -239,48 +216,26 @@ impl RouteReader<'_> {
         Ok(())
     }
 
-    /// Adds the clusters that a running migration involves.
+    /// Adds the clusters that a running migration involves, and then `former`. An unusable one is skipped, so that the
+    /// others remain usable.
     async fn with_clusters(
         &mut self,
         moving: Option<ActiveMigration>,
+        former: Vec<ClusterName>,
     ) -> Result<Option<Arc<ActiveMigration>>, ReadAbort> {
         let Some(mut moving) = moving else { return Ok(None) };
-        if moving.record.value.is_running() {
-            let Record { from, to, tail, .. } = moving.record.value.clone();
-            for cluster in [from, to, tail].into_iter().flatten() {
-                if moving.spec(&cluster).is_none() {
-                    moving.specs.extend(self.optional_cluster(&cluster).await?);
-                }
+        let record = &moving.record.value;
+        let mut clusters = Vec::new();
+        if record.is_running() {
+            clusters.extend([&record.from, &record.to, &record.tail].into_iter().flatten().cloned());
+        }
+        for cluster in clusters.into_iter().chain(former) {
+            if moving.spec(&cluster).is_none() {
+                let spec = self.cluster(&cluster).await.map(Some);
+                moving.specs.extend(self.skip_rejected(&path::cluster(&cluster), spec)?);
             }
         }
         Ok(Some(Arc::new(moving)))
-    }
-
-    /// Adds the topic's former clusters, which a lagging reader may have to drain first.
-    async fn with_past_clusters(
-        &mut self,
-        moving: Option<Arc<ActiveMigration>>,
-    ) -> Result<Option<Arc<ActiveMigration>>, ReadAbort> {
-        let Some(mut moving) = moving else { return Ok(None) };
-        let past = moving.history.iter().flat_map(|history| &history.moves);
-        for cluster in past.map(|past| past.from.clone()).collect::<Vec<_>>() {
-            if moving.spec(&cluster).is_none() {
-                let optional_cluster = self.optional_cluster(&cluster).await?;
-                Arc::make_mut(&mut moving).specs.extend(optional_cluster);
-            }
-        }
-        Ok(Some(moving))
-    }
-
-    /// Reads a cluster that a migration refers to. An unusable one is skipped, so that the others remain usable.
-    async fn optional_cluster(
-        &mut self,
-        cluster: &ClusterName,
-    ) -> Result<Option<Arc<ClusterSpec>>, ReadAbort> {
-        match self.cluster(cluster.clone()).await {
-            Ok(spec) => Ok(Some(spec)),
-            Err(stop) => self.skip_rejected(&path::cluster(cluster), stop),
-        }
     }
 
     /// Reads a node, and returns `None` if it is missing, empty or invalid.
@@ -289,53 +244,51 @@ impl RouteReader<'_> {
         path: &str,
         parse: impl FnOnce(&str, &[u8]) -> Result<Option<T>, MetaError>,
     ) -> Result<Option<Versioned<T>>, ReadAbort> {
-        match self.versioned(path, parse).await {
-            Err(stop) => self.skip_rejected(path, stop),
-            read => read,
-        }
+        let read = self.parsed(path, parse).await;
+        self.skip_rejected(path, read)
     }
 
-    fn skip_rejected<T>(&self, path: &str, stop: ReadAbort) -> Result<Option<T>, ReadAbort> {
-        match stop {
-            ReadAbort::Refused(rejection) => {
-                self.context.source.report_skipped(path, rejection.changed, &rejection.fault);
-                Ok(None)
-            }
-            failed @ ReadAbort::Failed(_) => Err(failed),
+    /// Logs and ignores an unusable node that the migration refers to, but that the route does not need.
+    fn skip_rejected<T>(
+        &self,
+        path: &str,
+        read: Result<Option<T>, ReadAbort>,
+    ) -> Result<Option<T>, ReadAbort> {
+        let Err(ReadAbort::Refused(Rejection { fault, changed })) = read else { return read };
+        if self.should_warn(path, changed.unwrap_or_default()) {
+            tracing::warn!(path, reason = %fault, "ignoring an unusable node that the migration refers to");
         }
+        Ok(None)
     }
 
-    async fn cluster(&mut self, cluster: ClusterName) -> Result<Arc<ClusterSpec>, ReadAbort> {
-        if let Some(spec) = self.specs.iter().find(|spec| spec.name == cluster) {
+    /// Problems in the snapshot were logged when its nodes were read from the registry.
+    fn should_warn(&self, path: &str, changed: ChangeId) -> bool {
+        self.context.origin == Source::Registry && self.context.router.is_first_report(path, changed)
+    }
+
+    async fn cluster(&mut self, cluster: &ClusterName) -> Result<Arc<ClusterSpec>, ReadAbort> {
+        if let Some(spec) = self.specs.iter().find(|spec| spec.name == *cluster) {
             return Ok(Arc::clone(spec));
         }
-        let path = path::cluster(&cluster);
+        let path = path::cluster(cluster);
         let Some(meta) = self.parsed(&path, ClusterMeta::parse).await? else {
             let fault = RouteFault::UnknownCluster { cluster: cluster.to_string() };
             return Err(ReadAbort::Refused(Rejection { fault, changed: None }));
         };
-        let changed = self.changed(&path).unwrap_or_default();
-        let described = resolve_cluster(&cluster, &meta, changed, self.context.broker_kinds)
-            .map_err(|fault| cluster_fault(&path, changed, fault))?;
-        if !described.dropped.is_empty() {
-            self.context.source.dropped(&path, changed, &described.dropped);
+        let router = self.context.router;
+        let changed = self.nodes[path.as_str()].as_ref().map(|node| node.changed).unwrap_or_default();
+        let ClusterDescription { mut spec, dropped } =
+            resolve_cluster(cluster, &meta.value, changed, &router.config.broker_kinds)
+                .map_err(|fault| cluster_fault(&path, changed, fault))?;
+        if !dropped.is_empty() && self.should_warn(&path, changed) {
+            for Dropped { name, reason } in dropped {
+                tracing::warn!(path, name, reason, "ignoring a property in the registry");
+            }
         }
-        let mut spec = described.spec;
-        spec.secrets = self.context.secrets.mark(&spec).await;
-        let spec = self.context.clusters.intern(spec);
+        spec.secrets = router.secrets.mark(&spec).await;
+        let spec = router.clusters.intern(spec);
         self.specs.push(Arc::clone(&spec));
         Ok(spec)
-    }
-
-    /// Like [`parsed`](Self::parsed), with the node's version.
-    async fn versioned<T>(
-        &mut self,
-        path: &str,
-        parse: impl FnOnce(&str, &[u8]) -> Result<Option<T>, MetaError>,
-    ) -> Result<Option<Versioned<T>>, ReadAbort> {
-        let parsed = self.parsed(path, parse).await?;
-        let version = self.nodes.get(path).and_then(Option::as_ref).map(|node| node.version);
-        Ok(parsed.zip(version).map(|(value, version)| Versioned::new(value, version)))
     }
 
     /// Reads and parses a node. Returns `None` if it is missing or has no data yet.
@@ -343,22 +296,19 @@ impl RouteReader<'_> {
         &mut self,
         path: &str,
         parse: impl FnOnce(&str, &[u8]) -> Result<Option<T>, MetaError>,
-    ) -> Result<Option<T>, ReadAbort> {
+    ) -> Result<Option<Versioned<T>>, ReadAbort> {
         let (parsed, node) = match self.context.source.node(path).await {
             Ok(node) => (node.as_ref().map_or(Ok(None), |node| parse(path, &node.data)), node),
             Err(ReadError::Unreadable(error)) => (Err(error), None),
             Err(ReadError::Registry(error)) => return Err(ReadAbort::Failed(error)),
         };
-        let changed = node.as_ref().map(|node| node.changed);
-        self.nodes.insert(self.context.source.shared(path), node);
-        parsed.map_err(|error| {
+        let (changed, version) = node.as_ref().map(|node| (node.changed, node.version)).unzip();
+        self.nodes.insert(self.context.router.shared(path), node);
+        let parsed = parsed.map_err(|error| {
             let fault = RouteFault::Unreadable { path: path.to_owned(), reason: error.to_string() };
             ReadAbort::Refused(Rejection { fault, changed })
-        })
-    }
-
-    fn changed(&self, path: &str) -> Option<ChangeId> {
-        Some(self.nodes.get(path)?.as_ref()?.changed)
+        })?;
+        Ok(parsed.zip(version).map(|(value, version)| Versioned::new(value, version)))
     }
 
     fn latest_change(&self) -> ChangeId {

@@ -5,7 +5,7 @@ use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use zms_core::{
     backoff::Backoff,
-    metadata::{ChangeId, name::TopicName, property::Dropped, settings::backup_path},
+    metadata::{name::TopicName, settings::backup_path},
     routing::route::Source,
 };
 
@@ -66,9 +66,8 @@ impl Router {
         }
         let registered = self.register(entry, session.epoch).await?;
         let reader = LiveNodes { router: self, entry: Some(entry) };
-        let context = self.read_context(&reader, Source::Registry, Some(session.epoch));
-        let ReadResult { outcome, nodes, moving } =
-            read::read(&entry.target, bound_topic(entry), context).await?;
+        let context = reader.context(session.epoch);
+        let ReadResult { outcome, nodes } = read::read(&entry.target, bound_topic(entry), context).await?;
         self.update_watches(entry, |watches| watches.retain(entry.id, |path| nodes.contains_key(path)));
         // If the session expired during the read, the client was unregistered for part of it, and a migration may have
         // advanced without waiting for this client.
@@ -83,7 +82,7 @@ impl Router {
                 Ok(Round::Settled)
             }
             ReadOutcome::Route(_) if matches!(registered, RegistrationStatus::NoParent) => Ok(Round::Again),
-            ReadOutcome::Route(route) => Ok(self.adopt(entry, &Resolution { route, nodes, moving }).await),
+            ReadOutcome::Route(route) => Ok(self.adopt(entry, &Resolution { route, nodes }).await),
         }
     }
 
@@ -94,30 +93,13 @@ impl Router {
             return false;
         }
         let reader = LiveNodes { router: self, entry: None };
-        let context = self.read_context(&reader, Source::Registry, Some(session.epoch));
+        let context = reader.context(session.epoch);
         match read::read(&RouteTarget::topic(topic.clone(), sink), None, context).await {
             Ok(ReadResult { outcome: ReadOutcome::Route(_), nodes, .. }) => {
                 self.snapshot.put(&nodes);
                 true
             }
             _ => false,
-        }
-    }
-
-    pub(super) fn read_context<'a>(
-        &'a self,
-        source: &'a dyn NodeSource,
-        origin: Source,
-        session: Option<u64>,
-    ) -> ReadContext<'a> {
-        ReadContext {
-            source,
-            addresses: &self.config.addresses,
-            broker_kinds: &self.config.broker_kinds,
-            secrets: &self.secrets,
-            clusters: &self.clusters,
-            origin,
-            session,
         }
     }
 
@@ -128,7 +110,7 @@ impl Router {
             registration.ensure(&*self.registry, epoch).await?
         };
         if let RegistrationStatus::Refused(Some(error)) = &registered {
-            self.counters.failed_registrations.increment();
+            self.counters.lock().failed_registrations += 1;
             tracing::warn!(entry = %entry.target, %error, "cannot register; continuing unregistered");
         }
         Ok(registered)
@@ -142,7 +124,7 @@ impl Router {
         }
         let comparison = adoption.compare(resolution);
         if let Comparison::Older(rejection) = comparison {
-            self.counters.stale_reads.increment();
+            self.counters.lock().stale_reads += 1;
             self.record_rejection(entry, &mut adoption, rejection);
             return Round::Settled;
         }
@@ -168,11 +150,11 @@ impl Router {
         let pushed = AssertUnwindSafe(entry.target.push(route, &entry.writer)).catch_unwind().await;
         drop(adopting);
         if pushed.is_err() {
-            self.counters.failed_adoptions.increment();
+            self.counters.lock().failed_adoptions += 1;
             tracing::error!(entry = %entry.target, cluster = %route.cluster(), "the client panicked while adopting a route");
             return false;
         }
-        self.counters.adoptions.increment();
+        self.counters.lock().adoptions += 1;
         tracing::info!(
             entry = %entry.target, cluster = %route.cluster(), changed = route.changed().0, source = ?route.source(),
             "route adopted"
@@ -191,8 +173,14 @@ impl Router {
     /// Publishes a rejection. Counts and logs it once per registry state, however often that state is read.
     fn record_rejection(&self, entry: &Entry, adoption: &mut Adoption, rejection: Rejection) {
         let is_new = adoption.record_rejection(&rejection);
-        if is_new {
-            self.count(&rejection.fault, adoption.is_empty());
+        match rejection.fault {
+            RouteFault::Unreadable { .. } | RouteFault::Unsupported { .. } if is_new => {
+                self.counters.lock().unreadable_nodes += 1;
+            }
+            RouteFault::Missing | RouteFault::UnknownCluster { .. } if is_new && !adoption.is_empty() => {
+                self.counters.lock().missing_in_use += 1;
+            }
+            _ => {}
         }
         if is_new && !adoption.is_empty() {
             tracing::warn!(
@@ -206,18 +194,6 @@ impl Router {
         });
     }
 
-    fn count(&self, fault: &RouteFault, unused: bool) {
-        match fault {
-            RouteFault::Unreadable { .. } | RouteFault::Unsupported { .. } => {
-                self.counters.unreadable_nodes.increment();
-            }
-            RouteFault::Missing | RouteFault::UnknownCluster { .. } if !unused => {
-                self.counters.missing_in_use.increment();
-            }
-            RouteFault::Missing | RouteFault::UnknownCluster { .. } | RouteFault::Older { .. } => {}
-        }
-    }
-
     /// Records a failed round and returns whether to retry. While disconnected there is no need: the reconnect marks
     /// every entry dirty.
     fn failed(&self, entry: &Entry, error: &RegistryError) -> bool {
@@ -227,7 +203,7 @@ impl Router {
         let connected =
             self.session.borrow().state == SessionState::Connected && !matches!(error, RegistryError::Closed);
         if connected {
-            self.counters.failed_reads.increment();
+            self.counters.lock().failed_reads += 1;
             if is_first {
                 tracing::warn!(entry = %entry.target, %error, "registry read failed; retrying");
             }
@@ -240,6 +216,12 @@ impl Router {
 struct LiveNodes<'a> {
     router: &'a Router,
     entry: Option<&'a Entry>,
+}
+
+impl LiveNodes<'_> {
+    fn context(&self, session: u64) -> ReadContext<'_> {
+        ReadContext { router: self.router, source: self, origin: Source::Registry, session: Some(session) }
+    }
 }
 
 impl NodeSource for LiveNodes<'_> {
@@ -268,24 +250,6 @@ impl NodeSource for LiveNodes<'_> {
             }
             Ok(Some(entry.node))
         })
-    }
-
-    fn shared(&self, path: &str) -> Arc<str> {
-        self.router.shared(path)
-    }
-
-    fn report_skipped(&self, path: &str, changed: Option<ChangeId>, reason: &RouteFault) {
-        if self.router.is_first_report(path, changed.unwrap_or_default()) {
-            tracing::warn!(path, %reason, "ignoring an unusable node that the migration refers to");
-        }
-    }
-
-    fn dropped(&self, path: &str, changed: ChangeId, dropped: &[Dropped]) {
-        if self.router.is_first_report(path, changed) {
-            for Dropped { name, reason } in dropped {
-                tracing::warn!(path, name, reason, "ignoring a property in the registry");
-            }
-        }
     }
 }
 

@@ -52,10 +52,10 @@ impl Registration {
         let started_at = StartedAt::from_unix_ms(i64::try_from(now_ms()).unwrap_or_default());
         let version = env!("CARGO_PKG_VERSION");
         let name = RegistrationName::new(address, &config.instance, version, started_at, fastrand::u64(..));
-        let initial = Bytes::from(target.registration().to_json());
+        let path = format!("{}/{name}", target.path());
+        let data = target.registration().filter(|_| !is_internal(target.name()));
         let node =
-            EphemeralNode { path: format!("{}/{name}", target.path()), initial, ack: None, written: None };
-        let node = (target.registers() && !is_internal(target.name())).then_some(node);
+            data.map(|data| EphemeralNode { path, initial: data.to_json().into(), ack: None, written: None });
         Self { node, created_in: None, may_exist: false, left: false, warned: false }
     }
 
@@ -74,23 +74,19 @@ impl Registration {
         let Some(node) = self.node.as_mut().filter(|_| !self.left) else {
             return Ok(RegistrationStatus::Registered);
         };
-        if self.created_in == Some(epoch) {
-            let renewed = self.renew(registry).await;
-            return self.check_write(renewed);
-        }
-        node.written = None;
-        node.ack.take_if(|(session, _)| *session != epoch);
-        self.may_exist = true;
-        match registry.register(&node.path, node.initial.clone()).await {
-            Ok(created_in) => {
-                self.created_in = Some(created_in);
-                // If the node was deleted within this session, its acknowledgement is still valid.
-                let renewed = self.renew(registry).await;
-                self.check_write(renewed)
+        if self.created_in != Some(epoch) {
+            node.written = None;
+            // If the node was deleted within this session, its acknowledgement is still valid.
+            node.ack.take_if(|(session, _)| *session != epoch);
+            self.may_exist = true;
+            match registry.register(&node.path, node.initial.clone()).await {
+                Ok(created_in) => self.created_in = Some(created_in),
+                Err(RegistryError::Missing { .. }) => return Ok(RegistrationStatus::NoParent),
+                Err(error) => return self.check_write(Err(error)),
             }
-            Err(RegistryError::Missing { .. }) => Ok(RegistrationStatus::NoParent),
-            Err(error) => self.check_write(Err(error)),
         }
+        let renewed = self.renew(registry).await;
+        self.check_write(renewed)
     }
 
     fn check_write(
@@ -138,21 +134,23 @@ impl Registration {
         let Some((_, ack)) = node.ack.clone().filter(|(session, _)| *session == created_in) else {
             return Ok(());
         };
-        let written = match node.written.take() {
-            Some((written, version)) if written == ack => Some((written, version)),
-            Some((_, version)) => node.write(registry, ack, version).await?,
-            None => match registry.read(&node.path).await? {
-                Some(found) if found.data == ack => Some((ack, found.version)),
-                Some(found) => node.write(registry, ack, found.version).await?,
-                None => None,
-            },
+        let current = match node.written.take() {
+            None => registry.read(&node.path).await?.map(|found| (found.data, found.version)),
+            known => known,
         };
-        let path = node.path.clone();
-        node.written = written;
+        node.written = match current {
+            Some((data, version)) if data != ack => {
+                match registry.set(&node.path, ack.clone(), version).await {
+                    Err(RegistryError::Missing { .. }) => None,
+                    version => Some((ack, version?)),
+                }
+            }
+            current => current,
+        };
         if node.written.is_none() {
             // Another client deleted the node. The next round recreates it.
             self.created_in = None;
-            return Err(RegistryError::Missing { path });
+            return Err(RegistryError::Missing { path: node.path.clone() });
         }
         Ok(())
     }
@@ -175,22 +173,6 @@ impl Registration {
     /// Returns the last session in which the node was known to exist.
     pub(super) fn created_in(&self) -> Option<u64> {
         self.created_in
-    }
-}
-
-impl EphemeralNode {
-    /// Returns the data and the new version, or `None` if the node is missing.
-    async fn write(
-        &self,
-        registry: &dyn Registry,
-        data: Bytes,
-        version: i32,
-    ) -> Result<Option<(Bytes, i32)>, RegistryError> {
-        match registry.set(&self.path, data.clone(), version).await {
-            Ok(version) => Ok(Some((data, version))),
-            Err(RegistryError::Missing { .. }) => Ok(None),
-            Err(error) => Err(error),
-        }
     }
 }
 

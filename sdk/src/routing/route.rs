@@ -18,8 +18,6 @@ use super::snapshot::Nodes;
 pub(super) struct Resolution {
     pub(super) route: Route,
     pub(super) nodes: Nodes,
-    /// Whether the topic is being migrated.
-    pub(super) moving: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -57,15 +55,21 @@ impl Route {
         }
     }
 
-    /// Returns whether the routes are equal apart from their change IDs.
+    /// Returns whether the routes are equal apart from their change IDs. A new session counts as a change only if there
+    /// is a migration record, because the client must acknowledge it again.
     pub(super) fn is_equivalent(&self, other: &Self) -> bool {
-        let same_way = self.spec().same_client(other.spec()) && self.source() == other.source();
-        same_way
-            && match (self, other) {
-                (Self::Topic(a), Self::Topic(b)) => same_topic(a, b),
-                (Self::Group(a), Self::Group(b)) => same_group(a, b),
-                _ => false,
+        match (self, other) {
+            _ if !self.spec().same_client(other.spec()) => false,
+            (Self::Topic(a), Self::Topic(b)) => {
+                let session = if a.moving.is_some() { a.session } else { b.session };
+                **b == TopicRoute { cluster: b.cluster.clone(), changed: b.changed, session, ..(**a).clone() }
             }
+            (Self::Group(a), Self::Group(b)) => {
+                let session = if a.moving.is_some() { a.session } else { b.session };
+                **b == GroupRoute { cluster: b.cluster.clone(), changed: b.changed, session, ..(**a).clone() }
+            }
+            _ => false,
+        }
     }
 
     fn spec(&self) -> &ClusterSpec {
@@ -74,51 +78,4 @@ impl Route {
             Self::Group(route) => &route.cluster,
         }
     }
-}
-
-/// Destructures the route, so that a new field cannot be forgotten. A new session counts as a change if there is a
-/// migration record, because the client must acknowledge it again.
-fn same_topic(a: &TopicRoute, b: &TopicRoute) -> bool {
-    let TopicRoute {
-        topic,
-        cluster: _,
-        traffic,
-        producer,
-        statistics,
-        moving,
-        session,
-        changed: _,
-        source: _,
-    } = a;
-    *topic == b.topic
-        && *traffic == b.traffic
-        && *producer == b.producer
-        && *statistics == b.statistics
-        && *moving == b.moving
-        && (moving.is_none() || *session == b.session)
-}
-
-/// Like [`same_topic`], for a group.
-fn same_group(a: &GroupRoute, b: &GroupRoute) -> bool {
-    let GroupRoute {
-        group,
-        topic,
-        cluster: _,
-        consume_from,
-        broadcast,
-        suspended,
-        consumer,
-        moving,
-        session,
-        changed: _,
-        source: _,
-    } = a;
-    *group == b.group
-        && *topic == b.topic
-        && *consume_from == b.consume_from
-        && *broadcast == b.broadcast
-        && *suspended == b.suspended
-        && *consumer == b.consumer
-        && *moving == b.moving
-        && (moving.is_none() || *session == b.session)
 }

@@ -26,7 +26,7 @@ use super::{
     config::RoutingConfig,
     entry::Entry,
     error::ResolveError,
-    inspection::{Counters, EntryInspection, RoutingInspection},
+    inspection::{EntryInspection, RoutingCounters, RoutingInspection},
     interner::Interner,
     lease::{GroupLease, Lease, TopicLease, unregister},
     migration_writer::EntryWriter,
@@ -55,7 +55,8 @@ pub(crate) struct Router {
     pub(super) session: watch::Receiver<Session>,
     /// Limits concurrent registry calls, so that a full re-read does not flood the registry.
     pub(super) calls: Semaphore,
-    pub(super) counters: Counters,
+    /// The snapshot counts its own failures.
+    pub(super) counters: Mutex<RoutingCounters>,
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) secrets: Secrets,
     pub(super) security: SecurityGuard,
@@ -89,7 +90,7 @@ impl Router {
             runtime: Handle::current(),
             session: session.clone(),
             calls: Semaphore::new(config.concurrent_calls.max(1)),
-            counters: Counters::default(),
+            counters: Mutex::default(),
             snapshot: Arc::clone(&snapshot),
             secrets: Secrets::default(),
             security: SecurityGuard::default(),
@@ -103,8 +104,7 @@ impl Router {
         });
         let listener: Weak<dyn ChangeListener> = Arc::downgrade(&router) as _;
         router.registry.listen(listener);
-        let debounce = router.config.snapshot_debounce;
-        router.runtime.spawn(snapshot.write_until(debounce, router.stop.subscribe()));
+        router.runtime.spawn(snapshot.write_until(router.stop.subscribe()));
         router.runtime.spawn(follow_session(Arc::downgrade(&router), session, at_start));
         router
     }
@@ -118,8 +118,7 @@ impl Router {
         topic: &TopicName,
         sink: Arc<dyn TopicSink>,
     ) -> Result<TopicLease, ResolveError> {
-        let lease = self.open(RouteTarget::topic(topic.clone(), sink))?;
-        self.first_adoption(&lease.entry).await?;
+        let lease = self.resolve(RouteTarget::topic(topic.clone(), sink)).await?;
         Ok(TopicLease(lease))
     }
 
@@ -132,7 +131,7 @@ impl Router {
         unwanted: impl Future<Output = ()>,
     ) -> Result<Option<TopicLease>, ResolveError> {
         let lease = self.open(RouteTarget::topic(topic.clone(), sink))?;
-        let has_route = self.first_adoption_unless(&lease.entry, unwanted).await?;
+        let has_route = self.first_adoption(&lease.entry, unwanted).await?;
         Ok(has_route.then(|| TopicLease(lease)))
     }
 
@@ -149,8 +148,7 @@ impl Router {
         group: &GroupName,
         registration: RegistrationData,
     ) -> Result<GroupLease, ResolveError> {
-        let lease = self.open(RouteTarget::group(group.clone(), registration))?;
-        self.first_adoption(&lease.entry).await?;
+        let lease = self.resolve(RouteTarget::group(group.clone(), registration)).await?;
         GroupLease::new(lease).ok_or(ResolveError::Closed)
     }
 
@@ -160,17 +158,17 @@ impl Router {
         topic: &TopicName,
         group: &GroupName,
     ) -> Result<GroupLease, ResolveError> {
-        let lease = self.open(RouteTarget::reader(topic.clone(), group.clone()))?;
-        self.first_adoption(&lease.entry).await?;
+        let lease = self.resolve(RouteTarget::reader(topic.clone(), group.clone())).await?;
         GroupLease::new(lease).ok_or(ResolveError::Closed)
     }
 
     /// Returns the current state of all entries.
     pub(crate) fn inspect(&self) -> RoutingInspection {
+        let (counters, failed_snapshots) = (*self.counters.lock(), self.snapshot.failures());
         let age = |at| Duration::from_millis(now_ms().saturating_sub(at));
         RoutingInspection {
             entries: self.entries().iter().map(|entry| inspect_entry(entry)).collect(),
-            counters: self.counters.values(self.snapshot.failures()),
+            counters: RoutingCounters { failed_snapshots, ..counters },
             snapshot_age: self.snapshot.written_at_ms().map(age),
         }
     }
@@ -187,11 +185,8 @@ impl Router {
     /// Returns a warning for each cluster in use whose entry has lost its security settings.
     pub(crate) fn refused_downgrades(&self) -> Vec<String> {
         let is_used = |path: &str| self.table.lock().watches.watchers(path).next().is_some();
-        self.security
-            .warnings()
-            .into_iter()
-            .filter_map(|(path, warning)| is_used(&path).then_some(warning))
-            .collect()
+        let warnings = self.security.warnings().into_iter();
+        warnings.filter_map(|(path, warning)| is_used(&path).then_some(warning)).collect()
     }
 
     /// Releases all leases, writes the snapshot and stops all tasks, within `limit`. Later resolutions fail. Does not
@@ -213,6 +208,12 @@ impl Router {
 
     pub(super) fn is_closed(&self) -> bool {
         self.table.lock().closed
+    }
+
+    async fn resolve(self: &Arc<Self>, target: RouteTarget) -> Result<Lease, ResolveError> {
+        let lease = self.open(target)?;
+        self.first_adoption(&lease.entry, std::future::pending()).await?;
+        Ok(lease)
     }
 
     fn open(self: &Arc<Self>, target: RouteTarget) -> Result<Lease, ResolveError> {
@@ -292,7 +293,7 @@ impl Router {
         }
         if connected && now.connection != before.connection {
             if before.connection > 0 {
-                self.counters.reconnects.increment();
+                self.counters.lock().reconnects += 1;
                 tracing::info!(epoch = now.epoch, "reconnected to the registry; re-reading all entries");
             }
             self.mark_all_dirty();
@@ -356,7 +357,7 @@ async fn follow_session(router: Weak<Router>, mut session: watch::Receiver<Sessi
         let Some(router) = router.upgrade() else { return };
         if is_time {
             next_reread = Instant::now() + jittered(every);
-            router.counters.rereads.increment();
+            router.counters.lock().rereads += 1;
             router.mark_all_dirty();
             continue;
         }

@@ -14,7 +14,7 @@ use zms_core::{
         name::{GroupName, TopicName},
         path,
     },
-    migration::registration::{RegistrationData, Role},
+    migration::registration::RegistrationData,
     routing::route::{GroupRoute, TopicRoute},
 };
 
@@ -60,9 +60,7 @@ impl RouteTarget {
             (Self::Topic { sink, .. }, Route::Topic(route)) => {
                 Arc::clone(sink).adopt_with_writer(Arc::clone(route), Arc::clone(writer)).await;
             }
-            (Self::Group { routes, .. }, Route::Group(route)) => {
-                publish(routes, Arc::clone(route));
-            }
+            (Self::Group { routes, .. }, Route::Group(route)) => publish(routes, Arc::clone(route)),
             (Self::Reader { group, routes, .. }, Route::Topic(route)) => {
                 publish(routes, Arc::new(standalone_route(group, route)));
             }
@@ -92,11 +90,6 @@ impl RouteTarget {
         }
     }
 
-    /// Returns whether the client registers.
-    pub(super) fn registers(&self) -> bool {
-        !matches!(self, Self::Reader { .. })
-    }
-
     /// Returns the path of the topic or group node.
     pub(super) fn path(&self) -> String {
         match self {
@@ -112,12 +105,12 @@ impl RouteTarget {
         }
     }
 
-    /// Returns the initial data of the client's registration.
-    pub(super) fn registration(&self) -> RegistrationData {
+    /// Returns the initial data of the client's registration, or `None` if it does not register.
+    pub(super) fn registration(&self) -> Option<RegistrationData> {
         match self {
-            Self::Topic { sink, .. } => sink.registration(),
-            Self::Group { registration, .. } => registration.clone(),
-            Self::Reader { .. } => RegistrationData::new(Role::Member),
+            Self::Topic { sink, .. } => Some(sink.registration()),
+            Self::Group { registration, .. } => Some(registration.clone()),
+            Self::Reader { .. } => None,
         }
     }
 

@@ -20,18 +20,11 @@ impl WatchIndex {
     /// Records that `id` watches `path`. Call it before setting the watch, because an event without watchers is
     /// dropped.
     pub(super) fn add(&mut self, id: EntryId, path: &str) {
-        let known = self.paths.entry(id).or_default();
-        if known.iter().any(|known| **known == *path) {
-            return;
-        }
-        let path = match self.watchers.get_key_value(path) {
-            Some((path, _)) => Arc::clone(path),
-            None => Arc::from(path),
-        };
-        known.push(Arc::clone(&path));
-        let watchers = self.watchers.entry(path).or_default();
-        if let Err(place) = watchers.binary_search(&id) {
-            watchers.insert(place, id);
+        let path = self.shared(path);
+        let watchers = self.watchers.entry(Arc::clone(&path)).or_default();
+        if let Err(index) = watchers.binary_search(&id) {
+            watchers.insert(index, id);
+            self.paths.entry(id).or_default().push(path);
         }
     }
 
@@ -43,32 +36,26 @@ impl WatchIndex {
     /// Keeps only the paths of `id` for which `used` returns `true`.
     pub(super) fn retain(&mut self, id: EntryId, used: impl Fn(&str) -> bool) {
         let Some(paths) = self.paths.get_mut(&id) else { return };
-        let dropped: Vec<Arc<str>> = paths.extract_if(.., |path| !used(path)).collect();
-        for path in dropped {
-            self.forget(id, &path);
+        for path in paths.extract_if(.., |path| !used(path)) {
+            let Some(watchers) = self.watchers.get_mut(&path) else { continue };
+            if let Ok(index) = watchers.binary_search(&id) {
+                watchers.remove(index);
+            }
+            if watchers.is_empty() {
+                self.watchers.remove(&path);
+            }
         }
     }
 
     /// Removes all paths of `id`.
     pub(super) fn remove(&mut self, id: EntryId) {
-        for path in self.paths.remove(&id).unwrap_or_default() {
-            self.forget(id, &path);
-        }
+        self.retain(id, |_| false);
+        self.paths.remove(&id);
     }
 
     /// Returns the entries that watch `path`.
     pub(super) fn watchers(&self, path: &str) -> impl Iterator<Item = EntryId> {
         self.watchers.get(path).into_iter().flatten().copied()
-    }
-
-    fn forget(&mut self, id: EntryId, path: &str) {
-        let Some(watchers) = self.watchers.get_mut(path) else { return };
-        if let Ok(place) = watchers.binary_search(&id) {
-            watchers.remove(place);
-        }
-        if watchers.is_empty() {
-            self.watchers.remove(path);
-        }
     }
 }
 

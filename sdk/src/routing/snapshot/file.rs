@@ -22,43 +22,28 @@ pub(super) struct Contents {
     pub(super) nodes: BTreeMap<String, Node>,
 }
 
-/// The result of loading a snapshot file.
-#[derive(Debug)]
-pub(super) enum Loaded {
-    Absent,
-    /// The file is invalid or belongs to another registry, for the given reason.
-    Ignored(String),
-    Contents(Contents),
+/// Reads the snapshot of `registry` at `path`. A missing file is empty. The error says why the file is unusable.
+pub(super) fn load(path: &Path, registry: &str) -> Result<Contents, String> {
+    let bytes = read(path).map_err(|error| error.to_string())?;
+    bytes.map_or_else(|| Ok(Contents::default()), |bytes| decode(&bytes, registry))
 }
 
-/// The nodes that this process saves.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct PendingNodes<'a> {
-    /// All adopted nodes. Used if the file is missing or invalid.
-    pub(super) adopted: &'a Nodes,
-    /// The nodes adopted since the last write.
-    pub(super) changed_nodes: &'a Nodes,
-}
-
-/// Reads the snapshot of `registry` at `path`.
-pub(super) fn load(path: &Path, registry: &str) -> Loaded {
-    match read(path) {
-        Ok(Some(bytes)) => decode(&bytes, registry).map_or_else(Loaded::Ignored, Loaded::Contents),
-        Ok(None) => Loaded::Absent,
-        Err(error) => Loaded::Ignored(error.to_string()),
-    }
-}
-
-/// Merges the changed nodes into the file, so that processes that share it keep each other's entries. Never overwrites
-/// a file that is not a snapshot.
-pub(super) fn save(path: &Path, registry: &str, now_ms: u64, change: PendingNodes<'_>) -> io::Result<()> {
+/// Merges the `changed` nodes into the file, so that processes that share it keep each other's entries. A missing or
+/// invalid file gets all `adopted` nodes. Never overwrites a file that is neither a snapshot nor empty.
+pub(super) fn save(
+    path: &Path,
+    registry: &str,
+    now_ms: u64,
+    adopted: &Nodes,
+    changed: &Nodes,
+) -> io::Result<()> {
     let existing = read(path)?.unwrap_or_default();
-    if !is_ours(&existing) {
+    if !existing.is_empty() && !existing.starts_with(HEAD.as_bytes()) {
         return Err(io::Error::other("the existing file is not a registry snapshot; choose another path"));
     }
     let (mut nodes, overlay) = match decode(&existing, registry) {
-        Ok(contents) => (contents.nodes, change.changed_nodes),
-        Err(_) => (BTreeMap::new(), change.adopted),
+        Ok(contents) => (contents.nodes, changed),
+        Err(_) => (BTreeMap::new(), adopted),
     };
     for (path, node) in overlay {
         match node {
@@ -83,11 +68,6 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
         return Err(io::Error::other("the file is too large for a registry snapshot"));
     }
     Ok(Some(bytes))
-}
-
-/// Returns whether the file may be overwritten: it is a snapshot, or empty.
-fn is_ours(bytes: &[u8]) -> bool {
-    bytes.is_empty() || bytes.starts_with(HEAD.as_bytes())
 }
 
 fn decode(bytes: &[u8], registry: &str) -> Result<Contents, String> {
@@ -210,14 +190,7 @@ mod tests {
 
     fn save_one(path: &Path) -> io::Result<()> {
         let nodes = Nodes::from([("/t/x".into(), Some(node("a", 1)))]);
-        save(path, "r1", 1, PendingNodes { adopted: &nodes, changed_nodes: &nodes })
-    }
-
-    fn ignored(path: &Path, registry: &str) -> String {
-        match load(path, registry) {
-            Loaded::Ignored(reason) => reason,
-            other => panic!("should be ignored: {other:?}"),
-        }
+        save(path, "r1", 1, &nodes, &nodes)
     }
 
     #[test]
@@ -226,8 +199,8 @@ mod tests {
         let path = dir.path().join("snapshot.json");
         let written = node("a=\"1\"\r\n\\u00e9 é", i64::MAX);
         let nodes = Nodes::from([("/t/x".into(), Some(written.clone()))]);
-        save(&path, "r1", 7, PendingNodes { adopted: &nodes, changed_nodes: &nodes }).unwrap();
-        let Loaded::Contents(saved) = load(&path, "r1") else { panic!("it is not understood") };
+        save(&path, "r1", 7, &nodes, &nodes).unwrap();
+        let saved = load(&path, "r1").unwrap();
         assert_eq!((saved.written_at_ms, saved.nodes), (7, BTreeMap::from([("/t/x".to_owned(), written)])));
     }
 
@@ -239,14 +212,13 @@ mod tests {
         let connect = "127.0.0.1:2181/compat-stored";
         let (released, registry) =
             (path_in(Path::new("tests/fixtures/0.1.0"), connect), fingerprint(connect));
-        let Loaded::Contents(saved) = load(&released, &registry) else { panic!("it is not understood") };
+        let saved = load(&released, &registry).unwrap();
         assert_eq!(saved.nodes["/zms/topic/compat-orders"].data, r#"{"schema":1,"cluster":"a"}"#);
 
         let dir = tempfile::tempdir().unwrap();
         let path = path_in(dir.path(), connect);
         let nodes: Nodes = saved.nodes.into_iter().map(|(path, node)| (path.into(), Some(node))).collect();
-        save(&path, &registry, saved.written_at_ms, PendingNodes { adopted: &nodes, changed_nodes: &nodes })
-            .unwrap();
+        save(&path, &registry, saved.written_at_ms, &nodes, &nodes).unwrap();
         assert_eq!(fs::read_to_string(path).unwrap(), fs::read_to_string(released).unwrap());
     }
 
@@ -254,23 +226,23 @@ mod tests {
     fn damaged_and_foreign_files_are_ignored_with_a_reason() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("snapshot.json");
-        assert!(matches!(load(&path, "r1"), Loaded::Absent));
+        assert!(load(&path, "r1").unwrap().nodes.is_empty());
 
         save_one(&path).unwrap();
-        assert_eq!(ignored(&path, "r2"), "it was written for another registry");
+        assert_eq!(load(&path, "r2").unwrap_err(), "it was written for another registry");
 
         let bytes = fs::read(&path).unwrap();
         for end in [0, 1, HEAD.len(), bytes.len() - 1] {
             fs::write(&path, &bytes[..end]).unwrap();
-            ignored(&path, "r1");
+            load(&path, "r1").unwrap_err();
         }
         for text in ["{}", "[]", "null", r#"{"format":"zms-registry-snapshot","schema":2}"#] {
             fs::write(&path, text).unwrap();
-            ignored(&path, "r1");
+            load(&path, "r1").unwrap_err();
         }
         let node = r#"{"format":"zms-registry-snapshot","schema":1,"registry":"r1","writtenAtMs":1,"nodes":{"/x":{}}}"#;
         fs::write(&path, node).unwrap();
-        assert!(ignored(&path, "r1").starts_with("damaged: missing field"));
+        assert!(load(&path, "r1").unwrap_err().starts_with("damaged: missing field"));
     }
 
     #[test]
@@ -279,7 +251,7 @@ mod tests {
         let path = dir.path().join("snapshot.json");
         fs::write(&path, format!("{HEAD},\"schema\":1,")).unwrap();
         save_one(&path).unwrap();
-        assert!(matches!(load(&path, "r1"), Loaded::Contents(_)));
+        assert_eq!(load(&path, "r1").unwrap().nodes.len(), 1);
 
         fs::write(&path, "important").unwrap();
         assert!(save_one(&path).is_err());

@@ -8,7 +8,6 @@ mod path;
 
 use std::{
     collections::BTreeMap,
-    io,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -21,17 +20,14 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell, watch};
 
 pub(crate) use self::path::{default_path, path_in};
-use self::{
-    file::{Contents, Loaded},
-    path::fingerprint,
-};
+use self::{file::Contents, path::fingerprint};
 use crate::{registry::port::Node, settings::is_cluster};
 
 /// Nodes by path. `None` means that the node is known not to exist.
 pub(super) type Nodes = BTreeMap<Arc<str>, Option<Node>>;
 
 /// Collects adopted nodes and writes them on a blocking thread, debounced.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Snapshot {
     path: Option<PathBuf>,
     registry: String,
@@ -61,18 +57,7 @@ struct State {
 impl Snapshot {
     /// Creates the snapshot of the registry at `connect`. Without a `path`, the snapshot is disabled.
     pub(super) fn new(path: Option<PathBuf>, connect: &str) -> Self {
-        Self {
-            path,
-            registry: fingerprint(connect),
-            state: Mutex::default(),
-            loaded: OnceCell::new(),
-            clusters: OnceCell::new(),
-            writing: Mutex::default(),
-            dirty: Notify::new(),
-            written_at_ms: AtomicU64::new(0),
-            failures: AtomicU64::new(0),
-            use_logged: AtomicBool::new(false),
-        }
+        Self { path, registry: fingerprint(connect), ..Self::default() }
     }
 
     /// Stores the nodes of an adopted route and schedules a write.
@@ -108,22 +93,18 @@ impl Snapshot {
         let Some(path) = self.path.clone() else { return Contents::default() };
         let registry = self.registry.clone();
         let loaded = tokio::task::spawn_blocking(move || file::load(&path, &registry)).await;
-        let reason = match loaded {
-            Ok(Loaded::Contents(contents)) => return contents,
-            Ok(Loaded::Absent) => return Contents::default(),
-            Ok(Loaded::Ignored(reason)) => reason,
-            Err(error) => error.to_string(),
-        };
-        tracing::warn!(path = ?self.path, reason, "ignoring the registry snapshot");
-        Contents::default()
+        loaded.unwrap_or_else(|error| Err(error.to_string())).unwrap_or_else(|reason| {
+            tracing::warn!(path = ?self.path, reason, "ignoring the registry snapshot");
+            Contents::default()
+        })
     }
 
-    /// Writes the file `debounce` after each change, until `stop` is set.
-    pub(super) async fn write_until(self: Arc<Self>, debounce: Duration, mut stop: watch::Receiver<bool>) {
+    /// Writes the file [`DEBOUNCE`] after each change, until `stop` is set.
+    pub(super) async fn write_until(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
         let work = async {
             loop {
                 self.dirty.notified().await;
-                tokio::time::sleep(debounce).await;
+                tokio::time::sleep(DEBOUNCE).await;
                 if !self.flush().await {
                     tokio::time::sleep(RETRY_AFTER).await;
                     self.dirty.notify_one();
@@ -155,23 +136,21 @@ impl Snapshot {
             (state.adopted.clone(), std::mem::take(&mut state.unwritten))
         };
         let now = now_ms();
-        let saved = file::save(
-            path,
-            &self.registry,
-            now,
-            file::PendingNodes { adopted: &adopted, changed_nodes: &changed_nodes },
-        );
-        match saved {
-            Ok(()) => {
-                self.written_at_ms.store(now, Ordering::Relaxed);
-                self.state.lock().warned = false;
-                true
+        let saved = file::save(path, &self.registry, now, &adopted, &changed_nodes);
+        let mut state = self.state.lock();
+        if let Err(error) = &saved {
+            self.failures.fetch_add(1, Ordering::Relaxed);
+            for (path, node) in changed_nodes {
+                state.unwritten.entry(path).or_insert(node);
             }
-            Err(error) => {
-                self.failed(changed_nodes, &error);
-                false
+            if !state.warned {
+                tracing::warn!(path = ?self.path, %error, "cannot write the registry snapshot; retrying");
             }
+        } else {
+            self.written_at_ms.store(now, Ordering::Relaxed);
         }
+        state.warned = saved.is_err();
+        saved.is_ok()
     }
 
     /// Returns the time of the last known write by any process, in milliseconds since the Unix epoch. Returns `None` if
@@ -184,17 +163,6 @@ impl Snapshot {
     /// Returns the number of failed writes.
     pub(super) fn failures(&self) -> u64 {
         self.failures.load(Ordering::Relaxed)
-    }
-
-    fn failed(&self, changed_nodes: Nodes, error: &io::Error) {
-        self.failures.fetch_add(1, Ordering::Relaxed);
-        let mut state = self.state.lock();
-        for (path, node) in changed_nodes {
-            state.unwritten.entry(path).or_insert(node);
-        }
-        if !std::mem::replace(&mut state.warned, true) {
-            tracing::warn!(path = ?self.path, %error, "cannot write the registry snapshot; retrying");
-        }
     }
 }
 
@@ -236,6 +204,8 @@ pub(super) fn now_ms() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// How long changes are collected before the file is written.
+const DEBOUNCE: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
@@ -253,7 +223,12 @@ mod tests {
         Arc::new(Snapshot::new(Some(directory.path().join("state").join("snapshot.json")), "zk:2181"))
     }
 
-    async fn change_known(snapshot: &Snapshot, path: &str) -> Option<i64> {
+    async fn write(snapshot: &Arc<Snapshot>, path: &str, changed: i64) {
+        snapshot.put(&at(path, changed));
+        assert!(snapshot.flush().await);
+    }
+
+    async fn saved_change(snapshot: &Snapshot, path: &str) -> Option<i64> {
         Some(snapshot.saved().await.node(path)?.changed.0)
     }
 
@@ -261,8 +236,7 @@ mod tests {
     async fn the_next_process_finds_adopted_nodes() {
         let dir = tempfile::tempdir().unwrap();
         let first = open(&dir);
-        first.put(&at("/t/x", 1));
-        assert!(first.flush().await);
+        write(&first, "/t/x", 1).await;
         let second = open(&dir);
         let saved = second.saved().await;
         assert_eq!(saved.node("/t/x"), at("/t/x", 1).remove("/t/x").unwrap());
@@ -274,55 +248,46 @@ mod tests {
     async fn processes_with_one_file_keep_each_others_entries() {
         let dir = tempfile::tempdir().unwrap();
         let (one, other) = (open(&dir), open(&dir));
-        one.put(&at("/t/x", 1));
-        assert!(one.flush().await);
-        other.put(&at("/t/y", 2));
-        assert!(other.flush().await);
-        assert_eq!(change_known(&open(&dir), "/t/x").await, Some(1));
+        write(&one, "/t/x", 1).await;
+        write(&other, "/t/y", 2).await;
+        assert_eq!(saved_change(&open(&dir), "/t/x").await, Some(1));
 
         // `one` no longer uses x, so its stale copy must not overwrite the one from `other`.
-        other.put(&at("/t/x", 3));
-        assert!(other.flush().await);
-        one.put(&at("/t/z", 4));
-        assert!(one.flush().await);
-        assert_eq!(change_known(&open(&dir), "/t/x").await, Some(3));
-        assert_eq!(change_known(&one, "/t/x").await, Some(3));
+        write(&other, "/t/x", 3).await;
+        write(&one, "/t/z", 4).await;
+        assert_eq!(saved_change(&open(&dir), "/t/x").await, Some(3));
+        assert_eq!(saved_change(&one, "/t/x").await, Some(3));
     }
 
     #[tokio::test]
     async fn a_rebuilt_registry_replaces_the_old_nodes() {
         let dir = tempfile::tempdir().unwrap();
         let before = open(&dir);
-        before.put(&at("/t/x", 9000));
-        assert!(before.flush().await);
+        write(&before, "/t/x", 9000).await;
         let after = open(&dir);
-        after.put(&at("/t/x", 2));
-        assert!(after.flush().await);
-        assert_eq!(change_known(&open(&dir), "/t/x").await, Some(2));
+        write(&after, "/t/x", 2).await;
+        assert_eq!(saved_change(&open(&dir), "/t/x").await, Some(2));
     }
 
     #[tokio::test]
     async fn a_deleted_node_is_removed() {
         let dir = tempfile::tempdir().unwrap();
         let snapshot = open(&dir);
-        snapshot.put(&at("/m/x", 1));
-        assert!(snapshot.flush().await);
+        write(&snapshot, "/m/x", 1).await;
         snapshot.put(&Nodes::from([("/m/x".into(), None)]));
-        assert_eq!(change_known(&snapshot, "/m/x").await, None);
+        assert_eq!(saved_change(&snapshot, "/m/x").await, None);
         assert!(snapshot.flush().await);
-        assert_eq!(change_known(&open(&dir), "/m/x").await, None);
+        assert_eq!(saved_change(&open(&dir), "/m/x").await, None);
     }
 
     #[tokio::test]
     async fn a_deleted_file_is_rewritten_in_full() {
         let dir = tempfile::tempdir().unwrap();
         let snapshot = open(&dir);
-        snapshot.put(&at("/t/x", 1));
-        assert!(snapshot.flush().await);
+        write(&snapshot, "/t/x", 1).await;
         std::fs::remove_dir_all(dir.path().join("state")).unwrap();
-        snapshot.put(&at("/t/y", 2));
-        assert!(snapshot.flush().await);
-        assert_eq!(change_known(&open(&dir), "/t/x").await, Some(1));
+        write(&snapshot, "/t/y", 2).await;
+        assert_eq!(saved_change(&open(&dir), "/t/x").await, Some(1));
     }
 
     #[tokio::test]
@@ -336,14 +301,13 @@ mod tests {
         assert_eq!(snapshot.failures(), 1);
         std::fs::remove_file(&in_the_way).unwrap();
         assert!(snapshot.flush().await);
-        assert_eq!(change_known(&open(&dir), "/t/x").await, Some(1));
+        assert_eq!(saved_change(&open(&dir), "/t/x").await, Some(1));
     }
 
     #[tokio::test]
     async fn a_disabled_snapshot_stores_nothing() {
         let snapshot = Arc::new(Snapshot::new(None, "zk:2181"));
-        snapshot.put(&at("/t/x", 1));
-        assert!(snapshot.flush().await);
-        assert_eq!(change_known(&snapshot, "/t/x").await, None);
+        write(&snapshot, "/t/x", 1).await;
+        assert_eq!(saved_change(&snapshot, "/t/x").await, None);
     }
 }

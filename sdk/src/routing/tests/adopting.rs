@@ -4,7 +4,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use zms_core::routing::route::Traffic;
 
-use super::support::{Operator, Sink, config, eventually, settle, topic};
+use super::support::{Operator, Service, Sink, config, eventually, settle, topic};
 use crate::registry::port::Registry;
 
 #[tokio::test(start_paused = true)]
@@ -18,7 +18,7 @@ async fn a_topic_that_is_slow_to_switch_does_not_delay_another() {
     let _quick = router.topic(&topic("quick"), quick.clone()).await.unwrap();
 
     operator.topic_on("slow", "b").await;
-    eventually("the slow switch begun", || slow.waiting.load(Ordering::SeqCst) == 1).await;
+    eventually("the slow switch", || slow.waiting.load(Ordering::SeqCst) == 1).await;
     operator.topic_on("quick", "b").await;
     quick.wait_for_cluster("b").await;
     assert_eq!(slow.clusters(), ["a"]);
@@ -36,13 +36,10 @@ async fn a_topic_that_is_slow_to_switch_does_not_delay_another() {
 async fn an_irrelevant_change_pushes_no_route() {
     let operator = Operator::with_clusters().await;
     operator.put("/zms/topic/t", "clusterName=a\ngatedIps=10.0.0.10\ngatedCluster=a").await;
-    let client = operator.client();
-    let router = client.router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let Service { client, sink, .. } = &operator.service().await;
     client.forget_calls();
     operator.put("/zms/topic/t", "clusterName=a\ngatedIps=10.0.0.10\ngatedCluster=b").await;
-    eventually("the change read", || client.calls().len() >= 3).await;
+    eventually("a read of the change", || client.calls().len() >= 3).await;
     settle().await;
     assert_eq!(sink.clusters(), ["a"]);
 
@@ -52,8 +49,7 @@ async fn an_irrelevant_change_pushes_no_route() {
 
 #[tokio::test(start_paused = true)]
 async fn a_changed_cluster_reaches_all_topics_on_it() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
+    let operator = Operator::with_topic().await;
     operator.topic_on("u", "a").await;
     let router = operator.client().router(config());
     let (t, u) = (Sink::new(), Sink::new());
@@ -67,15 +63,12 @@ async fn a_changed_cluster_reaches_all_topics_on_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_migration_record_holds_and_reopens_a_topic() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let router = operator.client().router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { router, sink, .. } = &operator.service().await;
     let record =
         |phase| format!(r#"{{"schema":1,"id":"m","phase":"{phase}","round":1,"from":"a","to":"b"}}"#);
     operator.put("/zms/migration/t", &record("fence")).await;
-    eventually("held", || matches!(sink.last().traffic, Traffic::Held { .. })).await;
+    eventually("a held route", || matches!(sink.last().traffic, Traffic::Held { .. })).await;
     assert_eq!(sink.last().cluster.name.as_str(), "a");
     operator.put("/zms/migration/t", &record("drain")).await;
     sink.wait_for_cluster("b").await;
@@ -83,26 +76,22 @@ async fn a_migration_record_holds_and_reopens_a_topic() {
 
     // If the record vanishes during a migration, the route must not fall back to the topic node, which still says `a`.
     operator.delete("/zms/migration/t").await;
-    eventually("the loss seen", || router.inspect().counters.stale_reads > 0).await;
+    eventually("a stale read", || router.inspect().counters.stale_reads > 0).await;
     settle().await;
     assert_eq!(sink.clusters().last().unwrap(), "b");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_older_state_is_never_adopted() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
+    let operator = Operator::with_topic().await;
     let old = operator.0.read("/zms/topic/t").await.unwrap();
     operator.topic_on("t", "b").await;
-    let client = operator.client();
-    let router = client.router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let Service { client, router, sink, .. } = &operator.service().await;
 
     client.answer("/zms/topic/t", Ok(old));
     // A newer cluster node must not hide the older topic node.
     operator.put("/zms/cluster/b", "bootAddr=b2:9092").await;
-    eventually("the old state refused", || router.inspect().counters.stale_reads > 0).await;
+    eventually("a stale read", || router.inspect().counters.stale_reads > 0).await;
     assert_eq!(sink.clusters(), ["b"]);
 
     client.answer_truly();
@@ -113,13 +102,10 @@ async fn an_older_state_is_never_adopted() {
 
 #[tokio::test(start_paused = true)]
 async fn unreadable_data_keeps_the_last_route_and_counts_once() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let router = operator.client().router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { router, sink, .. } = &operator.service().await;
     operator.put("/zms/topic/t", "{not json").await;
-    eventually("the trouble seen", || router.inspect().counters.unreadable_nodes == 1).await;
+    eventually("an unreadable node", || router.inspect().counters.unreadable_nodes == 1).await;
     // The periodic re-read sees the same state and does not count it again.
     tokio::time::sleep(Duration::from_secs(200)).await;
     let inspection = router.inspect();
@@ -134,15 +120,11 @@ async fn unreadable_data_keeps_the_last_route_and_counts_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_topic_keeps_its_route_until_it_is_recreated() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let client = operator.client();
-    let router = client.router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { client, router, sink, .. } = &operator.service().await;
     for (round, cluster) in [(1, "b"), (2, "a")] {
         operator.delete("/zms/topic/t").await;
-        eventually("the deletion seen", || router.inspect().counters.missing_in_use == round).await;
+        eventually("a missing node", || router.inspect().counters.missing_in_use == round).await;
         client.forget_calls();
         settle().await;
         assert!(client.calls().len() < 10, "no tight loop: {:?}", client.calls());
@@ -156,12 +138,8 @@ async fn a_deleted_topic_keeps_its_route_until_it_is_recreated() {
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_recreated_between_two_reads_is_registered_again() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let client = operator.client();
-    let router = client.router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { client, sink, .. } = &operator.service().await;
     client.stall("/zms/migration/t");
     operator.delete("/zms/topic/t").await;
     operator.topic_on("t", "b").await;
@@ -172,27 +150,21 @@ async fn a_topic_recreated_between_two_reads_is_registered_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_cluster_keeps_the_route() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let router = operator.client().router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { router, sink, .. } = &operator.service().await;
     operator.delete("/zms/cluster/a").await;
-    eventually("the deletion seen", || router.inspect().counters.missing_in_use == 1).await;
+    eventually("a missing node", || router.inspect().counters.missing_in_use == 1).await;
     operator.put("/zms/cluster/a", "bootAddr=a3:9092").await;
-    eventually("the new one followed", || sink.last().cluster.bootstrap == "a3:9092").await;
+    eventually("the new cluster entry", || sink.last().cluster.bootstrap == "a3:9092").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_sink_that_panics_still_gets_the_next_route() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let router = operator.client().router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { router, sink, .. } = &operator.service().await;
     sink.panic_next();
     operator.topic_on("t", "b").await;
-    eventually("the panic counted", || router.inspect().counters.failed_adoptions == 1).await;
+    eventually("a failed adoption", || router.inspect().counters.failed_adoptions == 1).await;
     // The periodic re-read retries the push.
     sink.wait_for_cluster("b").await;
 }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use zms_core::metadata::name::ClusterName;
 
-use super::support::{FaultyRegistry, LIMIT, Operator, Sink, config, group, settle, topic};
+use super::support::{FaultyRegistry, LIMIT, Operator, Service, config, group, settle, topic};
 use crate::{
     admin::{Admin, AdminError, BackupState, ClusterMeta, EntryName, Format, Safety, StatisticsLogger},
     registry::port::{Registry, RegistryError},
-    routing::{ResolveError, Router, RoutingConfig, TopicLease},
+    routing::{ResolveError, RoutingConfig},
 };
 
 const CLUSTER: &str = "/zms/cluster/c";
@@ -74,32 +74,15 @@ impl Operator {
         let entries = self.admin().unsynced_settings().await.unwrap();
         self.admin().sync_settings(&entries[0]).await.is_ok()
     }
-
-    async fn service(&self) -> Service {
-        Service::start(&self.client(), config()).await.unwrap()
-    }
-}
-
-struct Service {
-    router: Arc<Router>,
-    sink: Arc<Sink>,
-    _lease: TopicLease,
 }
 
 impl Service {
-    async fn start(client: &Arc<FaultyRegistry>, config: RoutingConfig) -> Result<Self, ResolveError> {
-        let (router, sink) = (client.router(config), Sink::new());
-        Ok(Self { _lease: router.topic(&topic("t"), sink.clone()).await?, router, sink })
-    }
-
     /// The protocol in use, and whether a downgrade is being refused.
     async fn security(&self) -> String {
         settle().await;
         let refusing = if self.router.refused_downgrades().is_empty() { "" } else { ", refusing" };
-        format!(
-            "{}{refusing}",
-            self.sink.last().cluster.properties.get(PROTOCOL).map_or("none", String::as_str)
-        )
+        let route = self.sink.last();
+        format!("{}{refusing}", route.cluster.properties.get(PROTOCOL).map_or("none", String::as_str))
     }
 }
 
@@ -122,15 +105,14 @@ async fn a_rewrite_changes_no_route_and_the_next_write_restores_the_keys() {
         let consumer = [("session.timeout.ms".to_owned(), "20000".to_owned())];
         admin.add_group(&g, format, &t, |group| group.consumer = consumer.clone().into()).await.unwrap();
         assert_eq!(operator.states().await, []);
-        let client = operator.client();
-        let running = Service::start(&client, config()).await.unwrap();
+        let running = operator.service().await;
 
         operator.put(CLUSTER, REWRITTEN).await;
         operator.topic_on("t", "c").await;
         operator.put("/zms/consumergroup/g", "clusterName=c\nbindingTopic=t").await;
         assert_eq!(running.security().await, "SSL");
         assert_eq!(running.sink.routes().len(), 1);
-        assert!(client.calls().iter().all(|call| !call.contains("settings")), "no backup is watched");
+        assert!(running.client.calls().iter().all(|call| !call.contains("settings")), "no backup is watched");
         let started = operator.service().await;
         assert!(started.sink.last().cluster.same_client(&running.sink.last().cluster));
         assert_eq!(started.sink.last().producer["linger"], "5ms");
@@ -209,12 +191,11 @@ async fn a_snapshot_keeps_the_security_settings_across_restarts() {
 async fn an_edit_does_not_hide_a_rewrite_that_the_client_missed() {
     for writer in [Writer::Current, Writer::Released] {
         let operator = Operator::secured_by(Writer::Released).await;
-        let client = operator.client();
-        let running = Service::start(&client, config()).await.unwrap();
-        client.inner.disconnect();
+        let running = operator.service().await;
+        running.client.inner.disconnect();
         operator.put(CLUSTER, REWRITTEN).await;
         operator.edit(writer, |cluster| cluster.kafka_id = Some("id".to_owned())).await;
-        client.inner.reconnect();
+        running.client.inner.reconnect();
         assert_eq!(running.security().await, "SSL, refusing");
     }
 }
@@ -330,8 +311,6 @@ async fn a_malformed_backup_is_ignored_only_if_it_was_created_after_the_last_wri
 
     operator.put(CLUSTER, REWRITTEN).await;
     operator.put(BACKUP, "{").await;
-    assert!(matches!(
-        Service::start(&operator.client(), config()).await,
-        Err(ResolveError::Unreadable { .. })
-    ));
+    let started = Service::start(&operator.client(), config()).await;
+    assert!(matches!(started, Err(ResolveError::Unreadable { .. })));
 }

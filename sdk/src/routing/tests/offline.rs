@@ -1,32 +1,31 @@
 //! Starting while the registry is down.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use tempfile::TempDir;
 use tokio::time::Instant;
 use zms_core::routing::route::Source;
 
-use super::support::{FaultyRegistry, Operator, Sink, config, eventually, group, topic};
+use super::support::{FaultyRegistry, Operator, Service, Sink, config, eventually, group, topic};
 use crate::routing::{ResolveError, RoutingConfig};
 
-fn keeping(path: &Path) -> RoutingConfig {
-    RoutingConfig { snapshot: Some(path.to_owned()), ..config() }
+const FILE: &str = "snapshot.json";
+
+fn with_snapshot(dir: &TempDir) -> RoutingConfig {
+    RoutingConfig { snapshot: Some(dir.path().join(FILE)), ..config() }
 }
 
-/// Runs a process that resolves topic `t` and group `g` on cluster `a`, and returns its snapshot.
-async fn earlier_process(operator: &Operator, directory: &Path) -> PathBuf {
-    let path = directory.join("snapshot.json");
+/// Runs a process that resolves topic `t` and group `g` on cluster `a`, and returns the directory of its snapshot.
+async fn earlier_process(operator: &Operator) -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
     operator.topic_on("t", "a").await;
     operator.put("/zms/consumergroup/g", "clusterName=a\nbindingTopic=t").await;
-    let router = operator.client().router(keeping(&path));
+    let router = operator.client().router(with_snapshot(&dir));
     let lease = router.topic(&topic("t"), Sink::new()).await.unwrap();
     let group_lease = router.group(&group("g")).await.unwrap();
     router.close(Duration::from_secs(5)).await;
     drop((lease, group_lease));
-    path
+    dir
 }
 
 fn offline(operator: &Operator) -> Arc<FaultyRegistry> {
@@ -35,13 +34,12 @@ fn offline(operator: &Operator) -> Arc<FaultyRegistry> {
 
 #[tokio::test(start_paused = true)]
 async fn a_start_without_registry_uses_the_snapshot_and_catches_up_on_its_return() {
-    let dir = tempfile::tempdir().unwrap();
     let operator = Operator::with_clusters().await;
-    let path = earlier_process(&operator, dir.path()).await;
+    let dir = earlier_process(&operator).await;
     operator.topic_on("t", "b").await;
 
     let client = offline(&operator);
-    let router = client.router(keeping(&path));
+    let router = client.router(with_snapshot(&dir));
     let sink = Sink::new();
     let started = Instant::now();
     let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
@@ -67,15 +65,12 @@ async fn a_start_without_registry_uses_the_snapshot_and_catches_up_on_its_return
 
 #[tokio::test(start_paused = true)]
 async fn an_unresponsive_registry_counts_as_down() {
-    let dir = tempfile::tempdir().unwrap();
     let operator = Operator::with_clusters().await;
-    let path = earlier_process(&operator, dir.path()).await;
+    let dir = earlier_process(&operator).await;
     operator.topic_on("t", "b").await;
     let client = operator.client();
     client.stall("/zms/topic/t");
-    let router = client.router(keeping(&path));
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let Service { sink, .. } = &Service::start(&client, with_snapshot(&dir)).await.unwrap();
     assert_eq!(sink.clusters(), ["a"]);
     client.release();
     sink.wait_for_cluster("b").await;
@@ -83,21 +78,19 @@ async fn an_unresponsive_registry_counts_as_down() {
 
 #[tokio::test(start_paused = true)]
 async fn a_reachable_registry_takes_precedence_over_the_snapshot() {
-    let dir = tempfile::tempdir().unwrap();
     let operator = Operator::with_clusters().await;
-    let path = earlier_process(&operator, dir.path()).await;
+    let dir = earlier_process(&operator).await;
     operator.delete("/zms/topic/t").await;
-    let router = operator.client().router(keeping(&path));
+    let router = operator.client().router(with_snapshot(&dir));
     let error = router.topic(&topic("t"), Sink::new()).await.unwrap_err();
     assert!(matches!(error, ResolveError::UnknownTopic { .. }), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn without_registry_and_snapshot_the_error_names_the_registry() {
-    let dir = tempfile::tempdir().unwrap();
     let operator = Operator::with_clusters().await;
-    let path = earlier_process(&operator, dir.path()).await;
-    let router = offline(&operator).router(keeping(&path));
+    let dir = earlier_process(&operator).await;
+    let router = offline(&operator).router(with_snapshot(&dir));
     let started = Instant::now();
     let error = router.topic(&topic("unknown"), Sink::new()).await.unwrap_err();
     assert!(matches!(error, ResolveError::RegistryUnavailable { .. }), "{error}");
@@ -106,27 +99,26 @@ async fn without_registry_and_snapshot_the_error_names_the_registry() {
 
 #[tokio::test(start_paused = true)]
 async fn a_damaged_snapshot_is_ignored_and_later_replaced() {
-    let dir = tempfile::tempdir().unwrap();
     let operator = Operator::with_clusters().await;
-    let path = earlier_process(&operator, dir.path()).await;
+    let dir = earlier_process(&operator).await;
+    let path = dir.path().join(FILE);
     let whole = std::fs::read(&path).unwrap();
     std::fs::write(&path, &whole[..whole.len() / 2]).unwrap();
     let client = offline(&operator);
-    let router = client.router(keeping(&path));
+    let router = client.router(with_snapshot(&dir));
     let error = router.topic(&topic("t"), Sink::new()).await.unwrap_err();
     assert!(matches!(error, ResolveError::RegistryUnavailable { .. }), "{error}");
 
     client.inner.reconnect();
     let _lease = router.topic(&topic("t"), Sink::new()).await.unwrap();
-    eventually("the snapshot written", || router.inspect().snapshot_age.is_some()).await;
-    let router = offline(&operator).router(keeping(&path));
+    eventually("a snapshot write", || router.inspect().snapshot_age.is_some()).await;
+    let router = offline(&operator).router(with_snapshot(&dir));
     let _lease = router.topic(&topic("t"), Sink::new()).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_start_that_waits_for_the_registry_finds_it_when_it_comes_up() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
+    let operator = Operator::with_topic().await;
     let client = offline(&operator);
     let router = client.router(config());
     let sink = Sink::new();
@@ -141,18 +133,15 @@ async fn a_start_that_waits_for_the_registry_finds_it_when_it_comes_up() {
 
 #[tokio::test(start_paused = true)]
 async fn a_state_older_than_the_snapshot_is_not_adopted_either() {
-    let dir = tempfile::tempdir().unwrap();
     let operator = Operator::with_clusters().await;
     operator.topic_on("t", "b").await;
     let old = crate::registry::port::Registry::read(&operator.0, "/zms/topic/t").await.unwrap();
-    let path = earlier_process(&operator, dir.path()).await;
+    let dir = earlier_process(&operator).await;
     let client = offline(&operator);
     client.answer("/zms/topic/t", Ok(old));
-    let router = client.router(keeping(&path));
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let Service { router, sink, .. } = &Service::start(&client, with_snapshot(&dir)).await.unwrap();
     client.inner.reconnect();
-    eventually("the old state refused", || router.inspect().counters.stale_reads > 0).await;
+    eventually("a stale read", || router.inspect().counters.stale_reads > 0).await;
     assert_eq!(sink.clusters(), ["a"]);
     client.answer_truly();
     operator.topic_on("t", "b").await;

@@ -4,17 +4,13 @@ use std::time::Duration;
 
 use zms_core::migration::registration::{RegistrationData, RegistrationName, Role};
 
-use super::support::{Operator, Sink, config, eventually, settle, topic};
+use super::support::{Operator, Service, Sink, config, eventually, settle, topic};
 use crate::registry::port::Registry;
 
 #[tokio::test(start_paused = true)]
 async fn changes_during_an_outage_are_adopted_after_the_reconnect() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let client = operator.client();
-    let router = client.router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { client, router, sink, .. } = &operator.service().await;
     let name = operator.children("/zms/topic/t").await.remove(0);
     let registration = operator.0.read(&format!("/zms/topic/t/{name}")).await.unwrap();
 
@@ -33,11 +29,8 @@ async fn changes_during_an_outage_are_adopted_after_the_reconnect() {
 
 #[tokio::test(start_paused = true)]
 async fn an_outage_of_any_length_costs_no_calls() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let client = operator.client();
-    let router = client.router(config());
-    let _lease = router.topic(&topic("t"), Sink::new()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { client, .. } = &operator.service().await;
     client.inner.disconnect();
     client.forget_calls();
     tokio::time::sleep(Duration::from_secs(3600)).await;
@@ -46,13 +39,10 @@ async fn an_outage_of_any_length_costs_no_calls() {
 
 #[tokio::test(start_paused = true)]
 async fn a_change_whose_event_was_lost_is_found_by_the_periodic_reread() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
+    let operator = Operator::with_topic().await;
     let client = operator.client();
     client.lose_events();
-    let router = client.router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let Service { router, sink, .. } = &Service::start(&client, config()).await.unwrap();
     operator.topic_on("t", "b").await;
     sink.wait_for_cluster("b").await;
     assert!(router.inspect().counters.rereads > 0);
@@ -60,12 +50,8 @@ async fn a_change_whose_event_was_lost_is_found_by_the_periodic_reread() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_session_registers_again_under_the_same_name() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let client = operator.client();
-    let router = client.router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { client, sink, .. } = &operator.service().await;
     let before = operator.children("/zms/topic/t").await;
     client.inner.expire_session();
     operator.topic_on("t", "b").await;
@@ -77,13 +63,10 @@ async fn a_new_session_registers_again_under_the_same_name() {
 
 #[tokio::test(start_paused = true)]
 async fn a_rejected_registration_does_not_stop_traffic_and_is_retried() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
+    let operator = Operator::with_topic().await;
     let client = operator.client();
     client.refuse_registration(true);
-    let router = client.router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let Service { router, sink, .. } = &Service::start(&client, config()).await.unwrap();
     operator.topic_on("t", "b").await;
     sink.wait_for_cluster("b").await;
     assert_eq!(router.inspect().counters.failed_registrations, 1, "counted once, not at each attempt");
@@ -95,13 +78,10 @@ async fn a_rejected_registration_does_not_stop_traffic_and_is_retried() {
 
 #[tokio::test(start_paused = true)]
 async fn a_registration_with_an_unknown_result_is_retried_before_any_adoption() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
+    let operator = Operator::with_topic().await;
     let client = operator.client();
     client.inner.fail_next(crate::registry::Fault::AnswerLost);
-    let router = client.router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let _service = Service::start(&client, config()).await.unwrap();
     let calls = client.calls();
     assert_eq!(calls[..2], ["register /zms/topic/t", "register /zms/topic/t"]);
     assert_eq!(operator.children("/zms/topic/t").await.len(), 1);
@@ -109,12 +89,8 @@ async fn a_registration_with_an_unknown_result_is_retried_before_any_adoption() 
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_that_flaps_ends_in_the_newest_state() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let client = operator.client();
-    let router = client.router(config());
-    let sink = Sink::new();
-    let _lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { client, router, sink, .. } = &operator.service().await;
     for round in 0..50 {
         client.inner.disconnect();
         operator.topic_on("t", if round % 2 == 0 { "b" } else { "a" }).await;
@@ -132,11 +108,9 @@ async fn a_connection_that_flaps_ends_in_the_newest_state() {
 
 #[tokio::test(start_paused = true)]
 async fn registrations_use_the_zms_name_format_and_state_the_role() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
+    let operator = Operator::with_topic().await;
     operator.topic_on("statistic_topic_producerinfo", "a").await;
-    let router = operator.client().router(config());
-    let _lease = router.topic(&topic("t"), Sink::new()).await.unwrap();
+    let Service { router, .. } = &operator.service().await;
     let statistics = topic("statistic_topic_producerinfo");
     let _statistics = router.topic(&statistics, Sink::new()).await.unwrap();
     let name = operator.children("/zms/topic/t").await.remove(0);

@@ -5,23 +5,22 @@ use std::{sync::Arc, sync::atomic::Ordering, time::Duration};
 use tokio::time::Instant;
 use zms_core::routing::route::{Source, Traffic};
 
-use super::support::{Operator, Sink, config, eventually, group, settle, topic};
+use super::support::{Operator, Service, Sink, config, eventually, group, settle, topic};
 use crate::{
     registry::port::RegistryError,
     routing::{ResolveError, RoutingConfig},
 };
 
+/// The registry calls of one round for topic `t`.
+const TOPIC_ROUND: [&str; 4] =
+    ["register /zms/topic/t", "watch /zms/migration/t", "watch /zms/topic/t", "watch /zms/cluster/a"];
+
 #[tokio::test(start_paused = true)]
 async fn a_client_registers_then_reads_the_record_then_the_topic_then_its_cluster() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let client = operator.client();
-    let sink = Sink::new();
-    let _lease = client.router(config()).topic(&topic("t"), sink.clone()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { client, sink, .. } = &operator.service().await;
 
-    let order =
-        ["register /zms/topic/t", "watch /zms/migration/t", "watch /zms/topic/t", "watch /zms/cluster/a"];
-    assert_eq!(client.calls(), order);
+    assert_eq!(client.calls(), TOPIC_ROUND);
     assert_eq!(sink.clusters(), ["a"], "adopted when the call returns");
     assert_eq!((sink.last().source, &sink.last().traffic), (Source::Registry, &Traffic::Open));
     assert_eq!(operator.children("/zms/topic/t").await.len(), 1);
@@ -29,8 +28,7 @@ async fn a_client_registers_then_reads_the_record_then_the_topic_then_its_cluste
 
 #[tokio::test(start_paused = true)]
 async fn session_expiry_during_a_read_restarts_it() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
+    let operator = Operator::with_topic().await;
     let client = operator.client();
     client.expire_at("/zms/cluster/a", "/zms/migration/t");
     let router = client.router(config());
@@ -42,17 +40,7 @@ async fn session_expiry_during_a_read_restarts_it() {
         client.release();
     });
     let _lease = lease.unwrap();
-    let order = [
-        "register /zms/topic/t",
-        "watch /zms/migration/t",
-        "watch /zms/topic/t",
-        "watch /zms/cluster/a",
-        "register /zms/topic/t",
-        "watch /zms/migration/t",
-        "watch /zms/topic/t",
-        "watch /zms/cluster/a",
-    ];
-    assert_eq!(client.calls()[..8], order);
+    assert_eq!(client.calls()[..8], TOPIC_ROUND.repeat(2));
     assert_eq!(operator.children("/zms/topic/t").await.len(), 1);
 }
 
@@ -147,12 +135,11 @@ async fn permanent_errors_are_returned_without_waiting() {
 
 #[tokio::test(start_paused = true)]
 async fn failed_reads_are_retried_with_backoff() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
+    let operator = Operator::with_topic().await;
     let client = operator.client();
-    client.answer("/zms/topic/t", Err(RegistryError::Unavailable { reason: "tired".to_owned() }));
-    let patient = RoutingConfig { resolve_timeout: Duration::from_secs(300), ..config() };
-    let router = client.router(patient);
+    client.answer("/zms/topic/t", Err(RegistryError::Unavailable { reason: "timeout".to_owned() }));
+    let long_timeout = RoutingConfig { resolve_timeout: Duration::from_secs(300), ..config() };
+    let router = client.router(long_timeout);
     let sink = Sink::new();
     let wanted = topic("t");
     let (lease, ()) = tokio::join!(router.topic(&wanted, sink.clone()), async {
@@ -207,12 +194,12 @@ async fn a_rebound_group_follows_only_the_record_of_its_new_topic() {
     let order = ["watch /zms/migration/u", "watch /zms/consumergroup/g", "watch /zms/cluster/b"];
     assert_eq!(client.calls()[2..], order);
 
-    let move_of_u = r#"{"schema":1,"id":"m","phase":"prepare","round":0,"from":"a","to":"b"}"#;
-    operator.put("/zms/migration/u", move_of_u).await;
+    let record_of_u = r#"{"schema":1,"id":"m","phase":"prepare","round":0,"from":"a","to":"b"}"#;
+    operator.put("/zms/migration/u", record_of_u).await;
     lease.routes.changed().await.unwrap();
     assert_eq!(lease.routes.borrow().cluster.name.as_str(), "a", "the source of the migration");
     client.forget_calls();
-    operator.put("/zms/migration/t", move_of_u).await;
+    operator.put("/zms/migration/t", record_of_u).await;
     settle().await;
     assert_eq!(client.calls(), Vec::<String>::new());
 }
@@ -221,8 +208,8 @@ async fn a_rebound_group_follows_only_the_record_of_its_new_topic() {
 async fn a_group_rebound_during_a_read_never_mixes_two_topics() {
     let operator = Operator::with_clusters().await;
     operator.put("/zms/consumergroup/g", "clusterName=b\nbindingTopic=t").await;
-    let move_of_u = r#"{"schema":1,"id":"m","phase":"prepare","round":0,"from":"a","to":"b"}"#;
-    operator.put("/zms/migration/u", move_of_u).await;
+    let record_of_u = r#"{"schema":1,"id":"m","phase":"prepare","round":0,"from":"a","to":"b"}"#;
+    operator.put("/zms/migration/u", record_of_u).await;
     let client = operator.client();
     client.stall("/zms/migration/t");
     let router = client.router(config());
@@ -265,9 +252,9 @@ async fn a_thousand_idle_topics_cost_no_task_and_a_bounded_number_of_calls() {
     client.inner.disconnect();
     client.forget_calls();
     client.inner.reconnect();
-    eventually("everything read again", || client.calls().len() >= 3000).await;
+    eventually("a full re-read", || client.calls().len() >= 3000).await;
     settle().await;
-    assert!(client.most_under_way.load(Ordering::SeqCst) <= 8);
+    assert!(client.max_in_flight.load(Ordering::SeqCst) <= 8);
     assert_eq!(tokio::runtime::Handle::current().metrics().num_alive_tasks(), before);
     assert_eq!(sink.routes().len(), 1000, "nothing changed, so nothing was pushed again");
 }

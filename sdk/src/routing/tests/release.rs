@@ -4,17 +4,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::support::{Operator, Sink, config, group, settle, topic};
+use super::support::{Operator, Service, Sink, config, group, settle, topic};
 use crate::routing::ResolveError;
 
 #[tokio::test(start_paused = true)]
 async fn a_dropped_lease_unregisters_and_gets_no_more_routes() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let client = operator.client();
-    let router = client.router(config());
-    let sink = Sink::new();
-    let lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { router, sink, lease, .. } = operator.service().await;
     drop(lease);
     operator.wait_for_children("/zms/topic/t", 0).await;
     operator.topic_on("t", "b").await;
@@ -40,11 +36,8 @@ async fn dropping_a_lease_keeps_other_leases_of_the_same_name() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lease_dropped_during_an_outage_unregisters_after_the_reconnect() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let client = operator.client();
-    let router = client.router(config());
-    let lease = router.topic(&topic("t"), Sink::new()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { client, lease, .. } = operator.service().await;
     client.inner.disconnect();
     drop(lease);
     settle().await;
@@ -55,8 +48,7 @@ async fn a_lease_dropped_during_an_outage_unregisters_after_the_reconnect() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_resolution_leaves_no_registration() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
+    let operator = Operator::with_topic().await;
     let client = operator.client();
     client.stall("/zms/cluster/a");
     let router = client.router(config());
@@ -73,10 +65,8 @@ async fn a_cancelled_resolution_leaves_no_registration() {
 
 #[tokio::test(start_paused = true)]
 async fn closing_unregisters_and_ends_all_waits() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
-    let router = operator.client().router(config());
-    let _lease = router.topic(&topic("t"), Sink::new()).await.unwrap();
+    let operator = Operator::with_topic().await;
+    let Service { router, .. } = &operator.service().await;
     let missing = topic("missing");
     let (error, ()) = tokio::join!(router.topic(&missing, Sink::new()), async {
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -91,8 +81,7 @@ async fn closing_unregisters_and_ends_all_waits() {
 
 #[tokio::test(start_paused = true)]
 async fn closing_respects_its_timeout() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
+    let operator = Operator::with_topic().await;
     let client = operator.client();
     let router = client.router(config());
     let sink = Sink::with_permits(1);
@@ -106,8 +95,7 @@ async fn closing_respects_its_timeout() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unused_router_stops_its_tasks() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
+    let operator = Operator::with_topic().await;
     let before = tokio::runtime::Handle::current().metrics().num_alive_tasks();
     let router = operator.client().router(config());
     let lease = router.topic(&topic("t"), Sink::new()).await.unwrap();
@@ -119,17 +107,16 @@ async fn an_unused_router_stops_its_tasks() {
 
 #[tokio::test(start_paused = true)]
 async fn a_dropped_lease_stays_registered_until_its_client_is_idle() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "a").await;
+    let operator = Operator::with_topic().await;
     let router = operator.client().router(config());
     let sink = Sink::new();
     sink.keep_busy(true);
     let lease = router.topic(&topic("t"), sink.clone()).await.unwrap();
-    assert!(!sink.was_given_up());
+    assert!(!sink.was_abandoned());
     drop(lease);
-    assert!(sink.was_given_up(), "it takes no more sends");
+    assert!(sink.was_abandoned(), "it takes no more sends");
     settle().await;
-    assert_eq!(operator.children("/zms/topic/t").await.len(), 1, "its messages are still on their way");
+    assert_eq!(operator.children("/zms/topic/t").await.len(), 1, "its messages are still in flight");
     sink.keep_busy(false);
     operator.wait_for_children("/zms/topic/t", 0).await;
 }

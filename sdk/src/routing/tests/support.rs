@@ -3,13 +3,14 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
 use zms_core::{
     metadata::{
@@ -24,19 +25,23 @@ use crate::{
         MemoryRegistry,
         port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session, SharedRegistry},
     },
-    routing::{Router, RoutingConfig, sink::TopicSink},
+    routing::{MigrationWriter, ResolveError, Router, RoutingConfig, TopicLease, sink::TopicSink},
 };
 
 pub(super) const LIMIT: Duration = Duration::from_secs(120);
 
-/// Waits until `condition` holds; fails the test when it does not in two minutes of virtual time.
+/// Waits until `condition` holds. Fails the test after two minutes of virtual time.
 pub(super) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
+    eventually_async(what, async || condition()).await;
+}
+
+pub(super) async fn eventually_async(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let wait = async {
-        while !condition() {
+        while !condition().await {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    assert!(tokio::time::timeout(LIMIT, wait).await.is_ok(), "never came: {what}");
+    assert!(tokio::time::timeout(LIMIT, wait).await.is_ok(), "timed out waiting for {what}");
 }
 
 /// Lets all pending work run, without reaching the periodic re-read.
@@ -70,6 +75,13 @@ impl Operator {
         operator
     }
 
+    /// Also creates topic `t` on cluster `a`.
+    pub(super) async fn with_topic() -> Self {
+        let operator = Self::with_clusters().await;
+        operator.topic_on("t", "a").await;
+        operator
+    }
+
     pub(super) async fn put(&self, path: &str, data: &str) {
         let data = Bytes::copy_from_slice(data.as_bytes());
         match self.0.read(path).await.unwrap() {
@@ -97,28 +109,42 @@ impl Operator {
 
     /// Waits until a node has this many children.
     pub(super) async fn wait_for_children(&self, path: &str, number: usize) -> Vec<String> {
-        let wait = async {
-            loop {
-                let children = self.children(path).await;
-                if children.len() == number {
-                    return children;
-                }
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        tokio::time::timeout(LIMIT, wait)
-            .await
-            .unwrap_or_else(|_| panic!("{path} never had {number} children"))
+        let what = format!("{number} children of {path}");
+        eventually_async(&what, async || self.children(path).await.len() == number).await;
+        self.children(path).await
     }
 
     /// Connects a client with its own session and fault injection.
     pub(super) fn client(&self) -> Arc<FaultyRegistry> {
         FaultyRegistry::new(self.0.connect())
     }
+
+    pub(super) async fn service(&self) -> Service {
+        Service::start(&self.client(), config()).await.unwrap()
+    }
+}
+
+/// A process that produces to topic `t`.
+pub(super) struct Service {
+    pub(super) client: Arc<FaultyRegistry>,
+    pub(super) router: Arc<Router>,
+    pub(super) sink: Arc<Sink>,
+    pub(super) lease: TopicLease,
+}
+
+impl Service {
+    pub(super) async fn start(
+        client: &Arc<FaultyRegistry>,
+        config: RoutingConfig,
+    ) -> Result<Self, ResolveError> {
+        let (router, sink) = (client.router(config), Sink::new());
+        let lease = router.topic(&topic("t"), sink.clone()).await?;
+        Ok(Self { client: Arc::clone(client), router, sink, lease })
+    }
 }
 
 /// A registry wrapper that records calls and injects faults.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct FaultyRegistry {
     pub(super) inner: MemoryRegistry,
     calls: Mutex<Vec<String>>,
@@ -128,24 +154,13 @@ pub(super) struct FaultyRegistry {
     refuse_registration: AtomicBool,
     lose_events: AtomicBool,
     released: Notify,
-    pub(super) under_way: AtomicUsize,
-    pub(super) most_under_way: AtomicUsize,
+    in_flight: AtomicUsize,
+    pub(super) max_in_flight: AtomicUsize,
 }
 
 impl FaultyRegistry {
     pub(super) fn new(inner: MemoryRegistry) -> Arc<Self> {
-        Arc::new(Self {
-            inner,
-            calls: Mutex::default(),
-            stalled: Mutex::default(),
-            answers: Mutex::default(),
-            expire_at: Mutex::default(),
-            refuse_registration: AtomicBool::new(false),
-            lose_events: AtomicBool::new(false),
-            released: Notify::new(),
-            under_way: AtomicUsize::new(0),
-            most_under_way: AtomicUsize::new(0),
-        })
+        Arc::new(Self { inner, ..Self::default() })
     }
 
     pub(super) fn router(self: &Arc<Self>, config: RoutingConfig) -> Arc<Router> {
@@ -154,35 +169,35 @@ impl FaultyRegistry {
 
     /// Returns the calls so far, such as `watch /zms/topic/t`. Omits registration names and unwatched reads of backups.
     pub(super) fn calls(&self) -> Vec<String> {
-        self.calls.lock().unwrap().clone()
+        self.calls.lock().clone()
     }
 
     pub(super) fn forget_calls(&self) {
-        self.calls.lock().unwrap().clear();
+        self.calls.lock().clear();
     }
 
     /// Reads of `path` wait until [`FaultyRegistry::release`].
     pub(super) fn stall(&self, path: &str) {
-        self.stalled.lock().unwrap().insert(path.to_owned());
+        self.stalled.lock().insert(path.to_owned());
     }
 
     pub(super) fn release(&self) {
-        self.stalled.lock().unwrap().clear();
+        self.stalled.lock().clear();
         self.released.notify_waiters();
     }
 
     /// Makes reads of `path` return `answer`, like a lagging or failing server.
     pub(super) fn answer(&self, path: &str, answer: Result<Option<Node>, RegistryError>) {
-        self.answers.lock().unwrap().insert(path.to_owned(), answer);
+        self.answers.lock().insert(path.to_owned(), answer);
     }
 
     pub(super) fn answer_truly(&self) {
-        self.answers.lock().unwrap().clear();
+        self.answers.lock().clear();
     }
 
     /// The session expires right before the next read of `path`, and reads of `stalled` wait from then on.
     pub(super) fn expire_at(&self, path: &str, stalled: &str) {
-        *self.expire_at.lock().unwrap() = Some((path.to_owned(), stalled.to_owned()));
+        *self.expire_at.lock() = Some((path.to_owned(), stalled.to_owned()));
     }
 
     pub(super) fn refuse_registration(&self, refuse: bool) {
@@ -195,22 +210,22 @@ impl FaultyRegistry {
     }
 
     fn note(&self, call: &str, path: &str) {
-        self.calls.lock().unwrap().push(format!("{call} {path}"));
+        self.calls.lock().push(format!("{call} {path}"));
     }
 
     async fn wait_while_stalled(&self, path: &str) {
         loop {
             let released = self.released.notified();
-            if !self.stalled.lock().unwrap().contains(path) {
+            if !self.stalled.lock().contains(path) {
                 return;
             }
             released.await;
         }
     }
 
-    async fn spoilt_read(&self, path: &str) -> Result<Option<Node>, RegistryError> {
+    async fn faulty_watch(&self, path: &str) -> Result<Option<Node>, RegistryError> {
         self.note("watch", path);
-        let expired = self.expire_at.lock().unwrap().take_if(|(at, _)| at == path);
+        let expired = self.expire_at.lock().take_if(|(at, _)| at == path);
         if let Some((_, stalled)) = expired {
             self.inner.expire_session();
             self.stall(&stalled);
@@ -218,7 +233,7 @@ impl FaultyRegistry {
         self.wait_while_stalled(path).await;
         tokio::task::yield_now().await;
         let read = self.inner.watch(path).await;
-        let answer = self.answers.lock().unwrap().get(path).cloned();
+        let answer = self.answers.lock().get(path).cloned();
         answer.unwrap_or(read)
     }
 }
@@ -228,7 +243,7 @@ impl Registry for FaultyRegistry {
         if !path.starts_with(zms_core::metadata::path::SETTINGS) {
             self.note("read", path);
         }
-        if let Some(answer) = self.answers.lock().unwrap().get(path).cloned() {
+        if let Some(answer) = self.answers.lock().get(path).cloned() {
             return Box::pin(async { answer });
         }
         self.inner.read(path)
@@ -236,10 +251,10 @@ impl Registry for FaultyRegistry {
 
     fn watch<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
         Box::pin(async move {
-            let under_way = self.under_way.fetch_add(1, Ordering::SeqCst) + 1;
-            self.most_under_way.fetch_max(under_way, Ordering::SeqCst);
-            let answer = self.spoilt_read(path).await;
-            self.under_way.fetch_sub(1, Ordering::SeqCst);
+            let in_flight = self.in_flight.fetch_add(1, Ordering::SeqCst) + 1;
+            self.max_in_flight.fetch_max(in_flight, Ordering::SeqCst);
+            let answer = self.faulty_watch(path).await;
+            self.in_flight.fetch_sub(1, Ordering::SeqCst);
             answer
         })
     }
@@ -306,13 +321,13 @@ impl Registry for FaultyRegistry {
 }
 
 /// Records the adopted routes. It can be made to block or panic.
-#[derive(Debug)]
 pub(super) struct Sink {
+    writer: Mutex<Option<Arc<dyn MigrationWriter>>>,
     routes: Mutex<Vec<Arc<TopicRoute>>>,
     permits: Semaphore,
     panics: AtomicBool,
     busy: watch::Sender<bool>,
-    given_up: AtomicBool,
+    abandoned: AtomicBool,
     pub(super) waiting: AtomicUsize,
 }
 
@@ -324,11 +339,12 @@ impl Sink {
     /// Adopts `permits` routes immediately. Each further one waits for a permit.
     pub(super) fn with_permits(permits: usize) -> Arc<Self> {
         Arc::new(Self {
+            writer: Mutex::default(),
             routes: Mutex::default(),
             permits: Semaphore::new(permits),
             panics: AtomicBool::new(false),
             busy: watch::Sender::new(false),
-            given_up: AtomicBool::new(false),
+            abandoned: AtomicBool::new(false),
             waiting: AtomicUsize::new(0),
         })
     }
@@ -346,12 +362,12 @@ impl Sink {
         self.busy.send_replace(busy);
     }
 
-    pub(super) fn was_given_up(&self) -> bool {
-        self.given_up.load(Ordering::SeqCst)
+    pub(super) fn was_abandoned(&self) -> bool {
+        self.abandoned.load(Ordering::SeqCst)
     }
 
     pub(super) fn routes(&self) -> Vec<Arc<TopicRoute>> {
-        self.routes.lock().unwrap().clone()
+        self.routes.lock().clone()
     }
 
     /// Returns the adopted clusters, in order.
@@ -361,6 +377,10 @@ impl Sink {
 
     pub(super) fn last(&self) -> Arc<TopicRoute> {
         self.routes().pop().expect("a route was adopted")
+    }
+
+    pub(super) fn writer(&self) -> Arc<dyn MigrationWriter> {
+        self.writer.lock().clone().expect("a route was adopted")
     }
 
     pub(super) async fn wait_for_cluster(&self, cluster: &str) {
@@ -376,12 +396,21 @@ impl TopicSink for Sink {
             self.waiting.fetch_add(1, Ordering::SeqCst);
             self.permits.acquire().await.unwrap().forget();
             self.waiting.fetch_sub(1, Ordering::SeqCst);
-            self.routes.lock().unwrap().push(route);
+            self.routes.lock().push(route);
         })
     }
 
+    fn adopt_with_writer(
+        self: Arc<Self>,
+        route: Arc<TopicRoute>,
+        writer: Arc<dyn MigrationWriter>,
+    ) -> BoxFuture<'static, ()> {
+        *self.writer.lock() = Some(writer);
+        self.adopt(route)
+    }
+
     fn abandon(&self, _: &TopicName) {
-        self.given_up.store(true, Ordering::SeqCst);
+        self.abandoned.store(true, Ordering::SeqCst);
     }
 
     fn wait_idle(self: Arc<Self>, _: &TopicName) -> BoxFuture<'static, ()> {
