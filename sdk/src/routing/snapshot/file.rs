@@ -5,7 +5,8 @@ use std::{
     collections::BTreeMap,
     fs::{self, File, OpenOptions},
     io::{self, BufWriter, Read},
-    path::{Path, PathBuf},
+    path::Path,
+    time::Duration,
 };
 
 use serde::{Deserialize, Serialize, Serializer};
@@ -144,37 +145,44 @@ impl<'a> Entry<'a> {
 fn replace(path: &Path, contents: &SnapshotFile<'_>) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     fs::create_dir_all(directory)?;
-    let temporary = temporary_name(path);
-    let written = write_new(&temporary, contents).and_then(|()| fs::rename(&temporary, path));
-    if written.is_err() {
-        let _ = fs::remove_file(&temporary);
-    }
-    written?;
-    sync_directory(directory)
-}
-
-/// Returns a temporary path that is unique to this process.
-fn temporary_name(path: &Path) -> PathBuf {
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(format!(".{}.tmp", std::process::id()));
-    path.with_file_name(name)
-}
-
-fn write_new(path: &Path, contents: &SnapshotFile<'_>) -> io::Result<()> {
+    let prefix = format!("{}.", path.file_name().unwrap_or_default().display());
+    remove_abandoned(directory, &prefix);
+    // The name is random, because handles in one process, and containers with a shared volume, have equal process IDs.
+    let temporary = directory.join(format!("{prefix}{:016x}.tmp", fastrand::u64(..)));
     let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true);
+    options.write(true).create_new(true);
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = BufWriter::new(options.open(path)?);
+    let file = options.open(&temporary)?;
+    if let Err(error) = write(file, contents).and_then(|()| fs::rename(&temporary, path)) {
+        let _ = fs::remove_file(&temporary);
+        return Err(error);
+    }
+    // Make the rename durable.
+    if cfg!(unix) { File::open(directory)?.sync_all() } else { Ok(()) }
+}
+
+fn write(file: File, contents: &SnapshotFile<'_>) -> io::Result<()> {
+    let mut file = BufWriter::new(file);
     serde_json::to_writer(&mut file, contents)?;
     file.into_inner()?.sync_all()
 }
 
-/// Makes the rename durable.
-fn sync_directory(directory: &Path) -> io::Result<()> {
-    if cfg!(unix) { File::open(directory)?.sync_all() } else { Ok(()) }
+/// Removes the files `<prefix><hex digits>.tmp` that crashed writers have left behind. If a writer was merely stalled,
+/// its rename fails and it retries.
+fn remove_abandoned(directory: &Path, prefix: &str) {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let id = name.to_str().and_then(|name| name.strip_prefix(prefix)?.strip_suffix(".tmp"));
+        let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+        if id.is_some_and(|id| u64::from_str_radix(id, 16).is_ok()) && age() > Some(ABANDONED_AFTER) {
+            let _ = fs::remove_file(entry.path());
+        }
+    }
 }
 
+/// Far longer than a write takes.
+const ABANDONED_AFTER: Duration = Duration::from_secs(600);
 const FORMAT: &str = "zms-registry-snapshot";
 const HEAD: &str = r#"{"format":"zms-registry-snapshot""#;
 const SCHEMA: u64 = 1;
@@ -256,6 +264,38 @@ mod tests {
         fs::write(&path, "important").unwrap();
         assert!(save_one(&path).is_err());
         assert_eq!(fs::read(&path).unwrap(), b"important");
+    }
+
+    #[test]
+    fn concurrent_writers_in_one_process_use_separate_temporary_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("snapshot.json");
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| (0..20).for_each(|_| save_one(&path).unwrap()));
+            }
+        });
+        assert_eq!(load(&path, "r1").unwrap().nodes.len(), 1);
+    }
+
+    #[test]
+    fn a_write_removes_only_abandoned_temporary_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let same_pid = format!("snapshot.json.{}.tmp", std::process::id());
+        let files = [
+            (same_pid.as_str(), 0, true),
+            ("snapshot.json.00000000000000ff.tmp", 3600, false),
+            ("snapshot.json.backup.tmp", 3600, true),
+            ("other.json.00000000000000ff.tmp", 3600, true),
+        ];
+        for (name, age, _) in files {
+            let modified = std::time::SystemTime::now() - Duration::from_secs(age);
+            File::create(dir.path().join(name)).unwrap().set_modified(modified).unwrap();
+        }
+        save_one(&dir.path().join("snapshot.json")).unwrap();
+        for (name, _, is_kept) in files {
+            assert_eq!(dir.path().join(name).exists(), is_kept, "{name}");
+        }
     }
 
     #[cfg(unix)]
