@@ -3,7 +3,7 @@
 //! duplicates and reordering. It takes about three minutes, because each migration watches the source for late writes
 //! before it ends.
 //!
-//! Needs clusters `a` and `b`, topic `orders` on one of them, and group `billing`; the README shows how to create them.
+//! Needs clusters `a` and `b`, topic `orders` on one of them, and group `billing`; see `docs/getting-started.md`.
 //! Run with `ZMS_ZK=127.0.0.1:2181 cargo run --bin live_migration`. `./dev demo` does the same inside one process.
 
 use std::{error::Error, sync::Arc, time::Duration};

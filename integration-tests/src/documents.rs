@@ -1,4 +1,4 @@
-//! The command lines that the documents tell people to type: whoever takes them has a test that it still does.
+//! Extracts command lines from the manual, so that each program can test that it still accepts them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,55 +6,34 @@ use std::path::{Path, PathBuf};
 /// A command line in a document.
 #[derive(Debug, Clone)]
 pub struct Line {
-    /// The document, and the number of its line.
+    /// The document and line number.
     pub place: String,
-    /// Program and arguments, as a shell hands them over. Placeholders have the value `x`.
+    /// The program and its arguments, split as by a shell. Placeholders are replaced with `x`.
     pub words: Vec<String>,
-    /// It stands in a sentence, where it may name a command without its arguments.
+    /// Whether it is inline code, which may name a command without its arguments.
     pub is_mention: bool,
 }
 
-const DOCUMENTS: [&str; 19] = [
-    "README.md",
-    "CHANGELOG.md",
-    "benchmarks/RESULTS.md",
-    "docs/compatibility.md",
-    "docs/copy-history.md",
-    "docs/design.md",
-    "docs/java-migration.md",
-    "docs/kafka-acls.md",
-    "docs/mixed-groups.md",
-    "docs/monitoring.md",
-    "docs/operations.md",
-    "docs/preflight.md",
-    "docs/registry-entries.md",
-    "docs/target-topic.md",
-    "docs/testing.md",
-    "docs/tuning.md",
-    "docs/write-fence.md",
-    "docs/zms-console.md",
-    "docs/zookeeper.md",
-];
-
-/// What stands between the commands of one line, or between one and its file.
+/// Shell operators that end a command.
 const OPERATORS: [&str; 6] = ["|", "||", "&&", "&", ";", ">"];
 
-/// All command lines of a program: `zmsctl`, `./dev`, `cargo`.
+/// Returns every documented command line of `program`: `zmsctl`, `./dev` or `cargo`.
 ///
 /// # Panics
-/// When a document cannot be read, or a line in it is no shell's.
+/// If a document cannot be read or has invalid shell syntax.
 pub fn command_lines(program: &str) -> Vec<Line> {
-    let lines = DOCUMENTS.iter().flat_map(|name| {
+    let names = document_names();
+    let lines = names.iter().flat_map(|name| {
         let document = Document { name, text: &read(name) };
         document.codes().into_iter().flat_map(Code::commands).collect::<Vec<_>>()
     });
     lines.filter(|line| line.words[0] == program).collect()
 }
 
-/// Options that a document names by themselves, such as `--plan`, with their places.
+/// Returns the place and name of each option that a document mentions by itself, such as `--plan`.
 ///
 /// # Panics
-/// When the document cannot be read.
+/// If the document cannot be read.
 pub fn options(document: &str) -> Vec<(String, String)> {
     let document = Document { name: document, text: &read(document) };
     let mentions = document.codes().into_iter().filter(|code| code.is_mention && code.text.starts_with("--"));
@@ -62,18 +41,25 @@ pub fn options(document: &str) -> Vec<(String, String)> {
     mentions.map(|code| (code.place, first(&code.text))).collect()
 }
 
-/// The shell scripts of a document: its blocks marked `sh`.
+/// Returns the `sh` blocks of a document.
 ///
 /// # Panics
-/// When the document cannot be read.
+/// If the document cannot be read.
 pub fn scripts(document: &str) -> Vec<String> {
     let document = Document { name: document, text: &read(document) };
     document.codes().into_iter().filter(|code| !code.is_mention).map(|code| code.text).collect()
 }
 
-/// The project's top folder.
+/// Returns the root of the repository.
 pub fn project() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+/// Returns the paths of the manual's pages, relative to the root of the repository.
+fn document_names() -> Vec<String> {
+    let pages = fs::read_dir(project().join("docs")).expect("the manual is readable").flatten();
+    let pages = pages.map(|page| format!("docs/{}", page.file_name().display()));
+    ["README.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(str::to_owned).into_iter().chain(pages).collect()
 }
 
 fn read(document: &str) -> String {
@@ -85,7 +71,7 @@ struct Document<'a> {
     text: &'a str,
 }
 
-/// Something set as code.
+/// A code block or inline code.
 struct Code {
     place: String,
     text: String,
@@ -93,7 +79,7 @@ struct Code {
 }
 
 impl Document<'_> {
-    /// Blocks marked `sh`, and all that stands between single backticks.
+    /// Returns the `sh` blocks and all inline code.
     fn codes(&self) -> Vec<Code> {
         let (mut codes, mut number) = (Vec::new(), 1);
         for (index, part) in self.text.split("```").enumerate() {
@@ -123,7 +109,7 @@ impl Document<'_> {
 impl Code {
     fn commands(self) -> Vec<Line> {
         let Self { place, text, is_mention } = self;
-        // Only what is a command is for a shell: `'` may be anything.
+        // Other inline code need not be valid shell syntax.
         let programs = ["zmsctl", "./dev", "cargo"];
         if is_mention && !programs.iter().any(|program| text.starts_with(program)) {
             return Vec::new();
@@ -137,18 +123,19 @@ impl Code {
     }
 }
 
-/// The commands that a line consists of, and those whose output is a word of it.
+/// Splits a line into its commands, including those in `$(..)`.
 fn commands(words: &[String]) -> Vec<Vec<String>> {
     let inner = words.iter().filter_map(|word| word.strip_prefix("$(")?.strip_suffix(')'));
     let inner = inner.flat_map(|line| commands(&shlex::split(line).unwrap_or_default()));
     let outer = words.split(|word| OPERATORS.contains(&word.as_str()));
-    let outer =
-        outer.filter(|words| !words.is_empty()).map(|words| words.iter().map(|it| filled(it)).collect());
+    let outer = outer
+        .filter(|words| !words.is_empty())
+        .map(|words| words.iter().map(|it| fill_placeholders(it)).collect());
     inner.chain(outer).collect()
 }
 
-/// `<group>` and `…` stand for what the reader knows.
-fn filled(word: &str) -> String {
+/// Replaces the placeholders `<name>` and `…` with `x`.
+fn fill_placeholders(word: &str) -> String {
     let word = word.replace('…', "x");
     match (word.find('<'), word.find('>')) {
         (Some(begin), Some(end)) if begin < end => format!("{}x{}", &word[..begin], &word[end + 1..]),
@@ -171,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_found_wherever_they_stand() {
+    fn commands_are_found_in_blocks_and_inline() {
         let text = "Type `zmsctl top` or\n```sh\neval \"$(./dev services up)\"   # all\nzmsctl a \\\n  'b c' | jq . && zmsctl <d>\n```\n`zmsctl\ne`";
         let document = Document { name: "d", text };
         let lines: Vec<_> = document.codes().into_iter().flat_map(Code::commands).collect();
@@ -190,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_of_the_script_is_one_that_it_has() {
+    fn documented_dev_commands_exist() {
         let help = output(Command::new("./dev").arg("help"));
         let lines = command_lines("./dev");
         assert!(lines.len() > 20, "{lines:?}");
@@ -201,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn cargo_is_given_packages_and_programs_that_are_there() {
+    fn documented_cargo_targets_exist() {
         let metadata =
             output(Command::new(env!("CARGO")).args(["metadata", "--no-deps", "--format-version=1"]));
         let metadata: Value = serde_json::from_str(&metadata).expect("is JSON");
@@ -222,9 +209,34 @@ mod tests {
     }
 
     #[test]
-    fn the_readmes_service_is_the_smallest_example() {
-        let (readme, example) = (read("README.md"), read("examples/quickstart.rs"));
+    fn links_lead_to_existing_files_and_headings() {
+        let anchor = |heading: &str| {
+            let kept = heading.trim().chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
+            kept.collect::<String>().to_lowercase().replace(' ', "-")
+        };
+        for name in document_names() {
+            let (source, text) = (project().join(&name), read(&name));
+            let links = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
+            for link in links.filter(|link| !link.starts_with("https://")) {
+                let (file, fragment) = link.split_once('#').unwrap_or((link, ""));
+                let target = if file.is_empty() { source.clone() } else { source.with_file_name(file) };
+                assert!(target.exists(), "{name}: {link}");
+                if !fragment.is_empty() {
+                    let page = fs::read_to_string(target).unwrap();
+                    let mut headings = page.lines().filter(|line| line.starts_with('#'));
+                    assert!(
+                        headings.any(|line| anchor(line.trim_start_matches('#')) == fragment),
+                        "{name}: {link}"
+                    );
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_documented_service_is_the_quickstart_example() {
+        let (page, example) = (read("docs/getting-started.md"), read("examples/quickstart.rs"));
         let code = example.split_once("\n\n").expect("an introduction, then code").1;
-        assert!(readme.contains(&format!("```rust,no_run\n{code}```")), "they differ");
+        assert!(page.contains(&format!("```rust,no_run\n{code}```")), "they differ");
     }
 }

@@ -1,9 +1,16 @@
-//! Use many Kafka clusters as one: send to a topic name, subscribe with a group name; the registry knows the cluster.
+//! A client for many Kafka clusters. A service sends to a topic name and subscribes with a group name, and `ZooKeeper` maps
+//! each name to a cluster.
 //!
-//! [`Zms`] connects. It sends ([`Zms::send`], [`Zms::producer`]) and subscribes ([`Zms::subscribe`], [`Zms::standalone`]);
-//! services need one for a process. What a subscription can be told stands on [`Subscriber`], what it can be told and asked
-//! while it runs on [`Subscription`], and the types of both in [`consumer`]. The `testing` module, by the feature of that
-//! name, has clusters and a registry inside the process.
+//! Create one [`Zms`] per process. Send with [`Zms::send`] or a [`Producer`]. Consume with [`Zms::subscribe`], which returns
+//! a [`Subscriber`] to configure and start a [`Subscription`].
+//!
+//! | Reader | Modules |
+//! |---|---|
+//! | Service author | the crate root, [`consumer`], [`producer`], [`config`], [`registry`], [`kafka`] |
+//! | Monitoring | [`status`] |
+//! | Operator | [`admin`], [`migration`] |
+//! | Adapter author | [`spi`] |
+//! | Tests | `testing`, with the feature of that name |
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -16,7 +23,7 @@
 //! let zms = Zms::connect("zk1:2181,zk2:2181").await?;
 //! zms.send("orders", Message::new("paid").key("order-42")).await?;
 //!
-//! // Each key in its order, 16 keys at a time; three attempts, then to the topic dlq.billing, which must be registered.
+//! // Handle 16 keys at a time, each in order. After three attempts, send the message to the topic dlq.billing.
 //! let policy = RetryPolicy::new()
 //!     .attempts(3)
 //!     .backoff(Duration::from_millis(100), Duration::from_secs(5))
@@ -30,20 +37,20 @@
 //!     .handle(|order: Delivery| async move {
 //!         match order.payload() {
 //!             None => Outcome::dead_letter("an order without content"),
-//!             Some(_content) => Outcome::Done, // or a Result, whose error means: again
+//!             Some(_content) => Outcome::Done, // a handler can also return a Result; an error is retried
 //!         }
 //!     })
 //!     .await?;
 //! billing.ready().await?;
 //!
-//! // Up to 500 messages at once, on threads that may block.
+//! // Handle batches of up to 500 messages, on threads that may block.
 //! let reporting = zms
 //!     .subscribe("reporting")
 //!     .handle_batch_blocking(500, |orders: Batch| println!("{} orders", orders.len()))
 //!     .await?;
 //! reporting.ready().await?;
 //!
-//! // Every instance gets every message from now on.
+//! // Deliver every new message to every instance.
 //! let cache = zms
 //!     .subscribe("cache")
 //!     .broadcast()
@@ -52,7 +59,7 @@
 //!     .await?;
 //! cache.ready().await?;
 //!
-//! // While it runs: fewer workers; the partitions held here again from a time on; how it is.
+//! // Resize, seek and check the health of running subscriptions.
 //! billing.resize(4)?;
 //! for partition in reporting.inspect().partitions {
 //!     reporting.seek(partition.partition, SeekTo::Timestamp(1_700_000_000_000)).await?;
@@ -109,11 +116,12 @@ pub use crate::{
     status::{Health, Status, SubscriptionHealth, UnusableTopic, ZmsHealth},
 };
 
-/// The code in the documents compiles.
-#[cfg(doctest)]
+/// Compiles the Rust examples of the manual.
+#[cfg(all(doctest, feature = "testing"))]
 #[doc = include_str!("../../README.md")]
-#[doc = include_str!("../../docs/compatibility.md")]
-#[doc = include_str!("../../docs/design.md")]
-#[doc = include_str!("../../docs/operations.md")]
-#[doc = include_str!("../../docs/tuning.md")]
+#[doc = include_str!("../../docs/consuming.md")]
+#[doc = include_str!("../../docs/getting-started.md")]
+#[doc = include_str!("../../docs/producing.md")]
+#[doc = include_str!("../../docs/retries-and-dead-letters.md")]
+#[doc = include_str!("../../docs/testing.md")]
 struct Documents;

@@ -120,9 +120,9 @@ impl Recorder for TestRecorder {
     }
 }
 
-/// The table of docs/operations.md: metric, kind with unit, labels.
+/// The table of docs/monitoring.md: metric, kind with unit, labels.
 fn documented() -> Described {
-    table(include_str!("../../docs/operations.md"))
+    table(include_str!("../../docs/monitoring.md"))
 }
 
 fn table(text: &str) -> Described {
@@ -204,7 +204,7 @@ async fn recorded_metrics_match_the_documentation() {
     let documented = documented();
     let inner = sink.0.lock().unwrap();
     let kinds = documented.iter().map(|(name, (kind, _))| (name.clone(), kind.clone()));
-    assert_eq!(inner.described, kinds.collect(), "docs/operations.md");
+    assert_eq!(inner.described, kinds.collect(), "docs/monitoring.md");
     let mut recorded: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (name, labels) in inner.recorded.keys() {
         recorded.entry(name.clone()).or_default().extend(labels.keys().cloned());
@@ -215,5 +215,5 @@ async fn recorded_metrics_match_the_documentation() {
         ["messaging.destination.name", "zms.phase"].map(Into::into).into(),
     );
     let labels = documented.into_iter().map(|(name, (_, labels))| (name, labels));
-    assert_eq!(recorded, labels.collect(), "docs/operations.md");
+    assert_eq!(recorded, labels.collect(), "docs/monitoring.md");
 }

@@ -95,7 +95,7 @@ fn documented_options_exist() {
     }
     let mut known = Vec::new();
     all(&Cli::command(), &mut known);
-    let named = options("docs/operations.md");
+    let named = options("docs/migration.md");
     assert!(named.len() > 5, "{named:?}");
     for (place, option) in named {
         assert!(known.contains(&option), "{place}: {option}");

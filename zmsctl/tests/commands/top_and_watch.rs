@@ -12,7 +12,7 @@ use crate::support::{Operator, end, interrupt};
 
 pub(crate) fn add_statistics_topics(operator: &Operator) {
     for topic in ["statistic_topic_producerinfo", "statistic_topic_consumerinfo"] {
-        // The clusters are shared with other tests, and with them the topics. The README creates them on a.
+        // The clusters are shared with other tests, and with them the topics. The getting-started guide creates them on a.
         operator.run(&["topic", "create", topic, "--cluster", "b", "--partitions", "1"]);
         operator.done(&["topic", "add", topic, "--cluster", "b"]);
     }

@@ -1,11 +1,11 @@
-//! The README's commands, with exactly the ACLs of `docs/kafka-acls.md`.
+//! The getting-started guide's commands, with exactly the ACLs of `docs/kafka-acls.md`.
 
 use zms_integration_tests::{
     documents::project,
     services::{KafkaCluster, KafkaVersion, require_services_and_jdk},
 };
 
-use crate::{readme::Shell, support::Operator};
+use crate::{getting_started::Shell, support::Operator};
 
 const SERVICE: &str = "user-1";
 const MIGRATOR: &str = "user-2";
@@ -87,7 +87,7 @@ fn migrate_with_documented_acls(source_version: KafkaVersion) {
     let operator = Operator::new();
     let shell =
         Shell { operator: &operator, clusters: [&clusters.source, &clusters.target], prelude: AS_ROLES };
-    shell.follow_readme();
+    shell.follow_guide();
 
     for role in ["inspection", "--fence acl", "--copy-history"] {
         clusters.grant(MIGRATOR, role, "prices");

@@ -1,4 +1,4 @@
-//! The README's commands, from older Kafka releases to the newest, and on `ZooKeeper` 3.4.
+//! The getting-started guide's commands, from older Kafka releases to the newest, and on `ZooKeeper` 3.4.
 
 use rdkafka::{
     error::RDKafkaErrorCode,
@@ -9,7 +9,7 @@ use zms_integration_tests::services::{
 };
 
 use crate::{
-    readme::Shell,
+    getting_started::Shell,
     support::{Operator, block_on, client},
 };
 
@@ -17,12 +17,12 @@ fn migrate_to_the_newest(version: KafkaVersion, is_fenced: bool, zookeeper: ZooK
     if !require_services() {
         return;
     }
-    // The README's topic names are fixed, so the clusters cannot be shared.
+    // The getting-started guide's topic names are fixed, so the clusters cannot be shared.
     let source = KafkaCluster::builder().version(version).start().unwrap();
     let target = KafkaCluster::start(1).unwrap();
     let zookeeper = ZooKeeperServer::builder().version(zookeeper).start().unwrap();
     let operator = Operator { registry: zookeeper.connect_string() };
-    Shell { operator: &operator, clusters: [&source, &target], prelude }.follow_readme();
+    Shell { operator: &operator, clusters: [&source, &target], prelude }.follow_guide();
 
     let producer: FutureProducer = client(&source).create().unwrap();
     let sent = block_on(producer.send_result(FutureRecord::<(), _>::to("smoke").payload("late")).unwrap());
@@ -31,16 +31,16 @@ fn migrate_to_the_newest(version: KafkaVersion, is_fenced: bool, zookeeper: ZooK
 }
 
 #[test]
-fn the_readme_works_from_kafka_2_2_on_zookeeper_3_4() {
+fn the_guide_works_from_kafka_2_2_on_zookeeper_3_4() {
     migrate_to_the_newest(KafkaVersion::V2_2, false, ZooKeeperVersion::V3_4, "");
 }
 
 #[test]
-fn the_readme_works_from_kafka_2_8_on_zookeeper_3_4_with_acls() {
+fn the_guide_works_from_kafka_2_8_on_zookeeper_3_4_with_acls() {
     migrate_to_the_newest(KafkaVersion::V2_8, true, ZooKeeperVersion::V3_4, "export ZMS_ZK_AUTH=ops:s3cr3t");
 }
 
 #[test]
-fn the_readme_works_from_kafka_3_9() {
+fn the_guide_works_from_kafka_3_9() {
     migrate_to_the_newest(KafkaVersion::V3_9, true, ZooKeeperVersion::V3_9, "");
 }

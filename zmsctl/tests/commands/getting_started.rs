@@ -1,4 +1,4 @@
-//! Runs the README's commands.
+//! Runs the commands of `docs/getting-started.md`.
 
 use std::process::Stdio;
 
@@ -18,9 +18,9 @@ pub(crate) struct Shell<'a> {
 }
 
 impl Shell<'_> {
-    /// Sets up the README's topics, and migrates one of them under `zmsctl verify`.
-    pub(crate) fn follow_readme(&self) {
-        let all = scripts("README.md");
+    /// Sets up the guide's topics, and migrates one of them under `zmsctl verify`.
+    pub(crate) fn follow_guide(&self) {
+        let all = scripts("docs/getting-started.md");
         let script = |command| all.iter().find(|script| script.contains(command)).expect(command);
         let (prepare, migrate) = (script("zmsctl cluster add"), script("zmsctl topic migrate"));
         let prepared = self.paste(prepare).expect(0);
@@ -60,11 +60,11 @@ fn report_field<'a>(ended: &'a Exited, name: &str) -> &'a str {
 }
 
 #[test]
-fn the_readme_commands_work() {
+fn the_guide_commands_work() {
     if !require_services() {
         return;
     }
     let operator = Operator::new();
     Shell { operator: &operator, clusters: [Shared::get().a(), Shared::get().b()], prelude: "" }
-        .follow_readme();
+        .follow_guide();
 }

@@ -1,0 +1,203 @@
+//! Checks that imports in both libraries point one way. Test code is exempt.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use syn::{
+    Attribute, Expr, Item, Token, UseTree,
+    punctuated::Punctuated,
+    visit::{self, Visit},
+};
+
+/// The children of `parent`, from the highest layer to the lowest. A child may import only those listed after it.
+/// Files of `parent` that are not listed rank above all layers, and so do its re-exports.
+struct Layers {
+    parent: &'static str,
+    children: &'static str,
+}
+
+struct Rules {
+    layers: &'static [Layers],
+    /// A top-level module, and the only higher modules that may import it.
+    restricted: &'static [(&'static str, &'static str)],
+}
+
+const SDK: Rules = Rules {
+    layers: &[
+        Layers {
+            parent: "",
+            children: "spi status testing client migration admin telemetry consumer producer routing settings \
+                       kafka engine registry trace config message util",
+        },
+        Layers {
+            parent: "consumer",
+            children: "cutover member control worker partition options handler status",
+        },
+        Layers { parent: "producer", children: "topics cutover pipeline clients buffer options status" },
+    ],
+    restricted: &[
+        ("kafka", "testing client migration"),
+        ("producer", "status testing client migration admin telemetry"),
+    ],
+};
+
+const CORE: Rules = Rules {
+    layers: &[Layers {
+        parent: "",
+        children: "compat verify routing migration consumer producer stats metadata backoff",
+    }],
+    restricted: &[],
+};
+
+impl Rules {
+    /// Returns whether code in the module `from` may name the absolute path `to`.
+    fn allow(&self, from: &[String], to: &[String]) -> bool {
+        let (Some(importer), Some(imported)) = (from.first(), to.first()) else { return true };
+        let is_excluded = |&(module, importers): &(&str, &str)| {
+            module == imported && module != importer && !importers.split(' ').any(|name| name == importer)
+        };
+        !self.restricted.iter().any(is_excluded) && self.layers.iter().all(|layers| layers.allow(from, to))
+    }
+}
+
+impl Layers {
+    fn allow(&self, from: &[String], to: &[String]) -> bool {
+        let rank = |name: &str| self.children.split_whitespace().position(|child| child == name);
+        match (self.child(from), self.child(to)) {
+            // Every top-level module needs a layer, so that a new one cannot escape the check.
+            (Some(from), _) if self.parent.is_empty() && rank(from).is_none() => false,
+            (Some(from), Some(to)) => rank(from) <= rank(to),
+            _ => true,
+        }
+    }
+
+    fn child<'a>(&self, path: &'a [String]) -> Option<&'a str> {
+        match path {
+            [child, ..] if self.parent.is_empty() => Some(child),
+            [parent, child, ..] if parent == self.parent => Some(child),
+            _ => None,
+        }
+    }
+}
+
+/// Walks the module tree of a crate and collects the paths that break the rules.
+struct Checker<'a> {
+    rules: &'a Rules,
+    source: &'a Path,
+    module: Vec<String>,
+    violations: Vec<String>,
+}
+
+impl Checker<'_> {
+    fn visit_module_file(&mut self) {
+        let base = self.source.join(self.module.iter().collect::<PathBuf>());
+        let candidates = [base.join("lib.rs"), base.join("mod.rs"), base.with_extension("rs")];
+        let text = candidates.iter().find_map(|path| fs::read_to_string(path).ok());
+        let text = text.unwrap_or_else(|| panic!("no file for the module {}", base.display()));
+        self.visit_file(&syn::parse_file(&text).expect("the module is valid Rust"));
+    }
+
+    fn check(&mut self, path: &[String]) {
+        let levels_up = path.iter().take_while(|segment| *segment == "super").count();
+        let absolute = match path {
+            [first, rest @ ..] if first == "crate" => rest.to_vec(),
+            _ if levels_up > 0 => {
+                [&self.module[..self.module.len() - levels_up], &path[levels_up..]].concat()
+            }
+            _ => return,
+        };
+        if !self.rules.allow(&self.module, &absolute) {
+            self.violations.push(format!("{} imports {}", self.module.join("::"), absolute.join("::")));
+        }
+    }
+
+    fn check_use(&mut self, prefix: &[String], tree: &UseTree) {
+        let extended = |name: &syn::Ident| [prefix, &[name.to_string()]].concat();
+        match tree {
+            UseTree::Path(path) => self.check_use(&extended(&path.ident), &path.tree),
+            UseTree::Group(group) => group.items.iter().for_each(|tree| self.check_use(prefix, tree)),
+            UseTree::Name(name) => self.check(&extended(&name.ident)),
+            UseTree::Rename(rename) => self.check(&extended(&rename.ident)),
+            UseTree::Glob(_) => self.check(&[prefix, &["*".to_owned()]].concat()),
+        }
+    }
+}
+
+impl Visit<'_> for Checker<'_> {
+    fn visit_item(&mut self, item: &Item) {
+        match item {
+            Item::Mod(module) if is_test_code(&module.attrs) => {}
+            Item::Use(import) if is_test_code(&import.attrs) => {}
+            Item::Use(import) => self.check_use(&[], &import.tree),
+            Item::Mod(module) => {
+                self.module.push(module.ident.to_string());
+                match module.content {
+                    Some(_) => self.visit_item_mod(module),
+                    None => self.visit_module_file(),
+                }
+                self.module.pop();
+            }
+            _ => visit::visit_item(self, item),
+        }
+    }
+
+    fn visit_path(&mut self, path: &syn::Path) {
+        self.check(&path.segments.iter().map(|segment| segment.ident.to_string()).collect::<Vec<_>>());
+        visit::visit_path(self, path);
+    }
+
+    fn visit_macro(&mut self, call: &syn::Macro) {
+        self.visit_path(&call.path);
+        if let Ok(arguments) = call.parse_body_with(Punctuated::<Expr, Token![,]>::parse_terminated) {
+            for argument in &arguments {
+                self.visit_expr(argument);
+            }
+        }
+    }
+
+    /// The path in `pub(in crate::module)` is not an import.
+    fn visit_visibility(&mut self, _: &syn::Visibility) {}
+}
+
+fn is_test_code(attributes: &[Attribute]) -> bool {
+    let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
+    conditions.filter_map(|attribute| attribute.meta.require_list().ok()).any(|list| {
+        let condition = list.tokens.to_string().replace(' ', "");
+        condition == "test" || condition.starts_with("all(test,")
+    })
+}
+
+fn checker<'a>(rules: &'a Rules, source: &'a str) -> Checker<'a> {
+    Checker { rules, source: Path::new(source), module: Vec::new(), violations: Vec::new() }
+}
+
+#[test]
+fn imports_point_one_way() {
+    let violations = [checker(&SDK, "../sdk/src"), checker(&CORE, "../sdk/core/src")].map(|mut checker| {
+        checker.visit_module_file();
+        checker.violations
+    });
+    assert!(violations.concat().is_empty(), "upward imports in zms-sdk and zms-core: {violations:#?}");
+}
+
+#[test]
+fn every_form_of_upward_import_is_found() {
+    let code = "mod consumer { mod worker {
+        use super::{cutover::Driver, partition::Commit, Subscription};
+        use crate::{kafka::KafkaEngine, producer::Producer, routing::Router};
+        fn run() { assert!(crate::Zms::is_open()); }
+        #[cfg(test)] mod tests { use crate::testing::Sandbox; }
+    } }";
+    let mut checker = checker(&SDK, "");
+    checker.visit_file(&syn::parse_file(code).unwrap());
+    let expected = [
+        "consumer::cutover::Driver",
+        "consumer::Subscription",
+        "kafka::KafkaEngine",
+        "producer::Producer",
+        "Zms::is_open",
+    ];
+    assert_eq!(checker.violations, expected.map(|path| format!("consumer::worker imports {path}")));
+}
