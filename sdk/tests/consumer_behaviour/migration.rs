@@ -70,6 +70,22 @@ async fn target_is_joined_early_and_stays_paused() {
 }
 
 #[tokio::test]
+async fn secondary_takes_new_settings_that_the_source_rejects() {
+    let (fixture, source) = Fixture::new(1);
+    let target = fixture.engine.cluster("b", 1);
+    let sub = ScriptedHandler::new().subscribe(fixture.subscriber());
+    sub.ready().await.unwrap();
+    fixture.set_migration("prepare", &cutover(&[], &[0]));
+    until("the start is committed", || target.committed(0) == Some(0)).await;
+    source.state().rejects_probes = true;
+    fixture.change(|route| route.consumer = [("sessionTimeout".to_owned(), "7000".to_owned())].into());
+    until("the target is joined again", || target.state().members.len() == 2).await;
+    assert_eq!(target.state().members[1].properties["session.timeout.ms"], "7000");
+    assert_eq!(source.state().members.len(), 1);
+    sub.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
 async fn secondary_client_is_replaced_after_a_panic() {
     let (fixture, source) = Fixture::new(1);
     let target = fixture.engine.cluster("b", 1);

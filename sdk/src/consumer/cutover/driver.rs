@@ -69,6 +69,8 @@ pub(crate) struct CutoverDriver {
     started: Instant,
     client: ClientDriver,
     routes: RouteFeed,
+    /// The latest route as the registry has it. The machine's route keeps old settings until the primary has probed the new ones.
+    latest_route: Arc<GroupRoute>,
     secondary: Option<SecondaryConsumer>,
     /// Secondaries that are leaving their cluster.
     closing: Vec<SecondaryConsumer>,
@@ -90,6 +92,7 @@ impl CutoverDriver {
         let start_clusters: Vec<_> = client.options.mode.start_at.keys().map(String::as_str).collect();
         let membership = membership(&client, &route);
         let driver = Self {
+            latest_route: Arc::clone(&route),
             machine: ConsumerCutover::new(route, membership, client.options.drain_timeouts, &start_clusters),
             started: Instant::now(),
             client,
@@ -114,6 +117,7 @@ impl CutoverDriver {
         while self.client.context.stop.deadline().is_none() {
             self.reap_secondaries();
             while let Some(route) = self.routes.next() {
+                self.latest_route = Arc::clone(&route);
                 self.receive_route(&primary, route);
                 primary = self.perform_effects(primary);
             }
@@ -177,13 +181,14 @@ impl CutoverDriver {
         self.drain_lag.poll(&self.client.engine, self.machine.route(), clients);
 
         let queries = self.machine.queries(clients);
-        self.probes.retain(|probe| queries.contains(&probe.query));
-        for query in queries {
-            if !self.probes.iter().any(|probe| probe.query == query) {
-                self.probes.push(GroupOffsetsProbe::new(&self.client, primary.route(), query));
+        // A write may fail, and its query then resumes. Keeping the probe keeps its connections.
+        self.probes.retain(|probe| queries.contains(&probe.query) || self.write.is_some());
+        for query in &queries {
+            if !self.probes.iter().any(|probe| probe.query == *query) {
+                self.probes.push(GroupOffsetsProbe::new(&self.client, primary.route(), query.clone()));
             }
         }
-        for probe in &mut self.probes {
+        for probe in self.probes.iter_mut().filter(|probe| queries.contains(&probe.query)) {
             if let Some(offsets) = probe.poll(primary) {
                 self.machine.handle_offsets(self.started.elapsed(), &probe.query, offsets.as_deref().ok());
             }
@@ -204,11 +209,12 @@ impl CutoverDriver {
                 }
                 CutoverEffect::Promote(target) => primary = self.promote(primary, target),
                 CutoverEffect::OpenSecondary(target) => {
+                    let target = self.with_latest_settings(target);
                     self.start_secondary(ClientState::Connecting(Connecting::new(target, true)));
                 }
                 CutoverEffect::UpdateSecondary { target, rejoin } => {
                     if let Some(secondary) = &self.secondary {
-                        secondary.update(target, rejoin);
+                        secondary.update(self.with_latest_settings(target), rejoin);
                     }
                 }
                 CutoverEffect::CloseSecondary => self.close_secondary(),
@@ -268,7 +274,8 @@ impl CutoverDriver {
 
     fn start_secondary(&mut self, state: ClientState) {
         let cluster = state.route().cluster.name.clone();
-        match SecondaryConsumer::start(&self.client, state) {
+        let target = self.with_latest_settings(state.target().clone());
+        match SecondaryConsumer::start(&self.client, state, target) {
             Ok(secondary) => self.secondary = Some(secondary),
             Err(error) => {
                 error!(%cluster, %error, "cannot start a thread for the secondary consumer; retrying");
@@ -276,6 +283,15 @@ impl CutoverDriver {
             }
         }
         self.publish_status();
+    }
+
+    /// The secondary probes the group's settings on its own cluster, so it must not wait for the primary's probe.
+    fn with_latest_settings(&self, target: ClientTarget) -> ClientTarget {
+        let (consumer, suspended) = (self.latest_route.consumer.clone(), self.latest_route.suspended);
+        ClientTarget {
+            route: Arc::new(GroupRoute { consumer, suspended, ..(*target.route).clone() }),
+            ..target
+        }
     }
 
     fn close_secondary(&mut self) {

@@ -46,10 +46,15 @@ pub(super) enum Exit {
 }
 
 impl SecondaryConsumer {
-    pub(super) fn start(primary: &ClientDriver, state: ClientState) -> io::Result<Self> {
+    /// Starts the thread, which applies `target` before its first poll.
+    pub(super) fn start(
+        primary: &ClientDriver,
+        state: ClientState,
+        target: ClientTarget,
+    ) -> io::Result<Self> {
         let client = primary.for_secondary(state.route());
         let (context, cluster) = (Arc::clone(&client.context), state.route().cluster.name.clone());
-        let commands = Arc::<Mutex<Commands>>::default();
+        let commands = Arc::new(Mutex::new(Commands { target: Some(target), ..Commands::default() }));
         let (sender, exit) = bounded(1);
         let received = Arc::clone(&commands);
         // If the handle is gone, the result is dropped, and a recalled client closes in the background.

@@ -10,6 +10,7 @@ mod state;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use zms_core::metadata::ClusterSpec;
@@ -50,6 +51,11 @@ impl Engine for FakeEngine {
         let cluster = Arc::clone(&self.clusters.lock().unwrap()[spec.cluster.name.as_str()]);
         let member = cluster.join(spec)?;
         Ok(Box::new(FakeClient { control: FakeControl { cluster, member }, listener, commit: None }))
+    }
+
+    fn probe_consumer(&self, spec: &ConsumerSpec, _: Duration) -> Result<(), EngineError> {
+        let rejects = self.clusters.lock().unwrap()[spec.cluster.name.as_str()].state().rejects_probes;
+        if rejects { Err(failure(FailureKind::Denied)) } else { Ok(()) }
     }
 
     fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {

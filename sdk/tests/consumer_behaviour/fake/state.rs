@@ -51,6 +51,8 @@ pub(crate) struct State {
     pub(crate) open_failures: usize,
     /// The number of requests for the partition count.
     pub(crate) partition_requests: usize,
+    /// While set, probes of new settings fail.
+    pub(crate) rejects_probes: bool,
     /// While set, all requests fail.
     pub(crate) down: bool,
     /// Partitions whose offset lookups fail.
