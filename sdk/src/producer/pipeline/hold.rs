@@ -3,11 +3,23 @@
 use std::{fmt, iter, time::Duration};
 
 use tokio::time::Instant;
-use zms_core::{metadata::name::ClusterName, producer::hold::HoldQueue};
+use zms_core::{
+    metadata::name::{ClusterName, TopicName},
+    producer::hold::HoldQueue,
+};
 
 use super::{
-    record::{FailedAttempt, PendingRecord},
-    retry::RetryQueue,
+    record::{FailedAttempt, PendingRecord, SendContext},
+    retry::{DenialRetry, RetryQueue},
+    route::ActiveRoute,
+};
+use crate::{
+    message::Message,
+    producer::{
+        buffer::{TopicQuota, footprint},
+        status::{HeldTopic, SendError},
+    },
+    routing::ResolveError,
 };
 
 /// Held records are sent in chunks of this size, and other tasks may run between two chunks.
@@ -46,8 +58,15 @@ impl HoldState {
         self.retries.records.len() + self.queue.len()
     }
 
-    pub(super) fn oldest(&self) -> Option<&PendingRecord> {
-        self.retries.records.first().or_else(|| self.queue.first())
+    pub(super) fn stats(&self, topic: &TopicName, now: Instant) -> Option<HeldTopic> {
+        let first = self.retries.records.first().or_else(|| self.queue.first())?;
+        let oldest = now.saturating_duration_since(first.context.accepted_at);
+        Some(HeldTopic {
+            topic: topic.clone(),
+            reason: self.reason.to_string(),
+            messages: self.len(),
+            oldest,
+        })
     }
 
     /// Removes the next records to send.
@@ -79,6 +98,115 @@ impl HoldState {
     pub(super) fn longest_stall(&self, records: &[PendingRecord]) -> Option<Duration> {
         let oldest = records.iter().map(|record| record.context.accepted_at).min()?;
         Some(self.stalled_since?.max(oldest).elapsed())
+    }
+
+    /// Queues a rejected record for review, or returns it if waiting cannot help it.
+    pub(super) fn push_rejected(
+        &mut self,
+        record: PendingRecord,
+        deadline: std::time::Instant,
+    ) -> Option<PendingRecord> {
+        let Some(attempt) = record.context.previous.as_deref() else { return Some(record) };
+        if self.retries.is_confirmed(attempt, record.message.size())
+            || self.close_state == CloseState::Closed
+            || matches!(self.reason, HoldReason::Unusable { .. })
+            || Instant::now().into_std() >= deadline
+        {
+            return Some(record);
+        }
+        if attempt.is_denial() {
+            self.retries.denied_by = Some(attempt.cluster.clone());
+        }
+        if matches!(self.reason, HoldReason::Open | HoldReason::Switching(_) | HoldReason::ClientFailed) {
+            self.set_reason(HoldReason::Rejected(attempt.cluster.clone()));
+        }
+        self.retries.records.push(record, deadline);
+        None
+    }
+
+    pub(super) fn try_end_review(&mut self) -> bool {
+        let is_settled = self.retries.records.is_empty() && !matches!(self.reason, HoldReason::Rejected(_));
+        self.retries.is_under_review = !is_settled && !self.reason.needs_new_route();
+        !self.retries.is_under_review
+    }
+
+    pub(super) fn prepare_denial_retry(&mut self, active: &ActiveRoute) -> DenialRetry {
+        if !matches!(self.reason, HoldReason::Rejected(_) | HoldReason::Open) {
+            return DenialRetry::No;
+        }
+        if self.retries.denied_by.as_ref() == Some(active.cluster()) && !active.binding.is_idle() {
+            return DenialRetry::Later;
+        }
+        if !self.retries.mark_denied_for_retry(active.cluster()) {
+            return DenialRetry::No;
+        }
+        self.set_reason(HoldReason::Rejected(active.cluster().clone()));
+        DenialRetry::Now
+    }
+
+    /// Counts the records that waited for the first route as accepted now, and renews all deadlines.
+    pub(super) fn end_route_waits(&mut self, deadline_of: impl Fn(&PendingRecord) -> std::time::Instant) {
+        let now = Instant::now();
+        for mut record in self.queue.drain() {
+            if record.route_wait.take().is_some() {
+                record.context.accepted_at = now;
+            }
+            let deadline = deadline_of(&record);
+            self.queue.push(record, deadline);
+        }
+    }
+
+    /// Moves the buffer memory of held records to the topic's first cluster, as far as the cluster's ceiling allows.
+    pub(super) fn charge_to_cluster(&mut self, quota: &TopicQuota) {
+        for record in self.queue.iter_mut().filter(|record| !record.context.permit.is_in_block()) {
+            let Ok(permit) = quota.try_acquire(footprint(&record.message)) else { break };
+            record.context.permit = permit;
+        }
+    }
+
+    /// Remembers a failure of the resolver, and removes the records whose last attempt it was.
+    pub(super) fn take_unresolved(
+        &mut self,
+        failure: &FailedAttempt,
+        reason: &HoldReason,
+    ) -> Vec<PendingRecord> {
+        self.failed_attempt = Some(Box::new(failure.clone()));
+        if self.reason.is_unresolved() {
+            self.set_reason(reason.clone());
+        }
+        self.queue.extract_if(|record| failure.fails(record))
+    }
+
+    /// Returns why a record that waits for the first route will not get it.
+    pub(super) fn resolve_error(&self, record: &PendingRecord) -> ResolveError {
+        let failure = self.failed_attempt.as_ref().filter(|failure| failure.fails(record));
+        failure.map_or(ResolveError::Closed, |failure| failure.error.clone())
+    }
+}
+
+/// Returns the error for a record that cannot be held any longer. No `reason` means that the topic is closed.
+pub(super) fn hold_error(
+    topic: TopicName,
+    cluster: Option<ClusterName>,
+    reason: Option<&HoldReason>,
+    context: &SendContext,
+    message: Message,
+) -> SendError {
+    let mut detail = reason.map_or_else(|| "the handle is closed".to_owned(), ToString::to_string);
+    if let Some(attempt) = &context.previous {
+        detail = format!("{detail}; last error from cluster {}: {}", attempt.cluster, attempt.error);
+        if attempt.is_in_doubt {
+            let (cluster, kind) = (attempt.cluster.clone(), attempt.error.kind);
+            return SendError::Unknown { topic, cluster, partition: message.partition, kind, reason: detail };
+        }
+    }
+    let (message, waited) = (message.into(), context.accepted_at.elapsed());
+    match reason.cloned() {
+        None => SendError::Closed { topic, cluster, message },
+        Some(HoldReason::Unusable { cluster, reason }) => {
+            SendError::Unusable { topic, cluster, reason, message }
+        }
+        Some(_) => SendError::Held { topic, cluster, reason: detail, waited, message },
     }
 }
 
@@ -116,7 +244,7 @@ pub(crate) enum HoldReason {
 }
 
 impl HoldReason {
-    pub(super) fn is_unresolved(&self) -> bool {
+    fn is_unresolved(&self) -> bool {
         matches!(self, Self::NoRoute | Self::Unresolved(_))
     }
 

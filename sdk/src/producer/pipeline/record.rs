@@ -26,6 +26,12 @@ impl PendingRecord {
     pub(crate) fn new(message: Message, context: SendContext) -> Self {
         Self { message, context, route_wait: None }
     }
+
+    /// Returns whether the caller of an awaited send has given up before the first route.
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.route_wait.is_some()
+            && matches!(&self.context.reply, Reply::Future(caller) if caller.is_closed())
+    }
 }
 
 /// The state that stays with a record until its send completes.

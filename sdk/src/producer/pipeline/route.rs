@@ -1,6 +1,7 @@
 //! The route that a pipeline sends on, and the client behind it.
 
 use std::{
+    any::Any,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -14,9 +15,15 @@ use zms_core::{
     routing::route::TopicRoute,
 };
 
-use super::{acked::AckedOffsets, delivery::CompletionPool, reply::CallbackPool, topic::TopicPipeline};
+use super::{
+    acked::AckedOffsets,
+    delivery::{CompletionPool, InFlightRecord, PooledCompletion},
+    record::PendingRecord,
+    reply::CallbackPool,
+    topic::TopicPipeline,
+};
 use crate::{
-    engine::{EngineError, FailureKind},
+    engine::{Completion, EngineError, FailureKind, Refused},
     message::Message,
     producer::{
         clients::ClientLease,
@@ -67,6 +74,33 @@ impl ActiveRoute {
         &self.route.cluster.name
     }
 
+    /// Hands a record that the gate has counted to the client. If the client has failed, holds the topic and returns the
+    /// record, which is then no longer counted.
+    pub(super) fn produce(self: &Arc<Self>, record: PendingRecord) -> Option<PendingRecord> {
+        let (message, ticket) = InFlightRecord::start(record, self);
+        let refused = self.binding.lease.client().produce(&self.topic, message, ticket).err()?;
+        self.on_enqueue_error(refused)
+    }
+
+    /// Like [`produce`](Self::produce), for several records.
+    pub(super) fn produce_all(self: &Arc<Self>, records: Vec<PendingRecord>) -> Vec<PendingRecord> {
+        let records = records.into_iter().map(|record| InFlightRecord::start(record, self)).collect();
+        let refused = self.binding.lease.client().produce_all(&self.topic, records);
+        refused.into_iter().filter_map(|refused| self.on_enqueue_error(refused)).collect()
+    }
+
+    /// Handles a record that the client did not accept. Returns it if it has to wait for another client.
+    fn on_enqueue_error(&self, refused: Refused) -> Option<PendingRecord> {
+        let Refused { error, message, ticket } = refused;
+        let record = InFlightRecord::from_ticket(ticket)?;
+        if matches!(error.kind, FailureKind::Fatal | FailureKind::Purged) {
+            self.replace_client();
+            return Some(PendingRecord::new(message, record.into_context()));
+        }
+        record.reject(error, message);
+        None
+    }
+
     /// Records that the client has the topic's metadata.
     pub(super) fn on_metadata(&self) {
         if !self.binding.has_metadata.swap(true, Ordering::Relaxed)
@@ -79,10 +113,14 @@ impl ActiveRoute {
     /// Has the client replaced if `error` is fatal.
     pub(super) fn on_error(&self, error: &EngineError) {
         if error.kind == FailureKind::Fatal {
-            match self.pipeline.upgrade() {
-                Some(pipeline) => pipeline.on_client_failure(&self.binding),
-                None => self.binding.lease.mark_failed(),
-            }
+            self.replace_client();
+        }
+    }
+
+    fn replace_client(&self) {
+        self.binding.lease.mark_failed();
+        if let Some(pipeline) = self.pipeline.upgrade() {
+            pipeline.on_client_failure(&self.binding);
         }
     }
 
@@ -143,6 +181,18 @@ impl ClientBinding {
 
     pub(crate) fn cluster(&self) -> &ClusterName {
         self.lease.cluster()
+    }
+
+    /// Takes the topic's unacknowledged records back from the client.
+    pub(super) fn recall(self: &Arc<Self>) -> Vec<(Message, InFlightRecord)> {
+        let is_ours = |completion: &dyn Completion| {
+            let any: &dyn Any = completion;
+            any.downcast_ref::<PooledCompletion>().is_some_and(|completion| completion.is_on(self))
+        };
+        let recalled = self.lease.client().recall(&is_ours).into_iter();
+        recalled
+            .filter_map(|(message, ticket)| Some((message, InFlightRecord::from_ticket(ticket)?)))
+            .collect()
     }
 
     pub(crate) fn in_flight(&self) -> usize {

@@ -5,12 +5,17 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use tokio::{runtime::Handle, sync::Notify};
+use tokio::{runtime::Handle, sync::Notify, time::Instant};
 
-use super::{delivery::CompletionPool, reply::CallbackPool};
+use super::{delivery::CompletionPool, record::PendingRecord, reply::CallbackPool};
 use crate::{
     engine::Engine,
-    producer::{buffer::BufferPool, clients::ClientCache, options::ProducerConfig, status::Counters},
+    producer::{
+        buffer::BufferPool,
+        clients::ClientCache,
+        options::ProducerConfig,
+        status::{Counters, micros},
+    },
     util::object_pool::ObjectPool,
 };
 
@@ -75,6 +80,17 @@ impl ProducerShared {
                 return;
             }
             notified.await;
+        }
+    }
+
+    pub(super) fn record_hold_times(&self, records: &mut [PendingRecord]) {
+        if records.is_empty() {
+            return;
+        }
+        let (now, mut times) = (Instant::now(), self.counters.waits.held.run());
+        for PendingRecord { context, .. } in records {
+            context.held_for = now.saturating_duration_since(context.accepted_at);
+            times.count(micros(context.held_for));
         }
     }
 

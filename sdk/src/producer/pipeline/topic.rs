@@ -1,7 +1,6 @@
 //! A topic's pipeline: sends records on the active route, or holds them in order until it is released.
 
 use std::{
-    any::Any,
     mem,
     ops::Deref,
     sync::{
@@ -25,8 +24,8 @@ use zms_core::{
 
 use super::{
     acked::AckedByCluster,
-    delivery::{InFlightRecord, PooledCompletion, explain_rejection},
-    hold::{CloseState, HoldReason, HoldState},
+    delivery::explain_rejection,
+    hold::{CloseState, HoldReason, HoldState, hold_error},
     record::{FailedAttempt, PendingRecord, SendContext},
     reply::Reply,
     retry::{DenialRetry, RejectionListener},
@@ -34,13 +33,12 @@ use super::{
     shared::ProducerShared,
 };
 use crate::{
-    engine::{Completion, EngineError, FailureKind, Refused},
+    engine::EngineError,
     producer::{
-        buffer::{TopicQuota, footprint},
+        buffer::TopicQuota,
         clients::ClientLease,
-        status::{HeldTopic, SendError, TopicMeter, micros},
+        status::{HeldTopic, SendError, TopicMeter},
     },
-    routing::ResolveError,
     util::timeout::bounded,
 };
 
@@ -74,6 +72,7 @@ pub(crate) struct TopicPipeline {
     progress: Notify,
     /// Never locked across an await or a call to a client.
     state: Mutex<HoldState>,
+    /// Alive whenever a record can be queued for review: a topic with a route leaves the table only after it is aborted.
     listener: Weak<dyn RejectionListener>,
 }
 
@@ -128,49 +127,29 @@ impl TopicPipeline {
         }
     }
 
-    /// Hands a record that the gate has counted to the client. If the client has failed, holds the topic and returns the
-    /// record, which is then no longer counted.
+    /// Hands a record that the gate has counted to the active route. Returns it, no longer counted, if it has to be held.
     fn produce(&self, record: PendingRecord) -> Option<PendingRecord> {
-        let active = self.active.load();
-        let Some(active) = &*active else {
-            // An open gate always has a route. Should it not, waiting is the only safe choice.
-            self.hold(HoldReason::NoRoute);
-            self.leave_gate(1);
-            return Some(record);
-        };
-        let (message, ticket) = InFlightRecord::start(record, active);
-        let refused = active.binding.lease.client().produce(&self.name, message, ticket).err()?;
-        self.on_enqueue_error(&active.binding, refused)
+        if let Some(active) = &*self.active.load() {
+            return active.produce(record);
+        }
+        // An open gate always has a route. Should it not, waiting is the only safe choice.
+        self.hold(HoldReason::NoRoute);
+        self.leave_gate(1);
+        Some(record)
     }
 
     /// Like [`produce`](Self::produce), for several records. Those returned are the last ones, in order.
     fn produce_all(&self, records: Vec<PendingRecord>) -> Vec<PendingRecord> {
-        let active = self.active.load();
-        let Some(active) = &*active else {
-            self.hold(HoldReason::NoRoute);
-            self.leave_gate(records.len());
-            return records;
-        };
-        let records = records.into_iter().map(|record| InFlightRecord::start(record, active)).collect();
-        let refused = active.binding.lease.client().produce_all(&self.name, records);
-        refused.into_iter().filter_map(|refused| self.on_enqueue_error(&active.binding, refused)).collect()
-    }
-
-    /// Handles a record that the client did not accept. Returns it if it has to wait for another client.
-    fn on_enqueue_error(&self, binding: &Arc<ClientBinding>, refused: Refused) -> Option<PendingRecord> {
-        let Refused { error, message, ticket } = refused;
-        let record = InFlightRecord::from_ticket(ticket)?;
-        if matches!(error.kind, FailureKind::Fatal | FailureKind::Purged) {
-            self.on_client_failure(binding);
-            return Some(PendingRecord::new(message, record.into_context()));
+        if let Some(active) = &*self.active.load() {
+            return active.produce_all(records);
         }
-        record.reject(error, message);
-        None
+        self.hold(HoldReason::NoRoute);
+        self.leave_gate(records.len());
+        records
     }
 
-    /// Marks a client as failed, and holds the topic if that client is the active one.
+    /// Holds the topic if the failed client is the active one.
     pub(super) fn on_client_failure(&self, binding: &Arc<ClientBinding>) {
-        binding.lease.mark_failed();
         let mut state = self.state.lock();
         if self.active.load().as_ref().is_some_and(|active| Arc::ptr_eq(&active.binding, binding)) {
             if matches!(state.reason, HoldReason::Open | HoldReason::Switching(_)) {
@@ -228,7 +207,7 @@ impl TopicPipeline {
     pub(crate) fn swap(&self, next: ActiveRoute) {
         self.quota.assign_cluster(next.cluster());
         if self.active.load().is_none() {
-            self.charge_held_to_cluster();
+            self.state.lock().charge_to_cluster(&self.quota);
         }
         self.active.store(Some(Arc::new(next)));
     }
@@ -319,7 +298,7 @@ impl TopicPipeline {
         }
         self.shared.counters.record_stall(state.longest_stall(&records));
         drop(state);
-        self.record_hold_times(&mut records);
+        self.shared.record_hold_times(&mut records);
         records
     }
 
@@ -365,40 +344,16 @@ impl TopicPipeline {
         (record.context.accepted_at + timeout).into_std()
     }
 
-    fn record_hold_times(&self, records: &mut [PendingRecord]) {
-        if records.is_empty() {
-            return;
-        }
-        let (now, mut times) = (Instant::now(), self.shared.counters.waits.held.run());
-        for PendingRecord { context, .. } in records {
-            context.held_for = now.saturating_duration_since(context.accepted_at);
-            times.count(micros(context.held_for));
-        }
-    }
-
     // Rejected and recalled records
 
     /// Queues a record that its cluster has rejected, holds the topic, and tells the listener. Returns the record if
     /// waiting cannot help it.
     pub(super) fn requeue_rejected(self: &Arc<Self>, record: PendingRecord) -> Option<PendingRecord> {
         let deadline = self.deadline(&record);
-        let Some(attempt) = record.context.previous.as_deref() else { return Some(record) };
         let mut state = self.state.lock();
-        if state.retries.is_confirmed(attempt, record.message.size())
-            || state.close_state == CloseState::Closed
-            || matches!(state.reason, HoldReason::Unusable { .. })
-            || Instant::now().into_std() >= deadline
-            || self.listener.strong_count() == 0
-        {
+        if let Some(record) = state.push_rejected(record, deadline) {
             return Some(record);
         }
-        if attempt.is_denial() {
-            state.retries.denied_by = Some(attempt.cluster.clone());
-        }
-        if matches!(state.reason, HoldReason::Open | HoldReason::Switching(_) | HoldReason::ClientFailed) {
-            state.set_reason(HoldReason::Rejected(attempt.cluster.clone()));
-        }
-        state.retries.records.push(record, deadline);
         self.gate.hold();
         self.count_held(&mut state);
         self.shared.counters.returned.increment();
@@ -429,27 +384,17 @@ impl TopicPipeline {
 
     /// Ends the review if no record waits for it, or if only a new route can help. Returns whether it has ended.
     pub(crate) fn try_end_review(&self) -> bool {
-        let mut state = self.state.lock();
-        let is_settled = state.retries.records.is_empty() && !matches!(state.reason, HoldReason::Rejected(_));
-        state.retries.is_under_review = !is_settled && !state.reason.needs_new_route();
-        !state.retries.is_under_review
+        self.state.lock().try_end_review()
     }
 
     /// Holds the topic for one retry of the records that the cluster of `active` has denied.
     pub(crate) fn prepare_denial_retry(&self, active: &ActiveRoute) -> DenialRetry {
         let mut state = self.state.lock();
-        if !matches!(state.reason, HoldReason::Rejected(_) | HoldReason::Open) {
-            return DenialRetry::No;
+        let retry = state.prepare_denial_retry(active);
+        if matches!(retry, DenialRetry::Now) {
+            self.gate.hold();
         }
-        if state.retries.denied_by.as_ref() == Some(active.cluster()) && !active.binding.is_idle() {
-            return DenialRetry::Later;
-        }
-        if !state.retries.mark_denied_for_retry(active.cluster()) {
-            return DenialRetry::No;
-        }
-        state.set_reason(HoldReason::Rejected(active.cluster().clone()));
-        self.gate.hold();
-        DenialRetry::Now
+        retry
     }
 
     /// Fails the records that the cluster of `route` has rejected, unless the topic waits for a new route.
@@ -484,14 +429,9 @@ impl TopicPipeline {
     /// Takes the topic's unacknowledged records back from a client, and queues them ahead of all new ones. Their delivery
     /// reports from that client are ignored. Returns their number. The topic must be held.
     pub(crate) fn recall(self: &Arc<Self>, binding: &Arc<ClientBinding>) -> usize {
-        let is_ours = |completion: &dyn Completion| {
-            let any: &dyn Any = completion;
-            any.downcast_ref::<PooledCompletion>().is_some_and(|completion| completion.is_on(binding))
-        };
-        let recalled = binding.lease.client().recall(&is_ours);
+        let recalled = binding.recall();
         let count = recalled.len();
-        for (message, ticket) in recalled {
-            let Some(record) = InFlightRecord::from_ticket(ticket) else { continue };
+        for (message, record) in recalled {
             // The record counts as in flight until it has been queued.
             let (context, _in_flight) = record.into_doubtful_context();
             let record = PendingRecord::new(message, context);
@@ -523,23 +463,7 @@ impl TopicPipeline {
         self.discard_cancelled();
         let mut state = self.state.lock();
         self.has_route.store(true, Ordering::Release);
-        let now = Instant::now();
-        for mut record in state.queue.drain() {
-            if record.route_wait.take().is_some() {
-                record.context.accepted_at = now;
-            }
-            let deadline = self.deadline(&record);
-            state.queue.push(record, deadline);
-        }
-    }
-
-    /// Moves the buffer memory of held records to the topic's first cluster, as far as the cluster's ceiling allows.
-    fn charge_held_to_cluster(&self) {
-        let mut state = self.state.lock();
-        for record in state.queue.iter_mut().filter(|record| !record.context.permit.is_in_block()) {
-            let Ok(permit) = self.quota.try_acquire(footprint(&record.message)) else { break };
-            record.context.permit = permit;
-        }
+        state.end_route_waits(|record| self.deadline(record));
     }
 
     /// Fails the records whose last attempt this was, including any that are submitted late.
@@ -547,14 +471,7 @@ impl TopicPipeline {
         self.discard_cancelled();
         let _completing = CompletionGuard::new(self);
         let reason = HoldReason::Unresolved(failure.error.to_string());
-        let failed = {
-            let mut state = self.state.lock();
-            state.failed_attempt = Some(Box::new(failure.clone()));
-            if state.reason.is_unresolved() {
-                state.set_reason(reason.clone());
-            }
-            state.queue.extract_if(|record| failure.fails(record))
-        };
+        let failed = self.state.lock().take_unresolved(failure, &reason);
         let count = failed.len();
         for record in failed {
             self.fail(record, Some(&reason));
@@ -565,10 +482,7 @@ impl TopicPipeline {
 
     /// Drops the records of awaited sends that were cancelled before the first route.
     pub(crate) fn discard_cancelled(&self) {
-        let cancelled = self.state.lock().queue.extract_if(|record| {
-            record.route_wait.is_some()
-                && matches!(&record.context.reply, Reply::Future(caller) if caller.is_closed())
-        });
+        let cancelled = self.state.lock().queue.extract_if(PendingRecord::is_cancelled);
         self.shared.uncount_held(cancelled.len());
     }
 
@@ -619,7 +533,7 @@ impl TopicPipeline {
 
     fn fail_dequeued(&self, mut records: Vec<PendingRecord>, reason: Option<&HoldReason>) {
         self.shared.uncount_held(records.len());
-        self.record_hold_times(&mut records);
+        self.shared.record_hold_times(&mut records);
         for record in records {
             self.fail(record, reason);
         }
@@ -627,38 +541,16 @@ impl TopicPipeline {
 
     /// Fails a record that cannot wait any longer. No `reason` means that the topic is closed.
     fn fail(&self, record: PendingRecord, reason: Option<&HoldReason>) {
-        let resolve_error = record.route_wait.is_some().then(|| {
-            let state = self.state.lock();
-            let failure = state.failed_attempt.as_ref().filter(|failure| failure.fails(&record));
-            failure.map_or(ResolveError::Closed, |failure| failure.error.clone())
-        });
+        let resolve_error = record.route_wait.is_some().then(|| self.state.lock().resolve_error(&record));
         let PendingRecord { message, context, route_wait } = record;
         drop(route_wait);
-        let mut detail = reason.map_or_else(|| "the handle is closed".to_owned(), ToString::to_string);
-        if let Some(attempt) = &context.previous {
-            detail = format!("{detail}; last error from cluster {}: {}", attempt.cluster, attempt.error);
-        }
-        let topic = self.name.clone();
-        let error = match (resolve_error, &context.previous, reason) {
-            (Some(source), ..) => {
-                if matches!(context.reply, Reply::OneWay) {
-                    self.shared.counters.log_unrouted_oneway(topic.as_str(), &source);
-                }
-                SendError::unresolved(topic.as_str(), source, message)
+        let error = if let Some(source) = resolve_error {
+            if matches!(context.reply, Reply::OneWay) {
+                self.shared.counters.log_unrouted_oneway(self.name.as_str(), &source);
             }
-            (_, Some(attempt), _) if attempt.is_in_doubt => {
-                let (cluster, kind) = (attempt.cluster.clone(), attempt.error.kind);
-                SendError::Unknown { topic, cluster, partition: message.partition, kind, reason: detail }
-            }
-            (.., None) => SendError::Closed { topic, cluster: self.cluster(), message: message.into() },
-            (.., Some(HoldReason::Unusable { cluster, reason })) => {
-                let (cluster, reason) = (cluster.clone(), reason.clone());
-                SendError::Unusable { topic, cluster, reason, message: message.into() }
-            }
-            (.., Some(_)) => {
-                let (cluster, waited) = (self.cluster(), context.accepted_at.elapsed());
-                SendError::Held { topic, cluster, reason: detail, waited, message: message.into() }
-            }
+            SendError::unresolved(self.name.as_str(), source, message)
+        } else {
+            hold_error(self.name.clone(), self.cluster(), reason, &context, message)
         };
         self.complete_failed(context, error);
     }
@@ -730,14 +622,7 @@ impl TopicPipeline {
 
     /// Describes the held records, if there are any.
     pub(crate) fn held_stats(&self, now: Instant) -> Option<HeldTopic> {
-        let state = self.state.lock();
-        let oldest = now.saturating_duration_since(state.oldest()?.context.accepted_at);
-        Some(HeldTopic {
-            topic: self.name.clone(),
-            reason: state.reason.to_string(),
-            messages: state.len(),
-            oldest,
-        })
+        self.state.lock().stats(&self.name, now)
     }
 }
 
